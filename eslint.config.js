@@ -3,10 +3,12 @@ import {
   deterministic,
   noAsync,
   noCasts,
+  noEntityEventReads,
   noIgnoredRejections,
   noJsonParse,
   noSkippedTests,
   noSpreadLiterals,
+  noStreamReads,
   noVagueNames,
 } from './scripts/lint-rules.mjs';
 
@@ -74,7 +76,31 @@ export default tseslint.config(
   { files: ['libs/core/**/*.ts', 'libs/engine/**/*.ts'], ignores: specs, rules: deterministic },
   { files: ['libs/core/encoding/parse-json.ts'], rules: { 'no-restricted-properties': 'off' } },
   { files: ['libs/core/**/*.ts'], ignores: specs, rules: forbid(...noAsync) },
-  { files: ['libs/engine/protocol/**/*.ts'], ignores: specs, rules: forbid(...noCasts) },
+  {
+    files: ['libs/engine/**/*.ts'],
+    ignores: [...specs, 'libs/engine/entity-log/entity-log.ts'],
+    rules: forbid(...noEntityEventReads, ...noStreamReads),
+  },
+  {
+    // They read the stream of an actor, and compute no state of an entity from it.
+    files: [
+      'libs/engine/anti-entropy/anti-entropy-handlers.ts',
+      'libs/engine/feed/change-feed.ts',
+      'libs/engine/lifecycle/forks.ts',
+      'libs/engine/lifecycle/lost-commits.ts',
+      'libs/engine/reads/time-cut.ts',
+      'libs/engine/replication/publisher.ts',
+      'libs/engine/shard/event-lookups.ts',
+      'libs/engine/verification/build-verification.ts',
+      'libs/engine/verification/check-chain.ts',
+    ],
+    rules: forbid(...noEntityEventReads),
+  },
+  {
+    files: ['libs/engine/protocol/**/*.ts'],
+    ignores: specs,
+    rules: forbid(...noCasts, ...noEntityEventReads, ...noStreamReads),
+  },
   {
     // Nest needs the types of constructor parameters at run time, so they cannot be type-only imports.
     files: ['apps/region/**/*.ts'],

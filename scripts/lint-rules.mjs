@@ -41,6 +41,26 @@ export const noCasts = [
   },
 ];
 
+const useEntityLog = 'Read the events of an entity with EntityLog, which checks hashes and gaps.';
+
+/** For the engine, except its file entity-log.ts. */
+export const noEntityEventReads = [
+  {
+    selector:
+      ':matches(MemberExpression, ObjectPattern > Property) > Identifier[name=/^(entityEventRows|entityHistory)$/]',
+    message: useEntityLog,
+  },
+];
+
+/** For the engine, except the files that read a stream of all entities. */
+export const noStreamReads = [
+  {
+    selector:
+      'MemberExpression[property.name=/^(range|rangeBytes|eventRows)$/]:matches([object.name="log"], [object.property.name="log"])',
+    message: useEntityLog,
+  },
+];
+
 export const noSpreadLiterals = [
   {
     selector: ':matches(ObjectExpression > SpreadElement, JSXSpreadAttribute) > ObjectExpression',

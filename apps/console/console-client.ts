@@ -164,16 +164,13 @@ export async function readHistory(
   return read(await send(`${pathOf(region, entity)}/history?${page.toString()}`));
 }
 
-/** Newest first. */
+/** The next page that has something to show, or the last page. */
 export async function readConflicts(region: string, filter: ConflictQuery): Promise<ConflictPage> {
-  const query = new URLSearchParams(Object.entries(filter).map(([name, value]) => [name, String(value)]));
-  return read(await send(`regions/${region}/v1/conflicts?${query.toString()}`));
-}
-
-/** Resolves a conflict by a change. The region rejects a change that would leave it open. */
-export async function resolveConflict(region: string, id: string, change: Change): Promise<WriteResult> {
-  const path = `regions/${region}/v1/conflicts/${encodeURIComponent(id)}/resolve`;
-  return read(await send(path, { method: 'POST', headers: writeHeaders(region), body: change }));
+  const given = Object.entries(filter).filter(([, value]) => value !== undefined);
+  const query = new URLSearchParams(given.map(([name, value]) => [name, String(value)]));
+  const page = await readOf<ConflictPage>(region, `conflicts?${query.toString()}`);
+  if (page.next === null || page.conflicts.length > 0 || page.skipped.length > 0) return page;
+  return readConflicts(region, { ...filter, after: page.next });
 }
 
 /** A page of a list or of a query, and the region that sent it. */
@@ -205,29 +202,38 @@ export function queryEntities(
 /** Time that a user waits for a write that needs other regions. */
 const maxWaitMillisDefault = 5_000;
 
+interface WriteOptions {
+  /** Longest wait of the region for other regions. */
+  readonly maxWaitMillis?: number | undefined;
+  /** The version that the entity must have. */
+  readonly ifMatch?: string;
+  /** Default: a new one. */
+  readonly mutationId?: string | undefined;
+}
+
 const writeHeaders = (
   region: string,
-  maxWaitMillis = maxWaitMillisDefault,
+  { maxWaitMillis = maxWaitMillisDefault, ifMatch, mutationId }: WriteOptions,
 ): Readonly<Record<string, string>> => ({
-  'idempotency-key': `${region}.${v7()}`,
+  'idempotency-key': mutationId ?? `${region}.${v7()}`,
   'atoll-max-wait': String(maxWaitMillis),
+  ...(ifMatch !== undefined && { 'if-match': `"${ifMatch}"` }),
 });
 
-/** @param maxWaitMillis longest wait of the region for other regions */
 export async function changeEntity(
   region: string,
   entity: EntityRef,
   change: Change,
-  maxWaitMillis?: number,
+  options: WriteOptions = {},
 ): Promise<WriteResult> {
-  const headers = writeHeaders(region, maxWaitMillis);
+  const headers = writeHeaders(region, options);
   const response = await send(`${pathOf(region, entity)}/changes`, { method: 'POST', headers, body: change });
   return read(response);
 }
 
 /** Deletes an entity if it has this version. */
 export async function deleteEntity(region: string, entity: EntityRef, version: string): Promise<WriteResult> {
-  const headers = { ...writeHeaders(region), 'if-match': `"${version}"` };
+  const headers = writeHeaders(region, { ifMatch: version });
   return read(await send(pathOf(region, entity), { method: 'DELETE', headers }));
 }
 

@@ -25,3 +25,12 @@ export function formatAge(millis: number): string {
   if (seconds < 120) return `${seconds} s`;
   return seconds < 7_200 ? `${Math.round(seconds / 60)} min` : `${Math.round(seconds / 3600)} h`;
 }
+
+export function formatMoment(moment: number | string): string {
+  return `${new Date(moment).toISOString().slice(0, 19).replace('T', ' at ')} UTC`;
+}
+
+/** Empty if the regions have no access tokens, and thus no names. */
+export function callerName(caller: string | null): string {
+  return caller === 'local' ? '' : (caller ?? 'the region itself');
+}

@@ -106,7 +106,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The write must name the version that it is based on',
     meaning:
-      'The field has several concurrent values (siblings). A write must name the version that its writer read, because it replaces only the siblings of that version. To resolve a conflict, the version is necessary only if the field has values besides the two of the conflict; `errors` lists them. The version in the answer to a write is rejected if it covers values that its client has not read. Nothing was written.',
+      'The field has several concurrent values (siblings). A write must name the version that its writer read, because it replaces only the siblings of that version. The version in the answer to a write is rejected if it covers values that its client has not read. Nothing was written.',
     whatToDo: 'Read the entity, choose a value, and write with `observed` set to the `ETag` of that read.',
   },
   precondition_failed: {
@@ -220,13 +220,6 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     whatToDo:
       'Create the entity by writing to it. If you expect an earlier write, read with the session token of that write.',
   },
-  conflict_not_found: {
-    httpStatus: 404,
-    grpcStatus: 'NOT_FOUND',
-    title: 'No such conflict',
-    meaning: 'This region has no conflict with this id. It may not have arrived yet, or it was withdrawn.',
-    whatToDo: 'List the conflicts of the entity, in this region or in the one that showed the conflict.',
-  },
   event_not_found: {
     httpStatus: 404,
     grpcStatus: 'NOT_FOUND',
@@ -258,7 +251,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The page belongs to a list of another region',
     meaning:
-      'Histories and conflicts are listed in the order in which they arrived in a region, which differs between regions. `after` is a place in the list of the region in `regions`.',
+      'A history lists events in the order in which they arrived in a region, which differs between regions. `after` is a place in the list of the region in `regions`.',
     whatToDo:
       'Send the request to that region, or start again without `after`. Behind a load balancer, read all pages from one region.',
   },
@@ -342,6 +335,15 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
       'An event of this entity is stored but cannot be applied, and the request depends on it or would write on top of it. Other entities are not affected.',
     whatToDo:
       'An operator finds the reason with GET /v1/admin/quarantine and removes the cause: deploys the missing type, field or policy, or makes the policies of the regions agree. Then restart the processes of the region. Quarantined events are also tried again when their shard changes its owner, and when the policies of two regions agree again. Reads at level `eventual` continue, with `quarantined` set.',
+  },
+  entity_damaged: {
+    httpStatus: 500,
+    grpcStatus: 'INTERNAL',
+    title: 'The log of the entity is damaged',
+    meaning:
+      'The request needs the history of the entity, and a stored event or snapshot of it is altered or missing in this region. The request had no effect. Other entities are not affected.',
+    whatToDo:
+      'Use another region. `atoll status` names the entity, and an operator repairs it with `atoll verify --deep --repair --apply`.',
   },
   too_stale: {
     httpStatus: 503,

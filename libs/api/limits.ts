@@ -31,8 +31,8 @@ export const pageSizeDefault = 100;
 export const pageBytesMax = 4 * 1024 * 1024;
 /** Entities that a query counts, which takes some milliseconds. */
 export const countedEntitiesMax = 10_000;
-/** Conflicts of one field that a summary counts, which takes some tenths of a second. */
-export const countedConflictsMax = 200_000;
+/** Entities of one type that the summary of conflicts counts, which takes some tenths of a second. */
+export const summarizedEntitiesMax = 200_000;
 /** All headers of a request together. The session token is the longest of them. */
 export const headerBytesMax = 64 * 1024;
 /** A session token holds at most the cursors of all shards. This leaves room for the other headers. */

@@ -56,7 +56,6 @@ export const entityId = text(entityIdLengthMax)
   .refine((id) => !isDotSegment(id), "An id cannot be '.' or '..', because URLs drop them.")
   .meta({ example: '42' });
 
-export const conflictId = text(256).min(1).refine(wellFormed, badText);
 export const barrierToken = z.string().min(1).max(tokenLengthMax);
 export const writeId = text(mutationIdLengthMax).min(1).refine(wellFormed, badText);
 
@@ -158,14 +157,6 @@ export const getManyRequest = z
   })
   .meta({ id: 'GetManyRequest' });
 export type GetManyRequest = z.output<typeof getManyRequest>;
-
-export const resolveRequest = z
-  .strictObject({ operations, observed: version.optional(), note: note.optional() })
-  .meta({
-    id: 'ResolveRequest',
-    description:
-      'The change that resolves the conflict. Without `observed`, it replaces both sides of the conflict, and is rejected if the field has further values.',
-  });
 
 /** In a path or query, numbers arrive as strings. */
 function wholeNumber(min: number, max: number): z.ZodType<number, unknown> {
@@ -274,22 +265,26 @@ export const changedRequest = z
   })
   .meta({ id: 'ChangedRequest' });
 export type ChangedRequest = z.output<typeof changedRequest>;
-const conflictDecision = z.enum(['user', 'rule']);
-export type ConflictDecision = z.output<typeof conflictDecision>;
 export const conflictsQuery = z
   .strictObject({
+    state: z
+      .enum(['open', 'past'])
+      .default('open')
+      .meta({ description: '`past`: the conflicts that a later write has met' }),
     type: typeName.optional(),
     id: entityId.optional().meta({ description: 'Id of an entity; needs `type`' }),
     field: text(fieldNameLengthMax)
       .min(1)
       .optional()
-      .meta({ description: 'A field, or `*` for deletes; needs `type` and `unresolved`' }),
-    decision: conflictDecision.optional().meta({
+      .meta({ description: 'A field, or `*` for deletes; needs `type`' }),
+    decision: z.enum(['user', 'rule']).optional().meta({
       description:
-        'Who decides: a `user`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`; needs `unresolved`',
+        'Who decides: a `user`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`',
     }),
-    unresolved: flag,
-    after: pageOfRegion,
+    after: text(4_096)
+      .min(1)
+      .optional()
+      .meta({ description: '`next` of the previous page, from any region' }),
     limit,
   })
   .refine(({ type, id }) => id === undefined || type !== undefined, {
@@ -299,11 +294,8 @@ export const conflictsQuery = z
   .refine(({ type, field }) => field === undefined || type !== undefined, {
     message: 'field needs type.',
     path: ['field'],
-  })
-  .refine(({ field, decision, unresolved }) => unresolved || (field ?? decision) === undefined, {
-    message: 'field and decision need unresolved=true.',
-    path: ['unresolved'],
   });
+export type ConflictsQuery = z.output<typeof conflictsQuery>;
 export const changesQuery = z
   .strictObject({
     type: typeName.optional(),

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { errorCatalogue } from './error-catalogue.js';
-import { countedConflictsMax, countedEntitiesMax } from './limits.js';
+import { countedEntitiesMax, summarizedEntitiesMax } from './limits.js';
 
 /** Response bodies. The OpenAPI description is generated from these schemas; `types.ts` has the same types without zod. */
 
@@ -28,6 +28,10 @@ const note = z.string().nullable().meta({ description: 'Why the change was made,
 
 const type = z.string();
 const id = z.string();
+const place = {
+  field: z.string().meta({ description: '`*` for a delete of the whole entity' }),
+  path: z.array(z.string()).meta({ description: 'Keys of maps, and then the element of a set as JSON text' }),
+};
 
 export const entity = z
   .strictObject({
@@ -36,7 +40,9 @@ export const entity = z
     value: z.record(z.string(), json),
     version,
     seen: vector,
-    conflicts: z.array(z.string()).meta({ description: 'Ids of open conflicts that a user must resolve' }),
+    conflicts: z
+      .array(z.strictObject(place).meta({ id: 'ConflictPlace' }))
+      .meta({ description: 'The places of open conflicts that a user decides; at most 100' }),
     quarantined: z.boolean().meta({ description: 'An event of the entity is stored but cannot be applied' }),
     stalenessMs: z.number().int().nullable().meta({
       description:
@@ -201,7 +207,16 @@ export const history = z
           time,
           schemaVersion: z.number().int(),
           mutationId: z.string(),
-          resolves: z.array(z.string()),
+          met: z
+            .array(z.strictObject({ ...place, kept: z.array(dot), lost: z.array(dot) }))
+            .meta({ description: 'The conflicts that were open where the event wrote' }),
+          metOmitted: z
+            .number()
+            .int()
+            .meta({ description: 'The number of sides that did not fit into `met`' }),
+          lost: z
+            .boolean()
+            .meta({ description: 'The event, or a part of it, lost against a concurrent delete or removal' }),
           hash: z.string(),
           prev: z.string(),
           bytes: z.number().int(),
@@ -271,40 +286,55 @@ const side = z
     time,
     caller: callerName,
     note,
-    change: json.meta({ description: '`kind`, and the `changes` of the field' }),
-    kept: z.boolean().nullable().meta({
+    kept: z.boolean().meta({ description: 'Whether the merge kept the write. Siblings are all kept' }),
+    kind: z.enum(['update', 'delete']),
+    changes: z
+      .array(z.strictObject({ field: z.string(), change: json }))
+      .meta({ description: 'Its changes at the place of the conflict; for `*`, all of them' }),
+    value: z.record(z.string(), json).nullable().optional().meta({
       description:
-        'Whether the merge kept the change when it met the other one. Siblings are both kept. A later write may have replaced it: see `resolvedBy`. Null if only a custom policy knows',
+        'Only for an update, and only where `removed` is present: the entity before the delete reached its region. Null if unknown',
     }),
   })
   .meta({ id: 'ConflictSide' });
 
-export const conflict = z
+const decision = z.enum(['user', 'rule']).meta({ description: 'Who decides, as in `GET /v1/conflicts`' });
+
+const conflict = z
   .strictObject({
-    id: z.string(),
     type,
     entityId: z.string(),
-    field: z.string().meta({ description: '`*` for a delete of the whole entity' }),
-    policy: z.string(),
-    low: side,
-    high: side,
-    resolvedBy: dot.nullable(),
-    removed: z.record(z.string(), z.unknown()).nullable().optional().meta({
+    ...place,
+    policy: z
+      .string()
+      .meta({ description: 'The merge policy of the field; for `*`, the delete rule of the type' }),
+    decision,
+    sides: z.array(side).meta({ description: 'The kept ones first' }),
+    metBy: dot
+      .nullable()
+      .meta({ description: 'The later write that met the conflict; null while it is open' }),
+    version: version
+      .nullable()
+      .meta({ description: 'The version of the entity that has the open conflict; null for a past one' }),
+    removed: z.record(z.string(), json).nullable().optional().meta({
       description:
-        'Only for the field `*`, and only when the conflict is read by its id: the value that the delete removed. Null if the entity has too many events',
+        'Only for an open conflict at `*`, if the query names the entity: the value that the delete removed. Null if that is unknown, or if the entity was written again after the delete',
     }),
-    detectedMillis: z.number().int().meta({ description: 'When this region detected it, by its wall clock' }),
   })
-  .meta({ id: 'Conflict', description: 'Two concurrent changes that do not commute' });
+  .meta({ id: 'Conflict', description: 'Concurrent writes at one place of an entity' });
 export type ConflictResponse = z.output<typeof conflict>;
 
 export const conflicts = z
   .strictObject({
     conflicts: z.array(conflict),
+    skipped: z
+      .array(z.strictObject({ type, id }))
+      .meta({ description: 'Entities whose conflicts are missing, because their stored data is damaged' }),
     next: z.string().nullable().meta({ description: '`after` of the next page; null after the last page' }),
     region,
   })
-  .meta({ id: 'Conflicts', description: 'Newest first, by the time of detection in this region' });
+  .meta({ id: 'Conflicts', description: 'By entity. A page can be empty although further pages follow' });
+export type ConflictsResponse = z.output<typeof conflicts>;
 
 export const caller = z
   .strictObject({
@@ -345,13 +375,14 @@ export const conflictSummary = z
       z.strictObject({
         type,
         field: z.string().meta({ description: '`*` for deletes' }),
-        decision: z.enum(['user', 'rule']).meta({ description: 'Who decides, as in `GET /v1/conflicts`' }),
-        conflicts: z
+        decision,
+        conflicts: z.number().int(),
+        entities: z
           .number()
           .int()
-          .meta({ description: `At most ${countedConflictsMax}: the newest ones` }),
-        entities: z.number().int().meta({ description: 'The entities of these conflicts' }),
-        newestMillis: z.number().int().meta({ description: 'When this region detected the newest one' }),
+          .meta({
+            description: `The entities of these conflicts. Counting stops at ${summarizedEntitiesMax} entities of a type`,
+          }),
       }),
     ),
     region,
@@ -419,7 +450,7 @@ export const changeNotification = z
       .literal(true)
       .optional()
       .meta({ description: 'The change is an erasure: delete your copies of the entity' }),
-    cause: z.enum(['local', 'remote', 'resolved', 'deleted']),
+    cause: z.enum(['local', 'remote', 'deleted']),
     dot,
     time,
   })

@@ -24,6 +24,7 @@ describe('the types of the client', () => {
       keyof responses.ChangedEntitiesResponse['entities'][number]
     >();
     expectTypeOf<keyof types.Conflict>().toExtend<keyof responses.ConflictResponse>();
+    expectTypeOf<keyof types.ConflictSide>().toExtend<keyof responses.ConflictResponse['sides'][number]>();
     expectTypeOf<keyof types.ConflictPage>().toExtend<keyof Response<'conflicts'>>();
     expectTypeOf<Response<'writeStatus'>>().toExtend<types.WriteStatus>();
     expectTypeOf<Response<'barrierState'>>().toExtend<types.BarrierState>();

@@ -143,8 +143,8 @@ export interface ListedEntity extends EntityRef {
   readonly value: JsonObject | null;
   readonly version: string;
   readonly seen: Seen;
-  /** Ids of open conflicts that a user must resolve. */
-  readonly conflicts: readonly string[];
+  /** The places of open conflicts that a user decides; at most 100. */
+  readonly conflicts: readonly ConflictPlace[];
   /** True if an event of the entity is stored but cannot be applied. */
   readonly quarantined: boolean;
   /** Only if a list asks for it: the stored values of removed fields, and of fields with removed properties. */
@@ -223,6 +223,15 @@ export interface HistoryEntry {
   /** State in the region that sent the response; `discarded`: a new leader excluded it for good. */
   readonly state: 'applied' | 'pending' | 'quarantined' | 'duplicate' | 'discarded' | 'erased';
   readonly reason: string | null;
+  /** The conflicts that were open where the event wrote, each with the dots of its sides. */
+  readonly met: readonly (ConflictPlace & {
+    readonly kept: readonly string[];
+    readonly lost: readonly string[];
+  })[];
+  /** The number of sides that did not fit into `met`. */
+  readonly metOmitted: number;
+  /** True if the event, or a part of it, lost against a concurrent delete or removal. */
+  readonly lost: boolean;
 }
 
 export interface HistoryPage extends EntityRef {
@@ -282,43 +291,59 @@ export interface ChangedPage {
   readonly next: string | null;
 }
 
-/** One of the two changes of a conflict. */
+/** The part of an entity that a conflict is about. */
+export interface ConflictPlace {
+  /** `*` for a delete of the whole entity. */
+  readonly field: string;
+  /** Keys of maps, and then the element of a set as JSON text. */
+  readonly path: readonly string[];
+}
+
+/** One of the concurrent writes of a conflict. */
 export interface ConflictSide {
   readonly dot: string;
-  /** Where the change was made. */
+  /** Where the write was made. */
   readonly region: string;
+  /** Whether the merge kept the write. Siblings are all kept. */
+  readonly kept: boolean;
   readonly time: HybridTime;
   /** As in `HistoryEntry`. */
   readonly caller: string | null;
   /** Why the change was made, if the client said so. */
   readonly note: string | null;
-  /** `kind`, and the `changes` of the field. */
-  readonly change: Json;
-  /**
-   * Whether the merge kept the change when it met the other one. Siblings are both kept. A later write may have replaced it: see
-   * `Conflict.resolvedBy`. `null` if only a custom policy knows.
-   */
-  readonly kept: boolean | null;
+  readonly kind: 'update' | 'delete';
+  /** Its changes at the place of the conflict; for `*`, all of them. */
+  readonly changes: readonly { readonly field: string; readonly change: Json }[];
+  /** Only for an update, and only where `Conflict.removed` is present: the entity before the delete reached its region; `null` if unknown. */
+  readonly value?: JsonObject | null | undefined;
 }
 
-export interface Conflict {
-  readonly id: string;
+export interface Conflict extends ConflictPlace {
   readonly type: string;
   readonly entityId: string;
-  /** `*` for a delete of the whole entity. */
-  readonly field: string;
+  /** The merge policy of the field; for `*`, the delete rule of the type. */
   readonly policy: string;
-  readonly low: ConflictSide;
-  readonly high: ConflictSide;
-  readonly resolvedBy: string | null;
-  /** Only for the field `*`, and only when the conflict is read by its id: the value that the delete removed. */
+  /** Who decides: a `user`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`. */
+  readonly decision: 'user' | 'rule';
+  /** The kept ones first. */
+  readonly sides: readonly ConflictSide[];
+  /** The dot of the later write that met the conflict; `null` while it is open. */
+  readonly metBy: string | null;
+  /** The version of the entity that has the open conflict; `null` for a past one. */
+  readonly version: string | null;
+  /**
+   * Only for an open conflict at `*`, if the query names the entity: the value that the delete removed. `null` if that is unknown, or
+   * if the entity was written again after the delete.
+   */
   readonly removed?: JsonObject | null | undefined;
-  readonly detectedMillis: number;
 }
 
-/** Newest first, by the time of detection in the region that sent the response. */
 export interface ConflictPage {
+  /** By entity. There can be none although further pages follow. */
   readonly conflicts: readonly Conflict[];
+  /** Entities whose conflicts are missing, because their stored data is damaged. */
+  readonly skipped: readonly EntityRef[];
+  /** `after` of the next page; `null` after the last page. */
   readonly next: string | null;
 }
 
@@ -327,28 +352,24 @@ export interface ConflictCount {
   readonly type: string;
   /** `*` for deletes. */
   readonly field: string;
-  /** Who decides, as in `ConflictQuery`. */
+  /** Who decides, as in `Conflict`. */
   readonly decision: 'user' | 'rule';
-  /** At most 200,000: the newest ones. */
   readonly conflicts: number;
-  /** The entities of these conflicts. */
+  /** The entities of these conflicts. Counting stops at 200,000 entities of a type. */
   readonly entities: number;
-  readonly newestMillis: number;
 }
 
 export interface ConflictQuery {
+  /** Default: `open`. */
+  readonly state?: 'open' | 'past' | undefined;
   readonly type?: string | undefined;
   /** Id of an entity; needs `type`. */
   readonly id?: string | undefined;
-  /** A field, or `*` for deletes; needs `type` and `unresolved`. */
+  /** A field, or `*` for deletes; needs `type`. */
   readonly field?: string | undefined;
-  /**
-   * Who decides: a `user`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`. Needs
-   * `unresolved`.
-   */
+  /** Who decides, as in `Conflict`. */
   readonly decision?: 'user' | 'rule' | undefined;
-  readonly unresolved?: boolean | undefined;
-  /** `next` of the previous page, in the same region. */
+  /** `next` of the previous page, from any region. */
   readonly after?: string | undefined;
   readonly limit?: number | undefined;
 }
@@ -391,7 +412,7 @@ export interface ChangeNotification extends EntityRef {
   readonly changedFields: readonly string[];
   /** The change is an erasure: delete your copies of the entity. */
   readonly erased?: true | undefined;
-  readonly cause: 'local' | 'remote' | 'resolved' | 'deleted';
+  readonly cause: 'local' | 'remote' | 'deleted';
   readonly dot: string;
   /** Timestamp that the origin gave the event. */
   readonly time: HybridTime;

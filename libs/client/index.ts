@@ -3,7 +3,7 @@ export * from './errors.js';
 export { newMutationId, type RetryableRequest } from './mutation-id.js';
 export type { BatchOutcome } from './session/batch.js';
 export type { Written } from './session/changes.js';
-export type { Changed, EntityApi } from './session/entities.js';
+export type { Changed, EntityApi, Restored } from './session/entities.js';
 export type { ListSnapshot, LiveList } from './session/followed-query.js';
 export type { QueryPage } from './session/queries.js';
 export type {
@@ -26,4 +26,4 @@ export {
 } from './session/session.js';
 export type { Units } from './session/take-units.js';
 export type { ReservationOutcome } from './session/with-reservation.js';
-export type { ConflictSide, IncompleteWrite, Problem } from '@atoll/api/types.js';
+export type { ConflictPlace, ConflictSide, IncompleteWrite, Problem } from '@atoll/api/types.js';

@@ -18,3 +18,4 @@ export type { Failover } from './failover.js';
 export type { RegionClient } from './region-client.js';
 export type { SharedFeeds } from './session/shared-feeds.js';
 export { isAboutBody } from './session/batch.js';
+export * from './restore/value-steps.js';

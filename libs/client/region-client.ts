@@ -18,7 +18,6 @@ import type {
   Change,
   ChangedPage,
   ChangedQuery,
-  Conflict,
   ConflictCount,
   ConflictPage,
   ConflictQuery,
@@ -107,8 +106,6 @@ export interface RegionClient {
   conflicts(query: ConflictQuery, options?: Pick<CallOptions, 'signal'>): Promise<ConflictPage>;
   /** Open conflicts of each field that has some, most entities first. */
   conflictSummary(): Promise<readonly ConflictCount[]>;
-  conflict(id: string, options?: Pick<CallOptions, 'signal'>): Promise<Conflict>;
-  resolve(id: string, change: Change, options: WriteOptions): Promise<WriteResult>;
   writeStatus(mutationId: string, options?: CallOptions): Promise<WriteStatus>;
   /** A token that covers everything the region has stored. */
   barrier(options?: Pick<CallOptions, 'signal'>): Promise<string>;
@@ -222,7 +219,9 @@ export function createRegionClient({
       groupByOwner: (items, entityOf) => router.groupByOwner(items, entityOf),
     }),
     ...writes(json),
-    ...conflictCalls(json, get),
+    conflicts: (query, options) => get<ConflictPage>(`/v1/conflicts?${queryOf({ ...query })}`, options),
+    conflictSummary: async () =>
+      (await get<{ readonly fields: readonly ConflictCount[] }>('/v1/conflicts/summary')).fields,
     types: async (options) =>
       (await get<{ readonly types: readonly EntityTypeDescription[] }>('/v1/types', options)).types,
     async barrier(options = {}) {
@@ -381,22 +380,6 @@ function writes(json: JsonCall): Pick<RegionClient, 'change' | 'remove' | 'batch
         options,
         entity: changes[0],
       }),
-  };
-}
-
-function conflictCalls(
-  json: JsonCall,
-  get: JsonGet,
-): Pick<RegionClient, 'conflicts' | 'conflictSummary' | 'conflict' | 'resolve'> {
-  return {
-    conflicts: (query, options) => get<ConflictPage>(`/v1/conflicts?${queryOf({ ...query })}`, options),
-    conflictSummary: async () =>
-      (await get<{ readonly fields: readonly ConflictCount[] }>('/v1/conflicts/summary')).fields,
-    conflict: (id, options) => get<Conflict>(`/v1/conflicts/${encodeURIComponent(id)}`, options),
-    resolve(id, body, options) {
-      const path = `/v1/conflicts/${encodeURIComponent(id)}/resolve`;
-      return json<WriteResult>({ method: 'POST', path, body, headers: writeHeaders(options), options });
-    },
   };
 }
 

@@ -14,6 +14,7 @@ const ownFaults: ReadonlySet<string> = new Set([
   'disputed_field',
   'unknown_operation',
   'unvalidated_input',
+  'entity_damaged',
   'internal',
 ]);
 

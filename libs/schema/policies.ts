@@ -30,7 +30,7 @@ type OrNull<Options> = Options extends { readonly default: unknown } ? never : n
 
 /**
  * A register. A later write replaces those that it had seen. Of concurrent writes, the one with the later
- * hybrid timestamp wins, and the conflict feed reports the other. Without a value schema, it accepts any JSON.
+ * hybrid timestamp wins, and a conflict names the other. Without a value schema, it accepts any JSON.
  *
  * @param options `{ default }`, the value that reads return while the field has none. Without it, they return `null`
  */

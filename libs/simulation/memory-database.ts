@@ -19,7 +19,6 @@ import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import {
   CommitRejected,
   type CheckpointRow,
-  type ConflictRow,
   type CursorRow,
   type MutationRow,
   type DiscardedRow,
@@ -40,6 +39,7 @@ export interface EventRecord {
   readonly bytes: Uint8Array;
   readonly hash: string;
   readonly proof?: Uint8Array;
+  readonly hasMet: boolean;
 }
 
 /** All data of one shard: its owner row, its part of the event log, cursors and unapplied events. */
@@ -100,7 +100,6 @@ export class MemoryDatabase {
   readonly entities = new Map<string, EntityRow>();
   /** Per mutation id, then per group index, actor and caller. */
   readonly mutations = new Map<string, Map<string, MutationRow>>();
-  readonly conflicts = new Map<string, ConflictRow>();
   readonly checkpoints = new Map<string, CheckpointRow>();
   readonly verificationRecords = new Map<string, string>();
   readonly baseSnapshots = new Map<string, CheckpointRow>();
@@ -304,20 +303,6 @@ export class MemoryDatabase {
         completedMillis: null,
       });
     for (const row of part.discardedMutations) this.mutations.get(row.id)?.delete(mutationKey(row));
-    this.applyConflicts(part);
-  }
-
-  private applyConflicts(part: ShardCommit): void {
-    for (const row of part.conflicts) {
-      // Recording a conflict again keeps its time of detection.
-      const detectedMillis = this.conflicts.get(row.id)?.detectedMillis ?? row.detectedMillis;
-      this.conflicts.set(row.id, { ...row, detectedMillis });
-    }
-    for (const id of part.withdrawnConflicts) this.conflicts.delete(id);
-    for (const { id, resolutions } of part.resolvedConflicts) {
-      const row = this.conflicts.get(id);
-      if (row !== undefined) this.conflicts.set(id, { ...row, resolutions });
-    }
   }
 }
 
@@ -362,6 +347,7 @@ function appendEvent(table: ShardTable, { event, bytes, hash, proof }: StoredEve
     arrival: (table.arrivals += 1),
     bytes: bytes.slice(),
     hash,
+    hasMet: event.met !== undefined,
     ...(proof && { proof }),
   };
   const stream = table.events.get(actor) ?? [];

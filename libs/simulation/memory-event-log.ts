@@ -1,16 +1,16 @@
-import { compareDots, dotKey, type Actor } from '@atoll/core/clocks/dot.js';
-import { includes, emptyVector, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { compareDots, dotKey, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
+import { includes, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { indexIdentity, type IndexDefinition } from '@atoll/core/entity/index-definition.js';
 import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
-import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
-import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
+import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type EventBytes, type StoredEvent } from '@atoll/core/events/event.js';
 import { latestCreatedMillis } from '@atoll/core/events/mutation-id.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
+import type { ConflictCount, ConflictedEntity, IdRange, OpenRange } from '@atoll/engine/ports/conflicts.js';
 import type { IndexProgress, IndexQuery } from '@atoll/engine/ports/entity-indexes.js';
 import type { EntityRow, FoundState, ListedRow } from '@atoll/engine/ports/entity-row.js';
 import {
@@ -19,17 +19,14 @@ import {
   ServerUnchecked,
   undecidedReason,
   type ArrivalPage,
-  type ArrivedEvent,
+  type ArrivedRow,
+  type EntityEventRange,
+  type RowOfRange,
   type CheckpointRow,
-  type ConflictPosition,
-  type ConflictCount,
-  type ConflictQuery,
-  type ConflictRow,
   type CursorRow,
   type DiscardedRow,
   type EventLog,
   type EventRange,
-  type FieldRef,
   type Fence,
   type ProcessRow,
   type RegionCursorRow,
@@ -45,7 +42,6 @@ import {
   damagedEvent,
   type EntityReplacement,
   type EventRow,
-  type EventsOfEntity,
   type PageSize,
 } from '@atoll/engine/ports/verification.js';
 import { MemoryBootstrapSource } from './memory-bootstrap.js';
@@ -243,24 +239,25 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     return found;
   }
 
-  async entityEvents(
-    entity: EntityRef,
-    shard: number,
-    above: VersionVector,
-    limitPerActor = Infinity,
-  ): Promise<readonly StoredEvent[]> {
+  async entityEventRows(
+    ranges: readonly EntityEventRange[],
+    { limit, bytesMax }: PageSize,
+  ): Promise<readonly RowOfRange[]> {
     this.requireCheckedServer();
-    const ofActors = Map.groupBy(this.recordsOf({ entity, shard, above }), ({ actor }) => actor).values();
-    return [...ofActors].flatMap((stream) => stream.slice(0, limitPerActor)).map(read);
+    const rows = ranges.flatMap((one, range) =>
+      this.recordsOf(one).map((record) => ({ ...toEventRow(record), range })),
+    );
+    return firstBytes(rows.slice(0, limit), bytesMax, ({ bytes }) => bytes.length);
   }
 
-  private recordsOf({ entity, shard, above }: EventsOfEntity): readonly EventRecord[] {
+  private recordsOf({ entity, shard, actor, from, to, limit }: EntityEventRange): readonly EventRecord[] {
     const { discarded, unapplied } = this.database.shard(shard);
     const counts = (key: string): boolean =>
       !discarded.has(key) && unapplied.get(key)?.reason !== undecidedReason;
     return this.historyOf(entity, shard)
-      .filter((record) => record.seq > seqOf(above, record.actor) && counts(dotKey(record)))
-      .sort(compareDots);
+      .filter((one) => one.actor === actor && one.seq >= from && one.seq <= to && counts(dotKey(one)))
+      .sort(compareDots)
+      .slice(0, limit);
   }
 
   async checkpoint(entity: EntityRef): Promise<CheckpointRow | undefined> {
@@ -279,11 +276,11 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     shard: number,
     { limit, before = Infinity, bytesMax = Infinity }: ArrivalPage,
     above = emptyVector,
-  ): Promise<readonly ArrivedEvent[]> {
+  ): Promise<readonly ArrivedRow[]> {
     this.requireCheckedServer();
     const page = this.historyOf(entity, shard)
       .filter((record) => !includes(above, record))
-      .map((record) => ({ ...read(record), arrival: record.arrival }))
+      .map((record) => ({ ...toEventRow(record), arrival: record.arrival }))
       .filter(({ arrival }) => arrival < before)
       .reverse()
       .slice(0, limit);
@@ -445,19 +442,8 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     return entities.map((entity) => this.database.entities.has(entityKey(entity)));
   }
 
-  async entityEventRows(
-    wanted: readonly EventsOfEntity[],
-    { limit, bytesMax }: PageSize,
-  ): Promise<readonly EventRow[]> {
-    const records = wanted.flatMap((one) => this.recordsOf(one));
-    return firstBytes(records.slice(0, limit), bytesMax, ({ bytes }) => bytes.length).map(toEventRow);
-  }
-
-  async eventRows({ shard, actor, from, limit, bytesMax }: EventRange): Promise<readonly EventRow[]> {
-    const stream = this.database.shard(shard).events.get(actor) ?? [];
-    const start = findSeq(stream, from).at;
-    const page = firstBytes(stream.slice(start, start + limit), bytesMax, ({ bytes }) => bytes.length);
-    return page.map(toEventRow);
+  async eventRows(range: EventRange): ReturnType<EventLog['eventRows']> {
+    return this.recordsIn(range).map((record) => ({ ...toEventRow(record), hasMet: record.hasMet }));
   }
 
   async restoreEvent({ event, bytes, hash }: StoredEvent): Promise<void> {
@@ -467,7 +453,15 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
     const { at, found } = findSeq(stream, dot.seq);
     const damaged = found ? stream[at] : undefined;
     if (damaged) removeEvents(table, damaged.entity, (one) => dotKey(one) === dotKey(dot));
-    const record = { arrival: (stream[at - 1]?.arrival ?? -1) + 1, ...damaged, ...dot, entity, bytes, hash };
+    const record = {
+      arrival: (stream[at - 1]?.arrival ?? -1) + 1,
+      ...damaged,
+      ...dot,
+      entity,
+      bytes,
+      hash,
+      hasMet: event.met !== undefined,
+    };
     stream.splice(at, 0, record);
     const history = getOrPut(table.histories, entityKey(entity), () => []);
     history.push(record);
@@ -523,54 +517,53 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
       .slice(0, query.limit);
   }
 
-  async conflicts(query: ConflictQuery): Promise<readonly ConflictRow[]> {
-    const { entity, fields, type, openIn, after, limit, bytesMax = Infinity, onlyUnresolved } = query;
-    const newestFirst = (a: ConflictPosition, b: ConflictPosition): number =>
-      b.detectedMillis - a.detectedMillis || compareBytes(b.id, a.id);
-    const page = [...this.database.conflicts.values()]
-      .filter((row) => entity === undefined || entityKey(row.entity) === entityKey(entity))
-      .filter((row) => entity === undefined || fields === undefined || fields.includes(row.field))
-      .filter((row) => type === undefined || row.entity.type === type)
-      .filter((row) => openIn === undefined || openIn.some((field) => isOpenIn(row, field)))
-      .filter((row) => onlyUnresolved !== true || resolvedBy(row.resolutions) === null)
-      .filter((row) => after === undefined || newestFirst(after, row) < 0)
-      .sort(newestFirst)
-      .slice(0, limit);
-    return firstBytes(page, bytesMax, changeBytes);
+  async entitiesWithConflicts(range: OpenRange): Promise<readonly ConflictedEntity[]> {
+    return this.conflictedRows(range).map((row) => ({
+      id: row.entity.id,
+      fields: Object.keys(countsOf(row)),
+    }));
   }
 
-  async countConflicts(fields: readonly FieldRef[], countMax: number): Promise<readonly ConflictCount[]> {
-    const counts = await Promise.all(
-      fields.map(async (field): Promise<ConflictCount> => {
-        const rows = await this.conflicts({ openIn: [field], limit: countMax });
-        const entities = new Set(rows.map(({ entity }) => entity.id)).size;
-        return { ...field, conflicts: rows.length, entities, newestMillis: rows[0]?.detectedMillis ?? 0 };
-      }),
+  async countConflicts(range: OpenRange): Promise<readonly ConflictCount[]> {
+    const counts = this.conflictedRows(range).flatMap((row) => Object.entries(countsOf(row)));
+    return [...Map.groupBy(counts, ([field]) => field)].map(([field, ofField]) => ({
+      field,
+      conflicts: ofField.reduce((sum, [, count]) => sum + count, 0),
+      entities: ofField.length,
+    }));
+  }
+
+  private conflictedRows(range: OpenRange): readonly EntityRow[] {
+    const rows = [...this.database.entities.values()].filter(({ conflicts, needsDecision }) =>
+      range.needsDecision ? needsDecision : conflicts !== undefined,
     );
-    return counts.filter(({ conflicts }) => conflicts > 0);
+    return inRange(rows, range);
   }
 
-  async openConflicts(
-    entity: EntityRef,
-    fields: readonly string[],
-    limit: number,
-  ): Promise<readonly string[]> {
-    return (await this.conflicts({ entity, fields, limit, onlyUnresolved: true })).map(({ id }) => id);
+  async entitiesWithMet(range: IdRange): Promise<readonly string[]> {
+    const histories = this.database.shards.flatMap((table) => [...table.histories.values()]);
+    const records = histories.flatMap((history) => history.find(({ hasMet }) => hasMet) ?? []);
+    return inRange(records, range).map(({ entity }) => entity.id);
   }
 
-  async trackedConflicts(entity: EntityRef, above: VersionVector): Promise<readonly TrackedConflict[]> {
-    return [...this.database.conflicts.values()]
-      .filter((row) => entityKey(row.entity) === entityKey(entity))
-      .filter(({ resolutions }) => {
-        const by = resolvedBy(resolutions);
-        return by === null || !includes(above, by);
-      })
-      .map(({ id, field, low, high, resolutions }) => ({ id, field, low, high, resolutions }))
-      .sort((a, b) => compareBytes(a.id, b.id));
+  async hasMet(entities: readonly EntityRef[]): Promise<readonly boolean[]> {
+    return entities.map((entity) =>
+      this.database.shards.some((_table, shard) =>
+        this.historyOf(entity, shard).some(({ hasMet }) => hasMet),
+      ),
+    );
   }
 
-  async conflict(id: string): Promise<ConflictRow | undefined> {
-    return this.database.conflicts.get(id);
+  async dotsWithMet(entity: EntityRef, above: VersionVector, limit: number): Promise<readonly Dot[]> {
+    return this.database.shards
+      .flatMap(({ discarded, unapplied }, shard) =>
+        this.historyOf(entity, shard)
+          .filter((record) => record.hasMet && !includes(above, record))
+          .filter((record) => !discarded.has(dotKey(record)) && !unapplied.has(dotKey(record))),
+      )
+      .sort(compareDots)
+      .slice(0, limit)
+      .map(({ actor, seq }) => ({ actor, seq }));
   }
 
   async savePublishedOffsets(
@@ -631,7 +624,10 @@ export class MemoryEventLog extends MemoryRetention implements EventLog {
 
   private listed(rows: readonly EntityRow[], bytesMax: number): readonly ListedRow[] {
     return firstBytes(rows, bytesMax, ({ state }) => Buffer.byteLength(state)).map((row) => ({
-      ...row,
+      entity: row.entity,
+      shard: row.shard,
+      state: row.state,
+      value: row.value,
       isQuarantined: unappliedOf(this.database.shard(row.shard)).some(
         ({ state, entity }) => state === 'quarantined' && entityKey(entity) === entityKey(row.entity),
       ),
@@ -686,7 +682,7 @@ function unappliedOf(table: ShardTable): readonly UnappliedRow[] {
 
 function read(record: EventRecord): StoredEvent {
   const event = decodeStoredEvent(utf8.decode(record.bytes));
-  if (!event) throw damagedEvent(record.entity);
+  if (!event) throw damagedEvent();
   const { bytes, hash, proof } = record;
   return { event, bytes, hash, ...(proof && { proof }) };
 }
@@ -696,12 +692,18 @@ function compareBytes(a: string, b: string): number {
   return Buffer.compare(Buffer.from(a), Buffer.from(b));
 }
 
-function isOpenIn({ entity, field, resolutions }: ConflictRow, wanted: FieldRef): boolean {
-  return entity.type === wanted.type && field === wanted.field && resolvedBy(resolutions) === null;
+function inRange<Row extends { readonly entity: EntityRef }>(
+  rows: readonly Row[],
+  { type, from, limit }: IdRange,
+): readonly Row[] {
+  return rows
+    .filter(({ entity }) => entity.type === type && compareUtf8(entity.id, from) >= 0)
+    .sort((a, b) => compareUtf8(a.entity.id, b.entity.id))
+    .slice(0, limit);
 }
 
-export function changeBytes({ lowChange, highChange }: ConflictRow): number {
-  return Buffer.byteLength(canonicalText(lowChange)) + Buffer.byteLength(canonicalText(highChange));
+function countsOf({ conflicts = '{}' }: EntityRow): Readonly<Record<string, number>> {
+  return parseJson(conflicts) as Record<string, number>;
 }
 
 /** The first rows with `bytesMax` bytes together, but at least one. */

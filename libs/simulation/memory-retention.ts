@@ -1,6 +1,5 @@
 import { compareDots, dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
 import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type {
@@ -37,17 +36,13 @@ export class MemoryRetention implements RetentionLog {
     const table = this.tableOf(owner);
     if (!table) return 0;
     const { shard } = owner;
-    const { baseSnapshots, checkpoints, conflicts } = this.database;
+    const { baseSnapshots, checkpoints } = this.database;
     let deleted = 0;
     for (const { entity, baseSnapshot, events, eventsBefore, upTo, kept, untilMillis } of changes) {
       const key = entityKey(entity);
       if (![eventsBefore, events].includes(baseSnapshots.get(key)?.events ?? 0)) continue;
       baseSnapshots.set(key, { entity, shard, events, state: baseSnapshot });
       if ((checkpoints.get(key)?.events ?? Infinity) <= events) checkpoints.delete(key);
-      for (const [id, conflict] of conflicts) {
-        const resolver = entityKey(conflict.entity) === key && resolvedBy(conflict.resolutions);
-        if (resolver && includes(upTo, resolver)) conflicts.delete(id);
-      }
       const keptKeys = new Set(kept.map(dotKey));
       deleted += removeEvents(table, entity, (dot) => includes(upTo, dot) && !keptKeys.has(dotKey(dot)));
       for (const [actor, seq] of upTo)

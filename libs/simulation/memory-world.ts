@@ -302,7 +302,7 @@ export class MemoryWorld {
     });
   }
 
-  /** Event log whose `prepare` and `entityEvents` wait while they are paused. */
+  /** Event log whose `prepare` and `entityEventRows` wait while they are paused. */
   private withPausableReads(region: string, log: MemoryEventLog): MemoryEventLog {
     const prepare = log.prepare.bind(log);
     log.prepare = async (wanted) => {
@@ -310,10 +310,11 @@ export class MemoryWorld {
       this.prepareCalls.set(region, (this.prepareCalls.get(region) ?? 0) + 1);
       return prepare(wanted);
     };
-    const entityEvents = log.entityEvents.bind(log);
-    log.entityEvents = async (...query) => {
-      await (this.pausedHistories.get(region) ?? this.pausedHistories.get(`${region} ${query[0].id}`));
-      return entityEvents(...query);
+    const entityEventRows = log.entityEventRows.bind(log);
+    log.entityEventRows = async (ranges, size) => {
+      const keys = [region, ...ranges.map(({ entity }) => `${region} ${entity.id}`)];
+      await keys.map((key) => this.pausedHistories.get(key)).find((paused) => paused !== undefined);
+      return entityEventRows(ranges, size);
     };
     return log;
   }

@@ -372,7 +372,7 @@ const malformedRequests: readonly InvalidRequest[] = [
     code: 'invalid_request',
     path: '/path/shard',
   })),
-  ...['conflicts/%00', 'writes/%00', 'conflicts?after=9.%00'].map((place): InvalidRequest => ({
+  ...['writes/%00', 'conflicts?after=9.%00'].map((place): InvalidRequest => ({
     name: `U+0000 in ${place}`,
     method: 'GET',
     url: `/v1/${place}`,

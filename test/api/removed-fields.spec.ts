@@ -170,6 +170,12 @@ describe('a field is renamed, and fields, a nested property and a type are remov
     expect((await atoll('clear', 'customer', 'phone', '--apply')).code).toBe(5);
     await converged();
     await change('eu', 'ann', [set('address', { city: 'Bergen', street: secret })]);
+    await change('eu', 'cy', [set('name', 'Cy'), set('phone', secret)]);
+    await converged();
+    servers.cut();
+    await at.us.remove({ type: 'customer', id: 'cy' }, { mutationId: randomUUID() });
+    await change('eu', 'cy', [set('name', 'Other')]);
+    servers.heal();
     await converged();
   });
 
@@ -186,8 +192,13 @@ describe('a field is renamed, and fields, a nested property and a type are remov
         .poll(() => valueIn(region))
         .toEqual({ name: 'Ann', mobile: 'copy', address: { city: 'Bergen' } });
       await expect.poll(async () => (await client.types()).map(({ name }) => name)).toEqual(['customer']);
-      const { conflicts } = await client.conflicts({});
-      expect(conflicts.map(({ field }) => field)).toEqual(['*']);
+      const { conflicts } = await client.conflicts({ type: 'customer', id: 'cy' });
+      expect(conflicts).toMatchObject([
+        { removed: { name: 'Cy' }, sides: [{ value: { name: 'Other' } }, {}] },
+      ]);
+      expect((await client.conflicts({ state: 'past' })).conflicts).toMatchObject([
+        { entityId: 'bob', field: '*' },
+      ]);
       expect((await client.read(ann)).conflicts).toEqual([]);
       const last = await change(region, 'last', [set('name', region)]);
       const notifications = [];
@@ -206,7 +217,8 @@ describe('a field is renamed, and fields, a nested property and a type are remov
         client.readAt(ann, { at: new Date().toISOString() }),
         client.listChanged('customer', { since: new Date(0).toISOString() }),
         client.conflictSummary(),
-        client.conflict(conflicts[0]!.id),
+        client.conflicts({}),
+        client.conflicts({ state: 'past' }),
         atoll('export', 'customer'),
       ]);
       expect(JSON.stringify([responses, conflicts, notifications])).not.toMatch(
@@ -238,7 +250,15 @@ describe('a field is renamed, and fields, a nested property and a type are remov
       out: 'survey.answer: in 1 entity\n1 entity deleted, 0 left\n',
     });
     await converged();
+    // The write that cleared the nickname has met its conflict.
+    const past = async () =>
+      JSON.stringify([
+        await at.eu.conflicts({ state: 'past' }),
+        (await at.eu.history(ann, {})).entries.map(({ met }) => met),
+      ]);
+    expect(await past()).not.toContain('nickname');
     await deploy('eu', before);
+    expect(await past()).toContain('nickname');
     expect(await valueIn('eu')).toEqual({
       name: 'Ann',
       mobile: 'copy',

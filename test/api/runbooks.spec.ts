@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { buildCli } from '@atoll/cli/cli.js';
-import { createRegionClient } from '@atoll/client/admin';
+import { createRegionClient, type Conflict } from '@atoll/client/admin';
 import tour from '../../apps/demo/tour/atoll.config.js';
 import { readText, trackedFiles } from '../conventions/repository.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
@@ -17,8 +17,7 @@ for (const path of trackedFiles().filter((file) => /^docs\/operating\/runbooks\/
 
 let servers: MemoryApiServers;
 let urls: Readonly<Record<'us' | 'eu', string>>;
-/** The id of a conflict. */
-let conflict: string;
+let conflict: Conflict;
 
 beforeAll(async () => {
   servers = await MemoryApiServers.started([{ token, role: 'admin', name: 'operator' }], {
@@ -35,7 +34,7 @@ afterAll(async () => {
   await servers?.stop();
 }, apiServerStartMillisMax);
 
-async function createConflict(): Promise<string> {
+async function createConflict(): Promise<Conflict> {
   const [us, eu] = (['us', 'eu'] as const).map((region) =>
     createRegionClient({ region, url: urls[region], token }),
   );
@@ -46,7 +45,7 @@ async function createConflict(): Promise<string> {
       await client.change({ type: 'cart', id: '1' }, { operations }, { mutationId: randomUUID() });
     }
     servers.heal();
-    return await vi.waitFor(async () => (await us!.conflicts({})).conflicts[0]!.id, apiServerStartMillisMax);
+    return await vi.waitUntil(async () => (await us!.conflicts({})).conflicts[0], apiServerStartMillisMax);
   } finally {
     us!.close();
     eu!.close();
@@ -71,7 +70,8 @@ async function atoll(
 describe('a command of the runbooks succeeds:', () => {
   it.each([...commands])('%s (%s)', async (command) => {
     const line = command
-      .replace('CONFLICT', conflict)
+      .replace('DOT', conflict.sides[1]!.dot)
+      .replace('VERSION', conflict.version!)
       .replace('TIME', new Date().toISOString())
       .replace(/https:\/\/(us|eu)\.example\.org/, (_url, region: 'us' | 'eu') => urls[region]);
     const [program, ...args] = line.split(/\s+/);

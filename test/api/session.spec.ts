@@ -52,11 +52,7 @@ const codesOf = (outcomes: readonly BatchOutcome[]) =>
   outcomes.map((one) => (one.ok ? 'ok' : one.error.code));
 
 /** The region executes the next call of this method. Then its response is lost, and the region is out of reach. */
-function loseResponse(
-  atoll: AtollClient<Shop>,
-  name: Region,
-  method: 'batch' | 'change' | 'transact' | 'resolve',
-) {
+function loseResponse(atoll: AtollClient<Shop>, name: Region, method: 'batch' | 'change' | 'transact') {
   const region = regionOf(atoll, name);
   const send = region[method] as (...call: unknown[]) => Promise<unknown>;
   region[method] = async (...call: unknown[]) => {
@@ -438,34 +434,31 @@ describe('a conflict', () => {
     return id;
   }
 
-  it('is listed, read and resolved once, although the response is lost', async () => {
+  it('is listed and resolved once, although the response is lost', async () => {
     const id = await conflicting();
     const atoll = client('eu');
     const { cart } = atoll.session();
     const read = await cart.read(id);
-    const conflict = await cart.conflict(read.conflicts[0]!);
-    const open = { id, unresolved: true, field: 'slot', decision: 'user' } as const;
+    const conflict = (await cart.conflicts({ id })).conflicts[0]!;
+    const open = { id, field: 'slot', decision: 'user' } as const;
     expect((await cart.conflicts(open)).conflicts).toEqual([conflict]);
     expect((await cart.conflicts({ ...open, field: 'coupon' })).conflicts).toEqual([]);
-    await expect(atoll.session().stock.conflict(conflict.id)).rejects.toMatchObject({
-      code: 'conflict_not_found',
-    });
     servers.cut();
-    loseResponse(atoll, 'eu', 'resolve');
-    const written = await cart.resolve(conflict, [slot('noon'), view], { basedOn: read, note: 'called' });
+    loseResponse(atoll, 'eu', 'change');
+    const written = await cart.restore(conflict, conflict.sides[0]!, { basedOn: read, note: 'called' });
     expect(written).toMatchObject({ id, region: 'us' });
     servers.heal();
     await doors.eu.open();
-    const resolved = { value: { slot: 'noon', views: 1 }, conflicts: [] };
+    const resolved = { value: { slot: conflict.sides[0]!.region }, conflicts: [] };
     expect(await everywhere((session) => session.cart.read(id))).toMatchObject([resolved, resolved]);
   });
 
-  it('is listed in pages of one region', async () => {
+  it('is listed in pages of any region', async () => {
     const [older, newer] = [await conflicting(), await conflicting()];
     const first = await client('eu').session().cart.conflicts({ limit: 1 });
     const second = await client('us').session().cart.conflicts({ limit: 1, after: first.next });
     const listed = [...first.conflicts, ...second.conflicts].map(({ entityId }) => entityId);
-    expect({ listed, region: second.region }).toEqual({ listed: [newer, older], region: 'eu' });
+    expect({ listed, region: second.region }).toEqual({ listed: [older, newer], region: 'us' });
   });
 
   it('is awaited in a region that does not have it yet', async () => {
@@ -475,14 +468,16 @@ describe('a conflict', () => {
     const atoll = client('us');
     const { cart } = atoll.session({ token: inEu.token });
     await expect(cart.conflicts(strictly)).rejects.toMatchObject(notCaughtUp);
-    await expect(cart.conflict(conflict.id, strictly)).rejects.toMatchObject(notCaughtUp);
+    const basedOn = await inEu.cart.read(id);
     const us = regionOf(atoll, 'us');
-    const { readMany } = us;
-    us.readMany = (...call) => {
+    const { change } = us;
+    us.change = (...call) => {
       servers.heal();
-      return readMany(...call);
+      return change(...call);
     };
-    expect(await cart.resolve(conflict, slot('noon'), { maxWaitMillis: 30_000 })).toMatchObject({
+    expect(
+      await cart.restore(conflict, conflict.sides[0]!, { basedOn, maxWaitMillis: 30_000 }),
+    ).toMatchObject({
       region: 'us',
     });
   });
@@ -655,7 +650,7 @@ export async function typesOfSessions(session: Session<Shop>, guarded: GuardedSe
   expectTypeOf(entities[0]!.value.views).toEqualTypeOf<number>();
   const { entries } = await session.cart.history('1');
   expectTypeOf(entries[0]!.changes[0]!.field).toEqualTypeOf<'views' | 'coupon' | 'slot'>();
-  const conflict = await session.stock.conflict('1');
+  const conflict = (await session.stock.conflicts()).conflicts[0]!;
   expectTypeOf(conflict.field).toEqualTypeOf<'units' | 'sold' | '*'>();
   expectTypeOf<BatchChange<Shop>['type']>().toEqualTypeOf<'cart' | 'stock' | 'account'>();
   expectTypeOf<AtollClient<Shop>>().not.toHaveProperty('regions');
@@ -663,11 +658,9 @@ export async function typesOfSessions(session: Session<Shop>, guarded: GuardedSe
   // @ts-expect-error: a list has no level above `session`
   await session.cart.list({ consistency: 'quorum' });
   // @ts-expect-error: the field belongs to another type
-  await session.cart.conflicts({ unresolved: true, field: 'units' });
-  // @ts-expect-error: `field` needs `unresolved`
-  await session.cart.conflicts({ field: 'slot' });
-  // @ts-expect-error: the operation belongs to another type
-  await session.stock.resolve(conflict, view);
+  await session.cart.conflicts({ field: 'units' });
+  // @ts-expect-error: the conflict belongs to another type
+  await session.cart.restore(conflict, conflict.sides[0]!, { basedOn: await session.cart.read('1') });
   // @ts-expect-error: the operation belongs to another type
   await session.batch([{ type: 'stock', id: '1', change: view }]);
   // @ts-expect-error: there is no such type

@@ -1,6 +1,7 @@
 import type { KafkaDriverName } from '@atoll/adapters/kafka/settings.js';
 import type { Contender } from './contender.js';
 import type { LoadResult } from './load/generator.js';
+import type { Mix } from './load/mixed-load-process.js';
 import type { Plot } from './plot.js';
 import type { BenchServers } from './servers.js';
 import { ratioText, type Spread } from './statistics.js';
@@ -18,6 +19,15 @@ export interface BenchmarkContext {
   readonly profileDirectory?: string | undefined;
   /** Replaces the size of `soak`. */
   readonly soak: { readonly changes?: number; readonly entities?: number };
+  /** Replaces parts of the plan of `catch-up`. */
+  readonly catchUp: {
+    readonly partitionSeconds?: number;
+    readonly regions?: number;
+    readonly perSecond?: number;
+    readonly entities?: number;
+    readonly rounds?: number;
+    readonly mix?: Mix;
+  };
   /** Registers what must be stopped at the end of the benchmark. */
   readonly onEnd: (stop: () => Promise<unknown>) => void;
 }

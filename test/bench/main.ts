@@ -11,7 +11,7 @@ import {
   type Scale,
 } from './benchmark.js';
 import { capacityBenchmark } from './benchmarks/capacity.js';
-import { catchUpBenchmark } from './benchmarks/catch-up.js';
+import { catchUpBenchmark, mixDefault } from './benchmarks/catch-up.js';
 import { indexesBenchmark } from './benchmarks/indexes.js';
 import { lagBenchmark } from './benchmarks/lag.js';
 import { latencyBenchmark } from './benchmarks/latency.js';
@@ -20,6 +20,7 @@ import { requestsBenchmark } from './benchmarks/requests.js';
 import { sizingBenchmark } from './benchmarks/sizing.js';
 import { soakBenchmark } from './benchmarks/soak.js';
 import { writeBenchmark } from './benchmarks/write.js';
+import type { Mix } from './load/mixed-load-process.js';
 import { describeMachine, loadAverage, machineCpuMicros, treeCpuMicros } from './machine.js';
 import { renderPlot } from './plot.js';
 import { renderResult, renderSummary, type NamedResult } from './report.js';
@@ -50,7 +51,13 @@ const usage = `usage: npm run bench -- [options]
   --profile DIR    write CPU profiles of the regions' processes to DIR
   --stack FILE     use the running development stack that FILE (its stack.json) describes
   --changes N      for soak: acknowledged changes (default 2000000)
-  --entities N     for soak: entities that they go to (default 50000)
+  --entities N     for soak: entities that they go to (default 50000); for catch-up: keys per type (default 10000)
+  --partition N    for catch-up: seconds of the network partition (default 60)
+  --regions N      for catch-up: 2 (default) or 3
+  --rate N         for catch-up: writes per second in each region (default 250)
+  --rounds N       for catch-up: partitions with each kind of keys (default 1)
+  --mix LIST       for catch-up: percentages of the commands; the others overwrite a register
+                   (default carts=39,removals=10,deletes=1,retries=1)
   --help           show this
 `;
 
@@ -68,6 +75,11 @@ function readArguments() {
       stack: { type: 'string' },
       changes: { type: 'string' },
       entities: { type: 'string' },
+      partition: { type: 'string' },
+      regions: { type: 'string' },
+      rate: { type: 'string' },
+      rounds: { type: 'string' },
+      mix: { type: 'string' },
       help: { type: 'boolean', short: 'h', default: false },
     },
   });
@@ -81,12 +93,38 @@ function readArguments() {
   if (json !== undefined) checkWritable(dirname(resolve(json)));
   const descriptor =
     stack === undefined ? undefined : (JSON.parse(readFileSync(stack, 'utf8')) as StackDescriptor);
-  const { changes, entities } = values;
+  const { changes, entities, partition, regions, rate, rounds, mix } = values;
   const soak = {
     ...(changes !== undefined && { changes: readCount('--changes', changes) }),
     ...(entities !== undefined && { entities: readCount('--entities', entities) }),
   };
-  return { ...values, driver, stack: descriptor, soak } as const;
+  if (regions !== undefined && regions !== '2' && regions !== '3')
+    throw new Error(`--regions: expected 2 or 3, got "${regions}"`);
+  const catchUp = {
+    ...(partition !== undefined && { partitionSeconds: readCount('--partition', partition) }),
+    ...(regions !== undefined && { regions: Number(regions) }),
+    ...(rate !== undefined && { perSecond: readCount('--rate', rate) }),
+    ...(entities !== undefined && { entities: readCount('--entities', entities) }),
+    ...(rounds !== undefined && { rounds: readCount('--rounds', rounds) }),
+    ...(mix !== undefined && { mix: readMix(mix) }),
+  };
+  return { ...values, driver, stack: descriptor, soak, catchUp } as const;
+}
+
+/** Percentages that the text leaves out keep their default. */
+function readMix(text: string): Mix {
+  const mix = { ...mixDefault };
+  for (const part of text.split(',')) {
+    const [, name = '', percent] = /^(\w+)=(\d+(?:\.\d+)?)$/.exec(part) ?? [];
+    if (!Object.hasOwn(mix, name) || Number(percent) > 100)
+      throw new Error(
+        `--mix: expected NAME=PERCENT with one of ${Object.keys(mix).join(', ')}, got "${part}"`,
+      );
+    mix[name as keyof Mix] = Number(percent);
+  }
+  if (mix.carts + mix.removals + mix.deletes > 100)
+    throw new Error('--mix: carts, removals and deletes are more than 100% together');
+  return mix;
 }
 
 function readCount(option: string, text: string): number {
@@ -113,7 +151,7 @@ async function main(options: ReturnType<typeof readArguments>): Promise<number> 
   try {
     const scale: Scale = options.smoke ? 'smoke' : 'full';
     const postgres = await servers.postgresSettings();
-    const { driver, profile: profileDirectory, soak } = options;
+    const { driver, profile: profileDirectory, soak, catchUp } = options;
     for (const { name, run, allowsOtherWork = false } of benchmarks.filter(
       (one) => options.only.length === 0 || options.only.includes(one.name),
     )) {
@@ -123,6 +161,7 @@ async function main(options: ReturnType<typeof readArguments>): Promise<number> 
         servers,
         profileDirectory,
         soak,
+        catchUp,
         progress: (step: string, share?: number) => progress(`${name}: ${step}`, share),
       } as const;
       const measure = () => withCleanUp(context, run);

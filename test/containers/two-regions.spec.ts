@@ -57,11 +57,10 @@ function readAfter(region: RegionClient, entity: EntityRef, written: WriteResult
   return vi.waitFor(read, { timeout: healMillisMax });
 }
 
-const conflictIds = async (region: RegionClient): Promise<string[]> =>
-  (await region.conflicts({ ...ada })).conflicts.map(({ id }) => id).sort();
+const conflictsIn = async (region: RegionClient) => (await region.conflicts(ada)).conflicts;
 
 describe('two regions in containers', () => {
-  it('accept writes while they are disconnected, then converge and record one conflict', async () => {
+  it('accept writes while they are disconnected, then converge and list one conflict', async () => {
     onTestFailed(() => void process.stdout.write(`${log.slice(-120).join('\n')}\n`));
 
     const first = await write(us, ada, setName('Ada'));
@@ -82,7 +81,7 @@ describe('two regions in containers', () => {
     expect((await eu.read(ada)).value).toMatchObject({ name: 'Ada K.' });
     const covered = us.read(ada, { session: inEu.session, maxWaitMillis: 500 });
     await expect(covered).rejects.toMatchObject({ code: 'not_caught_up' });
-    expect(await conflictIds(us)).toEqual([]);
+    expect(await conflictsIn(us)).toEqual([]);
 
     await atoll.heal();
     const [usAda, euAda] = await Promise.all([readAfter(us, ada, inEu), readAfter(eu, ada, inUs)]);
@@ -93,9 +92,9 @@ describe('two regions in containers', () => {
     expect(euAda.version).toBe(usAda.version);
     expect(usCart.value).toMatchObject({ lines: { tea: 5 } });
     expect(euCart.value).toEqual(usCart.value);
-    const ids = await conflictIds(us);
-    expect(ids).toHaveLength(1);
-    expect(await conflictIds(eu)).toEqual(ids);
+    const conflicts = await conflictsIn(us);
+    expect(conflicts).toMatchObject([{ field: 'name', metBy: null }]);
+    expect(await conflictsIn(eu)).toEqual(conflicts);
   });
 
   it('respond again after a pause, and keep an acknowledged write when the service is killed', async () => {

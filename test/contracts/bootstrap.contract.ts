@@ -4,8 +4,8 @@ import { initialBootstrapProgress } from '@atoll/core/lifecycle/bootstrap-progre
 import type { EventLog } from '@atoll/engine/ports/event-log.js';
 import type { BootstrapReader, BootstrapStep, RegionDatabase } from '@atoll/engine/ports/region-database.js';
 import {
+  allCarts,
   cart,
-  conflictRow,
   cursorRow,
   entityRow,
   longLeaseMillis,
@@ -57,10 +57,15 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
       const entityOf = (dot: { seq: number }) => cart(`${awkward}${dot.seq}`);
       await by.write({
         lastSeq: seq,
-        events: dots.map((dot) => storedEvent({ dot, entity: entityOf(dot), padding: awkward })),
-        entities: dots.map((dot) => entityRow(entityOf(dot), 0, JSON.stringify(awkward))),
+        events: dots.map((dot) =>
+          storedEvent({ dot, entity: entityOf(dot), padding: awkward, hasMet: true }),
+        ),
+        entities: dots.map((dot) => ({
+          ...entityRow(entityOf(dot), 0, JSON.stringify(awkward)),
+          conflicts: '{"*":1}',
+          needsDecision: true,
+        })),
         mutations: dots.map((dot) => mutationRow(dot)),
-        conflicts: [conflictRow(`c${seq}`, { lowChange: null, highChange: `${awkward}\0` })],
         cursors: [cursorRow(actor, seq)],
       });
     }
@@ -108,7 +113,8 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
         baseSnapshots: await log.baseSnapshots(carts, 1e6),
         lastCompacted: await log.lastCompacted(),
         cursors: await log.cursors(),
-        conflicts: await log.conflicts({ limit: 100 }),
+        openConflicts: await log.entitiesWithConflicts({ ...allCarts, needsDecision: true }),
+        pastConflicts: await log.entitiesWithMet(allCarts),
       };
     }
 

@@ -3,6 +3,7 @@ import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { EventLog } from '@atoll/engine/ports/event-log.js';
+import { storedEventsOf } from '@atoll/simulation/stored-events.js';
 
 /**
  * Makes the state of each entity of a type its first base snapshot, without the days that retention waits. All events of the type must be stable.
@@ -25,7 +26,7 @@ export async function compactAppliedEvents(log: EventLog, type: string): Promise
       const entity = { type, id };
       const state = parseJson((await log.states([entity], 1e9))[0]?.state ?? '') as JsonObject;
       const known = state['seen'] as Json;
-      const { length: events } = await log.entityEvents(entity, shard, emptyVector);
+      const { length: events } = await storedEventsOf(log, entity, shard);
       const baseSnapshot = canonicalText({ known, state, untilMillis: 1 });
       const upTo = decodeVector(known) ?? emptyVector;
       return { entity, baseSnapshot, events, eventsBefore: 0, upTo, kept: [], untilMillis: 1 };

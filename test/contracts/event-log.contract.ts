@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import type { EventLog } from '@atoll/engine/ports/event-log.js';
 import { commitContract } from './event-log/commit.contract.js';
+import { conflictsContract } from './event-log/conflicts.contract.js';
 import { bookkeepingContract } from './event-log/bookkeeping.contract.js';
 import type { EventLogRegion, MakeRegion } from './event-log/fixtures.js';
 import { indexesContract } from './event-log/indexes.contract.js';
@@ -38,6 +39,7 @@ export function eventLogContract(name: string, makeRegion: MakeRegion): void {
     describe('retention', () => retentionContract(opened));
     describe('verification', () => verificationContract(opened));
     describe('indexes', () => indexesContract(opened));
+    describe('conflicts', () => conflictsContract(opened));
     describe('bookkeeping', () => bookkeepingContract(opened));
   });
 }

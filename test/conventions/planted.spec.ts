@@ -103,6 +103,8 @@ describe('lint', () => {
     ['libs/engine/names-nothing.ts', 'no-restricted-syntax'],
     ['libs/engine/hides-properties.ts', 'no-restricted-syntax'],
     ['libs/engine/protocol/casts-a-message.ts', 'no-restricted-syntax'],
+    ['libs/engine/reads-entity-events.ts', 'no-restricted-syntax'],
+    ['libs/engine/reads-a-stream.ts', 'no-restricted-syntax'],
     ['libs/engine/says-later.ts', 'no-warning-comments'],
   ])('reports %s as %s', (file, rule) => {
     expect(reported).toContain(`${file}: ${rule}`);

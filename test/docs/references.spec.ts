@@ -86,7 +86,7 @@ const client: Reference = {
           ...['Read', 'StrongRead', 'Source', 'Page', 'EntityPage', 'HistoryPage'],
           ...['ConflictFilter', 'ConflictPage'],
         ],
-        'libs/api/types.ts': ['HistoryEntry', 'Conflict', 'ConflictSide'],
+        'libs/api/types.ts': ['HistoryEntry', 'Conflict', 'ConflictPlace', 'ConflictSide'],
         'libs/client/session/selection.ts': ['QueryArguments', 'Selection'],
         'libs/client/session/queries.ts': ['QueryOptions', 'QueryPage'],
         'libs/client/session/followed-query.ts': ['LiveList', 'ListSnapshot'],
@@ -100,7 +100,8 @@ const client: Reference = {
           'ChangeOptions',
           'CreateOptions',
           'DeleteOptions',
-          'ResolveOptions',
+          'RestoreOptions',
+          'Restored',
         ],
         'libs/client/session/changes.ts': [
           'Operations',

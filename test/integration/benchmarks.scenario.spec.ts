@@ -97,6 +97,8 @@ describe('the benchmarks', () => {
           lost.map(({ measured }) => measured),
           name,
         ).toEqual(countsLostWrites.includes(name) ? ['0'] : []);
+        if (name === 'catch-up')
+          expect(targets.find(({ what }) => what.startsWith('regions that differ'))?.measured).toBe('0');
         if (name === 'soak') expectNoLeak(figures as unknown as SoakFigures);
       }
     },

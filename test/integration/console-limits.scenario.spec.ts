@@ -138,17 +138,17 @@ it('counts all conflicts, shows them in pages, and says which ones are missing',
   await page.getByText(/ap has not answered for/).waitFor();
   await page.getByText('These are the conflicts that us knows.').waitFor();
   const count = conflictCount.toLocaleString('en').replaceAll(',', '\u202f');
-  await page.getByRole('row', { name: `cart: coupon ${count} ` }).waitFor();
+  await page.getByText(`cart: coupon ${count} entities`).waitFor();
   expect(await violations(page)).toEqual([]);
-  await page.getByRole('link', { name: 'Look through cart: coupon' }).click();
+  await page.getByRole('link', { name: 'cart: coupon' }).click();
   const rows = page.locator('tbody tr');
   await expect.poll(() => rows.count()).toBe(50);
   await page.getByRole('button', { name: 'More' }).click();
   await expect.poll(() => rows.count()).toBe(100);
-  await rows.first().getByRole('button', { name: 'Use the other value' }).click();
+  await rows.first().getByRole('button', { name: 'Restore' }).click();
   await rows
     .first()
-    .getByText(/^Now (us|eu)$/)
+    .getByText(/^Restored: (us|eu)\./)
     .waitFor();
   expect(pageErrors()).toEqual([]);
 });

@@ -10,7 +10,14 @@ import { z } from 'zod';
 import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-server.js';
 import { StackLinks } from '@atoll/cli/dev/visitor-links.js';
 import type { FieldOperation, JsonObject } from '@atoll/api/types.js';
-import { awaitConvergence, createRegionClient, joinRegion, removeRegion, verify } from '@atoll/client/admin';
+import {
+  awaitConvergence,
+  createRegionClient,
+  joinRegion,
+  removeRegion,
+  verify,
+  type RegionClient,
+} from '@atoll/client/admin';
 import { tourSchema } from '@atoll/demo/programs.js';
 import { addWinsSet, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
@@ -260,6 +267,8 @@ describe('Play', () => {
     expect(await valuesOf('article')).toMatchObject(names.map(() => ({ tags: ['Lima', 'Oslo'] })));
     const expected = { 'Last write': 'Lima', 'All values': 'Lima or Oslo', Set: 'Lima, Oslo' };
     for (const region of names) expect(await shownIn(region)).toEqual(expected);
+    await page.getByRole('link', { name: 'profile/play-' }).click();
+    await page.getByRole('row', { name: /^city open Lima .* Restore Oslo/ }).waitFor();
     expect(browser.errors).toEqual([]);
   });
 
@@ -339,8 +348,8 @@ describe('Entities', () => {
     await page.getByText('It is equal in us, eu and ap.').waitFor();
     const tea = page.getByRole('row', { name: 'tea 3 3 3' });
     await tea.waitFor();
-    // The removal had not seen what us added.
-    await page.getByRole('row', { name: /lines .*eu tea removed lost.*us tea \+3/ }).waitFor();
+    // The removal had not seen what us added, so no write is lost.
+    expect(await page.getByRole('heading', { name: 'Conflicts' }).count()).toBe(0);
     expect(await notReachedByTab(page)).toEqual([]);
     expect(await violations(page)).toEqual([]);
     expect(browser.errors).toEqual([]);
@@ -777,13 +786,118 @@ async function changeApart(
   });
 }
 
-/** The number of conflicts that a region lists for an entity as unresolved. */
+/** The number of open conflicts that a region lists for an entity. */
 async function countOpen(region: string, type: string, id: string): Promise<number> {
-  const url = `/v1/conflicts?unresolved=true&type=${type}&id=${id}`;
+  const url = `/v1/conflicts?type=${type}&id=${id}`;
   return (await sendRequest(regions.url(region), { method: 'GET', url })).body.conflicts.length;
 }
 
 describe('Conflicts', () => {
+  it('lets a user find a lost title and an edit that lost to a delete, and restore both', async () => {
+    const card = entity({
+      fields: { title: lastWriterWins(z.string()), votes: counter() },
+      onDelete: 'delete-wins',
+    });
+    const cards = defineAtoll({ entities: { card } });
+    const tokenOf = (name: string): string => `the-access-token-of-${name}`;
+    const tokens = ['ada', 'ben'].map((name) => ({ role: 'admin' as const, name, token: tokenOf(name) }));
+    const memory = await MemoryApiServers.started(tokens, { us: cards, eu: cards });
+    onTestFinished(() => memory.stop());
+    const us = { region: 'us', url: (await memory.listen('us')).base, token: tokenOf('ada') };
+    const eu = { region: 'eu', url: (await memory.listen('eu')).base, token: tokenOf('ben') };
+    const [ada, ben] = [createRegionClient(us), createRegionClient(eu)];
+    onTestFinished(() => [ada, ben].forEach((client) => client.close()));
+    const served = await serveConsole({ port: 0, regions: [us, eu] });
+    onTestFinished(() => served.close());
+    const write = (client: RegionClient, id: string, ...operations: FieldOperation[]) =>
+      client.change({ type: 'card', id }, { operations }, { mutationId: crypto.randomUUID() });
+    const title = (value: string): FieldOperation => ({ field: 'title', op: 'set', value });
+    const votes = (by: number): FieldOperation => ({ field: 'votes', op: 'increment', by });
+    await write(ada, 'party', title('Party'), votes(5));
+    await awaitConvergence([ada, ben], convergedMillisMax);
+    memory.cut();
+    await write(ben, 'launch', title('Launch in May'));
+    await write(ben, 'party', votes(2));
+    await write(ben, 'party', title('Summer party'));
+    await ada.remove({ type: 'card', id: 'party' }, { mutationId: crypto.randomUUID() });
+    await write(ada, 'launch', title('Launch in June'));
+    memory.heal();
+    await awaitConvergence([ada, ben], convergedMillisMax);
+
+    await page.goto(served.url);
+    await page.getByRole('link', { name: 'Conflicts' }).click();
+    await page.getByRole('link', { name: 'card: title' }).click();
+    await page
+      .getByRole('row', { name: /Launch in June by ada in us.* Launch in May by ben in eu/ })
+      .waitFor();
+    expect(await violations(page)).toEqual([]);
+    await page.getByRole('button', { name: 'Restore Launch in May' }).click();
+    await page.getByText('Restored: Launch in May.').waitFor();
+
+    await page.getByRole('link', { name: 'All conflicts' }).click();
+    await page.getByRole('link', { name: 'card: edits lost to a delete' }).click();
+    await page.getByRole('row', { name: /deleted by ada in us.* title Summer party by ben in eu/ }).waitFor();
+    await page.getByRole('button', { name: 'Restore title Summer party' }).click();
+    await page.getByText('Restored: title Summer party.').waitFor();
+
+    await awaitConvergence([ada, ben], convergedMillisMax);
+    for (const client of [ada, ben]) {
+      const { entities } = await client.readMany('card', ['launch', 'party']);
+      expect(entities.map(({ value }) => value)).toEqual([
+        { title: 'Launch in May', votes: 0 },
+        { title: 'Summer party', votes: 7 },
+      ]);
+      expect((await client.conflicts({})).conflicts).toEqual([]);
+    }
+    expect(browser.errors).toEqual([]);
+  });
+
+  it('marks an edit that lost to a delete in the history, and restores the entity with it', async () => {
+    const url = '/v1/entities/dns/www';
+    await sendRequest(regions.url('us'), { method: 'PATCH', url, body: '{"address":"192.0.2.1"}' });
+    await converged();
+    await whileApart(async () => {
+      await sendRequest(regions.url('us'), { method: 'DELETE', url });
+      await sendRequest(regions.url('eu'), { method: 'PATCH', url, body: '{"ttlSeconds":60}' });
+    });
+    await page.goto(`${server.url}/entities/dns/www`);
+    await page.getByRole('cell', { name: 'ttlSeconds 60 lost to a delete' }).waitFor();
+    expect(await violations(page)).toEqual([]);
+    await page.getByRole('button', { name: 'Restore ttlSeconds 60' }).click();
+    await page.getByRole('rowheader', { name: 'whole entity past' }).waitFor();
+    await expect
+      .poll(() => valuesOf('dns'))
+      .toEqual(names.map(() => ({ address: '192.0.2.1', ttlSeconds: 60 })));
+    expect(browser.errors).toEqual([]);
+  });
+
+  it('does not replace a value that the user has not seen, and restores from the past conflict', async () => {
+    await changeApart([
+      ['us', 'product', 'tea', 'name', 'Green tea'],
+      ['eu', 'product', 'tea', 'name', 'Sencha'],
+    ]);
+    await page.goto(`${server.url}/conflicts/product/name`);
+    const restore = page.getByRole('button', { name: 'Restore Green tea' });
+    await restore.waitFor();
+    await sendRequest(regions.url('us'), {
+      method: 'PATCH',
+      url: '/v1/entities/product/tea',
+      body: '{"name":"Matcha"}',
+    });
+    await restore.click();
+    await page.getByRole('alert').getByText('It has changed meanwhile.').waitFor();
+
+    await page.getByRole('link', { name: 'All conflicts' }).click();
+    await page.getByRole('link', { name: 'past conflicts' }).click();
+    await page.getByRole('row', { name: /^product\/tea name Sencha .* Green tea/ }).waitFor();
+    expect(await violations(page)).toEqual([]);
+    await page.getByRole('link', { name: 'product/tea' }).click();
+    await page.getByRole('row', { name: 'name Matcha Matcha Matcha' }).waitFor();
+    await restore.click();
+    await page.getByRole('row', { name: 'name Green tea Green tea Green tea' }).waitFor();
+    expect(browser.errors).toEqual([]);
+  });
+
   it('lets a user choose one of three values by a key, and change the decision', async () => {
     const id = 'conflicts-weekly';
     await changeApart([
@@ -791,7 +905,7 @@ describe('Conflicts', () => {
       ['eu', 'meeting', id, 'slot', 'Tuesday'],
       ['ap', 'meeting', id, 'slot', 'Friday'],
     ]);
-    await expect.poll(() => countOpen('us', 'meeting', id)).toBe(3);
+    await expect.poll(() => countOpen('us', 'meeting', id)).toBe(1);
     await page.goto(`${server.url}/conflicts`);
     await page
       .getByRole('link', { name: `meeting/${id}` })
@@ -840,7 +954,7 @@ describe('Conflicts', () => {
     }
   });
 
-  it('shows what a rule decided, and replaces the selected results', async () => {
+  it('shows what a rule decided, and restores the selected values', async () => {
     const ids = ['coupon-1', 'coupon-2', 'coupon-3'];
     await changeApart(
       ids.flatMap((id) => [
@@ -850,15 +964,15 @@ describe('Conflicts', () => {
     );
     for (const id of ids) await expect.poll(() => countOpen('us', 'cart', id)).toBe(1);
     await page.goto(`${server.url}/conflicts`);
+    await page.getByRole('link', { name: 'cart: coupon' }).click();
     await page
-      .getByRole('row', { name: /^cart: coupon .* eu AUTUMN us SPRING AUTUMN was written/ })
+      .getByRole('row', { name: /coupon-1 .* AUTUMN .* in eu.* SPRING .* in us.* The last write wins/ })
       .waitFor();
-    await page.getByRole('link', { name: 'Look through cart: coupon' }).click();
     await page.getByRole('checkbox', { name: 'cart/coupon-1' }).check();
     await page.getByRole('checkbox', { name: 'cart/coupon-2' }).check();
     expect(await violations(page)).toEqual([]);
-    await page.getByRole('button', { name: 'Use the other value for 2' }).click();
-    await page.getByText('Now SPRING').nth(1).waitFor();
+    await page.getByRole('button', { name: 'Restore 2 selected' }).click();
+    await page.getByText('Restored: SPRING.').nth(1).waitFor();
     const couponOf = async (id: string) => {
       const read = (region: string) =>
         sendRequest(regions.url(region), { method: 'GET', url: `/v1/entities/cart/${id}` });

@@ -112,7 +112,7 @@ describe('with the key of another region', () => {
       withCommand({ operations: null }),
       withCommand({ note: 'x'.repeat(600) }),
       withCommand({ entity: { type: 'payment', id: 'x'.repeat(601) } }),
-      withCommand({ resolves: 'x' }),
+      withCommand({ observed: 7 }),
       { kind: 'read', mayForward: true, reads: [{ shard: 0, entities: [command.entity] }] },
     ];
     for (const to of ['us', 'ap']) {

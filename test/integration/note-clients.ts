@@ -40,7 +40,7 @@ export function addNoteClients(load: Load, region: RegionClient, { writes = true
  */
 export async function expectConsistentNotes(load: Load): Promise<void> {
   const { regions } = load;
-  await until(async () => (await conflictsOf(regions[0]!)).length > 0);
+  await until(async () => (await readConflicts(regions[0]!)).length > 0);
   const { operations, finals } = await load.finish();
   for (const { level, type } of notes) {
     const ofType = (line: { readonly type: string }): boolean => line.type === type;
@@ -48,7 +48,7 @@ export async function expectConsistentNotes(load: Load): Promise<void> {
     expect(new Set(history.finals.map(({ region }) => region)).size).toBe(regions.length);
     expect(checkConsistency(history, { level, regions: regions.length }).examples).toEqual([]);
   }
-  const [first, ...others] = await Promise.all(regions.map(conflictsOf));
+  const [first, ...others] = await Promise.all(regions.map(readConflicts));
   for (const conflicts of others) expect(conflicts).toEqual(first);
   for (const region of regions) expect(await metricOf(region, 'forks_total'), region.region).toBe(0);
 }
@@ -56,8 +56,4 @@ export async function expectConsistentNotes(load: Load): Promise<void> {
 /** The sum of a counter since the process has started. */
 async function metricOf(region: RegionClient, name: string): Promise<number> {
   return sumOf(await region.text('/metrics'), `atoll_${name}`);
-}
-
-async function conflictsOf(region: RegionClient): Promise<readonly string[]> {
-  return (await readConflicts(region)).map(({ id, resolvedBy }) => `${id} ${resolvedBy}`).sort();
 }

@@ -3,6 +3,7 @@ import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { limitsDefault } from '@atoll/engine/ports/limits.js';
 import { errorCatalogue } from '@atoll/api/error-catalogue.js';
+import type { Conflict } from '@atoll/api/types.js';
 import { openFeed } from '../api/feed-client.js';
 import { GrpcTestClient } from '../api/grpc-client.js';
 import { sendRequest } from '../api/http-client.js';
@@ -169,23 +170,26 @@ describe('HTTP and gRPC return the same', () => {
     await catchUp(eu, us);
     const inUs = await get(us, '/v1/conflicts?type=cart&id=c');
     const inEu = (await grpcEu.call('listConflicts', { type: 'cart', id: 'c' })).message;
-    const describeAll = (rows: readonly { readonly id: string; readonly field: string }[]) =>
-      rows.map(({ id, field }) => `${field} ${id}`).sort();
+    const describeAll = (conflicts: readonly Conflict[]) =>
+      conflicts.map(({ field, sides }) => [field, sides.map(({ dot, kept }) => [dot, kept])]);
     expect(describeAll(inEu.conflicts)).toEqual(describeAll(inUs.conflicts));
-    expect(inUs.conflicts.map(({ field }: { field: string }) => field).sort()).toEqual(['coupon', 'slot']);
-    const [newest, older] = inUs.conflicts;
+    expect(inUs.conflicts).toMatchObject([{ field: 'coupon' }, { field: 'slot' }]);
+    const [coupon, slot] = inUs.conflicts;
     const first = await get(us, '/v1/conflicts?limit=1');
-    expect(first.conflicts).toEqual([newest]);
-    const { message: second } = await grpcUs.call('listConflicts', { limit: 1, after: first.next });
-    expect(second.conflicts).toMatchObject([{ id: older.id }]);
-    const { id } = inUs.conflicts.find(({ field }: { field: string }) => field === 'slot');
-    const resolved = await grpcEu.call('resolveConflict', {
-      id,
+    expect(first.conflicts).toEqual([coupon]);
+    const { message: second } = await grpcEu.call('listConflicts', { limit: 1, after: first.next });
+    expect(describeAll(second.conflicts)).toEqual(describeAll([slot]));
+    const resolved = await grpcEu.call('changeEntity', {
+      type: 'cart',
+      id: 'c',
       operations: [{ field: 'slot', op: 'set', argumentsJson: '{"value":"one"}' }],
+      observed: slot.version,
     });
     await catchUp(us, eu);
-    expect((await get(us, '/v1/entities/cart/c')).value.slot).toBe('one');
-    expect((await get(us, `/v1/conflicts/${id}`)).resolvedBy).toBe(resolved.message.dot);
+    expect(await get(us, '/v1/entities/cart/c')).toMatchObject({ value: { slot: 'one' }, conflicts: [] });
+    expect((await get(us, '/v1/conflicts?state=past&type=cart&id=c')).conflicts).toEqual([
+      { ...slot, metBy: resolved.message.dot, version: null },
+    ]);
   });
 
   it('change feed, also when a client resumes it in the other region over the other one', async () => {

@@ -1,11 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { nodeHashing } from '@atoll/adapters/system/hashing.js';
 import { systemRandom } from '@atoll/adapters/system/system-random.js';
-import { emptyVector } from '@atoll/core/clocks/version-vector.js';
-import { indexOfTail } from '@atoll/core/conflicts/conflict-index.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { firstActors } from '@atoll/core/lifecycle/shard-actors.js';
-import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type Event, type StoredEvent } from '@atoll/core/events/event.js';
 import { Fifo } from '@atoll/engine/executor/work-items.js';
 import { WorkQueue } from '@atoll/engine/executor/work-queue.js';
@@ -23,7 +20,7 @@ import { ReorderBuffer } from '@atoll/engine/replication/reorder-buffer.js';
 import { memoryOfEvents } from '@atoll/engine/runtime/memory-size.js';
 import { RecentEvents } from '@atoll/engine/runtime/recent-events.js';
 import { BufferedEvents } from '@atoll/engine/shard/buffered-events.js';
-import { EntityCache, ReusableIndex, type CachedEntity } from '@atoll/engine/shard/entity-cache.js';
+import { EntityCache } from '@atoll/engine/shard/entity-cache.js';
 import { prepareCommand } from '@atoll/engine/shard/prepared-command.js';
 import { createShardState } from '@atoll/engine/shard/shard-state.js';
 import { memoryOfUndecided, StrongShard, toUndecided } from '@atoll/engine/shard/strong-shard.js';
@@ -39,7 +36,7 @@ const mebibyte = 2 ** 20;
 /** The memory of each holder grows in proportion to its content, so a small one shows the same as a large one. */
 const bytesMax = 3 * mebibyte;
 const types = schema.entityTypes;
-const { 'small carts': carts, 'long texts': longTexts } = contents;
+const { 'small carts': carts } = contents;
 
 type Cases = Readonly<Record<string, () => Filled>>;
 
@@ -72,41 +69,18 @@ function withEvents(
 }
 
 /** Writes entities until the cache has nearly `bytesMax`, or stops growing. */
-function cacheOf(
-  content: Content,
-  keep: (entity: CachedEntity) => Partial<CachedEntity>,
-  limit = bytesMax,
-): Filled {
-  const cache = new EntityCache({ bytesMax: limit, types, stable: () => emptyVector });
+function cacheOf(content: Content, limit = bytesMax): Filled {
+  const cache = new EntityCache({ bytesMax: limit, types });
   for (let index = 0, stalled = 0; stalled < 20 && cache.bytes < bytesMax * 0.9; index += 1) {
     const { state, text, events } = writeEntity(content, index);
     const { entity } = events[0] as Event;
-    const written = { entity, shard: 0, state, tailAbove: emptyVector, tail: events };
-    const kept = { ...written, ...keep(written) };
     const before = cache.bytes;
-    cache.set(entityKey(entity), { ...kept, tailBytes: memoryOfEvents(kept.tail) }, text);
+    cache.set(entityKey(entity), { entity, shard: 0, state }, text);
     stalled = cache.bytes > before ? 0 : stalled + 1;
   }
   return { holder: cache, countedBytes: cache.bytes };
 }
 
-const allStable = (): Partial<CachedEntity> => ({ tail: [] });
-const withIndex = ({ entity, tail, state }: CachedEntity): Partial<CachedEntity> => {
-  const type = types.get(entity.type) as EntityType;
-  return {
-    index: new ReusableIndex(indexOfTail(type, { above: emptyVector, events: tail }, state.attempts)),
-  };
-};
-const withConflicts = ({ tail }: CachedEntity): Partial<CachedEntity> => ({
-  tail: [],
-  conflicts: tail.map(({ dot, mutation }) => ({
-    id: nodeHashing.sha256OfText(mutation.id),
-    field: 'lines',
-    low: { ...dot },
-    high: { ...dot },
-    resolutions: new Map([['', null]]),
-  })),
-});
 /** With this limit, all entities stay decoded. */
 const large = 100 * bytesMax;
 
@@ -219,17 +193,8 @@ const sparse = 'few events of large buffers';
 /** A new share of the memory does not compile without a row here, or in servers.spec.ts. */
 const cases: Readonly<Record<Exclude<keyof typeof memoryShares, LimitOfServers>, Cases>> = {
   cacheBytesMax: {
-    ...forEachContent((content) => cacheOf(content, allStable, large), ', decoded'),
-    ...forEachContent((content) => cacheOf(content, () => ({})), ' that are not stable'),
-    'small carts that are stable': () => cacheOf(carts, allStable),
-    'entities with an index of their events': () =>
-      cacheOf(
-        { ...longTexts, changes: 50, operation: (step) => ({ field: 'body', op: 'set', value: step }) },
-        withIndex,
-        large,
-      ),
-    'entities with conflicts': () =>
-      cacheOf({ ...carts, changes: 50, operation: () => carts.operation(0) }, withConflicts),
+    ...forSomeContents(cacheOf),
+    ...forEachContent((content) => cacheOf(content, large), ', decoded'),
   },
   commandQueueBytesMax: forSomeContents(commandQueueOf),
   applyQueueBytesMax: { ...forEachContent(applyQueueOf), [sparse]: () => applyQueueOf(carts, 50) },

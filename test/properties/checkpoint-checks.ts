@@ -12,18 +12,23 @@ import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import {
-  advanceCheckpointOrBaseSnapshot,
   canRebuildFrom,
   decodeCheckpoint,
   emptyCheckpoint,
   encodeCheckpoint,
   type Checkpoint,
-  type CheckpointTarget,
 } from '@atoll/core/entity/checkpoint.js';
 import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
+import {
+  outlineOf,
+  pageOf,
+  replay,
+  type ReplayGoal,
+  type ReplaySource,
+} from '@atoll/core/retention/replay.js';
 import { inRandomOrder, randomBelow } from './entity-histories.js';
 
 /** How often a history led to situations that the test is about. */
@@ -105,21 +110,37 @@ interface CheckpointCheck {
   readonly expectSame: (fromCheckpoint: EntityState, fromLog: EntityState) => void;
 }
 
+interface Advance {
+  readonly from: Checkpoint;
+  readonly upTo: VersionVector;
+  readonly current: EntityState;
+  readonly pending: readonly Event[];
+  readonly pageSize: number;
+}
+
 /** Moves a checkpoint forward with events from memory. */
 export function advanced(
   type: EntityType,
   log: readonly Event[],
-  { from, pageSize, ...target }: CheckpointTarget & { readonly from: Checkpoint; readonly pageSize: number },
+  { from, upTo, current, pending, pageSize }: Advance,
   baseSnapshot = from,
 ): Checkpoint {
-  const steps = advanceCheckpointOrBaseSnapshot(type, { checkpoint: from, baseSnapshot }, target, pageSize);
-  for (let step = steps.next(); ;) {
-    if (step.done) return step.value;
-    const { above: start, limit } = step.value;
-    const streams = Map.groupBy(above(log, start), ({ dot }) => dot.actor).values();
-    const inOrder = (a: Event, b: Event): number => a.dot.seq - b.dot.seq;
-    step = steps.next([...streams].flatMap((stream) => stream.toSorted(inOrder).slice(0, limit)));
-  }
+  const source = {
+    type,
+    outline: outlineOf(type, current),
+    start: from,
+    baseSnapshot,
+    pageSizeFor: () => pageSize,
+  };
+  return replayed(log, source, { kind: 'checkpoint', upTo, pending });
+}
+
+function replayed(log: readonly Event[], source: ReplaySource, goal: ReplayGoal): Checkpoint {
+  const sorted = log.toSorted((a, b) => a.dot.seq - b.dot.seq);
+  const steps = replay(source, goal);
+  let step = steps.next();
+  while (!step.done) step = steps.next(pageOf(sorted, step.value));
+  return step.value;
 }
 
 const above = (events: readonly Event[], vector: VersionVector): readonly Event[] =>

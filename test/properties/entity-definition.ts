@@ -3,13 +3,13 @@
  * with the implementation that it is compared with.
  */
 
-import { compareDots, regionOf, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
+import { compareDots, regionOf } from '@atoll/core/clocks/dot.js';
 import { compareTimes } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { isReadable } from '@atoll/core/crdt/replaced-policy.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import type { DeleteRule, EntityType } from '@atoll/core/entity/entity-type.js';
-import type { EntityRef, Event } from '@atoll/core/events/event.js';
+import type { Event } from '@atoll/core/events/event.js';
 
 /** The events of one command. The canonical attempt names it; the changes and the time of the latest attempt count. */
 export interface DefinedCommand {
@@ -92,13 +92,9 @@ export function includesCommand(vector: VersionVector, command: DefinedCommand):
   return command.attempts.some(({ dot }) => includes(vector, dot));
 }
 
-/** For conflicts, x happened before y if the context of each attempt of y includes x. */
+/** For heads, x happened before y if the context of each attempt of y includes x. */
 export function happenedBefore(x: DefinedCommand, y: DefinedCommand): boolean {
   return y.attempts.every(({ context }) => includesCommand(context, x));
-}
-
-export function concurrent(x: DefinedCommand, y: DefinedCommand): boolean {
-  return x !== y && !happenedBefore(x, y) && !happenedBefore(y, x);
 }
 
 /** A change of a field, with its command and its index in the event. */
@@ -223,247 +219,4 @@ export function latest<D extends DefinedChange>(changes: readonly D[]): D | unde
   return changes.toSorted(
     (a, b) => compareTimes(b.command.latest.time, a.command.latest.time) || b.index - a.index,
   )[0];
-}
-
-export interface ConflictByDefinition {
-  readonly entity: EntityRef;
-  readonly field: string;
-  readonly low: Dot;
-  readonly high: Dot;
-  /** The event that resolved the conflict; `undefined` while it is open. */
-  readonly resolvedBy: Dot | undefined;
-}
-
-/**
- * All conflict pairs of an entity by definition (§4).
- *
- * @param pairsMax how many events of one actor are paired with the same event, for each element or key
- */
-export function conflictsByDefinition(
-  type: EntityType,
-  events: readonly Event[],
-  pairsMax = Infinity,
-): readonly ConflictByDefinition[] {
-  const commands = commandsByDefinition(events);
-  const pairs: ConflictByDefinition[] = [];
-  for (const field of ['*', ...type.fields.keys()]) {
-    const partners = new Map(
-      commands.map((f) => [f, partnersByDefinition(type, field, { f, commands })] as const),
-    );
-    for (const f of commands) {
-      const { actor, seq } = f.canonical.dot;
-      const paired = (partners.get(f) ?? []).filter((e) => {
-        const earlier = commands.filter(
-          ({ canonical: { dot } }, at) =>
-            dot.actor === actor &&
-            dot.seq < seq &&
-            partners.get(commands[at] as DefinedCommand)?.includes(e) === true,
-        );
-        return placesInConflict(type, field, [e, f]).some((place) => {
-          const there = earlier.filter((one) => placesInConflict(type, field, [e, one]).includes(place));
-          return there.length < pairsMax;
-        });
-      });
-      for (const e of [...paired, ...unreadByDefinition(type, field, { f, commands, events })]) {
-        const [low, high] = [f.canonical.dot, e.canonical.dot].sort(compareDots) as [Dot, Dot];
-        if (
-          !pairs.some((pair) => pair.field === field && sameDot(pair.low, low) && sameDot(pair.high, high))
-        ) {
-          const resolvedBy = resolverByDefinition(type, field, { sides: [e, f], commands });
-          pairs.push({ entity: f.canonical.entity, field, low, high, resolvedBy });
-        }
-      }
-    }
-  }
-  return pairs.sort(
-    (a, b) => compareDots(a.low, b.low) || compareDots(a.high, b.high) || (a.field < b.field ? -1 : 1),
-  );
-}
-
-interface CommandOfHistory {
-  readonly f: DefinedCommand;
-  readonly commands: readonly DefinedCommand[];
-}
-
-/** For each other actor, its earliest event that is concurrent with f and does not commute. On `*`, only deletes have partners. */
-function partnersByDefinition(
-  type: EntityType,
-  field: string,
-  { f, commands }: CommandOfHistory,
-): readonly DefinedCommand[] {
-  if (field === '*' && f.canonical.kind !== 'delete') return [];
-  const partners = commands.filter((e) => concurrent(e, f) && clashes(type, field, e, f));
-  return earliestOfEachActor(partners.filter((e) => e.canonical.dot.actor !== f.canonical.dot.actor));
-}
-
-/** The elements or keys on which two commands clash; `''` for a field that has none. */
-function placesInConflict(
-  type: EntityType,
-  field: string,
-  [one, other]: readonly [DefinedCommand, DefinedCommand],
-): readonly string[] {
-  return placesOf(type, field, one).filter((place) =>
-    clashes(type, field, at(type, field, one, place), at(type, field, other, place)),
-  );
-}
-
-interface WriteOfHistory extends CommandOfHistory {
-  readonly events: readonly Event[];
-}
-
-/** The values that were live in the region of a write when it was created, and that its client had not read. */
-function unreadByDefinition(
-  type: EntityType,
-  field: string,
-  { f, commands, events }: WriteOfHistory,
-): readonly DefinedCommand[] {
-  if (type.fields.get(field)?.policy.replacesObserved !== true || !f.canonical.observed) return [];
-  const write = { ...f, latest: f.canonical, attempts: [f.canonical] };
-  const known = commandsByDefinition(events.filter(({ dot }) => includes(f.canonical.context, dot)));
-  const unread = known.filter((value) =>
-    isLiveUnobserved(type, field, { write, value, commands: [...known, write] }),
-  );
-  return earliestOfEachActor(unread).flatMap(({ canonical }) =>
-    commands.filter(({ attempts }) => attempts.some(({ dot }) => sameDot(dot, canonical.dot))),
-  );
-}
-
-interface Conflict {
-  readonly sides: readonly [DefinedCommand, DefinedCommand];
-  readonly commands: readonly DefinedCommand[];
-}
-
-/**
- * A conflict is open while one of the elements or keys on which its sides clash has no later write that had observed both.
- * Of several such writes, the first one counts: that with the fewest events in its context, then the least dot.
- */
-function resolverByDefinition(
-  type: EntityType,
-  field: string,
-  { sides, commands }: Conflict,
-): Dot | undefined {
-  const first = (writes: readonly DefinedCommand[]): readonly DefinedCommand[] =>
-    writes.toSorted(
-      (a, b) =>
-        eventsIn(a.canonical.context) - eventsIn(b.canonical.context) ||
-        compareDots(a.canonical.dot, b.canonical.dot),
-    );
-  const later = commands.filter((write) =>
-    write.attempts.some((attempt) =>
-      sides.every((side) => side === write || includesCommand(attempt.observed ?? attempt.context, side)),
-    ),
-  );
-  const [one, other] = sides;
-  const resolvers = placesInConflict(type, field, [one, other]).map(
-    (place) => first(later.filter((write) => writesPlace(type, field, write, place)))[0],
-  );
-  if (resolvers.includes(undefined)) return undefined;
-  return first(resolvers as readonly DefinedCommand[]).at(-1)?.canonical.dot;
-}
-
-function eventsIn(vector: VersionVector): number {
-  return [...vector.values()].reduce((sum, seq) => sum + seq, 0);
-}
-
-/** The elements or keys that a command changes in a field; `''` for a field that has none. */
-function placesOf(type: EntityType, field: string, command: DefinedCommand): readonly string[] {
-  const policy = type.fields.get(field)?.policy;
-  if (policy === undefined) return [''];
-  return [...new Set(changesOn(type, field, command).map((change) => policy.scopeOf(change).path[0] ?? ''))];
-}
-
-/** The command with only its changes of one element or key. */
-function at(type: EntityType, field: string, command: DefinedCommand, place: string): DefinedCommand {
-  const policy = type.fields.get(field)?.policy;
-  if (policy === undefined) return command;
-  const changes = command.latest.changes.filter(
-    (one) => one.field === field && (policy.scopeOf(policy.readChange(one.change)).path[0] ?? '') === place,
-  );
-  return { ...command, latest: { ...command.latest, changes } };
-}
-
-/** A delete writes every field. The field `*` is written by every command. */
-function writesPlace(type: EntityType, field: string, write: DefinedCommand, place: string): boolean {
-  return field === '*' || write.canonical.kind === 'delete' || placesOf(type, field, write).includes(place);
-}
-
-function earliestOfEachActor(commands: readonly DefinedCommand[]): readonly DefinedCommand[] {
-  return commands.filter(({ canonical: { dot } }) =>
-    commands.every(({ canonical: other }) => other.dot.actor !== dot.actor || other.dot.seq >= dot.seq),
-  );
-}
-
-function changesOn(type: EntityType, field: string, { latest }: DefinedCommand): readonly unknown[] {
-  const policy = type.fields.get(field)?.policy;
-  return latest.changes
-    .filter((one) => one.field === field)
-    .map(({ change }) => policy?.readChange(change) as unknown);
-}
-
-/** True if two commands do not commute on a field. On `*`, a delete does not commute with an update that adds something. */
-export function clashes(type: EntityType, field: string, a: DefinedCommand, b: DefinedCommand): boolean {
-  if (field === '*') {
-    const [first, second] = [a, b].map((one) => one.canonical.kind === 'delete' || adds(type, one));
-    return a.canonical.kind !== b.canonical.kind && first === true && second === true;
-  }
-  const policy = type.fields.get(field)?.policy;
-  const theirs = changesOn(type, field, b);
-  return changesOn(type, field, a).some((one) => theirs.some((other) => policy?.conflicts(one, other)));
-}
-
-interface Unobserved {
-  readonly write: DefinedCommand;
-  readonly value: DefinedCommand;
-  readonly commands: readonly DefinedCommand[];
-}
-
-/**
- * True if a multi-value write had not observed a value that was live in its context: nothing in the context had replaced
- * or removed the value.
- */
-function isLiveUnobserved(type: EntityType, field: string, { write, value, commands }: Unobserved): boolean {
-  const policy = type.fields.get(field)?.policy;
-  if (policy === undefined || !policy.replacesObserved || write === value) return false;
-  const { context } = write.canonical;
-  const observedBy = (observer: DefinedCommand, other: DefinedCommand): boolean =>
-    observer.attempts.some((attempt) => includesCommand(attempt.observed ?? attempt.context, other));
-  if (!includesCommand(context, value) || observedBy(write, value)) return false;
-  const known = commands.filter((command) => command !== write && command !== value);
-  if (!hasEffect(type, value, known)) return false;
-  return changesOn(type, field, value).some((mine, at, all) => {
-    const { path, removes } = policy.scopeOf(mine);
-    const key = JSON.stringify(path);
-    if (removes !== 'nothing') return false;
-    // Later changes of the same command see the earlier ones.
-    const isReplacedAtOnce = all.slice(at + 1).some((change) => {
-      const scope = policy.scopeOf(change);
-      const reached = scope.removes === 'nothing' ? path : path.slice(0, scope.path.length);
-      return JSON.stringify(reached) === JSON.stringify(scope.path);
-    });
-    if (isReplacedAtOnce) return false;
-    const conflicts = changesOn(type, field, write).some((theirs) => {
-      const scope = policy.scopeOf(theirs);
-      return (
-        scope.removes === 'nothing' && JSON.stringify(scope.path) === key && policy.conflicts(theirs, mine)
-      );
-    });
-    const counted = known.filter((command) => !isIgnored(type.onDelete, command, known));
-    const writes = [value, ...counted].filter((command) =>
-      changesOn(type, field, command).some((change) => JSON.stringify(policy.scopeOf(change).path) === key),
-    );
-    const isRemoved = counted.some((command) =>
-      changesOn(type, field, command).some((change) => {
-        const scope = policy.scopeOf(change);
-        if (scope.removes === 'nothing')
-          return (
-            JSON.stringify(scope.path) === key &&
-            cameAfterAmong(writes, command, value) &&
-            observedBy(command, value)
-          );
-        if (JSON.stringify(path.slice(0, scope.path.length)) !== JSON.stringify(scope.path)) return false;
-        return scope.removes === 'seen' ? cameAfter(command, value) : !cameAfter(value, command);
-      }),
-    );
-    return conflicts && !isRemoved;
-  });
 }

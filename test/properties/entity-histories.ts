@@ -9,7 +9,7 @@ import {
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
-import { unreadValues } from '@atoll/core/conflicts/unread-values.js';
+import { boundMet, conflictsMetBy } from '@atoll/core/conflicts/conflicts.js';
 import { isLaterUse } from '@atoll/core/crdt/duplicates.js';
 import { applyEvent } from '@atoll/core/entity/apply-event.js';
 import { decideChange, type FieldOperation } from '@atoll/core/entity/decide-change.js';
@@ -261,8 +261,7 @@ function createEvent(
   if (decided.kind === 'rejected') return undefined;
   region.clock = clock;
   region.seq += 1;
-  const unread = unreadValues(type, state, { ...stamp, changes: decided.changes });
-  const event: Event = {
+  const written: Event = {
     shard: 0,
     prev: '',
     entity: sampleEntity,
@@ -271,9 +270,9 @@ function createEvent(
     changes: decided.changes,
     mutation: { id: command.mutation, digest: '' },
     ...stamp,
-    ...(unread.length > 0 && { unread }),
     ...(!decided.hasEffect && { noop: true }),
   };
+  const event = { ...written, ...boundMet(conflictsMetBy(type, state, written), Infinity) };
   apply(type, region, event);
   return event;
 }

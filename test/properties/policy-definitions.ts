@@ -188,7 +188,7 @@ const statuses = ['created', 'paid', 'sent', 'done'];
 const enableWins = flag({ concurrent: 'enable-wins' });
 const disableWins = flag({ concurrent: 'disable-wins' });
 
-/** A custom policy: it counts votes per candidate, and votes for different candidates conflict. */
+/** A custom policy: it counts votes per candidate. */
 const votes = custom<Readonly<Record<string, number>>, { readonly for: string }>({
   name: 'votes',
   version: 1,
@@ -196,7 +196,6 @@ const votes = custom<Readonly<Record<string, number>>, { readonly for: string }>
   initial: {},
   decide: (_value, operation) => ({ change: { for: String(operation.for) } }),
   apply: (value, change) => ({ ...value, [change.for]: (value[change.for] ?? 0) + 1 }),
-  conflicts: (a, b) => a.for !== b.for,
 });
 
 function at(then: fc.Arbitrary<Operation>): fc.Arbitrary<Operation> {

@@ -1,9 +1,8 @@
 import { expect } from 'vitest';
-import { formatDot, type Actor } from '@atoll/core/clocks/dot.js';
+import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { advanceTo, hybridClockStart, tick, type HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { emptyVector, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { findAllConflicts } from '@atoll/core/conflicts/conflicts.js';
-import { unreadValues } from '@atoll/core/conflicts/unread-values.js';
+import { boundMet, conflictsMetBy, openConflicts } from '@atoll/core/conflicts/conflicts.js';
 import { isLaterUse } from '@atoll/core/crdt/duplicates.js';
 import type { AnyPolicy, Operation } from '@atoll/core/crdt/policy.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
@@ -24,7 +23,7 @@ import {
 } from '@atoll/core/entity/entity-state.js';
 import type { DeleteRule, EntityType } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
-import type { Event } from '@atoll/core/events/event.js';
+import type { Conflict, Event } from '@atoll/core/events/event.js';
 
 export type RegionName = 'eu' | 'us' | 'ap';
 
@@ -62,6 +61,12 @@ export function scenario(policy: AnyPolicy, onDelete: DeleteRule = 'update-wins'
     onDelete,
     consistency: 'eventual',
   });
+}
+
+function conflictText({ field, path, kept, lost }: Conflict): string {
+  const names = (dots: readonly Dot[]): string =>
+    dots.map(({ actor, seq }) => `${regionOf(actor)}:${seq}`).join(' ');
+  return `${[field, ...path].join('/')}: kept ${names(kept)}${lost.length > 0 ? `, lost ${names(lost)}` : ''}`;
 }
 
 export class Scenario {
@@ -130,14 +135,17 @@ export class Scenario {
     return this;
   }
 
-  /** Expects exactly these conflicts, each as `low | high` with the lower dot first. */
-  thenConflicts(...pairs: readonly string[]): this {
-    for (const { name, log } of this.#regions.values()) {
-      const found = findAllConflicts(this.#type, log).map(
-        ({ low, high }) => `${formatDot(low, 0)} | ${formatDot(high, 0)}`,
-      );
-      expect(found, `conflicts at ${name}`).toEqual(pairs);
-    }
+  /** Expects exactly these open conflicts in all regions, also after computing the state again. For example `it/tea: kept eu:2, lost us:1`. */
+  thenConflicts(...expected: readonly string[]): this {
+    for (const { name, log, state } of this.#regions.values())
+      for (const one of [state, rebuildFromLog(this.#type, log)])
+        expect(openConflicts(this.#type, one).map(conflictText), `conflicts at ${name}`).toEqual(expected);
+    return this;
+  }
+
+  /** Expects that the last event of a region's log names exactly these conflicts. */
+  thenMet(at: RegionName, ...expected: readonly string[]): this {
+    expect((this.logAt(at).at(-1)?.met ?? []).map(conflictText)).toEqual(expected);
     return this;
   }
 
@@ -200,8 +208,10 @@ export class Scenario {
     const mutation = { id: as, digest: '' };
     const envelope = { shard: 0, prev: '', entity, kind, schemaVersion: 1, mutation };
     const event = { ...envelope, ...stamp, changes: decided.changes };
-    const unread = unreadValues(this.#type, region.state, event);
-    this.#receive(region, unread.length > 0 ? { ...event, unread } : event);
+    this.#receive(region, {
+      ...event,
+      ...boundMet(conflictsMetBy(this.#type, region.state, event), Infinity),
+    });
     return this;
   }
 

@@ -1,10 +1,12 @@
 import { expect, it } from 'vitest';
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
-import type { Json } from '@atoll/core/encoding/json.js';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
+import { encodeEvent } from '@atoll/core/events/event-codec.js';
 import {
   decodeAck,
   decodeEscrowRequest,
@@ -25,8 +27,9 @@ import {
   type Request,
   type Response,
 } from '@atoll/engine/protocol/messages.js';
+import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
 import type { PreparedCommand } from '@atoll/engine/shard/prepared-command.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
+import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
 import { malformed } from './world/malformed.js';
@@ -113,7 +116,6 @@ const common: Omit<PreparedCommand, PartKey> = {
   note: 'n',
   isAnsweredEarly: false,
 };
-const conflict = { field: 'state', low: dot, high: { actor: 'us~1', seq: 1 }, places: [''] };
 
 const bootstrap = { format: `memory ${shards}`, source: 'us~1' };
 const heads = [{ shard: 0, ...dot, hash: 'h' }];
@@ -141,8 +143,6 @@ const requests: { readonly [Kind in Request['kind']]: Extract<Request, { readonl
       ...common,
       observed: vector,
       ifMatch: [vector],
-      resolves: ['c'],
-      conflict,
       also: [{ ...partOf('e1'), ...common }],
       dependencies: new Map([[0, vector]]),
     },
@@ -201,7 +201,6 @@ const plainCommand: Request = {
     sessionVector: new Map(),
     needsAcks: false,
     bytes: 9,
-    resolves: ['x'],
     note: 'n',
     caller: 'c',
   },
@@ -296,7 +295,13 @@ const responses: {
   values: {
     kind: 'values',
     shards: [
-      { kind: 'found', shard: 0, epoch, values: [{ value: { state: 1 }, seen: vector }], isSnapshot: true },
+      {
+        kind: 'found',
+        shard: 0,
+        epoch,
+        values: [{ value: { state: 1 }, seen: vector, conflicts: [{ field: 'state', path: ['a'] }] }],
+        isSnapshot: true,
+      },
       { kind: 'failed', shard: 1, error: rejection },
     ],
   },
@@ -396,6 +401,67 @@ it('responses', async () => {
     );
   world.changedResponses.clear();
   await expectWorking(world);
+});
+
+it('conflicts that events name', async () => {
+  const world = await MemoryWorld.started({ regions, types, shards: 1, notStarted: ['eu'] });
+  const proofs = new OriginProofs({ region: 'eu', auth: testAuth('eu'), hashing: testHashing });
+  const { actor } = dot;
+  let [seq, prev] = [0, ''];
+  /** Publishes a signed event that writes the id of its entity as the value. */
+  const publish = (id: string, isFirst: boolean, parts: JsonObject = {}): void => {
+    const context = new Map(isFirst ? [] : [[actor, seq]]);
+    seq += 1;
+    const text = encodeEvent({
+      shard: 0,
+      dot: { actor, seq },
+      prev,
+      entity: { type: 'likes', id },
+      kind: 'update',
+      schemaVersion: 1,
+      changes: [{ field: 'state', policyVersion: 1, change: { value: id } }],
+      context,
+      time: { wallMillis: world.clock.wallMillis(), counter: seq, actor },
+      mutation: { id: world.newMutationId('eu'), digest: 'd' },
+    });
+    const value = Buffer.from(canonicalText({ ...(parseJson(text) as JsonObject), ...parts }));
+    prev = testHashing.sha256Hex(value);
+    world.clusters.cluster('us').inject('eu', 0, { key: '0', value, proof: proofs.create([prev])[0] });
+  };
+  /** The kept side is the previous event. The lost side is in the context, and belongs to another entity. */
+  const conflict = (field: string, path: readonly string[] = []): Json => [
+    field,
+    path,
+    [[actor, seq]],
+    [[actor, 1]],
+  ];
+  const variants = (): readonly JsonObject[] => [
+    ...['state', 'count', 'unknown', '__proto__', '*'].map((field) => ({ met: [conflict(field)] })),
+    ...[...malformed([conflict('state', ['a'])])].map(({ message }) => ({ met: message })),
+    ...[...malformed(1)].map(({ message }) => ({ metOmitted: message })),
+  ];
+  publish('secret', true);
+  const ids = variants().map((_, at) => `e${at}`);
+  for (const [at, id] of ids.entries()) {
+    publish(id, true);
+    publish(id, false, variants()[at]);
+  }
+  await world.clock.until(
+    () => world.storedOf('us', 'eu', 'likes', 'secret') === seq,
+    'us stores all events',
+  );
+
+  const us = world.region('us');
+  const { conflicts, skipped, next } = await world.run(us.conflicts({ state: 'past', limit: 1_000 }));
+  expect({ skipped, next }).toEqual({ skipped: [], next: undefined });
+  expect(conflicts[0]?.sides).toMatchObject([{ changes: [{ change: { value: 'e0' } }] }]);
+  expect(JSON.stringify(conflicts)).not.toContain('secret');
+  for (const id of ids) {
+    await world.run(us.submit(world.incrementCommand('likes', id, 1), wait));
+    expect(await world.run(us.history({ type: 'likes', id }, { limit: 10 }))).toHaveLength(3);
+  }
+  expect(world.count('events_quarantined_total')).toBeGreaterThan(20);
+  expect(world.count('unexpected_errors_total')).toBe(0);
 });
 
 /** Messages with one fault, as the receiver decodes them. What cannot be encoded cannot be sent. */

@@ -67,8 +67,8 @@ it('a batch reads the pending events that it applies at once, when the backlogs 
     shards: 1,
     limits: { bufferedEventsBytesMax: 0 },
     observe(region, ports) {
-      const range = ports.log.range.bind(ports.log);
-      if (region === 'ap') ports.log.range = (query) => ((reads += 1), range(query));
+      const eventRows = ports.log.eventRows.bind(ports.log);
+      if (region === 'ap') ports.log.eventRows = (query) => ((reads += 1), eventRows(query));
       return ports;
     },
   });

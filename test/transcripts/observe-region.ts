@@ -75,7 +75,7 @@ function* describeActors(before: ShardActors, after: ShardActors): Iterable<stri
 
 /** What one committed batch changed. */
 function* describe(commit: ShardCommit, log: EventLog, commands: Map<string, Dot>): Iterable<string> {
-  const { promised, events, unapplied, newlyApplied, conflicts, discarded, resolvedConflicts } = commit;
+  const { promised, events, unapplied, newlyApplied, discarded } = commit;
   if (promised !== undefined) yield `promises epoch ${promised}`;
   const isDiscarded = (dot: Dot): boolean => discarded.some((one) => sameDot(one.dot, dot));
   for (const { event } of events) {
@@ -93,12 +93,10 @@ function* describe(commit: ShardCommit, log: EventLog, commands: Map<string, Dot
   }
   for (const dot of newlyApplied) if (!isDiscarded(dot)) yield `applies ${name(dot)}`;
   for (const { dot } of discarded) yield `discards ${name(dot)}`;
-  for (const { field, low, high } of conflicts)
-    yield `finds a conflict in ${field}: ${name(low)} and ${name(high)} had not seen each other`;
-  for (const { resolutions } of resolvedConflicts)
-    if (resolutions.size > 0) yield 'marks the conflict as resolved';
-  for (const { entity, value } of commit.entities)
-    if (!isLogEntity(entity)) yield `${entity.type}/${entity.id} is now ${value ?? 'deleted'}`;
+  for (const { entity, value, conflicts } of commit.entities) {
+    const open = conflicts === undefined ? '' : `, with open conflicts ${conflicts}`;
+    if (!isLogEntity(entity)) yield `${entity.type}/${entity.id} is now ${value ?? 'deleted'}${open}`;
+  }
 }
 
 function reasonOf({ waitsFor, reason }: ShardCommit['unapplied'][number]): string {
@@ -112,9 +110,13 @@ function contentOf(event: Event): string {
     return `${regionOf(termStart.leader)} leads ${epochName(termStart.epoch)}, which continues after ${positionName({ epoch: termStart.previousEpoch, seq: termStart.previousSeq })}`;
   const typeRecord = readTypeRecord(event);
   if (typeRecord) return `${typeRecord.type} ${typeRecord.kind}`;
-  const { entity, changes } = event;
+  const { entity, changes, met = [] } = event;
   const changed = changes.map(({ field, change }) => `${field} ${JSON.stringify(change)}`).join(', ');
-  return `${entity.type}/${entity.id} ${changed}`;
+  const named = met.map(
+    ({ field, kept, lost }) =>
+      `, which met a conflict in ${field} (${kept.map(name).join()} kept, ${lost.map(name).join()} lost)`,
+  );
+  return `${entity.type}/${entity.id} ${changed}${named.join('')}`;
 }
 
 /** A region repeats these requests until the response changes. */

@@ -5,6 +5,7 @@ import type { EntityType, EntityTypes, Field } from '@atoll/core/entity/entity-t
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { RegionStanding } from '@atoll/core/lifecycle/region-state.js';
+import type { ListedConflict } from '@atoll/engine/ports/conflicts.js';
 import type { Region } from '@atoll/engine/region/build-region.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
@@ -189,9 +190,11 @@ async function request(
       const level = { kind: action === 'read' ? 'eventual' : 'strong' } as const;
       return JSON.stringify((await region.read(entityOf(target), { ...options, level })).value);
     }
-    case 'conflicts': {
-      const conflicts = await region.conflicts({ entity: entityOf(target), limit: 10 });
-      return conflicts.map(({ field, low, high }) => `${field}: ${name(low)} or ${name(high)}`).join();
+    case 'conflicts':
+    case 'past-conflicts': {
+      const state = action === 'conflicts' ? 'open' : 'past';
+      const { conflicts } = await region.conflicts({ ...entityOf(target), state, limit: 10 });
+      return conflicts.map(conflictText).join('; ') || 'none';
     }
     case 'lead':
       return `${(await region.handover(0, target, false)).region} leads`;
@@ -213,6 +216,14 @@ async function request(
       return `${replayed ? 'known already, ' : ''}version ${name(dot)}`;
     }
   }
+}
+
+function conflictText({ field, sides, metBy }: ListedConflict): string {
+  const texts = sides.map(
+    ({ dot, kept, changes }) =>
+      `${name(dot)} ${JSON.stringify(changes[0]?.change)} ${kept ? 'kept' : 'lost'}`,
+  );
+  return `${field}: ${texts.join(', ')}${metBy ? `, met by ${name(metBy)}` : ''}`;
 }
 
 function entityOf(target: string): EntityRef {

@@ -1,5 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
+import type { Conflict } from '@atoll/api/types.js';
 import { boundedCounter, counter, defineAtoll, entity, lastWriterWins, multiValue } from '@atoll/schema';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -66,11 +67,7 @@ interface JsonResult {
   readonly applied: boolean;
   readonly dot: string;
   readonly leader: string;
-  readonly conflicts: readonly {
-    readonly id: string;
-    readonly field: string;
-    readonly detectedMillis: number;
-  }[];
+  readonly conflicts: readonly Conflict[];
   readonly next: string;
   readonly version: string;
   readonly value?: unknown;
@@ -309,7 +306,7 @@ describe('atoll watch', () => {
 });
 
 describe('atoll conflicts list', () => {
-  it('starts with the newest, and continues after the last page', async () => {
+  it('lists by entity, and continues after the last page', async () => {
     apiServers.cut();
     for (const id of ['1', '2', '3'])
       for (const region of ['us', 'eu'])
@@ -320,8 +317,7 @@ describe('atoll conflicts list', () => {
       expect(all.conflicts).toHaveLength(3);
       return all.conflicts;
     }, apiServerStartMillisMax);
-    const times = listed.map(({ detectedMillis }) => detectedMillis);
-    expect(times).toEqual(times.toSorted((a, b) => b - a));
+    expect(listed.map(({ entityId }) => entityId)).toEqual(['1', '2', '3']);
 
     const first = await json('conflicts', 'list', '--limit', '2');
     expect(first.conflicts).toEqual(listed.slice(0, 2));
@@ -330,7 +326,7 @@ describe('atoll conflicts list', () => {
     expect(out).toContain(`next page: --after ${first.next}\n`);
     const second = await json('conflicts', 'list', '--limit', '2', '--after', first.next);
     expect(second).toMatchObject({ conflicts: [listed[2]], next: null });
-    const { code, err } = await atoll(['conflicts', 'list', '--after', listed[0]!.id]);
+    const { code, err } = await atoll(['conflicts', 'list', '--after', 'none']);
     expect([code, err]).toEqual([2, expect.stringContaining('`next`')]);
   }, 60_000);
 });
@@ -343,10 +339,10 @@ describe('atoll conflicts summary', () => {
     apiServers.heal();
     await vi.waitFor(async () => {
       const { out } = await atoll(['conflicts', 'summary']);
-      expect(out).toMatch(/^type +field +decided by +entities +conflicts +newest\n/);
-      expect(out).toMatch(/\ncart +coupon +a rule +\d+ +\d+ +\d{4}-\S+Z\n/);
+      expect(out).toMatch(/^type +field +decided by +entities +conflicts\n/);
+      expect(out).toMatch(/\ncart +coupon +a rule +\d+ +\d+\n/);
     }, apiServerStartMillisMax);
-    const filters = ['--open', '--type', 'cart', '--field', 'coupon', '--decision', 'rule'];
+    const filters = ['--type', 'cart', '--field', 'coupon', '--decision', 'rule'];
     const { conflicts } = await json('conflicts', 'list', ...filters);
     expect(new Set(conflicts.map(({ field }) => field))).toEqual(new Set(['coupon']));
   }, 60_000);
@@ -358,18 +354,49 @@ describe('atoll conflicts show', () => {
     for (const region of ['us', 'eu'])
       await atoll(['change', 'cart', 'shown', '--set', `coupon=${region}`, '--region', region]);
     apiServers.heal();
-    const [listed] = await vi.waitFor(async () => {
+    await vi.waitFor(async () => {
       const all = await json('conflicts', 'list', '--type', 'cart', '--id', 'shown');
       expect(all.conflicts).toHaveLength(1);
-      return all.conflicts;
     }, apiServerStartMillisMax);
-    const { out } = await atoll(['conflicts', 'show', listed!.id]);
-    expect(out).toMatch(/^cart\/shown, field coupon, policy last-writer-wins\n/);
+    const { out } = await atoll(['conflicts', 'show', 'cart', 'shown']);
+    expect(out).toMatch(/^cart\/shown is \{"coupon":"eu".*\nfield coupon, policy last-writer-wins, open\n/);
     expect(out).toMatch(
-      /\nkept +eu +local +\d{4}-\S+Z +\{"value":"eu"\}\nlost +us +local +\S+Z +\{"value":"us"\}\n/,
+      /\nkept +eu~\S+ +eu +local +\d{4}-\S+Z +\{"value":"eu"\}\nlost +us~\S+ +us +local +\S+Z +\{"value":"us"\}\n/,
     );
     const list = await atoll(['conflicts', 'list', '--id', 'shown', '--type', 'cart']);
-    expect(list.out).toMatch(/ kept +lost +resolved by\n.* eu: \{"value":"eu"\} +us: \{"value":"us"\}\n/);
+    expect(list.out).toMatch(/ kept +lost\n.* eu: \{"value":"eu"\} +us: \{"value":"us"\}\n/);
+  }, 60_000);
+});
+
+describe('atoll conflicts resolve', () => {
+  it('writes the chosen side at one place, unless the entity has changed', async () => {
+    const cart = ['cart', 'restored'];
+    apiServers.cut();
+    for (const region of ['us', 'eu'])
+      await atoll([
+        'change',
+        ...cart,
+        '--set',
+        `coupon=${region}`,
+        '--set',
+        `slot=${region}`,
+        '--region',
+        region,
+      ]);
+    apiServers.heal();
+    await atoll(['wait', '--converged']);
+    const { out } = await atoll(['conflicts', 'show', ...cart]);
+    const [, dot = '', region, version = ''] = /\nlost +(\S+) +(\w+).* --observed (\S+)/s.exec(out) ?? [];
+    const resolve = (...more: string[]) =>
+      atoll(['conflicts', 'resolve', ...cart, '--keep', dot, '--observed', version, ...more]);
+
+    expect(await resolve()).toMatchObject({ code: 2, err: expect.stringContaining('one of coupon, slot') });
+    expect(await resolve('--field', 'coupon')).toMatchObject({ code: 0 });
+    expect(await resolve('--field', 'slot')).toMatchObject({ code: 4 });
+    expect((await json('get', ...cart)).value).toEqual({ coupon: region, slot: { siblings: ['eu', 'us'] } });
+    expect((await atoll(['get', ...cart])).out).toContain('open conflicts: slot');
+    expect((await atoll(['history', ...cart])).out).toContain('applied; met a conflict at coupon');
+    expect((await atoll(['conflicts', 'list', '--past'])).out).toMatch(/met by\n.*cart\/restored +coupon/s);
   }, 60_000);
 });
 

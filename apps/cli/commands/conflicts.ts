@@ -1,58 +1,67 @@
 import { Option, type Command } from 'commander';
-import type { Conflict, ConflictCount, ConflictSide, Json } from '@atoll/api/types.js';
-import { exitCodes } from '../terminal/exit.js';
+import type { Conflict, ConflictCount, ConflictSide, EntityRead, EntityRef } from '@atoll/api/types.js';
+import { newMutationId } from '@atoll/client';
+import { restoreSide, type RegionClient } from '@atoll/client/admin';
+import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
-import { bareVersion, describeType, showWrite, writeOptions } from './entities.js';
+import { describeLeft } from '../transfer/difference.js';
+import { bareVersion, describeType, placeText, showWrite } from './entities.js';
 import { addEndpointOptions, connectRegion, type EndpointFlags } from './endpoints.js';
 import { readCount, type Invocation } from './invocation.js';
-import { addOperations, readOperations, type OperationFlags } from './operations.js';
 
-interface ListFlags extends EndpointFlags {
+interface StateFlags extends EndpointFlags {
+  readonly past?: boolean;
+}
+
+interface ListFlags extends StateFlags {
   readonly type?: string;
   readonly id?: string;
   readonly field?: string;
   readonly decision?: 'user' | 'rule';
-  readonly open?: boolean;
   readonly after?: string;
   readonly limit: number;
 }
 
-interface ResolveFlags extends EndpointFlags, OperationFlags {
-  readonly mutationId?: string;
-  readonly observed?: string;
+interface ResolveFlags extends StateFlags {
+  readonly keep: string;
+  readonly observed: string;
+  readonly field?: string;
 }
+
+const pastHelp = 'conflicts that a later write has met, instead of the open ones';
 
 export function addConflictCommands(cli: Command, invocation: Invocation): void {
   const conflicts = cli.command('conflicts').description('concurrent changes of the same field');
 
-  addEndpointOptions(conflicts.command('list').description('conflicts recorded by a region, newest first'))
+  addEndpointOptions(conflicts.command('list').description('the open conflicts, by entity'))
     .option('--type <type>', 'only of entities of this type')
     .option('--id <id>', 'only of the entity with this id')
-    .option('--field <field>', 'only in this field, or * for deletes; needs --type and --open')
+    .option('--field <field>', 'only in this field, or * for deletes; needs --type')
     .addOption(
-      new Option('--decision <who>', 'only those that a user or a rule decides; needs --open').choices([
-        'user',
-        'rule',
-      ]),
+      new Option('--decision <who>', 'only those that a user or a rule decides').choices(['user', 'rule']),
     )
-    .option('--open', 'only unresolved conflicts')
-    .option('--after <place>', 'the next page: the place that the last page printed')
+    .option('--past', pastHelp)
+    .option('--after <position>', 'the next page: the position that the last page printed')
     .option('--limit <count>', 'maximum number of conflicts', readCount, 50)
     .action((flags: ListFlags) =>
       invocation.run(async (output) => {
-        const { type, id, field, decision, open, after, limit } = flags;
+        const { type, id, field, decision, after, limit } = flags;
         const region = await connectRegion(flags);
         const page = await region.conflicts({
+          state: stateOf(flags),
+          type,
+          id,
+          field,
+          decision,
+          after,
           limit,
-          ...(type === undefined ? {} : { type }),
-          ...(id === undefined ? {} : { id }),
-          ...(field === undefined ? {} : { field }),
-          ...(decision === undefined ? {} : { decision }),
-          ...(open === true ? { unresolved: true } : {}),
-          ...(after === undefined ? {} : { after }),
         });
         output.answer(page, () => {
-          output.table(conflictTable(page.conflicts));
+          output.table(conflictTable(page.conflicts, flags));
+          for (const entity of page.skipped)
+            output.say(
+              `skipped ${entity.type}/${entity.id}: its stored data is damaged; run atoll verify --deep`,
+            );
           if (page.next !== null) output.say(`next page: --after ${page.next}`);
         });
         return exitCodes.ok;
@@ -77,96 +86,174 @@ export function addConflictCommands(cli: Command, invocation: Invocation): void 
   addEndpointOptions(
     conflicts
       .command('show')
-      .description('show one conflict: what was kept, what was lost, who made each change, when and why')
-      .argument('<conflict>'),
-  ).action((id: string, flags: EndpointFlags) =>
-    invocation.run(async (output) => {
-      const conflict = await (await connectRegion(flags)).conflict(id);
-      output.answer(conflict, () => showConflict(conflict, output));
-      return exitCodes.ok;
-    }),
-  );
-
-  addOperations(
-    addEndpointOptions(
-      conflicts
-        .command('resolve')
-        .description('write a decided value; this resolves the conflict in every region')
-        .argument('<conflict>'),
-    ),
+      .description(
+        'show the conflicts of an entity: what was kept, what was lost, who made each change, when and why',
+      )
+      .argument('<type>')
+      .argument('<id>'),
   )
-    .option(
-      '--observed <version>',
-      'the version that was read; necessary if the field has further values than the two of the conflict',
-    )
-    .option('--mutation-id <id>', 'retry an earlier attempt of the same command')
-    .action((id: string, flags: ResolveFlags) =>
+    .option('--past', pastHelp)
+    .action((type: string, id: string, flags: StateFlags) =>
       invocation.run(async (output) => {
-        const operations = await readOperations(flags, async () => {
-          const asked = await connectRegion(flags);
-          return describeType(asked, (await asked.conflict(id)).type);
+        const found = await readConflicts(await connectRegion(flags), { type, id }, flags);
+        output.answer(found, () => showConflicts(found, flags, output));
+        return exitCodes.ok;
+      }),
+    );
+
+  addEndpointOptions(
+    conflicts
+      .command('resolve')
+      .description('write one side of a conflict again; this brings back a lost value, or accepts a kept one')
+      .argument('<type>')
+      .argument('<id>'),
+  )
+    .requiredOption('--keep <dot>', 'the side, as `conflicts show` prints it')
+    .requiredOption(
+      '--observed <version>',
+      'the version that `conflicts show` printed; fails if the entity has changed since',
+    )
+    .option('--field <place>', 'the field, or field/key, if the side is in several conflicts')
+    .option('--past', pastHelp)
+    .action((type: string, id: string, flags: ResolveFlags) =>
+      invocation.run(async (output) => {
+        const written = await resolve(await connectRegion(flags), { type, id }, flags);
+        output.answer(written, () => {
+          showWrite(written, output);
+          for (const field of written.left) output.say(`not restored: ${describeLeft(field)}`);
         });
-        const region = await connectRegion(flags);
-        const { observed } = flags;
-        const body = { operations, ...(observed === undefined ? {} : { observed: bareVersion(observed) }) };
-        const written = await region.resolve(id, body, writeOptions(flags, region.region));
-        output.answer(written, () => showWrite(written, output));
         return exitCodes.ok;
       }),
     );
 }
 
-function conflictTable(conflicts: readonly Conflict[]) {
+const stateOf = ({ past }: StateFlags) => (past === true ? 'past' : 'open');
+
+interface EntityConflicts {
+  readonly entity: EntityRead;
+  readonly conflicts: readonly Conflict[];
+}
+
+async function readConflicts(
+  region: RegionClient,
+  ref: EntityRef,
+  flags: StateFlags,
+): Promise<EntityConflicts> {
+  const entity = await region.read(ref);
+  const conflicts: Conflict[] = [];
+  let after: string | undefined;
+  do {
+    const page = await region.conflicts({ ...ref, state: stateOf(flags), after });
+    conflicts.push(...page.conflicts);
+    after = page.next ?? undefined;
+  } while (after !== undefined);
+  return { entity, conflicts };
+}
+
+async function resolve(region: RegionClient, ref: EntityRef, flags: ResolveFlags) {
+  const type = await describeType(region, ref.type);
+  if (type === undefined) throw usage(`there is no entity type ${ref.type}`);
+  const { entity, conflicts } = await readConflicts(region, ref, flags);
+  const observed = bareVersion(flags.observed);
+  if (entity.version !== observed)
+    throw new CommandFailed(
+      exitCodes.rejected,
+      'the entity has another version than --observed; run atoll conflicts show again',
+    );
+  const { conflict, side } = chooseSide(conflicts, flags);
+  const plan = restoreSide(type, conflict, side, entity);
+  if ('reason' in plan) throw new CommandFailed(exitCodes.rejected, plan.reason);
+  const options = { ifMatch: observed, mutationId: plan.mutationId ?? newMutationId(region.region) };
+  const written = await (plan.kind === 'delete'
+    ? region.remove(ref, options)
+    : region.change(ref, { operations: plan.operations, observed }, options));
+  return { ...written, left: plan.left };
+}
+
+function chooseSide(conflicts: readonly Conflict[], flags: ResolveFlags) {
+  const { keep, field } = flags;
+  const found = conflicts
+    .filter((conflict) => field === undefined || placeText(conflict) === field)
+    .flatMap((conflict) =>
+      conflict.sides.filter(({ dot }) => dot === keep).map((side) => ({ conflict, side })),
+    );
+  const places = new Set(found.map(({ conflict }) => placeText(conflict)));
+  if (places.size > 1)
+    throw usage(`${keep} is in several conflicts; add --field with one of ${[...places].join(', ')}`);
+  if (found[0] === undefined)
+    throw usage(
+      `${keep} is no side of the ${stateOf(flags)} conflicts there; atoll conflicts show lists the sides`,
+    );
+  return found[0];
+}
+
+function conflictTable(conflicts: readonly Conflict[], { past }: StateFlags) {
   return {
-    columns: ['detected', 'conflict', 'entity', 'field', 'kept', 'lost', 'resolved by'],
+    columns: ['entity', 'field', 'kept', 'lost', ...(past === true ? ['met by'] : [])],
     rows: conflicts.map((conflict) => {
-      const { id, type, entityId, field, resolvedBy, detectedMillis } = conflict;
-      const sides = (isLost: boolean): string =>
-        sidesOf(conflict)
-          .filter(({ kept }) => (kept === false) === isLost)
-          .map((side) => `${side.region}: ${changeText(side)}`)
+      const { type, entityId, metBy } = conflict;
+      const sides = (isKept: boolean): string =>
+        conflict.sides
+          .filter(({ kept }) => kept === isKept)
+          .map((side) => `${side.region}: ${changeText(conflict, side)}`)
           .join('; ');
-      const entity = `${type}/${entityId}`;
-      const detected = new Date(detectedMillis).toISOString();
-      return [detected, id, entity, field, sides(false), sides(true), resolvedBy ?? ''];
+      return [
+        `${type}/${entityId}`,
+        placeText(conflict),
+        sides(true),
+        sides(false),
+        ...(metBy === null ? [] : [metBy]),
+      ];
     }),
   };
 }
 
 function summaryTable(fields: readonly ConflictCount[]) {
   return {
-    columns: ['type', 'field', 'decided by', 'entities', 'conflicts', 'newest'],
-    rows: fields.map(({ type, field, decision, entities, conflicts, newestMillis }) => [
-      ...[type, field, `a ${decision}`, String(entities), String(conflicts)],
-      new Date(newestMillis).toISOString(),
+    columns: ['type', 'field', 'decided by', 'entities', 'conflicts'],
+    rows: fields.map(({ type, field, decision, entities, conflicts }) => [
+      type,
+      field,
+      `a ${decision}`,
+      String(entities),
+      String(conflicts),
     ]),
   };
 }
 
+function showConflicts({ entity, conflicts }: EntityConflicts, flags: StateFlags, output: Output): void {
+  const { type, id, value, version } = entity;
+  output.say(`${type}/${id} ${value === null ? 'does not exist' : `is ${JSON.stringify(value)}`}`);
+  for (const conflict of conflicts) showConflict(conflict, output);
+  const options = `${flags.past === true ? '--past ' : ''}--observed ${version} --keep DOT`;
+  if (conflicts.length === 0) output.say(`no ${stateOf(flags)} conflicts`);
+  else output.say(`to write a side again, run atoll conflicts resolve with ${options}`);
+}
+
 function showConflict(conflict: Conflict, output: Output): void {
-  const { type, entityId, field, policy, resolvedBy, removed } = conflict;
-  output.say(`${type}/${entityId}, field ${field}, policy ${policy}`);
+  const { policy, sides, metBy, removed } = conflict;
+  output.say(
+    `field ${placeText(conflict)}, policy ${policy}, ${metBy === null ? 'open' : `met by ${metBy}`}`,
+  );
   output.table({
-    columns: ['', 'region', 'by', 'created', 'change', 'note'],
-    rows: sidesOf(conflict).map((side) => {
-      const { kept, region, caller, time, note } = side;
-      const outcome = kept === null ? 'by the custom policy' : kept ? 'kept' : 'lost';
-      const created = new Date(time.wallMillis).toISOString();
-      return [outcome, region, caller ?? 'region', created, changeText(side), note ?? ''];
-    }),
+    columns: ['', 'dot', 'region', 'by', 'created', 'change', 'note'],
+    rows: sides.map((side) => [
+      side.kept ? 'kept' : 'lost',
+      side.dot,
+      side.region,
+      side.caller ?? 'region',
+      new Date(side.time.wallMillis).toISOString(),
+      changeText(conflict, side),
+      side.note ?? '',
+    ]),
   });
   if (removed) output.say(`the delete removed ${JSON.stringify(removed)}`);
-  output.say(resolvedBy === null ? 'not resolved' : `resolved by ${resolvedBy}`);
 }
 
-/** What was kept comes first. */
-function sidesOf({ low, high }: Conflict): readonly ConflictSide[] {
-  return low.kept === false ? [high, low] : [low, high];
-}
-
-/** For example `{"value":"AUTUMN"}`. */
-function changeText({ change }: ConflictSide): string {
-  const { kind, changes } = (change ?? {}) as { readonly kind?: Json; readonly changes?: Json };
+/** For example `{"value":"AUTUMN"}`. In a conflict with a delete, each change follows its field. */
+function changeText(conflict: Conflict, { kind, changes }: ConflictSide): string {
   if (kind === 'delete') return 'delete';
-  return (Array.isArray(changes) ? changes : [change]).map((one) => JSON.stringify(one)).join(', ');
+  return changes
+    .map(({ field, change }) => `${field === conflict.field ? '' : `${field} `}${JSON.stringify(change)}`)
+    .join(', ');
 }

@@ -1,7 +1,13 @@
 import { Option, type Command } from 'commander';
 import { AtollError, newMutationId, NoResponse, RequestRejected } from '@atoll/client';
 import type { RegionClient, WriteOptions } from '@atoll/client/admin';
-import type { EntityRead, EntityTypeDescription, HistoryEntry, WriteResult } from '@atoll/api/types.js';
+import type {
+  ConflictPlace,
+  EntityRead,
+  EntityTypeDescription,
+  HistoryEntry,
+  WriteResult,
+} from '@atoll/api/types.js';
 import { exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 import {
@@ -187,7 +193,7 @@ export async function describeType(
   return (await region.types()).find(({ name }) => name === type);
 }
 
-export function writeOptions(
+function writeOptions(
   flags: Pick<
     ChangeFlags,
     'mutationId' | 'session' | 'ifMatch' | 'create' | 'acks' | 'maxWait' | 'consistency'
@@ -255,7 +261,7 @@ function showReads(reads: readonly (EntityRead | FailedRead)[], output: Output):
     const { region, value, version, conflicts, quarantined, stalenessMs } = read;
     const notes = [
       `version ${version}`,
-      ...(conflicts.length > 0 ? [`unresolved conflicts: ${conflicts.join(', ')}`] : []),
+      ...(conflicts.length > 0 ? [`open conflicts: ${conflicts.map(placeText).join(', ')}`] : []),
       ...(quarantined ? ['has quarantined events'] : []),
       ...(stalenessMs === null ? [] : [`at most ${stalenessMs} ms old`]),
     ];
@@ -279,7 +285,7 @@ function showHistory(entries: readonly HistoryEntry[], output: Output): void {
       entry.dot,
       new Date(entry.time.wallMillis).toISOString(),
       entry.caller ?? 'region',
-      entry.reason === null ? entry.state : `${entry.state} (${entry.reason})`,
+      mergedText(entry),
       Object.entries(entry.context)
         .map(([actor, seq]) => `${actor}:${seq}`)
         .join(' '),
@@ -288,4 +294,17 @@ function showHistory(entries: readonly HistoryEntry[], output: Output): void {
         : entry.changes.map((one) => `${one.field} ${JSON.stringify(one.change)}`).join(', '),
     ]),
   });
+}
+
+function mergedText({ state, reason, lost, met }: HistoryEntry): string {
+  return [
+    reason === null ? state : `${state} (${reason})`,
+    ...(lost ? ['lost'] : []),
+    ...(met.length > 0 ? [`met a conflict at ${met.map(placeText).join(', ')}`] : []),
+  ].join('; ');
+}
+
+/** For example `lines/tea`. */
+export function placeText({ field, path }: ConflictPlace): string {
+  return [field, ...path].join('/');
 }

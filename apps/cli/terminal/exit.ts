@@ -59,6 +59,7 @@ function exitCodeOfProblem({ code, retryable }: RequestRejected): ExitCode {
     case 'too_stale':
     case 'acks_incomplete':
       return exitCodes.notConverged;
+    case 'entity_damaged':
     case 'internal':
       return exitCodes.failedCheck;
     case 'invalid_request':

@@ -1,8 +1,8 @@
 import { batchChangesMax } from '@atoll/api/limits.js';
 import type { ListedEntity, Seen } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
-import { digestOf } from '@atoll/client/internal';
-import { describeLeft, preview } from './difference.js';
+import { digestOf, preview } from '@atoll/client/internal';
+import { describeLeft } from './difference.js';
 import { hasSeen, hasMissingEvents } from './history-gaps.js';
 import type { InputLine, RawLine } from './input-lines.js';
 import type { Outcome, Target, ValueWriter } from './value-writer.js';

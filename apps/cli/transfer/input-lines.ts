@@ -3,13 +3,14 @@ import { CsvError, parse } from 'csv-parse/sync';
 import { jsonDepthMax } from '@atoll/api/limits.js';
 import { entityId } from '@atoll/api/requests.js';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
+import { preview } from '@atoll/client/internal';
 import { scalarTypeOf, type ScalarType } from '@atoll/core/crdt/scalar-type.js';
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import { isExact, lossyNumbers } from '@atoll/core/encoding/lossy-numbers.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { nestingDepth } from '@atoll/core/encoding/text-limits.js';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
-import { describeLeft, preview } from './difference.js';
+import { describeLeft } from './difference.js';
 
 /** A line of the input. A row of CSV with quoted line breaks counts as one, and has the number of its first line. */
 export interface RawLine {

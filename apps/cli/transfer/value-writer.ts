@@ -9,8 +9,8 @@ import type {
 } from '@atoll/api/types.js';
 import { newMutationId, RequestRejected } from '@atoll/client';
 import type { CallOptions, RegionClient } from '@atoll/client/admin';
-import { backoffMillis, isAboutBody, retryRead } from '@atoll/client/internal';
-import { describeLeft, difference, hasSplice, type Difference, type LeftField } from './difference.js';
+import { backoffMillis, isAboutBody, retryRead, type LeftField } from '@atoll/client/internal';
+import { describeLeft, difference, hasSplice, type Difference } from './difference.js';
 
 /** An entity and the value that it should get. */
 export interface Target {

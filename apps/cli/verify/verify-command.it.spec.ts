@@ -82,7 +82,9 @@ afterAll(async () => {
   for (const database of Object.values(databases)) await database.drop();
 });
 
-async function atoll(...args: string[]): Promise<{ readonly code: number; readonly out: string }> {
+const atoll = (...args: string[]) => run('verify', ...args);
+
+async function run(...args: string[]): Promise<{ readonly code: number; readonly out: string }> {
   const result = { code: -1, out: '' };
   const print = (text: string): void => void (result.out += text);
   const cli = buildCli({
@@ -91,7 +93,7 @@ async function atoll(...args: string[]): Promise<{ readonly code: number; readon
     onExit: (code) => (result.code = code),
   });
   const endpoints = names.map((region) => `${region}=${urls[region]}`);
-  await cli.parseAsync(['verify', ...args, '--endpoint', ...endpoints], { from: 'user' });
+  await cli.parseAsync([...args, '--endpoint', ...endpoints], { from: 'user' });
   return result;
 }
 
@@ -207,6 +209,7 @@ it('names each kind of damage in Postgres under load, and repairs all but a poli
     const found = await findings();
     expect(ofOrder(found, false)).toEqual(expected);
     expect(new Set(Object.values(ofOrder(found, true)))).toEqual(new Set(['order']));
+    expect((await run('status')).out).toContain('The log of item/event-changed is damaged');
 
     expect(await completely('--deep', '--repair')).toMatchObject({
       code: exitCodes.failedCheck,
@@ -221,6 +224,7 @@ it('names each kind of damage in Postgres under load, and repairs all but a poli
     expect(await findings(), out).toEqual(
       Object.fromEntries(names.map((region) => [`${region} impure/a`, 'impure'])),
     );
+    expect((await run('status')).out).not.toContain('item/event-changed');
   } finally {
     isWriting = false;
     await Promise.all(load);

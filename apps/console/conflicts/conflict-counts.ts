@@ -11,9 +11,9 @@ async function readCounts(region: string): Promise<readonly ConflictCount[]> {
   return (await readOf<{ readonly fields: readonly ConflictCount[] }>(region, 'conflicts/summary')).fields;
 }
 
-/** Entities with conflicts that a user must decide. */
+/** Conflicts that a user must decide. */
 const countForUsers = (counts: readonly ConflictCount[]): number =>
-  counts.reduce((sum, { decision, entities }) => sum + (decision === 'user' ? entities : 0), 0);
+  counts.reduce((sum, { decision, conflicts }) => sum + (decision === 'user' ? conflicts : 0), 0);
 
 /** The open conflicts of each field, as each region counts them. */
 export class ConflictCounts extends RegionPoll<readonly ConflictCount[]> {
@@ -33,18 +33,11 @@ export class ConflictCounts extends RegionPoll<readonly ConflictCount[]> {
     this.regions.filter((region) => {
       const counts = this.answers.value.get(region);
       if (counts === undefined || this.failures.value.has(region)) return false;
-      return textOf(counts) !== textOf(this.shown.value);
+      return JSON.stringify(counts) !== JSON.stringify(this.shown.value);
     }),
   );
 
   constructor(regions: readonly string[]) {
     super(regions, readCounts, pauseMillis, restFactor);
   }
-}
-
-/** Without the times of detection, which are different in each region. */
-function textOf(counts: readonly ConflictCount[]): string {
-  return JSON.stringify(
-    counts.map(({ type, field, conflicts, entities }) => [type, field, conflicts, entities]),
-  );
 }

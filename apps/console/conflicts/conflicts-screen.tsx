@@ -1,25 +1,14 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
-import type { Conflict, ConflictCount, EntityTypeDescription } from '@atoll/api/types.js';
-import { readConflicts, readOf, RequestFailed } from '../console-client.js';
+import type { Conflict, EntityTypeDescription } from '@atoll/api/types.js';
 import { formatAge, formatCount, formatEntities, formatList, shorten } from '../format.js';
 import { useKeys } from '../keys.js';
-import { go, Link, pathTo } from '../navigation.js';
-import { Scrolling } from '../scrolling.js';
+import { go, Link, search } from '../navigation.js';
 import type { ConflictCounts } from './conflict-counts.js';
 import { ConflictList } from './conflict-list.js';
+import { ConflictTable } from './conflict-table.js';
 import { Decision } from './decision.js';
-import { LookThrough } from './look-through.js';
-import { Sides, Waiting } from './parts.js';
-import {
-  describeReason,
-  describeSide,
-  groupConflicts,
-  isDelete,
-  keyOf,
-  sidesOf,
-  type Subject,
-} from './subjects.js';
+import { addressOf, describePlace, describeSide, keyOf, placeIn, sidesOf } from './describe-conflict.js';
 
 export interface ConflictsScreenProps {
   readonly types: readonly EntityTypeDescription[];
@@ -29,7 +18,7 @@ export interface ConflictsScreenProps {
   readonly canWrite: boolean;
   /** Whether there is a screen on which visitors can make conflicts. */
   readonly hasPlay: boolean;
-  /** `/conflicts/<id of a conflict>`, or `/conflicts/<type>/<field>` to look through what a rule decided. */
+  /** `/conflicts/past`, or `/conflicts/<type>/<field>` for the open conflicts of a field. */
   readonly part: string;
   readonly field: string;
 }
@@ -58,10 +47,10 @@ export function ConflictsScreen(props: ConflictsScreenProps) {
   return (
     <main class="conflicts">
       <Missing counts={counts} source={source} />
-      {field === '' ? (
-        <ForUsers {...props} source={source} conflictId={part} />
+      {part === '' ? (
+        <ForUsers {...props} source={source} />
       ) : (
-        <LookThrough key={`${part} ${field}`} {...props} source={source} type={part} />
+        <Listed key={`${source} ${part} ${field}`} {...props} source={source} />
       )}
     </main>
   );
@@ -95,81 +84,53 @@ function Missing({ counts, source }: { readonly counts: ConflictCounts; readonly
   );
 }
 
-interface ForUsersProps extends ConflictsScreenProps {
+interface SourceProps extends ConflictsScreenProps {
+  /** The region that is read and written. */
   readonly source: string;
-  /** Empty: the newest one. */
-  readonly conflictId: string;
 }
 
-function ForUsers({ types, regions, counts, canWrite, hasPlay, source, conflictId }: ForUsersProps) {
+function ForUsers({ types, regions, counts, canWrite, hasPlay, source }: SourceProps) {
   const list = useMemo(() => new ConflictList(source, { decision: 'user' }), [source]);
-  /** What was decided on this screen, by subject. */
+  useEffect(() => void list.refresh(), [list, JSON.stringify(counts.shown.value)]);
+  /** What was decided on this screen, by conflict. */
   const decided = useSignal<ReadonlyMap<string, string>>(new Map());
-  /** A conflict that the address names, and the list does not have. */
-  const named = useSignal<Subject | undefined>(undefined);
-  const newest = Math.max(
-    0,
-    ...counts.shown.value.map((one) => (one.decision === 'user' ? one.newestMillis : 0)),
-  );
-  useEffect(() => void list.readNewest(), [list, newest]);
-  const subjects = list.subjects.value;
-  const isNamed = ({ conflicts }: Subject): boolean => conflicts.some(({ id }) => id === conflictId);
-  const listed = subjects?.find(isNamed);
-  useEffect(() => {
-    if (subjects === undefined || conflictId === '' || listed !== undefined) return;
-    readOf<Conflict>(source, `conflicts/${encodeURIComponent(conflictId)}`).then(
-      (conflict) => ([named.value] = groupConflicts([conflict])),
-      (error: unknown) => {
-        if (!(error instanceof RequestFailed)) throw error;
-        list.problem.value = error.message;
-      },
-    );
-  }, [conflictId, subjects === undefined, listed === undefined]);
-  const other = named.value !== undefined && isNamed(named.value) ? named.value : undefined;
-  const chosen = listed ?? (conflictId === '' ? subjects?.[0] : other);
-  const place = chosen === undefined ? -1 : (subjects?.indexOf(chosen) ?? -1);
-  const pathOf = (subject: Subject | undefined): string | undefined =>
-    subject && `/conflicts/${subject.conflicts[0].id}`;
-  const [back, next] = [pathOf(subjects?.[place - 1]), pathOf(subjects?.[place + 1])];
+  const conflicts = list.conflicts.value;
+  const named = placeIn(search.value);
+  const chosen = named ?? conflicts?.[0];
+  const addresses = conflicts?.map(addressOf) ?? [];
+  const index = chosen === undefined ? -1 : addresses.indexOf(addressOf(chosen));
+  const [back, next] = [addresses[index - 1], addresses[index + 1]];
   useKeys({ j: () => next !== undefined && go(next), k: () => back !== undefined && go(back) });
-  if (subjects === undefined) return <Waiting problem={list.problem.value} />;
+  if (conflicts === undefined) return <Waiting problem={list.problem.value} />;
+  const listed = conflicts[index];
   const description = types.find(({ name }) => name === chosen?.type);
-  const open = subjects.filter((subject) => !decided.value.has(keyOf(subject))).length;
-  const count = list.next.value === null ? open : counts.forUsers.value;
   return (
     <>
       <h1 class="hidden">Conflicts</h1>
-      <div class={`with-list${conflictId === '' ? '' : ' one'}`}>
+      <div class={`with-list${named === undefined ? '' : ' one'}`}>
         <nav aria-label="For a user" class="subjects">
           <h2>
-            For a user <span class="note">{formatCount(count)}</span>
+            For a user <span class="note">{formatCount(counts.forUsers.value)}</span>
           </h2>
           <ul>
-            {subjects.map((subject) => (
-              <li key={keyOf(subject)}>
-                <Link href={pathOf(subject) ?? ''} isCurrent={subject === chosen}>
-                  <span>
-                    {subject.type}/{subject.id}
-                  </span>
-                  <time class="note" dateTime={new Date(subject.conflicts[0].detectedMillis).toISOString()}>
-                    {formatWhen(subject.conflicts[0].detectedMillis)}
-                  </time>
-                  <small>
-                    {shorten(decided.value.get(keyOf(subject)) ?? describeSubject(subject, regions))}
-                  </small>
+            {conflicts.map((conflict) => (
+              <li key={addressOf(conflict)}>
+                <Link href={addressOf(conflict)} isCurrent={conflict === listed}>
+                  <span>{`${conflict.type}/${conflict.entityId}`}</span>
+                  <small>{shorten(decided.value.get(keyOf(conflict)) ?? summarize(conflict, regions))}</small>
                 </Link>
               </li>
             ))}
           </ul>
-          {list.next.value !== null && (
-            <button type="button" onClick={() => void list.readMore()}>
-              More
-            </button>
-          )}
+          <ListEnd list={list} />
         </nav>
         <article>
-          {list.problem.value !== undefined && <p role="alert">{list.problem.value}</p>}
-          {subjects.length === 0 && conflictId === '' && (
+          {named !== undefined && (
+            <p class="to-list note">
+              <Link href="/conflicts">All conflicts</Link>
+            </p>
+          )}
+          {chosen === undefined && (
             <>
               <h2>Nothing waits for a user</h2>
               <p class="lead">
@@ -186,8 +147,8 @@ function ForUsers({ types, regions, counts, canWrite, hasPlay, source, conflictI
           )}
           {chosen !== undefined && description !== undefined && (
             <Decision
-              key={`${source} ${keyOf(chosen)}`}
-              subject={chosen}
+              key={`${source} ${listed ? keyOf(listed) : addressOf(chosen)}`}
+              place={chosen}
               source={source}
               regions={regions}
               description={description}
@@ -195,112 +156,114 @@ function ForUsers({ types, regions, counts, canWrite, hasPlay, source, conflictI
               back={back}
               next={next}
               onDecided={(text) => {
-                decided.value = new Map(decided.value).set(keyOf(chosen), `decided: ${text}`);
+                if (listed) decided.value = new Map(decided.value).set(keyOf(listed), `decided: ${text}`);
                 counts.refresh();
               }}
             />
           )}
         </article>
       </div>
-      <Rules counts={counts} source={source} />
+      <Others counts={counts} />
     </>
   );
 }
 
-function describeSubject(subject: Subject, regions: readonly string[]): string {
-  const { field } = subject;
-  const sides = sidesOf(subject, regions);
-  if (field === '*') {
-    return [
-      ...new Set(sides.map((side) => `${isDelete(side) ? 'deleted' : 'edited'} in ${side.region}`)),
-    ].join(', ');
-  }
-  return `${field}: ${sides.map((side) => describeSide(side, field)).join(' or ')}`;
+function summarize(conflict: Conflict, regions: readonly string[]): string {
+  const sides = sidesOf(conflict, regions);
+  if (conflict.field === '*')
+    return sides
+      .map(({ kind, region }) => `${kind === 'delete' ? 'deleted' : 'edited'} in ${region}`)
+      .join(', ');
+  const values = new Set(sides.map((side) => describeSide(side, conflict)));
+  return `${describePlace(conflict)}: ${[...values].join(' or ')}`;
 }
 
-/** The time of today, or the date. */
-function formatWhen(millis: number): string {
-  const [date = '', time = ''] = new Date(millis).toISOString().split('T');
-  return new Date().toISOString().startsWith(date) ? time.slice(0, 5) : date;
-}
+const nameOf = (type: string, field: string): string =>
+  `${type}: ${field === '*' ? 'edits lost to a delete' : field}`;
 
-/** Fields whose conflicts a rule decides. */
-function Rules({ counts, source }: { readonly counts: ConflictCounts; readonly source: string }) {
+/** Links to the conflicts that need no decision. */
+function Others({ counts }: { readonly counts: ConflictCounts }) {
   const fields = counts.shown.value.filter(({ decision }) => decision === 'rule');
-  if (fields.length === 0) return null;
-  const entities = fields.reduce((sum, one) => sum + one.entities, 0);
   return (
     <section class="rules" aria-label="Decided by a rule">
       <h2>Decided by a rule</h2>
-      <p class="note">{formatEntities(entities)}. Nothing to do, unless a rule is wrong</p>
-      <Scrolling name="Decided by a rule">
-        <table class="stacked">
-          <thead>
-            <tr>
-              {['Field', 'Entities', 'Newest', 'Kept', 'Lost', 'Why', ''].map((name) => (
-                <th key={name}>{name || <span class="hidden">All</span>}</th>
-              ))}
-            </tr>
-          </thead>
-          <tbody>
-            {fields.map((count) => (
-              <Rule
-                key={`${source} ${count.type} ${count.field}`}
-                count={count}
-                source={source}
-                regions={counts.regions}
-              />
-            ))}
-          </tbody>
-        </table>
-      </Scrolling>
+      <p class="note">
+        {fields.length === 0 ? 'No open conflicts.' : 'Nothing to do, unless you want a lost write back.'}
+      </p>
+      <ul>
+        {fields.map(({ type, field, entities }) => (
+          <li key={nameOf(type, field)}>
+            <Link href={`/conflicts/${encodeURIComponent(type)}/${encodeURIComponent(field)}`}>
+              {nameOf(type, field)}
+            </Link>{' '}
+            <span>{formatEntities(entities)}</span>
+          </li>
+        ))}
+      </ul>
+      <p class="note">
+        After a later write or a decision, a conflict is among the{' '}
+        <Link href="/conflicts/past">past conflicts</Link>.
+      </p>
     </section>
   );
 }
 
-interface RuleProps {
-  readonly count: ConflictCount;
-  readonly source: string;
-  readonly regions: readonly string[];
+/** The open conflicts of a field, or all past conflicts. */
+function Listed({ types, regions, counts, canWrite, source, part: type, field }: SourceProps) {
+  const isPast = field === '';
+  const list = useMemo(() => new ConflictList(source, isPast ? { state: 'past' } : { type, field }), []);
+  useEffect(() => void list.refresh(), [JSON.stringify(counts.shown.value)]);
+  const conflicts = list.conflicts.value;
+  if (conflicts === undefined) return <Waiting problem={list.problem.value} />;
+  const lead = isPast
+    ? 'A later write or a decision has followed them. Open an entity to see its present value, and to restore a lost write.'
+    : 'Regions wrote without seeing each other. Restoring a lost write is an ordinary change, and ends its conflict in every region.';
+  return (
+    <div class="wide">
+      <Link href="/conflicts">All conflicts</Link>
+      <header class="title">
+        <div>
+          <h1>{isPast ? 'Past conflicts' : nameOf(type, field)}</h1>
+          <p class="lead">{conflicts.length > 0 ? lead : `No ${isPast ? 'past' : 'open'} conflicts.`}</p>
+        </div>
+      </header>
+      {conflicts.length > 0 && (
+        <ConflictTable
+          conflicts={conflicts}
+          regions={regions}
+          source={source}
+          writable={canWrite && !isPast ? types.find(({ name }) => name === type) : undefined}
+          onRestored={() => counts.refresh()}
+        />
+      )}
+      <ListEnd list={list} />
+    </div>
+  );
 }
 
-/** A field, with its newest conflict as an example. */
-function Rule({ count, source, regions }: RuleProps) {
-  const { type, field, entities, newestMillis } = count;
-  const example = useSignal<Conflict | undefined>(undefined);
-  useEffect(() => {
-    let isShown = true;
-    readConflicts(source, { type, field, unresolved: true, limit: 1 }).then(
-      ({ conflicts: [newest] }) => {
-        if (isShown) example.value = newest;
-      },
-      (error: unknown) => {
-        // The numbers are still correct. The screen says which region does not answer.
-        if (!(error instanceof RequestFailed)) throw error;
-      },
-    );
-    return () => {
-      isShown = false;
-    };
-  }, [newestMillis]);
-  const newest = example.value;
+function ListEnd({ list }: { readonly list: ConflictList }) {
   return (
-    <tr>
-      <th scope="row">
-        {type}: {field === '*' ? 'deletes' : field}
-      </th>
-      <td data-label="Entities">{formatCount(entities)}</td>
-      <td data-label="Newest">
-        {newest && <Link href={pathTo(type, newest.entityId)}>{`${type}/${newest.entityId}`}</Link>}
-      </td>
-      <td data-label="Kept">{newest && <Sides conflict={newest} isKept regions={regions} />}</td>
-      <td data-label="Lost">{newest && <Sides conflict={newest} isKept={false} regions={regions} />}</td>
-      <td data-label="Why">{newest && describeReason(newest)}</td>
-      <td>
-        <Link href={`/conflicts/${encodeURIComponent(type)}/${encodeURIComponent(field)}`}>
-          Look through<span class="hidden"> {`${type}: ${field}`}</span>
-        </Link>
-      </td>
-    </tr>
+    <>
+      {list.next.value !== null && (
+        <button type="button" onClick={() => void list.readMore()}>
+          More
+        </button>
+      )}
+      {list.skipped.value.size > 0 && (
+        <p role="alert">
+          The conflicts of damaged entities are missing: {shorten(formatList(list.skipped.value))}.
+        </p>
+      )}
+      {list.problem.value !== undefined && <p role="alert">{list.problem.value}</p>}
+    </>
+  );
+}
+
+/** Before the first response, or instead of it. */
+function Waiting({ problem }: { readonly problem: string | undefined }) {
+  return (
+    <div class="wide" aria-busy={problem === undefined}>
+      {problem !== undefined && <p role="alert">{problem}</p>}
+    </div>
   );
 }

@@ -1,17 +1,16 @@
 import { useEffect, useMemo, useRef } from 'preact/hooks';
-import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
+import type { Conflict, EntityTypeDescription, Json } from '@atoll/api/types.js';
 import { scalarTypeOf } from '@atoll/core/crdt/scalar-type.js';
-import { callerName } from '../entities/conflict-table.js';
-import { formatFields, isObject } from '../entities/describe-change.js';
-import { formatList, shorten } from '../format.js';
+import { isObject } from '../entities/describe-change.js';
+import { callerName, formatList, formatMoment, shorten } from '../format.js';
 import { useKeys } from '../keys.js';
 import { LongText } from '../long-text.js';
 import { Link, pathTo } from '../navigation.js';
-import { DecisionView, onlySet, type Choice } from './decision-view.js';
-import { isDelete, type Subject } from './subjects.js';
+import { DecisionView, formatSet, type Choice } from './decision-view.js';
+import { describePlace, sidesOf, type EntityPlace } from './describe-conflict.js';
 
 interface DecisionProps {
-  readonly subject: Subject;
+  readonly place: EntityPlace;
   /** The region that is read and written. */
   readonly source: string;
   readonly regions: readonly string[];
@@ -25,35 +24,45 @@ interface DecisionProps {
 
 /** The changes that no rule can choose from, and a button for each. */
 export function Decision(props: DecisionProps) {
-  const { subject, source, regions, description, canWrite, back, next, onDecided } = props;
-  const { type, id, field } = subject;
-  const view = useMemo(() => new DecisionView(subject, source, regions, description), []);
-  const { decided } = view;
+  const { place, source, regions, description, canWrite, back, next, onDecided } = props;
+  const { type, entityId, field } = place;
+  const view = useMemo(() => new DecisionView(place, source, regions, description), []);
+  const decided = view.decided.value?.text;
   useEffect(() => {
-    if (decided.value !== undefined) onDecided(decided.value);
-  }, [decided.value]);
+    if (decided !== undefined) onDecided(decided);
+  }, [decided]);
   const choices = view.choices.value;
-  const decide = (choice: Choice): void => void view.decide(choice);
+  const decide = (choice: Pick<Choice, 'text' | 'restoration'>): void => void view.decide(choice);
   const numbered = choices.map((choice, index) => [String(index + 1), () => decide(choice)] as const);
   useKeys(canWrite ? Object.fromEntries(numbered) : {});
   const policy = description.fields[field]?.policy ?? null;
+  const entityLink = <Link href={pathTo(type, entityId)}>{`${type}/${entityId}`}</Link>;
+  const problem = view.problem.value !== '' && <p role="alert">{view.problem.value}</p>;
+  const loaded = view.loaded.value;
+  if (loaded === undefined) return <>{problem}</>;
+  if (loaded === null) {
+    return (
+      <>
+        <h2>This conflict is no longer open</h2>
+        <p class="lead">{entityLink} shows the present value and the past conflicts.</p>
+        {problem}
+      </>
+    );
+  }
   return (
     <>
-      <p class="to-list note">
-        <Link href="/conflicts">All conflicts</Link>
-      </p>
       <h2>
         {field === '*' ? 'Deleted or edited?' : `${shorten(choices.map(({ text }) => text).join(' or '))}?`}
       </h2>
       <p class="lead" role="status">
-        <Story view={view} subject={subject} />{' '}
-        {decided.value !== undefined ? (
-          <strong>Decided: {shorten(decided.value)}.</strong>
+        <Story conflict={loaded.conflict} regions={regions} />{' '}
+        {decided !== undefined ? (
+          <strong>Decided: {shorten(decided)}.</strong>
         ) : (
           field !== '*' && 'Until someone decides, readers get all values.'
         )}
       </p>
-      {view.problem.value !== undefined && <p role="alert">{view.problem.value}</p>}
+      {problem}
       {view.before.value !== undefined && (
         <Fork regions={regions} choices={choices}>
           {choices.length > 2 ? 'All' : 'Both'} had seen <strong>{shorten(view.before.value)}</strong>
@@ -67,14 +76,14 @@ export function Decision(props: DecisionProps) {
             aria-label={shorten(choice.text)}
           >
             <Origin choice={choice} />
-            {canWrite && (choice.change !== undefined || decided.value === choice.text) && (
+            {canWrite && (choice.restoration !== undefined || decided === choice.text) && (
               <button
                 type="button"
-                aria-pressed={decided.value === choice.text}
+                aria-pressed={decided === choice.text}
                 aria-keyshortcuts={String(index + 1)}
                 onClick={() => decide(choice)}
               >
-                {decided.value === choice.text ? 'Chosen' : shorten(choice.action)} <kbd>{index + 1}</kbd>
+                {decided === choice.text ? 'Chosen' : shorten(choice.action)} <kbd>{index + 1}</kbd>
               </button>
             )}
           </section>
@@ -99,41 +108,34 @@ export function Decision(props: DecisionProps) {
         {canWrite
           ? 'A decision is an ordinary change, and closes the conflict in every region. '
           : 'To decide, start the console with a token of the role write (ATOLL_TOKEN). '}
-        All values stay in the history of{' '}
-        <Link href={pathTo(type, id)}>
-          {type}/{id}
-        </Link>
-        .
+        All values stay in the history of {entityLink}.
       </p>
     </>
   );
 }
 
 /** What happened, in two sentences. */
-function Story({ view, subject }: { readonly view: DecisionView; readonly subject: Subject }) {
-  const { type, id, field } = subject;
-  const sides = view.sides.value;
-  const name = `${type}/${id}`;
+function Story({ conflict, regions }: { readonly conflict: Conflict; readonly regions: readonly string[] }) {
+  const { type, entityId, field, removed } = conflict;
+  const name = `${type}/${entityId}`;
+  const regionsOf = (wanted: 'update' | 'delete'): ReadonlySet<string> =>
+    new Set(sidesOf(conflict, regions).flatMap(({ kind, region }) => (kind === wanted ? [region] : [])));
+  const writers = regionsOf('update');
   if (field === '*') {
-    const regionsOf = (hasDeleted: boolean): string =>
-      formatList(new Set(sides.filter((side) => isDelete(side) === hasDeleted).map(({ region }) => region)));
-    const removed = view.removed.value;
     return (
       <>
-        {regionsOf(true)} deleted <strong>{name}</strong> while {regionsOf(false)} edited it. The edit brought
-        it back
-        {removed === null
-          ? '.'
-          : `, without what the delete removed: ${shorten(formatFields(onlySet(removed)))}.`}
+        {formatList(regionsOf('delete'))} deleted <strong>{name}</strong> while {formatList(writers)} edited
+        it. The edit brought it back
+        {removed && `, without what the delete removed: ${shorten(formatSet(removed))}`}.
       </>
     );
   }
-  const regions = [...new Set(sides.map(({ region }) => region))];
-  const others = regions.length > 2 ? 'the others' : 'the other';
+  const others = conflict.sides.length > 2 ? 'the others' : 'the other';
   return (
     <>
-      {regions.length > 1 ? `${formatList(regions)} set` : `Two clients in ${regions.join('')} set`}{' '}
-      <strong>{field}</strong> of {name} without seeing {others}.
+      {writers.size === 1 && 'Clients in '}
+      {formatList(writers)} set <strong>{shorten(describePlace(conflict))}</strong> of {name} without seeing{' '}
+      {others}.
     </>
   );
 }
@@ -143,7 +145,7 @@ function Origin({ choice: { side, text } }: { readonly choice: Choice }) {
     side === undefined
       ? []
       : [
-          ['Time', `${new Date(side.time.wallMillis).toISOString().slice(0, 19).replace('T', ' ')} UTC`],
+          ['Time', formatMoment(side.time.wallMillis)],
           ['By', callerName(side.caller)],
           ['Note', side.note],
         ];
@@ -197,7 +199,7 @@ function Fork({ regions, choices, children }: ForkProps) {
 interface OtherValueProps {
   readonly field: string;
   readonly policy: Json;
-  readonly onChoose: (choice: Choice) => void;
+  readonly onChoose: (choice: Pick<Choice, 'text' | 'restoration'>) => void;
 }
 
 /** A form for a new value, if the field has simple values. */
@@ -212,8 +214,8 @@ function OtherValue({ field, policy, onChoose }: OtherValueProps) {
       onSubmit={(event) => {
         event.preventDefault();
         const text = input.current?.value ?? '';
-        const change = [{ field, op: 'set', value: isNumber ? Number(text) : text }];
-        onChoose({ text, action: '', change, side: undefined });
+        const operations = [{ field, op: 'set', value: isNumber ? Number(text) : text }];
+        onChoose({ text, restoration: { kind: 'update', operations, left: [] } });
       }}
     >
       <label>

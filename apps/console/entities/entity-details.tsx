@@ -1,13 +1,13 @@
 import { useEffect, useMemo } from 'preact/hooks';
 import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
 import { ChangeDialog } from './change-dialog.js';
-import { callerName, ConflictTable } from './conflict-table.js';
 import { describeChange, formatValue, isObject, policyWords } from './describe-change.js';
 import { EntityView } from './entity-view.js';
 import { findDeletion, type Deletion } from './find-deletion.js';
 import { drawGraph, type GraphRow, type HistoryRow } from './merge-histories.js';
 import { commandToShow, commandToUndo } from './shell-commands.js';
-import { formatList, shorten } from '../format.js';
+import { ConflictTable } from '../conflicts/conflict-table.js';
+import { callerName, formatList, formatMoment, shorten } from '../format.js';
 import { LongText } from '../long-text.js';
 import { Scrolling } from '../scrolling.js';
 import { useIsLate } from '../use-is-late.js';
@@ -21,7 +21,7 @@ interface EntityDetailsProps {
   readonly canWrite: boolean;
 }
 
-/** One entity: its values in each region, what was merged, and its history. */
+/** One entity: its values in each region, its conflicts, and its history. */
 export function EntityDetails({ description, id, regions, canWrite }: EntityDetailsProps) {
   const type = description.name;
   const name = `${type}/${id}`;
@@ -91,7 +91,7 @@ export function EntityDetails({ description, id, regions, canWrite }: EntityDeta
         <Undo command={commandToUndo(view.entity, deletion.entry.time.wallMillis)} />
       )}
       {!isAbsent && <Values view={view} description={description} />}
-      {view.conflicts.value.length > 0 && <Merged view={view} />}
+      <Conflicts view={view} writable={canWrite ? description : undefined} />
       <History view={view} rows={rows} />
     </>
   );
@@ -263,13 +263,34 @@ function isOdd(text: string | undefined, texts: readonly string[]): boolean {
   return equal > 0 && equal <= texts.length / 2;
 }
 
-/** What concurrent changes became. */
-function Merged({ view }: { readonly view: EntityView }) {
+interface ConflictsProps {
+  readonly view: EntityView;
+  readonly writable: EntityTypeDescription | undefined;
+}
+
+/** While changes travel, regions list different conflicts. This shows the longest list. */
+function Conflicts({ view: { regions, answers, failures }, writable }: ConflictsProps) {
+  const countIn = (region: string): number =>
+    failures.value.has(region) ? -1 : (answers.value.get(region)?.conflicts.length ?? -1);
+  const [source = ''] = regions.toSorted((a, b) => countIn(b) - countIn(a));
+  const answer = answers.value.get(source);
+  if (answer === undefined || answer.conflicts.length === 0) return null;
   return (
     <section>
-      <h2>Merged</h2>
-      <p class="note">Regions had changed the same thing without seeing each other</p>
-      <ConflictTable conflicts={view.conflicts.value} regions={view.regions} />
+      <h2>Conflicts</h2>
+      <p class="note">Writes that had not seen each other, as {source} lists them</p>
+      <ConflictTable
+        conflicts={answer.conflicts}
+        regions={regions}
+        source={source}
+        writable={writable}
+        present={answer.entity}
+      />
+      {answer.hasMoreConflicts && (
+        <p class="note">
+          There are more. <code>atoll conflicts list</code> lists them.
+        </p>
+      )}
     </section>
   );
 }
@@ -318,6 +339,7 @@ function History({ view, rows }: { readonly view: EntityView; readonly rows: rea
                 </td>
                 <td>
                   <LongText text={describeEntry(entry)} />
+                  {entry.lost && <small class="lost"> lost to a delete or removal</small>}
                 </td>
                 <td>{callerName(entry.caller)}</td>
                 <td>
@@ -355,10 +377,6 @@ function History({ view, rows }: { readonly view: EntityView; readonly rows: rea
       )}
     </section>
   );
-}
-
-function formatMoment(moment: number | string): string {
-  return `${new Date(moment).toISOString().slice(0, 19).replace('T', ' at ')} UTC`;
 }
 
 /** With the date where it differs from that of the row above. */

@@ -1,5 +1,6 @@
 import { computed, signal } from '@preact/signals';
 import type { Conflict, EntityRef, HistoryEntry } from '@atoll/api/types.js';
+import { keyOf } from '../conflicts/describe-conflict.js';
 import {
   followChanges,
   readConflicts,
@@ -20,7 +21,9 @@ export interface RegionAnswer {
   readonly next: string | null;
   /** See `HistoryPage`. */
   readonly compactedUntil: string | null;
+  /** The open ones first. */
   readonly conflicts: readonly Conflict[];
+  readonly hasMoreConflicts: boolean;
 }
 
 const entriesPerPage = 50;
@@ -48,13 +51,6 @@ export class EntityView {
   readonly answers = signal<ReadonlyMap<string, RegionAnswer>>(new Map());
   /** Regions without an answer, with the reason. What they answered before stays. */
   readonly failures = signal<ReadonlyMap<string, string>>(new Map());
-  /** Newest first. While changes travel, each region can know conflicts and resolutions that others do not have. */
-  readonly conflicts = computed(() => {
-    const found = new Map<string, Conflict>();
-    for (const conflict of [...this.answers.value.values()].flatMap(({ conflicts }) => conflicts))
-      if (conflict.resolvedBy !== null || !found.has(conflict.id)) found.set(conflict.id, conflict);
-    return [...found.values()].toSorted((a, b) => b.detectedMillis - a.detectedMillis).slice(0, conflictsMax);
-  });
   readonly rows = computed(() =>
     mergeHistories(
       new Map(
@@ -133,10 +129,21 @@ export class EntityView {
       // One after another, so that a silent region holds only one of the six connections of the browser.
       const newest = await readHistory(region, this.entity, entriesPerPage);
       const entity = await readEntity(region, this.entity);
-      const { conflicts } = await readConflicts(region, { ...this.entity, limit: conflictsMax });
+      const open = await readConflicts(region, { ...this.entity, limit: conflictsMax });
+      const past = await readConflicts(region, { ...this.entity, state: 'past', limit: conflictsMax });
+      const all = [...open.conflicts, ...past.conflicts];
+      const keys = all.map(keyOf);
+      const conflicts = all.filter((conflict, index) => keys.indexOf(keyOf(conflict)) === index);
+      const hasMoreConflicts = open.next !== null || past.next !== null;
       return () => {
         const history = withOlder(newest, this.answers.value.get(region));
-        this.setAnswer(region, { entity, ...history, compactedUntil: newest.compactedUntil, conflicts });
+        this.setAnswer(region, {
+          entity,
+          ...history,
+          compactedUntil: newest.compactedUntil,
+          conflicts,
+          hasMoreConflicts,
+        });
       };
     };
     await this.attempt(region, request, this.responses.request(region));

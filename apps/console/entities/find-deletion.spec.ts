@@ -16,6 +16,9 @@ const event = (kind: HistoryEntry['kind'], wallMillis: number): HistoryEntry => 
   note: null,
   state: 'applied',
   reason: null,
+  met: [],
+  metOmitted: 0,
+  lost: false,
 });
 const answer = (region: string, value: JsonObject | null, ...entries: HistoryEntry[]) =>
   [region, { entity: { value, version: '' }, entries }] as const;

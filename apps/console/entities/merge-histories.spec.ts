@@ -18,6 +18,9 @@ function event(dot: string, wallMillis: number, context: Seen): HistoryEntry {
     note: null,
     state: 'applied',
     reason: null,
+    met: [],
+    metOmitted: 0,
+    lost: false,
   };
 }
 

@@ -30,7 +30,9 @@ export const newestFirst = (a: HistoryEntry, b: HistoryEntry): number =>
  */
 export function mergeHistories(histories: ReadonlyMap<string, RegionHistory>): readonly HistoryRow[] {
   const byDot = new Map<string, HistoryEntry>();
-  for (const { entries } of histories.values()) for (const entry of entries) byDot.set(entry.dot, entry);
+  // Only the regions that have the delete mark an edit as lost.
+  for (const { entries } of histories.values())
+    for (const entry of entries) if (!byDot.get(entry.dot)?.lost) byDot.set(entry.dot, entry);
   const ends = [...histories.values()].flatMap(({ entries, hasMore }) => (hasMore ? entries.slice(-1) : []));
   const end = ends.toSorted(newestFirst)[0];
   const shown = [...byDot.values()].filter((entry) => end === undefined || newestFirst(entry, end) <= 0);

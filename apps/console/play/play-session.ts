@@ -236,7 +236,7 @@ export class PlaySession {
       const replaced = replaces === 'agreed' ? await readStrong(region, entity, maxWaitMillis) : shown;
       const observed = replaces === undefined ? undefined : replaced?.version;
       const change = { operations, ...(observed !== undefined && { observed }) };
-      const { dot } = await changeEntity(region, entity, change, maxWaitMillis);
+      const { dot } = await changeEntity(region, entity, change, { maxWaitMillis });
       this.labels.set(dot, label);
       this.add(dot, region);
       this.hasStory.value ||= this.isStarted.value && (this.isCut.value || done !== undefined);

@@ -34,8 +34,9 @@ export interface ExampleClient {
     operation: FieldOperation,
   ): Promise<void>;
   remove(region: string, entity: EntityRef): Promise<WriteResult>;
-  /** The conflicts that a region has recorded for an entity. */
-  conflicts(region: string, entity: EntityRef): Promise<readonly Conflict[]>;
+  /** The conflicts that a region lists for an entity. */
+  conflicts(region: string, entity: EntityRef, state: 'open' | 'past'): Promise<readonly Conflict[]>;
+  /** Writes as a client that has observed all sides of an open conflict. */
   resolve(region: string, conflict: Conflict, operation: FieldOperation): Promise<WriteResult>;
 }
 

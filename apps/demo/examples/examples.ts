@@ -129,19 +129,18 @@ const profile: Example = {
   },
   show: (value) => showFields(value, 'name', 'city'),
   async expect(client, { healed: together }) {
-    const recorded = await Promise.all(
-      client.regions.map((region) => client.conflicts(region, profile.entity(client))),
+    const listed = await Promise.all(
+      client.regions.map((region) => client.conflicts(region, profile.entity(client), 'open')),
     );
-    const keepsLoser = recorded.every((conflicts) =>
-      conflicts.some(({ field, low, high }) => {
-        const changes = JSON.stringify([low.change, high.change]);
-        return field === 'name' && changes.includes('"Ada Byron"') && changes.includes('"Ada Lovelace"');
-      }),
+    const keepsLoser = listed.every((conflicts) =>
+      conflicts
+        .flatMap(({ sides }) => sides)
+        .some(({ kept, changes }) => !kept && JSON.stringify(changes).includes('"Ada Byron"')),
     );
     return [
       equalsEverywhere(together, 'name', 'Ada Lovelace'),
       equalsEverywhere(together, 'city', 'Turin'),
-      { what: 'every region has recorded the conflict with "Ada Byron"', holds: keepsLoser },
+      { what: 'every region lists "Ada Byron" as lost', holds: keepsLoser },
     ];
   },
 };
@@ -161,17 +160,15 @@ const meeting: Example = {
   },
   async afterHeal(client) {
     const ap = client.regions[2];
-    const [open] = await client.conflicts(ap, meeting.entity(client));
+    const [open] = await client.conflicts(ap, meeting.entity(client), 'open');
     if (open) await client.resolve(ap, open, { field: 'slot', op: 'set', value: '10:30' });
   },
   show: (value) => showFields(value, 'slot'),
   async expect(client, { healed: together, afterwards: decided = {} }) {
-    const recorded = await Promise.all(
-      client.regions.map((region) => client.conflicts(region, meeting.entity(client))),
-    );
-    const isResolved = recorded.every(
-      (conflicts) => conflicts.length > 0 && conflicts.every((one) => one.resolvedBy !== null),
-    );
+    const listed = (state: 'open' | 'past') =>
+      Promise.all(client.regions.map((region) => client.conflicts(region, meeting.entity(client), state)));
+    const [open, past] = [await listed('open'), await listed('past')];
+    const isResolved = open.flat().length === 0 && past.every((conflicts) => conflicts.length === 1);
     return [
       equalsEverywhere(together, 'slot', { siblings: ['10:00', '11:00'] }),
       equalsEverywhere(decided, 'slot', '10:30'),

@@ -181,23 +181,17 @@ function createExampleClient({ workload, runId, regions }: ExamplesContext): Exa
       recordWrite(workload, { process, sessionName: null, region: near, parts, mutationId, invoked, end });
       expectSuccess(end);
     },
-    async conflicts(region, { type, id }) {
-      const page = await retryRead(() => clientOf(workload, region).conflicts({ type, id, limit: 100 }));
+    async conflicts(region, { type, id }, state) {
+      const page = await retryRead(() => clientOf(workload, region).conflicts({ type, id, state }));
       return page.conflicts;
     },
-    async resolve(region, conflict, operation) {
-      const entity = { type: conflict.type, id: conflict.entityId };
-      const mutationId = newMutationId(region);
-      const invoked = workload.recorder.nanoseconds();
-      const end = await retryWrite(
-        [clientOf(workload, region)],
-        (client) => client.resolve(conflict.id, { operations: [operation] }, { mutationId }),
-        { timeoutMillis: workload.patienceMillis },
-      );
-      const parts = [partOf(entity, operation)];
-      const process = workload.nextProcess();
-      recordWrite(workload, { process, sessionName: null, region, parts, mutationId, invoked, end });
-      return expectSuccess(end);
+    async resolve(region, { type, entityId, version }, operation) {
+      const change = {
+        entity: { type, id: entityId },
+        operations: [operation],
+        ...(version !== null && { observed: version }),
+      };
+      return expectSuccess((await startClient(workload).change(region, change)).end);
     },
   };
 }

@@ -1,8 +1,6 @@
 import type { RegionClient } from '@atoll/client/admin';
 import type { HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
-import { rulesOf } from '@atoll/checkers/history/field-rules.js';
 import { totalsOf, totalsText } from '@atoll/checkers/workload/retail-plan.js';
-import atoll from './atoll.config.js';
 import type { ReplayedDocument } from './document-step.js';
 import type { ExampleResult } from '../examples/run-examples.js';
 import type { ReplayedLines } from './replay-step.js';
@@ -46,7 +44,7 @@ export async function checkTour(step: CheckStep): Promise<TourFindings> {
     converged: isConverged(evidence) && historyCheck.differences === 0,
     lostWrites: historyCheck.lostWrites,
     doubleApplied: historyCheck.doubleApplied,
-    conflicts: compareConflicts(evidence, rulesOf(atoll.entityTypes)),
+    conflicts: compareConflicts(evidence),
     retail: compareRetail(step, evidence),
     document: compareDocument(step.document, evidence),
     concurrency: {
@@ -125,7 +123,7 @@ function failuresOf(
   found: Omit<TourFindings, 'passed' | 'failures'>,
   { lines }: TourInput,
 ): readonly string[] {
-  const { conflicts: conflicts, retail, document, concurrency, retries, moves, historyCheck } = found;
+  const { conflicts, retail, document, concurrency, retries, moves, historyCheck } = found;
   const isLarge = lines.length >= linesForThresholds;
   const requirements: readonly (readonly [boolean, string])[] = [
     [found.converged, 'the regions have different values'],
@@ -134,9 +132,12 @@ function failuresOf(
     [historyCheck.phantoms === 0, `${historyCheck.phantoms} effects have no acknowledged write`],
     [historyCheck.checked.unknown === 0, `${historyCheck.checked.unknown} commands have an unknown outcome`],
     [historyCheck.checked.failed === 0, `${historyCheck.checked.failed} commands were rejected`],
-    [conflicts.sameInAllRegions, 'the regions recorded different conflicts'],
-    [conflicts.equalsOracle, 'the recorded conflicts differ from those that follow from the events'],
-    [!isLarge || conflicts.recorded >= conflictsMin, `only ${conflicts.recorded} conflicts were recorded`],
+    [conflicts.sameInAllRegions, 'the regions list different conflicts'],
+    [
+      conflicts.problems.length === 0,
+      `the conflicts do not fit the events, first in ${conflicts.problems[0]}`,
+    ],
+    [!isLarge || conflicts.listed >= conflictsMin, `only ${conflicts.listed} conflicts are listed`],
     [retail.linesReplayed === lines.length, `only ${retail.linesReplayed} lines were replayed`],
     [retail.totalsEqualSequentialPass, 'the totals differ from a sequential pass over the file'],
     [document.sameInAllRegions, 'the document differs between the regions'],

@@ -3,16 +3,7 @@ import type { TourReport } from './report.js';
 
 /** Prints the report as text. */
 export function printReport(report: TourReport, output: Output): void {
-  const {
-    conflicts: conflicts,
-    retail,
-    document,
-    concurrency,
-    retries,
-    moves,
-    partitionSeconds,
-    historyCheck,
-  } = report;
+  const { conflicts, retail, document, concurrency, retries, moves, partitionSeconds, historyCheck } = report;
   const choose = (holds: boolean, yes: string, no: string): string => (holds ? yes : no);
   output.say('\n== result');
   output.table(
@@ -22,9 +13,9 @@ export function printReport(report: TourReport, output: Output): void {
         ['all regions have the same values', choose(report.converged, 'yes', 'NO')],
         ['acknowledged writes lost', `${report.lostWrites} of ${historyCheck.checked.acknowledged}`],
         ['commands applied twice', String(report.doubleApplied)],
-        ['conflicts recorded', String(conflicts.recorded)],
+        ['conflicts, open and past', String(conflicts.listed)],
         ['  equal in all regions', choose(conflicts.sameInAllRegions, 'yes', 'NO')],
-        ['  equal to those that follow from the events', choose(conflicts.equalsOracle, 'yes', 'NO')],
+        ['  account for every write that lost a merge', choose(conflicts.problems.length === 0, 'yes', 'NO')],
         ['lines replayed', `${retail.linesReplayed}, ${retail.commandsPerSecond} commands a second`],
         ['  totals equal to a sequential pass', choose(retail.totalsEqualSequentialPass, 'yes', 'NO')],
         [

@@ -1,11 +1,11 @@
+import assert from 'node:assert';
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { RegionClient } from '@atoll/client/admin';
 import { shownEverywhere } from '@atoll/client/internal';
 import type { Conflict, ListedEntity } from '@atoll/api/types.js';
 import { concurrencyOf, type Concurrency } from '@atoll/checkers/history/concurrency.js';
-import { conflictKey, conflictsByDefinition } from '@atoll/checkers/history/conflict-oracle.js';
-import type { FieldRules } from '@atoll/checkers/history/field-rules.js';
+import { checkConflicts } from '@atoll/checkers/history/check-conflicts.js';
 import type { HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
 import { checkRun, valueKey } from '@atoll/checkers/history/check-run.js';
 import type { RunResult } from '@atoll/checkers/history/run-result.js';
@@ -19,6 +19,8 @@ import {
   touchedBy,
   type LoggedHistory,
 } from '@atoll/checkers/workload/evidence.js';
+import atoll from './atoll.config.js';
+import type { TourReport } from './report.js';
 
 /** The final state of one region. */
 export interface RegionEvidence {
@@ -61,38 +63,25 @@ export function checkWrites(
   });
 }
 
-export interface ConflictComparison {
-  readonly recorded: number;
-  readonly equalsOracle: boolean;
-  readonly sameInAllRegions: boolean;
-}
-
-/** Compares the recorded conflicts of each region with those that follow from the events of the first region. */
-export function compareConflicts(evidence: readonly RegionEvidence[], rules: FieldRules): ConflictComparison {
-  const [first] = evidence;
-  const touched = new Set(first?.histories.map(({ entity }) => `${entity.type}\n${entity.id}`));
-  const expected = new Map(
-    (first?.histories ?? []).flatMap((history) => [...conflictsByDefinition(historyEvents(history), rules)]),
-  );
-  const recorded = evidence.map(({ conflicts }) =>
-    conflicts
-      .filter(({ type, entityId }) => touched.has(`${type}\n${entityId}`))
-      .map((conflict) => ({ id: conflict.id, key: keyOf(conflict), resolvedBy: conflict.resolvedBy })),
-  );
-  const idsOf = (index: number): readonly string[] => (recorded[index] ?? []).map(({ id }) => id).toSorted();
+/** Checks the conflicts of the first region against its histories, and compares them with those of the other regions. */
+export function compareConflicts(evidence: readonly RegionEvidence[]): TourReport['conflicts'] {
+  const histories = evidence[0]?.histories ?? [];
+  const [first = [], ...others] = evidence.map(({ conflicts }) => {
+    const byEntity = Map.groupBy(conflicts, ({ type, entityId }) => `${type}/${entityId}`);
+    return histories.map(({ entity }) => byEntity.get(`${entity.type}/${entity.id}`) ?? []);
+  });
+  const problems = histories.flatMap((history, index) => {
+    const { entity } = history;
+    const type = atoll.entityTypes.get(entity.type);
+    assert(type !== undefined, 'the tour writes only its own types');
+    const found = checkConflicts(type, historyEvents(history), first[index] ?? []);
+    return found.map((problem) => `${entity.type}/${entity.id}: ${problem}`);
+  });
   return {
-    recorded: recorded[0]?.length ?? 0,
-    equalsOracle: recorded.every(
-      (own) =>
-        own.length === expected.size &&
-        own.every(({ key, resolvedBy }) => expected.get(key)?.resolvedBy === resolvedBy),
-    ),
-    sameInAllRegions: recorded.every((_, index) => isDeepStrictEqual(idsOf(index), idsOf(0))),
+    listed: first.flat().length,
+    sameInAllRegions: others.every((other) => isDeepStrictEqual(other, first)),
+    problems,
   };
-}
-
-function keyOf({ type, entityId, field, low, high }: Conflict): string {
-  return conflictKey({ type, id: entityId, field, low: low.dot, high: high.dot });
 }
 
 /** Whether all regions have the same values and the same events. */

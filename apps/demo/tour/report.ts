@@ -31,9 +31,10 @@ export interface TourReport extends TourRun {
   readonly lostWrites: number;
   readonly doubleApplied: number;
   readonly conflicts: {
-    readonly recorded: number;
-    /** Every region has recorded exactly the conflicts that an independent definition finds in the events. */
-    readonly equalsOracle: boolean;
+    /** Open and past ones. */
+    readonly listed: number;
+    /** Writes that were lost without a conflict, and conflicts that the events do not justify. */
+    readonly problems: readonly string[];
     readonly sameInAllRegions: boolean;
   };
   readonly retail: {

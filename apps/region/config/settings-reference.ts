@@ -47,7 +47,7 @@ one client. Operators have a reserve of their own. [ADR 0030](../internals/decis
 | --- | --- |
 | \`metrics\` | only read \`/metrics\`: for Prometheus |
 | \`read\` | also read and list entities, follow changes, read histories, conflicts and the state of writes |
-| \`write\` | also change and delete entities, and resolve conflicts |
+| \`write\` | also change and delete entities |
 | \`admin\` | also everything under \`/v1/admin\` |
 | \`observe\` | what \`read\` allows, and all reads under \`/v1/admin\`: for operators on call, and \`atoll console\` |
 

@@ -256,30 +256,6 @@ export class AtollGrpcController {
   }
 
   @GrpcMethod('Atoll')
-  getConflict({ id }: { readonly id: string }, metadata: Metadata, call: GrpcCall) {
-    return this.calls.unary(metadata, call, async () => {
-      const { body } = await this.api.conflict(validate(requests.conflictId, id, '/path/conflictId'));
-      return { body: conflictMessage(body) };
-    });
-  }
-
-  @GrpcMethod('Atoll')
-  resolveConflict(
-    { id, operations, observed, note }: Omit<ChangeMessage, 'type'>,
-    metadata: Metadata,
-    call: GrpcCall,
-  ) {
-    return this.calls.unary(metadata, call, async (context) => {
-      const body = admitBody(call, { operations: readOperations(operations, '/operations'), observed, note });
-      return this.api.resolve(
-        context,
-        validate(requests.conflictId, id, '/path/conflictId'),
-        validate(requests.resolveRequest, body),
-      );
-    });
-  }
-
-  @GrpcMethod('Atoll')
   getWrite(request: { readonly mutationId: string }, metadata: Metadata, call: GrpcCall) {
     return this.calls.unary(metadata, call, async (context) =>
       this.api.writeStatus(context, validate(requests.writeId, request.mutationId, '/path/mutationId')),

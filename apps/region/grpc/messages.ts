@@ -88,19 +88,26 @@ export function historyMessage({ entries, ...rest }: HistoryResponse): object {
     ...rest,
     entries: entries.map(({ changes, observed, ...entry }) => ({
       ...entry,
-      changes: changes.map(({ change, ...field }) => ({ ...field, changeJson: JSON.stringify(change) })),
+      changes: changes.map(changeMessage),
       observed: observed === null ? null : { seen: observed },
     })),
   };
 }
 
-export function conflictMessage({ low, high, removed, ...rest }: ConflictResponse): object {
-  const side = ({ change, ...about }: ConflictResponse['low']): object => ({
-    ...about,
-    changeJson: JSON.stringify(change),
-  });
-  const removedJson = removed ? { removedJson: JSON.stringify(removed) } : {};
-  return { ...rest, low: side(low), high: side(high), ...removedJson };
+function changeMessage({ change, ...field }: { readonly change: unknown }): object {
+  return { ...field, changeJson: JSON.stringify(change) };
+}
+
+export function conflictMessage({ sides, removed, ...rest }: ConflictResponse): object {
+  return {
+    ...rest,
+    sides: sides.map(({ changes, value, ...side }) => ({
+      ...side,
+      changes: changes.map(changeMessage),
+      valueJson: JSON.stringify(value),
+    })),
+    removedJson: JSON.stringify(removed),
+  };
 }
 
 /** Leaves out a value that clients with default limits cannot receive. They would fail at the same notification for ever. */

@@ -13,7 +13,6 @@ export const writeMethods: ReadonlySet<string> = new Set([
   'ChangeEntity',
   'PatchEntity',
   'DeleteEntity',
-  'ResolveConflict',
   'Batch',
   'Transact',
 ]);
@@ -34,7 +33,6 @@ export const methodRoles: ReadonlyMap<string, ClientRole> = new Map<string, Clie
   ['GetHistory', 'read'],
   ['ListConflicts', 'read'],
   ['SummarizeConflicts', 'read'],
-  ['GetConflict', 'read'],
   ['GetWrite', 'read'],
   ['CreateBarrier', 'read'],
   ['AwaitBarrier', 'read'],

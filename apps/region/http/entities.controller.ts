@@ -230,7 +230,14 @@ export class EntitiesController {
     response: responses.entity,
     headers: readHeaders,
     acceptsQuery: true,
-    errors: ['not_found', 'event_not_found', 'history_compacted', 'too_large', ...readErrors],
+    errors: [
+      'not_found',
+      'event_not_found',
+      'history_compacted',
+      'entity_damaged',
+      'too_large',
+      ...readErrors,
+    ],
   })
   getAt(
     @ValidHeaders() request: RequestContext,
@@ -248,7 +255,7 @@ export class EntitiesController {
     role: 'read',
     response: responses.history,
     acceptsQuery: true,
-    errors: ['unknown_type', 'page_of_other_region'],
+    errors: ['unknown_type', 'page_of_other_region', 'entity_quarantined', 'entity_damaged'],
   })
   history(
     @ValidHeaders() request: RequestContext,

@@ -63,7 +63,7 @@ export class WritesController {
       'State of a write in this region, by its mutation id; the roles observe and admin see the writes of all tokens',
     role: 'read',
     response: responses.writeStatus,
-    errors: ['write_not_found'],
+    errors: ['write_not_found', 'entity_quarantined', 'entity_damaged'],
   })
   get(@ValidHeaders() request: RequestContext, @ValidPath('mutationId', writeId) id: string) {
     return this.api.writeStatus(request, id);

@@ -16,7 +16,7 @@ import type { ChangeStamp } from '@atoll/core/entity/period-changes.js';
 import { isRemovedType, removedValues, shownChange, shownValue } from '@atoll/core/entity/removed-fields.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
-import type { EntityRef } from '@atoll/core/events/event.js';
+import type { EntityRef, FieldChange } from '@atoll/core/events/event.js';
 import type { ChangedEntity } from '@atoll/engine/ports/point-in-time.js';
 import {
   TooStale,
@@ -38,7 +38,7 @@ import type { RequestContext } from './request-context.js';
 import { encodeVersion, epochField, vectorObject, type Result } from './result.js';
 import type { ApiContext } from './api-context.js';
 import { inCanonicalOrder } from './canonical-order.js';
-import { nextInRegion, readPlace } from './region-pages.js';
+import { nextInRegion, readArrival } from './region-pages.js';
 
 export function entityOperations(context: ApiContext) {
   const { service, region } = context;
@@ -141,8 +141,7 @@ export function entityOperations(context: ApiContext) {
       { limit, after }: HistoryQuery,
     ): Promise<Result<HistoryResponse>> {
       const type = assertType(context, ref.type);
-      const [place] = after === undefined ? [] : readPlace(region, after, /^(\d{1,15})$/);
-      const before = place === undefined ? {} : { before: Number(place) };
+      const before = after === undefined ? {} : { before: readArrival(region, after) };
       const entries = await service.history(ref, { limit, bytesMax: pageBytesMax, ...before });
       const bytes = entries.reduce((sum, entry) => sum + entry.bytes, 0);
       const isLast = entries.length < limit && bytes < pageBytesMax;
@@ -198,7 +197,7 @@ async function waitForSession(
 }
 
 /** The types that some release declares. */
-export function shownTypes({ types }: Pick<ApiContext, 'types'>): readonly EntityType[] {
+function shownTypes({ types }: Pick<ApiContext, 'types'>): readonly EntityType[] {
   return [...types.values()].filter((type) => !isRemovedType(type));
 }
 
@@ -229,6 +228,17 @@ export function valueForClients(
   if (value === undefined) return null;
   const type = types.get(entity.type);
   return inCanonicalOrder(type ? shownValue(type, value) : value);
+}
+
+/** The changes of an event in a response, without removed fields and properties. */
+export function changesForClients(
+  type: EntityType | undefined,
+  changes: readonly FieldChange[],
+): FieldChange[] {
+  return changes.flatMap(({ field, policyVersion, change }) => {
+    const shown = shownChange(type, field, change);
+    return shown === undefined ? [] : [{ field, policyVersion, change: inCanonicalOrder(shown) }];
+  });
 }
 
 function readOptions({ level, session, maxWaitMillis }: RequestContext): ReadOptions {
@@ -299,13 +309,13 @@ function textDifferences(
 }
 
 function listedEntity(context: ApiContext, outcome: ReadOutcome): ListedEntity {
-  const { entity, value, seen, openConflicts, quarantined, stalenessMillis: stalenessMs } = outcome;
+  const { entity, value, seen, conflicts, quarantined, stalenessMillis: stalenessMs } = outcome;
   return {
     ...entity,
     value: valueForClients(context, entity, value),
     version: encodeVersion(seen),
     seen: vectorObject(seen),
-    conflicts: [...openConflicts],
+    conflicts: conflicts.map(({ field, path }) => ({ field, path: [...path] })),
     ...(outcome.erasures && { erasureVersion: encodeVersion(outcome.erasures) }),
     quarantined,
     stalenessMs,
@@ -376,22 +386,28 @@ function notFound(outcome: ReadOutcome, session: string, absence?: string): Oper
 
 function historyEntry(
   type: EntityType,
-  { event, hash, bytes, state, reason }: HistoryEntry,
+  { event, hash, bytes, state, reason, lost }: HistoryEntry,
 ): HistoryResponse['entries'][number] {
   return {
     dot: formatDot(event.dot, event.shard),
     origin: regionOf(event.dot.actor),
     kind: event.erasure === undefined ? event.kind : 'erase',
-    changes: event.changes.flatMap(({ field, policyVersion, change }) => {
-      const shown = shownChange(type, field, change);
-      return shown === undefined ? [] : [{ field, policyVersion, change: inCanonicalOrder(shown) }];
-    }),
+    changes: changesForClients(type, event.changes),
     context: vectorObject(event.context),
     observed: event.observed === undefined ? null : vectorObject(event.observed),
     time: { wallMillis: event.time.wallMillis, counter: event.time.counter },
     schemaVersion: event.schemaVersion,
     mutationId: event.mutation.id,
-    resolves: [...(event.resolves ?? [])],
+    met: (event.met ?? [])
+      .filter(({ field }) => !type.fields.get(field)?.isRemoved)
+      .map((conflict) => ({
+        field: conflict.field,
+        path: [...conflict.path],
+        kept: conflict.kept.map((dot) => formatDot(dot, event.shard)),
+        lost: conflict.lost.map((dot) => formatDot(dot, event.shard)),
+      })),
+    metOmitted: event.metOmitted ?? 0,
+    lost,
     hash,
     prev: event.prev,
     bytes,

@@ -9,12 +9,10 @@ export function nextInRegion(region: string, place: string): string {
 }
 
 /** The place in this region's list. @throws OperatingError invalid_request, page_of_other_region */
-export function readPlace(region: string, after: string, pattern: RegExp): readonly string[] {
-  const [, from, place = ''] = /^([^.]+)\.(.+)$/s.exec(after) ?? [];
-  const parts = pattern.exec(place);
-  if (from === undefined || parts === null)
-    throw rejection('invalid_request', 'It must be the `next` of a page.');
-  if (from === region) return parts.slice(1);
+export function readArrival(region: string, after: string): number {
+  const [, from, arrival] = /^([^.]+)\.(\d{1,15})$/.exec(after) ?? [];
+  if (from === undefined) throw rejection('invalid_request', 'It must be the `next` of a page.');
+  if (from === region) return Number(arrival);
   const detail = `This is a page of the list in region ${from}. Region ${region} has another order.`;
   throw rejection('page_of_other_region', detail, { regions: [from] });
 }

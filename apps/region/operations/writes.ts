@@ -87,22 +87,6 @@ export function writeOperations(context: ApiContext) {
       return submitOne(request, { entity, kind: 'delete', operations: [] });
     },
 
-    async resolve(
-      request: RequestContext,
-      conflictId: string,
-      body: ChangeRequest,
-    ): Promise<Result<WriteResponse>> {
-      const conflict = await service.conflict(conflictId);
-      if (conflict === undefined)
-        throw new OperatingError('conflict_not_found', `There is no conflict '${conflictId}' here.`);
-      const command = { ...readChange(body), ...commandHeaders(request) };
-      const { maxWaitMillis, acks } = request;
-      const outcome = await service
-        .resolveConflict(conflictId, command, { maxWaitMillis, acks })
-        .catch(throwIncompleteWrite);
-      return writeResult(context, conflict.entity, outcome);
-    },
-
     /**
      * Submits all changes at once, so that they share commits. Changes of one entity keep their order. The session token of
      * the response covers all writes.

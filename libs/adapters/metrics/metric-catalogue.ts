@@ -79,19 +79,22 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     help: 'Streams that were stopped because two different events had the same sequence number',
     labels: ['actor'],
   },
-  conflicts_total: { help: 'Conflicts detected', labels: ['type', 'policy'] },
+  conflicts_total: {
+    help: 'Applied events that became a side of a conflict. Regions can count different numbers',
+    labels: ['type', 'policy'],
+  },
   duplicate_events_total: {
     help: 'Events that were ignored because another event of the same retried command counts',
     labels: [],
   },
   rebuilds_total: { help: 'Entities whose state was computed again from their log', labels: ['type'] },
   rebuild_events_read_total: {
-    help: 'Stored events that were read to compute an entity again or to find its conflicts',
+    help: 'Stored events that were read to compute an entity again',
     labels: ['type'],
   },
   events_compacted_total: { help: 'Events that a base snapshot has replaced', labels: ['type'] },
   log_gaps_total: {
-    help: 'Reads that missed an event which the region had stored and has not compacted: the database is damaged',
+    help: 'Reads that found a stored event or snapshot altered, or an event missing that was not compacted: the database is damaged',
     labels: [],
   },
   escrow_requests_total: {
@@ -109,6 +112,10 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
   shards_taken_over_total: { help: 'Shards that this process took over', labels: [] },
   commit_unknown_total: {
     help: 'Batches whose commit had an unknown outcome, which was then determined',
+    labels: [],
+  },
+  batches_repeated_total: {
+    help: 'Times that a batch was decided again in one shard, because data was missing or a history was too long',
     labels: [],
   },
   batches_split_total: {
@@ -173,7 +180,7 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     labels: [],
   },
   log_held_bytes: {
-    help: 'Estimated size of the events that retention cannot pass, by cause: `region`, `quarantine`, `policies`, `damage` or `database`',
+    help: 'Estimated size of the events that retention cannot pass, by cause: `region`, `quarantine`, `policies`, `damage`, `replay` or `database`',
     labels: ['cause'],
   },
   requests_in_flight: { help: 'Client requests in progress, over HTTP and gRPC', labels: [] },
@@ -191,11 +198,7 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     help: 'Shards of this process by the region that leads them for strong types. `none`: this region is in contact with no leader, so strong reads and writes fail here',
     labels: ['leader'],
   },
-  cache_bytes: { help: 'Memory of cached entities, with their events that are not stable', labels: [] },
-  cache_unstable_bytes: {
-    help: 'Memory of these events. It grows while a region is down, up to a limit',
-    labels: [],
-  },
+  cache_bytes: { help: 'Memory of cached entities', labels: [] },
   verification_differences: {
     help: 'Entities that the verifications of this region have found wrong, once for each region in which they are wrong',
     labels: ['cause'],

@@ -102,6 +102,8 @@ create table atoll.event (
   stored_at timestamptz not null default now(),
   shard smallint not null,
   actor smallint not null,
+  -- Whether the event names conflicts that it met (PROTOCOL §4).
+  has_met boolean not null default false,
   entity_type text collate "C" not null,
   entity_id text collate "C" not null,
   hash bytea not null,
@@ -111,6 +113,7 @@ create table atoll.event (
   primary key (shard, actor, seq)
 );
 create index event_entity on atoll.event (hashtextextended(entity_type || E'\\n' || entity_id, 0), actor, seq);
+create index event_met on atoll.event (entity_type, entity_id, actor, seq) where has_met;
 
 -- Per stream: the last event that is stored, with its hash, and the last that is applied.
 create table atoll.cursor (
@@ -196,34 +199,15 @@ create table atoll.entity (
   id text collate "C" not null,
   state bytea not null,
   value bytea,
+  -- The number of open conflicts per field, or null. An update that changes neither this nor the next column changes no index.
+  conflicts json,
+  -- Whether a user has to decide one of them.
+  needs_decision boolean not null default false,
   primary key (type, id)
 ) with (fillfactor = 70);
-
--- resolved_actor and resolved_seq are null while a place of the conflict is unresolved. resolutions has every place.
-create table atoll.conflict (
-  low_seq bigint not null,
-  high_seq bigint not null,
-  resolved_seq bigint,
-  detected_millis bigint not null,
-  shard smallint not null,
-  low_actor smallint not null,
-  high_actor smallint not null,
-  resolved_actor smallint,
-  id text collate "C" primary key,
-  entity_type text collate "C" not null,
-  entity_id text collate "C" not null,
-  field text not null,
-  policy text not null,
-  low_change json not null,
-  high_change json not null,
-  resolutions json not null
-);
-create index conflict_detected on atoll.conflict (detected_millis, id);
-create index conflict_detected_open on atoll.conflict (detected_millis, id) where resolved_seq is null;
-create index conflict_entity on atoll.conflict (entity_type, entity_id, detected_millis, id);
--- Counts and lists the open conflicts of a field. It includes the id of the entity, so that a count reads no rows.
-create index conflict_field_open on atoll.conflict (entity_type, field, detected_millis, id) include (entity_id)
-  where resolved_seq is null;
+-- The expression keeps the planner from using the primary key instead, which would read all entities of the type.
+create index entity_conflicts on atoll.entity ((type || ''), id) where conflicts is not null;
+create index entity_needs_decision on atoll.entity ((type || ''), id) where needs_decision;
 
 -- States of entities with a long history after their oldest events. They only save reads: the table can be emptied at
 -- any time.

@@ -1,14 +1,16 @@
-import { compareDots } from '@atoll/core/clocks/dot.js';
-import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityRef, EventBytes, StoredEvent } from '@atoll/core/events/event.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import {
   undecidedReason,
   type ArrivalPage,
-  type ArrivedEvent,
+  type ArrivedRow,
+  type EntityEventRange,
+  type RowOfRange,
   type EventRange,
 } from '@atoll/engine/ports/event-log.js';
-import { damagedEvent } from '@atoll/engine/ports/verification.js';
+import { damagedEvent, type EventRow, type PageSize } from '@atoll/engine/ports/verification.js';
+import { readDot } from './actors.js';
 import { writeInt8Array, writeTextArray } from './protocol/binary-array.js';
 import type { Connections } from './connections.js';
 import type { ParameterWriter, Row, Statement } from './protocol/binary-query.js';
@@ -16,9 +18,9 @@ import type { ParameterWriter, Row, Statement } from './protocol/binary-query.js
 /** The bytes of an event are canonical JSON in UTF-8. As a binary column they arrive as text. */
 const eventColumns = `event.bytes, encode(event.hash, 'hex')`;
 const eventBinaryColumns = [true, false];
-function readEvent([text, hash]: Row, entity?: EntityRef): StoredEvent {
+function readEvent([text, hash]: Row): StoredEvent {
   const event = decodeStoredEvent(text as string);
-  if (!event) throw damagedEvent(entity);
+  if (!event) throw damagedEvent();
   return { event, bytes: Buffer.from(text as string), hash: hash as string };
 }
 
@@ -47,56 +49,88 @@ export const isNotDiscarded = `not exists (
         select from atoll.discarded_event as discarded
         where discarded.shard = event.shard and discarded.actor = event.actor and discarded.seq = event.seq offset 0)`;
 
-export const isNotUndecided = `not exists (
+const isNotUndecided = `not exists (
         select from atoll.unapplied_event as unapplied
         where unapplied.shard = event.shard and unapplied.actor = event.actor and unapplied.seq = event.seq
           and unapplied.reason = '${undecidedReason}' offset 0)`;
 
+/** Bytes that are not UTF-8 arrive changed, and so do not have their hash either. */
+export function readEventRow(entity: EntityRef, actor: unknown, [text, hash, seq]: Row): EventRow {
+  return { dot: readDot(actor, seq), entity, bytes: Buffer.from(text as string), hash: hash as string };
+}
+
 /**
- * Reads one range of the index per actor, so that the cost does not depend on the length of the history. The limit also
- * keeps the planner from flattening the subquery, which would read all events of the entity.
+ * Reads one part of the index per range, so that the cost does not depend on the length of a history. The inner limit keeps the planner
+ * from flattening the subquery, so the rows are in the order of the ranges. The outer limit ends the loop, because nothing is sorted.
  */
-const readEntityEvents: Statement = {
-  name: 'atoll_entity_events',
+const readEntityEventRows: Statement = {
+  name: 'atoll_entity_event_rows',
   text: `
-    select event.* from (
-      select actor.id, coalesce(above.seq, 0) as seq
-      from atoll.actor left join unnest($4::text[], $5::int8[]) as above (name, seq) on above.name = actor.name
-    ) as seen
-    cross join lateral (
-      select ${eventColumns} from atoll.event
-      where ${isOfEntity} and event.actor = seen.id and event.seq > seen.seq
-        and ${isNotDiscarded} and ${isNotUndecided}
-      order by event.seq limit $6::int8
-    ) as event`,
-  binaryColumns: eventBinaryColumns,
+    select ${eventColumns}, event.seq, event.at
+    from (
+      select page.*, sum(octet_length(bytes)) over (rows unbounded preceding) - octet_length(bytes) as before
+      from (
+        select event.*, wanted.at
+        from unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::int8[], $6::int8[], $7::int8[])
+          with ordinality as wanted (type, id, shard, actor, first_seq, last_seq, events_max, at)
+        cross join lateral (
+          select event.seq, event.bytes, event.hash from atoll.event
+          where hashtextextended(event.entity_type || E'\\n' || event.entity_id, 0)
+              = hashtextextended(wanted.type || E'\\n' || wanted.id, 0)
+            and event.entity_type = wanted.type and event.entity_id = wanted.id and event.shard + 0 = wanted.shard
+            and event.actor = (select actor.id from atoll.actor where actor.name = wanted.actor)
+            and event.seq between wanted.first_seq and wanted.last_seq
+            and ${isNotDiscarded} and ${isNotUndecided}
+          order by event.seq limit wanted.events_max
+        ) as event
+        limit $8::int8
+      ) as page
+    ) as event
+    where before = 0 or before < $9::int8`,
+  binaryColumns: [...eventBinaryColumns, false, false],
 };
 
-export async function entityEvents(
+export async function entityEventRows(
   connections: Connections,
-  entity: EntityRef,
-  shard: number,
-  above: VersionVector,
-  limitPerActor = Number.MAX_SAFE_INTEGER,
-): Promise<readonly StoredEvent[]> {
-  const rows = await connections.runBinary(readEntityEvents, [
-    ...parametersOfEntity(entity, shard),
-    (to) => writeTextArray(to, [...above.keys()]),
-    (to) => writeInt8Array(to, [...above.values()]),
-    (to) => to.int64(limitPerActor),
+  ranges: readonly EntityEventRange[],
+  size: PageSize,
+): Promise<readonly RowOfRange[]> {
+  const texts =
+    (of: (range: EntityEventRange) => string): ParameterWriter =>
+    (to) =>
+      writeTextArray(to, ranges.map(of));
+  const numbers =
+    (of: (range: EntityEventRange) => number): ParameterWriter =>
+    (to) =>
+      writeInt8Array(to, ranges.map(of));
+  const rows = await connections.runBinary(readEntityEventRows, [
+    texts(({ entity }) => entity.type),
+    texts(({ entity }) => entity.id),
+    numbers(({ shard }) => shard),
+    texts(({ actor }) => actor),
+    numbers(({ from }) => from),
+    numbers(({ to }) => to),
+    numbers(({ limit }) => Math.min(limit, size.limit)),
+    (to) => to.int64(size.limit),
+    (to) => to.int64(size.bytesMax),
   ]);
-  return rows.map((row) => readEvent(row, entity)).sort((a, b) => compareDots(a.event.dot, b.event.dot));
+  return rows.map((row) => {
+    const range = Number(row[3]) - 1;
+    const { entity, actor } = ranges[range] as EntityEventRange;
+    return { ...readEventRow(entity, actor, row), range };
+  });
 }
 
 const readEntityHistory: Statement = {
   name: 'atoll_entity_history',
   text: `
-    select ${eventColumns}, event.arrival
+    select ${eventColumns}, event.seq, event.arrival, (select name from atoll.actor where actor.id = event.actor)
     from (
       select page.*,
         sum(octet_length(bytes)) over (order by arrival desc rows unbounded preceding) - octet_length(bytes) as bytes_before
       from (
-        select event.arrival, event.bytes, event.hash from atoll.event where ${isOfEntity} and event.arrival < $5::int8
+        select event.arrival, event.actor, event.seq, event.bytes, event.hash from atoll.event
+        where ${isOfEntity} and event.arrival < $5::int8
           and not exists (
             select from unnest($7::text[], $8::int8[]) as above (name, seq) join atoll.actor using (name)
             where actor.id = event.actor and event.seq <= above.seq)
@@ -105,7 +139,7 @@ const readEntityHistory: Statement = {
     ) as event
     where bytes_before = 0 or bytes_before < $6::int8
     order by event.arrival desc`,
-  binaryColumns: [...eventBinaryColumns, false],
+  binaryColumns: [...eventBinaryColumns, false, false, false],
 };
 
 export async function entityHistory(
@@ -114,7 +148,7 @@ export async function entityHistory(
   shard: number,
   { limit, before = Number.MAX_SAFE_INTEGER, bytesMax = Number.MAX_SAFE_INTEGER }: ArrivalPage,
   above = emptyVector,
-): Promise<readonly ArrivedEvent[]> {
+): Promise<readonly ArrivedRow[]> {
   const rows = await connections.runBinary(readEntityHistory, [
     ...parametersOfEntity(entity, shard),
     (to) => to.int64(limit),
@@ -123,7 +157,7 @@ export async function entityHistory(
     (to) => writeTextArray(to, [...above.keys()]),
     (to) => writeInt8Array(to, [...above.values()]),
   ]);
-  return rows.map((row) => ({ ...readEvent(row, entity), arrival: Number(row[2]) }));
+  return rows.map((row) => ({ ...readEventRow(entity, row[4], row), arrival: Number(row[3]) }));
 }
 
 function parametersOfEntity({ type, id }: EntityRef, shard: number): readonly ParameterWriter[] {
@@ -140,7 +174,7 @@ export function rangeStatement(name: string, columns: string, binaryColumns: rea
     from (
       select page.*, sum(octet_length(bytes)) over (order by seq rows unbounded preceding) - octet_length(bytes) as before
       from (
-        select event.seq, event.bytes, event.hash, event.proof, event.entity_type, event.entity_id from atoll.event
+        select event.seq, event.bytes, event.hash, event.proof, event.entity_type, event.entity_id, event.has_met from atoll.event
         where event.shard = $1::int2 and event.seq >= $3::int8
           and event.actor = (select actor.id from atoll.actor where actor.name = $2)
         order by event.seq limit $4::int8

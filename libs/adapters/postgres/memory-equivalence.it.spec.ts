@@ -9,8 +9,8 @@ import {
   type ShardCommit,
 } from '@atoll/engine/ports/event-log.js';
 import {
+  allCarts,
   cart,
-  conflictRow,
   cursorRow,
   entityRow,
   longLeaseMillis,
@@ -19,12 +19,12 @@ import {
   plainEvent,
   processA,
   processB,
-  resolutionBy,
   storedEvent,
 } from '@atoll/test/contracts/event-log/fixtures.js';
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
+import type { EventRow } from '@atoll/engine/ports/verification.js';
 import { openPostgresEventLog } from './postgres-event-log.js';
 
 const shards = 2;
@@ -43,12 +43,12 @@ type Step = (log: EventLog, fences: ReadonlyMap<number, Fence>) => Promise<unkno
 const shard = fc.integer({ min: 0, max: shards - 1 });
 const processes = fc.constantFrom(processA, processB);
 const ownerEpoch = fc.integer({ min: 0, max: 4 });
+const actors = ['eu~a', 'us~b', 'us~B'];
 const dot = fc.record({
-  actor: fc.constantFrom('eu~a', 'us~b', 'us~B'),
+  actor: fc.constantFrom(...actors),
   seq: fc.integer({ min: 1, max: 12 }),
 });
 const entity = fc.constantFrom(cart('1'), cart('ä'), cart('😀'), { type: 'profile', id: '1' });
-const conflictId = fc.constantFrom('x', 'y', 'z');
 const key = (given: Dot): string => `${given.actor}:${given.seq}`;
 
 const ownership: fc.Arbitrary<Step> = fc.oneof(
@@ -110,21 +110,10 @@ const rows = fc
         selector: (given) => key(given.dot),
       },
     ),
-    conflicts: fc.uniqueArray(
-      fc.record({ id: conflictId, by: fc.option(dot), withdrawn: fc.boolean(), at: fc.nat(9) }),
-      {
-        maxLength: 2,
-        selector: (given) => given.id,
-      },
-    ),
-    resolved: fc.uniqueArray(fc.record({ id: conflictId, by: fc.option(dot) }), {
-      maxLength: 2,
-      selector: (given) => given.id,
-    }),
   })
   .map((given) => (fences: ReadonlyMap<number, Fence>): ShardCommit => {
     const fence = { ...fences.get(given.of)!, ...given.wrong };
-    // An entity and its conflicts belong to one shard, so their ids contain its number.
+    // An entity belongs to one shard, so its id contains the number of the shard.
     const shardNumber = given.of;
     const suffix = `@${shardNumber}`;
     const here = (ref: { type: string; id: string }): { type: string; id: string } => ({
@@ -136,11 +125,16 @@ const rows = fc
       lastSeq: fence.lastSeq + given.created,
       hybridFloorMillis: given.floor,
       events: given.events.map((event) =>
-        storedEvent({ dot: event.dot, entity: here(event.entity), shard: shardNumber }),
+        storedEvent({
+          dot: event.dot,
+          entity: here(event.entity),
+          shard: shardNumber,
+          hasMet: event.dot.seq % 2 === 0,
+        }),
       ),
       entities: given.entities.map(({ entity: ref, text, gone }) => {
         const row = entityRow(here(ref), shardNumber, JSON.stringify(text));
-        return gone ? { ...row, value: null } : row;
+        return gone ? { ...row, value: null, conflicts: '{"*":1}' } : row;
       }),
       cursors: given.cursors.map(({ actor, seq }) => cursorRow(actor, seq, seq - 1)),
       mutations: given.mutations.map(({ id, dot: of, groupIndex, born }) =>
@@ -163,15 +157,6 @@ const rows = fc
               }),
         })),
       newlyApplied: given.waits.filter((wait) => wait.settled).map((wait) => wait.dot),
-      conflicts: given.conflicts
-        .filter((conflict) => !conflict.withdrawn)
-        .map(({ id, by, at }) =>
-          conflictRow(id + suffix, { shard: shardNumber, resolutions: resolutionBy(by), detectedMillis: at }),
-        ),
-      withdrawnConflicts: given.conflicts.filter(({ withdrawn }) => withdrawn).map(({ id }) => id + suffix),
-      resolvedConflicts: given.resolved
-        .filter(({ id }) => !given.conflicts.some((conflict) => conflict.id === id))
-        .map(({ id, by }) => ({ id: id + suffix, resolutions: resolutionBy(by) })),
     });
   });
 
@@ -219,29 +204,40 @@ async function everything(log: EventLog): Promise<unknown> {
       (list) => list,
     ),
     streams: await Promise.all(
-      ['eu~a', 'us~b', 'us~B'].map(async (actor) =>
+      actors.map(async (actor) =>
         (await log.range({ shard: 0, actor, from: 3, limit: 5, bytesMax: 900 })).map(plainEvent),
       ),
     ),
     events: await Promise.all(
       refs.map(async ({ of, ref }) =>
-        (await log.entityEvents(ref, of, new Map([['us~b', 4]]))).map(plainEvent),
+        (
+          await log.entityEventRows(
+            actors.map((actor) => ({ entity: ref, shard: of, actor, from: 2, to: 99, limit: 3 })),
+            { limit: 5, bytesMax: 1e6 },
+          )
+        ).map(plainRow),
       ),
     ),
     history: await Promise.all(
       refs.map(async ({ of, ref }) => {
         const first = await log.entityHistory(ref, of, { limit: 1 });
         const before = first[0]?.arrival ?? 1;
-        return [...first, ...(await log.entityHistory(ref, of, { limit: 3, before }))].map(plainEvent);
+        return [...first, ...(await log.entityHistory(ref, of, { limit: 3, before }))].map(plainRow);
       }),
     ),
     waiting: [await log.unapplied({ limit: 7 }), await log.unapplied({ entity: refs[0]!.ref, limit: 7 })],
     conflicts: [
-      await Promise.all(refs.map(({ ref }) => log.trackedConflicts(ref, new Map([['us~b', 2]])))),
-      await log.conflicts({ limit: 9 }),
-      await log.conflicts({ limit: 9, onlyUnresolved: true, after: { detectedMillis: 5, id: 'x' } }),
+      await Promise.all(refs.map(({ ref }) => log.dotsWithMet(ref, new Map([['us~b', 2]]), 3))),
+      await log.entitiesWithMet(allCarts),
+      await log.entitiesWithConflicts(allCarts),
+      await log.countConflicts(allCarts),
     ],
   };
+}
+
+/** Each adapter has its own numbers for the order of arrival. */
+function plainRow({ arrival: _arrival, ...row }: EventRow & { readonly arrival?: number }) {
+  return { ...row, bytes: Buffer.from(row.bytes).toString() };
 }
 
 test('Postgres and the in-memory event log return the same results', async () => {

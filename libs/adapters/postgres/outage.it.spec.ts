@@ -325,8 +325,8 @@ describe('long reads', () => {
     const log = await open({ readConnections: 2 });
     const fence = await owned(log);
     const holder = await administer();
-    await holder.query('begin; lock table atoll.conflict');
-    const reads = [1, 2, 3, 4].map(() => log.conflicts({ limit: 1 }));
+    await holder.query('begin; lock table atoll.watermark');
+    const reads = [1, 2, 3, 4].map(() => log.watermarks(0, [0]));
     await blocked(2);
     expect(await log.renew(processA, [{ shard: 0, ownerEpoch: 1 }], longLeaseMillis)).toEqual([]);
     expect(await log.commit([part(fence)])).toEqual({ fenced: [] });
@@ -374,7 +374,7 @@ describe('a restart of Postgres after a crash', () => {
     const reads = {
       queryIndex: () => log.queryIndex({ index, where: ['ann'], order: 'asc', limit: 1 }),
       listStates: () => log.listStates('cart', undefined, 1),
-      entityEvents: () => log.entityEvents(cart('0'), 0, new Map()),
+      entityEventRows: () => log.entityEventRows([], { limit: 1, bytesMax: 1 }),
       entityHistory: () => log.entityHistory(cart('0'), 0, { limit: 1 }),
     };
     for (const [name, read] of Object.entries(reads))

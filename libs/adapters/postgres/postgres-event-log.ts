@@ -362,8 +362,8 @@ export class PostgresEventLog implements EventLog {
 
   // Events
 
-  readonly entityEvents: EventLog['entityEvents'] = (...args) =>
-    mapErrors(this.serverCheck.trusted(eventReads.entityEvents(this.pools.reads, ...args)));
+  readonly entityEventRows: EventLog['entityEventRows'] = (...args) =>
+    mapErrors(this.serverCheck.trusted(eventReads.entityEventRows(this.pools.reads, ...args)));
   readonly checkpoint: EventLog['checkpoint'] = (entity) =>
     mapErrors(checkpoints.checkpoint(this.pools.reads, entity));
   readonly saveCheckpoint: EventLog['saveCheckpoint'] = (row) =>
@@ -410,8 +410,6 @@ export class PostgresEventLog implements EventLog {
     mapErrors(verificationRows.entityRows(this.pools.reads, ...args));
   readonly hasRows: EventLog['hasRows'] = (...args) =>
     mapErrors(verificationRows.hasRows(this.pools.reads, ...args));
-  readonly entityEventRows: EventLog['entityEventRows'] = (...args) =>
-    mapErrors(verificationRows.entityEventRows(this.pools.reads, ...args));
   readonly eventRows: EventLog['eventRows'] = (...args) =>
     mapErrors(verificationRows.eventRows(this.pools.reads, ...args));
   readonly verificationRecord: EventLog['verificationRecord'] = (...args) =>
@@ -425,16 +423,16 @@ export class PostgresEventLog implements EventLog {
 
   // Conflicts
 
+  readonly entitiesWithConflicts: EventLog['entitiesWithConflicts'] = (...args) =>
+    mapErrors(conflictReads.entitiesWithConflicts(this.pools.reads, ...args));
   readonly countConflicts: EventLog['countConflicts'] = (...args) =>
     mapErrors(conflictReads.countConflicts(this.pools.reads, ...args));
-  readonly conflicts: EventLog['conflicts'] = (query) =>
-    mapErrors(conflictReads.conflicts(this.pools.reads, query));
-  /** Batches wait for this read. */
-  readonly trackedConflicts: EventLog['trackedConflicts'] = (...args) =>
-    mapErrors(conflictReads.trackedConflicts(this.pools.brief, ...args));
-  readonly conflict: EventLog['conflict'] = (id) => mapErrors(conflictReads.conflict(this.pools.reads, id));
-  readonly openConflicts: EventLog['openConflicts'] = (...args) =>
-    mapErrors(conflictReads.openConflicts(this.pools.reads, ...args));
+  readonly entitiesWithMet: EventLog['entitiesWithMet'] = (...args) =>
+    mapErrors(conflictReads.entitiesWithMet(this.pools.reads, ...args));
+  readonly hasMet: EventLog['hasMet'] = (...args) =>
+    mapErrors(conflictReads.hasMet(this.pools.reads, ...args));
+  readonly dotsWithMet: EventLog['dotsWithMet'] = (...args) =>
+    mapErrors(conflictReads.dotsWithMet(this.pools.reads, ...args));
 
   // Kafka offsets
 

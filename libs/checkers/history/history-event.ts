@@ -1,3 +1,4 @@
+import type { HistoryEntry } from '@atoll/api/types.js';
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 
@@ -16,6 +17,7 @@ export interface HistoryEvent {
   readonly changes: readonly { readonly field: string; readonly change: Json }[];
   readonly context: Seen;
   readonly observed?: Seen;
+  readonly time: HistoryEntry['time'];
   readonly mutationId: string;
 }
 
@@ -53,7 +55,11 @@ function createdElsewhere({ mutationId, actor }: HistoryEvent): number {
   return birth?.[1] === regionOf(actor) ? 0 : 1;
 }
 
-export function compareEventDots(a: HistoryEvent, b: HistoryEvent): number {
+export function compareEventTimes(a: HistoryEvent, b: HistoryEvent): number {
+  return a.time.wallMillis - b.time.wallMillis || a.time.counter - b.time.counter || compareEventDots(a, b);
+}
+
+function compareEventDots(a: HistoryEvent, b: HistoryEvent): number {
   if (a.actor !== b.actor) return a.actor < b.actor ? -1 : 1;
   return a.seq - b.seq;
 }

@@ -90,14 +90,16 @@ export async function readHistories(
   });
 }
 
-/** All conflicts that a region has recorded. */
+/** The open and past conflicts that a region lists. */
 export async function readConflicts(client: RegionClient): Promise<readonly Conflict[]> {
   const conflicts: Conflict[] = [];
-  for (let after: string | undefined = ''; after !== undefined;) {
-    const query: ConflictQuery = { limit: historyPage, ...(after === '' ? {} : { after }) };
-    const page: ConflictPage = await retryRead(() => client.conflicts(query));
-    conflicts.push(...page.conflicts);
-    after = page.next ?? undefined;
+  for (const state of ['open', 'past'] as const) {
+    for (let after: string | null = ''; after !== null;) {
+      const query: ConflictQuery = { state, limit: historyPage, ...(after === '' ? {} : { after }) };
+      const page: ConflictPage = await retryRead(() => client.conflicts(query));
+      conflicts.push(...page.conflicts);
+      after = page.next;
+    }
   }
   return conflicts;
 }
@@ -121,7 +123,7 @@ function effective(entries: readonly HistoryEntry[]): readonly HistoryEntry[] {
 export function historyEvents({ entity, entries }: LoggedHistory): readonly HistoryEvent[] {
   return effective(entries).map((entry) => {
     const [actor = '', , seq = ''] = entry.dot.split(':');
-    const { dot, kind, changes, context, observed, mutationId } = entry;
+    const { dot, kind, changes, context, observed, time, mutationId } = entry;
     return {
       ...entity,
       actor,
@@ -130,6 +132,7 @@ export function historyEvents({ entity, entries }: LoggedHistory): readonly Hist
       kind: kind === 'erase' ? 'delete' : kind,
       changes,
       context,
+      time,
       mutationId,
       ...(observed === null ? {} : { observed }),
     };

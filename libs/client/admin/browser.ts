@@ -4,3 +4,4 @@ export * from './health.js';
 export * from './unfinished-operations.js';
 export { handOverAll } from './hand-over-all.js';
 export * from './verify.js';
+export * from '../restore/restore-side.js';

@@ -194,7 +194,8 @@ export function deploymentProblemOf(
   region: string,
   { subject, problem, remedy }: Topology['problems'][number],
 ): HealthProblem {
-  return stateOf(`${region} reports for ${subject}: ${problem}`, 'atoll-deployment-problem', remedy);
+  const runbook = subject === 'log' ? 'entity-damaged' : 'atoll-deployment-problem';
+  return stateOf(`${region} reports for ${subject}: ${problem}`, runbook, remedy);
 }
 
 /** What keeps a region from applying the events of another region: its version of Atoll, or its schema. */

@@ -9,7 +9,7 @@
  *
  * All functions are pure. The names in backticks before comments are those of the rules in ADR 0034.
  */
-import type { EntityRef, FieldOperation, Json, JsonObject, Seen } from '@atoll/api/types.js';
+import type { ConflictPlace, EntityRef, FieldOperation, Json, JsonObject, Seen } from '@atoll/api/types.js';
 import { preview, targetOf, valueAt } from './preview.js';
 import { covers } from './values.js';
 import type { FieldDescriptions, ListRow, SyncChange } from './wire.js';
@@ -60,7 +60,7 @@ export interface EntityRecord extends EntityRef {
   /** `undefined` before the first response; `null` if the entity does not exist. */
   readonly value: JsonObject | null | undefined;
   readonly seen: Seen;
-  readonly conflicts: readonly string[];
+  readonly conflicts: readonly ConflictPlace[];
   readonly fields?: FieldDescriptions | undefined;
   readonly session?: string | undefined;
   /** What a region must have to execute changes. It covers `seen` and all dots, unless the browser continues behind. */

@@ -1,4 +1,4 @@
-import type { EntityRef } from '@atoll/api/types.js';
+import type { ConflictPlace, EntityRef } from '@atoll/api/types.js';
 import type { Atoll, EntityOperation, EntityValue, IndexName } from '@atoll/schema';
 import type { QueryArguments } from '../session/selection.js';
 import type { Subscribable } from './observable.js';
@@ -31,8 +31,8 @@ export interface SaveStatus {
 export interface ObjectSnapshot<Value> extends SaveStatus {
   /** With the pending changes. `null` if the entity does not exist; `undefined` if that is not known. */
   readonly value: Value | null | undefined;
-  /** Ids of open conflicts that a user must resolve. */
-  readonly conflicts: readonly string[];
+  /** The places of open conflicts that a user decides; at most 100. */
+  readonly conflicts: readonly ConflictPlace[];
   /** Why the rule `read` rejects the entity. */
   readonly reason: string | undefined;
 }

@@ -11,6 +11,7 @@
  * So a mistake that concerns one entity, list or change has no status of its own: it is `denied` or `rejected` in the response.
  */
 import type {
+  ConflictPlace,
   EntityQuery,
   EntityRef,
   EntityTypeDescription,
@@ -71,8 +72,8 @@ export interface EntityVersion {
   /** `null` if the entity does not exist. */
   readonly value: JsonObject | null;
   readonly seen: Seen;
-  /** Ids of open conflicts. */
-  readonly conflicts: readonly string[];
+  /** The places of open conflicts that a user decides; at most 100. */
+  readonly conflicts: readonly ConflictPlace[];
 }
 
 /** Everything but `outcomes` and `isBehind` is from one read, after the changes. `value` may omit the fields in `texts`. */

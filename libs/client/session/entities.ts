@@ -1,6 +1,7 @@
-import type { Moment } from '@atoll/api/types.js';
+import type { Conflict as AnyConflict, ConflictSide, JsonObject, Moment } from '@atoll/api/types.js';
 import type { EntityValue, IndexName } from '@atoll/schema';
 import { AtollError } from '../errors.js';
+import { restoreSide } from '../restore/restore-side.js';
 import {
   encodeChange,
   subjectOf,
@@ -25,7 +26,6 @@ import {
   type ConflictPage,
   type EntityPage,
   type HistoryPage,
-  type LocalReadOptions,
   type PageOptions,
   type PointInTimeOptions,
   type Read,
@@ -40,8 +40,17 @@ import { regionOfReservation } from './with-reservation.js';
 type ChangeOptions = Conditions & WaitOptions & Note;
 type CreateOptions = Partial<Inputs> & WaitOptions & Note;
 type DeleteOptions = Omit<Conditions, 'basedOn'> & WaitOptions;
-type ResolveOptions = Pick<Conditions, 'basedOn'> & WaitOptions & Note;
 type StrongReadOptions = ReadOptions & { readonly consistency: 'strong' };
+
+interface RestoreOptions<E> extends WaitOptions, Note {
+  /** The read of the entity that the user saw. */
+  readonly basedOn: Pick<Read<E>, 'value' | 'version'>;
+}
+
+export interface Restored extends Written {
+  /** Fields that were not brought back, or only in part, such as bounded counters. */
+  readonly left: readonly { readonly field: string; readonly reason: string }[];
+}
 
 interface FollowOptions {
   /** The `position` of a change, a barrier, or `beginning` for all changes since the first. Default: what the session has seen. */
@@ -112,21 +121,15 @@ export interface EntityApi<E> {
    * @throws AtollError `page_of_other_region` if that region is down: start again without `after`
    */
   history(id: string, options?: PageOptions): Promise<HistoryPage<E>>;
-  /** A page of the conflicts of the type, newest first. @throws AtollError `page_of_other_region`, as `history` does */
+  /** A page of the conflicts of the type, by entity. It can be empty although it has a `next`. The next page can come from any region. */
   conflicts(options?: ConflictFilter<E> & PageOptions): Promise<ConflictPage<E>>;
-  /** The conflict with an id from `Read.conflicts`. @throws AtollError `conflict_not_found` */
-  conflict(conflictId: string, options?: LocalReadOptions): Promise<Conflict<E>>;
   /**
-   * A change that is rejected if it would leave the conflict open. Give the read that the user saw as `basedOn`; without it, the
-   * change replaces both sides of the conflict.
+   * Brings back one of the `sides` of a conflict, with an ordinary change or delete. Take the conflict from a query with `id`: only
+   * that has what a delete removed.
    *
-   * @throws AtollError `conflict_not_found`; `observed_required` if the field has further values
+   * @throws AtollError `precondition_failed` if the entity has changed; `invalid_request` if no operation can write the side again
    */
-  resolve(
-    conflict: Pick<Conflict<E>, 'id' | 'entityId'>,
-    operations: Operations<E>,
-    options?: ResolveOptions,
-  ): Promise<Written>;
+  restore(conflict: Conflict<E>, side: ConflictSide, options: RestoreOptions<E>): Promise<Restored>;
 }
 
 /** A strong type in a guarded session: each change lists its `inputs`. */
@@ -251,8 +254,8 @@ export class Entities<E> implements EntityApi<E> {
 
   async conflicts(query: ConflictFilter<E> & PageOptions = {}): Promise<ConflictPage<E>> {
     const { context, type } = this;
-    const { id, unresolved, field, decision, after, limit, ...options } = query;
-    const page = { type, id, unresolved, field, decision, after: after ?? undefined, limit };
+    const { id, state, field, decision, after, limit, ...options } = query;
+    const page = { type, id, state, field, decision, after: after ?? undefined, limit };
     const { result, source } = await readInSession(
       context,
       type,
@@ -263,49 +266,39 @@ export class Entities<E> implements EntityApi<E> {
       },
       ({ conflicts }) => conflicts.map(({ entityId }) => entityId),
     );
-    return { conflicts: result.conflicts as readonly Conflict<E>[], next: result.next, ...source };
+    const { conflicts, skipped, next } = result;
+    return { conflicts: conflicts as readonly Conflict<E>[], skipped, next, ...source };
   }
 
-  async conflict(conflictId: string, options: LocalReadOptions = {}): Promise<Conflict<E>> {
+  async restore(conflict: Conflict<E>, side: ConflictSide, options: RestoreOptions<E>): Promise<Restored> {
     const { context, type } = this;
-    const { result } = await readInSession(
-      context,
-      type,
-      options,
-      async (region, call) => {
-        await waitForSession(region, { type }, call);
-        return region.conflict(conflictId, { signal: call.signal });
-      },
-      (conflict) => (conflict.type === type ? [conflict.entityId] : []),
+    const types = await context.failover.call((region, signal) => region.types({ signal }));
+    const description = types.find(({ name }) => name === type);
+    if (description === undefined || conflict.type !== type)
+      throw new AtollError('invalid_request', `expected a conflict of the type ${type}`, {
+        retryable: false,
+      });
+    const present = { value: options.basedOn.value as JsonObject | null, version: options.basedOn.version };
+    const plan = restoreSide(description, conflict as AnyConflict, side, present);
+    if ('reason' in plan) {
+      const code = plan.kind === 'outdated' ? 'precondition_failed' : 'invalid_request';
+      throw new AtollError(code, plan.reason, { retryable: false });
+    }
+    const change = plan.kind === 'delete' ? { delete: true } : { change: plan.operations };
+    const written = await this.write(
+      { ...options, ...change, type, id: conflict.entityId, ifUnchanged: present },
+      plan.mutationId,
     );
-    if (result.type === type) return result as Conflict<E>;
-    const detail = `conflict ${conflictId} belongs to the type ${result.type}, not to ${type}`;
-    throw new AtollError('conflict_not_found', detail, { retryable: false });
+    return { ...written, left: plan.left };
   }
 
-  async resolve(
-    { id: conflictId, entityId: id }: Pick<Conflict<E>, 'id' | 'entityId'>,
-    change: Operations<E>,
-    { basedOn, note, ...options }: ResolveOptions = {},
-  ): Promise<Written> {
-    const { context, type } = this;
-    const { operations, observed } = encodeChange({ type, id, change, ...(basedOn && { basedOn }) });
-    const mutationId = context.mutationId(context.nextStep('resolve', conflictId));
-    const result = await context.write(type, options, async (region, call) => {
-      // A region looks the conflict up before it waits for the session.
-      await waitForSession(region, { type, id }, call);
-      return region.resolve(conflictId, { operations, observed, note }, { ...call, mutationId });
-    });
-    return writtenOf(result);
-  }
-
-  private async write(change: AnyChange & WaitOptions): Promise<Written> {
+  private async write(change: AnyChange & WaitOptions, givenId?: string): Promise<Written> {
     const { context } = this;
     const { note, acks, maxWaitMillis } = change;
     const encoded = encodeChange(change);
     const { type, id, kind, operations, observed, ifMatch, ifNoneMatch } = encoded;
     const onlyRegion = regionOfReservation(operations);
-    const mutationId = context.mutationId(context.nextStep(...subjectOf(encoded)), onlyRegion);
+    const mutationId = givenId ?? context.mutationId(context.nextStep(...subjectOf(encoded)), onlyRegion);
     const result = await context.write(type, { acks, maxWaitMillis, onlyRegion }, (region, call) => {
       const options = { ...call, mutationId, ifMatch, ifNoneMatch };
       return kind === 'delete'

@@ -31,8 +31,8 @@ export interface Read<E> extends Source {
   /** `null` if the entity does not exist. */
   readonly value: EntityValue<E> | null;
   readonly version: string;
-  /** Ids of open conflicts that a user must resolve. */
-  readonly conflicts: readonly string[];
+  /** The places of open conflicts that a user decides; at most 100. */
+  readonly conflicts: readonly api.ConflictPlace[];
   /** Only if the entity was erased, and not for strong reads. A value whose version does not cover this version is erased. */
   readonly erasureVersion?: string;
 }
@@ -80,27 +80,26 @@ export interface HistoryPage<E> extends Page {
 export interface Conflict<E> extends Omit<api.Conflict, 'field' | 'removed'> {
   /** `*` for a delete of the whole entity. */
   readonly field: FieldOf<E> | '*';
-  /** Only for the field `*`, and only when the conflict is read by its id: the value that the delete removed. */
+  /**
+   * Only for an open conflict at `*`, if the query has an `id`: the value that the delete removed. `null` if that is unknown, or if
+   * the entity was written again after the delete.
+   */
   readonly removed?: EntityValue<E> | null;
 }
 
-export interface ConflictPage<E> extends Page {
+export interface ConflictPage<E> extends Page, Pick<api.ConflictPage, 'skipped'> {
   readonly conflicts: readonly Conflict<E>[];
 }
 
-export type ConflictFilter<E> = {
+export interface ConflictFilter<E> {
+  /** `past`: the conflicts that a later write has met. Default: `open`. */
+  readonly state?: 'open' | 'past';
   /** Only conflicts of this entity. */
   readonly id?: string;
-} & (
-  | { readonly unresolved?: boolean; readonly field?: never; readonly decision?: never }
-  | {
-      /** Only open conflicts. `field` and `decision` need this. */
-      readonly unresolved: true;
-      readonly field?: FieldOf<E> | '*';
-      /** Who decides: a `user`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`. */
-      readonly decision?: 'user' | 'rule';
-    }
-);
+  readonly field?: FieldOf<E> | '*';
+  /** Who decides: a `user`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`. */
+  readonly decision?: 'user' | 'rule';
+}
 
 export function readOf<E>(
   { type, id, value, version, conflicts, erasureVersion }: api.ListedEntity,

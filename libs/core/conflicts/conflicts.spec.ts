@@ -1,137 +1,179 @@
-import { expect, test } from 'vitest';
-import { eventOf, entityTypeOf, vectorOf } from '@atoll/test/properties/make-event.js';
-import { includes } from '../clocks/version-vector.js';
-import type { Event } from '../events/event.js';
-import { findAllConflicts, conflictKeyText, findConflicts, type ConflictPair } from './conflicts.js';
-import { rebuildFromLog } from '../entity/rebuild-from-log.js';
-import { addWinsSet, counter, lastWriterWins, multiValue } from '../crdt/policies.js';
+import { describe, expect, it } from 'vitest';
+import { dotOf, entityTypeOf, eventOf } from '@atoll/test/properties/make-event.js';
+import { scenario, type Scenario } from '@atoll/test/properties/scenario.js';
+import { addWinsMap, addWinsSet, counter, lastWriterWins, removeWinsSet } from '../crdt/policies.js';
+import type { Operation } from '../crdt/policy.js';
+import { canonicalText } from '../encoding/canonical-json.js';
+import { checkReadiness } from '../entity/readiness.js';
+import { decodeEvent, encodeEvent } from '../events/event-codec.js';
+import type { Conflict } from '../events/event.js';
+import { boundMet, sidesOf } from './conflicts.js';
 
-const type = entityTypeOf({
-  name: lastWriterWins(),
-  likes: counter(),
-  tags: addWinsSet(),
-  draft: multiValue(),
-});
-const set = (value: string) => [['name', { value }]] as const;
-const draft = (value: string) => [['draft', { value }]] as const;
-const like = [['likes', { by: 1 }]] as const;
-const tag = (op: 'add' | 'remove', value: string) => [['tags', { [op]: value }]] as const;
+const set = (value: string): Operation => ({ op: 'set', value });
+const at = (key: string, then: Operation): Operation => ({ op: 'at', key, then });
+const increment = (by: number): Operation => ({ op: 'increment', by });
+const add: Operation = { op: 'add', element: 'ann' };
+const remove: Operation = { op: 'remove', element: 'ann' };
 
-const shown = (pairs: readonly ConflictPair[]): readonly string[] =>
-  pairs.map((pair) => conflictKeyText(pair, 0).replaceAll('~1:0', ''));
+describe('an open conflict', () => {
+  it('has one conflict per place, however many writes a partition had', () => {
+    const regions = scenario(lastWriterWins());
+    for (let count = 0; count < 50; count += 1)
+      for (const region of ['ap', 'eu', 'us'] as const) regions.write(region, set(`${region} ${count}`));
+    regions.heal().thenConflicts('it: kept us:50, lost ap:50 eu:50');
+  });
 
-/** The result of `findConflicts` for the last event, given the events before it. */
-function ofLast(events: readonly Event[], above = ''): readonly string[] | string {
-  const before = events.slice(0, -1);
-  const event = events.at(-1) as Event;
-  const tail = {
-    above: vectorOf(above),
-    events: before.filter(({ dot }) => !includes(vectorOf(above), dot)),
-  };
-  const found = findConflicts({ type, event, state: rebuildFromLog(type, before), tail });
-  return found.kind === 'pairs' ? shown(found.pairs) : `needs ${JSON.stringify([...found.above])}`;
-}
+  it.each([
+    ['delete-wins', '*: kept us:1, lost eu:3'],
+    ['update-wins', '*: kept eu:3, lost us:1'],
+  ] as const)('names the last edit that missed a delete, with %s', (rule, conflict) => {
+    scenario(counter(), rule)
+      .write('eu', increment(1))
+      .heal()
+      .delete('us')
+      .write('eu', increment(2))
+      .write('eu', increment(4))
+      .heal()
+      .thenConflicts(conflict)
+      .write('ap', increment(8))
+      .thenMet('ap', conflict)
+      .heal()
+      .thenConflicts();
+  });
 
-test('two concurrent writes of a register are one pair, lower dot first, in either order', () => {
-  const [us, eu] = [eventOf('us:1', { changes: set('tea') }), eventOf('eu:1', { changes: set('coffee') })];
-  expect(ofLast([us, eu])).toEqual(['eu:1|us:1|name']);
-  expect(ofLast([eu, us])).toEqual(['eu:1|us:1|name']);
-  expect(shown(findAllConflicts(type, [us, eu]))).toEqual(['eu:1|us:1|name']);
-});
+  it('stays open at an update that only removes', () => {
+    scenario(addWinsSet(), 'delete-wins')
+      .delete('us')
+      .write('eu', add)
+      .heal()
+      .write('us', remove)
+      .thenMet('us')
+      .heal()
+      .thenConflicts('*: kept us:1, lost eu:1');
+  });
 
-test('a conflict’s text names the shard', () => {
-  const [pair] = findAllConflicts(type, [
-    eventOf('us:1', { changes: set('a') }),
-    eventOf('eu:1', { changes: set('b') }),
-  ]);
-  expect(conflictKeyText(pair as ConflictPair, 7)).toBe('eu~1:7:1|us~1:7:1|name');
-});
-
-test('causally ordered writes and commuting changes are no conflict', () => {
-  expect(
-    ofLast([eventOf('us:1', { changes: set('a') }), eventOf('eu:1', { context: 'us:1', changes: set('b') })]),
-  ).toEqual([]);
-  expect(ofLast([eventOf('us:1', { changes: like }), eventOf('eu:1', { changes: like })])).toEqual([]);
-  expect(
-    ofLast([eventOf('us:1', { changes: tag('add', 'a') }), eventOf('eu:1', { changes: tag('remove', 'b') })]),
-  ).toEqual([]);
-});
-
-test('each event is paired with the earliest conflicting event of each other actor only', () => {
-  const us = [1, 2, 3].map((seq) =>
-    eventOf(`us:${seq}`, { context: seq > 1 ? `us:${seq - 1}` : '', changes: set('a') }),
-  );
-  const eu = [1, 2].map((seq) =>
-    eventOf(`eu:${seq}`, { context: seq > 1 ? `eu:${seq - 1}` : '', changes: set('b') }),
-  );
-  const expected = ['eu:1|us:1|name', 'eu:1|us:2|name', 'eu:1|us:3|name', 'eu:2|us:1|name'];
-  expect(shown(findAllConflicts(type, [...us, ...eu]))).toEqual(expected);
-  expect(ofLast([...us, ...eu])).toEqual(['eu:2|us:1|name']);
+  it('names an add that missed a removal, also below a key', () => {
+    const conflict = 'it/team/"ann": kept us:1, lost eu:1';
+    scenario(addWinsMap(removeWinsSet()))
+      .write('us', at('team', remove))
+      .write('eu', at('team', add))
+      .heal()
+      .thenConflicts(conflict)
+      .write('us', at('team', remove))
+      .thenMet('us', conflict)
+      .heal()
+      .thenConflicts();
+  });
 });
 
-test('only a limited number of events of one actor are paired with the same event', () => {
-  const us = [1, 2, 3].map((seq) =>
-    eventOf(`us:${seq}`, { context: seq > 1 ? `us:${seq - 1}` : '', changes: set('a') }),
-  );
-  const events = [...us, eventOf('eu:1', { changes: set('b') })];
-  expect(shown(findAllConflicts(type, events, 2))).toEqual(['eu:1|us:1|name', 'eu:1|us:2|name']);
+describe('a retried update', () => {
+  it('stays in conflict with a delete that only one attempt had seen', () => {
+    scenario(counter(), 'delete-wins')
+      .delete('us')
+      .write('eu', increment(1))
+      .write('eu', increment(2), { as: 'retried' })
+      .write('us', increment(2), { as: 'retried' })
+      .heal()
+      .thenEverywhere(2)
+      .thenConflicts('*: kept eu:2 us:1, lost eu:1');
+  });
+
+  it('stays in conflict with a removal that only one attempt had seen', () => {
+    scenario(removeWinsSet())
+      .write('us', remove)
+      .write('eu', add)
+      .write('eu', add, { as: 'retried' })
+      .write('us', add, { as: 'retried' })
+      .heal()
+      .thenEverywhere(['ann'])
+      .thenConflicts('it/"ann": kept eu:2 us:1, lost eu:1');
+  });
 });
 
-test('a new event is paired with every event that had no partner of its actor', () => {
-  const us = [1, 2].map((seq) =>
-    eventOf(`us:${seq}`, { context: seq > 1 ? `us:${seq - 1}` : '', changes: set('a') }),
-  );
-  expect(ofLast([...us, eventOf('eu:1', { changes: set('b') })])).toEqual([
-    'eu:1|us:1|name',
-    'eu:1|us:2|name',
-  ]);
+describe('the conflicts that an event met', () => {
+  const paths = [
+    ['a', 'x'],
+    ['a', 'y'],
+    ['b', 'x'],
+  ] as const;
+  const conflictAt = (path: string): string => `it/${path}: kept us:1, lost eu:1`;
+
+  function withThreeConflicts(): Scenario {
+    const regions = scenario(addWinsMap(addWinsMap(lastWriterWins())));
+    for (const region of ['eu', 'us'] as const)
+      regions.write(
+        region,
+        paths.map(([outer, inner]) => at(outer, at(inner, set(region)))),
+      );
+    return regions.heal();
+  }
+
+  it('a write names its own place', () => {
+    withThreeConflicts()
+      .write('ap', at('a', at('y', set('new'))))
+      .thenMet('ap', conflictAt('a/y'))
+      .heal()
+      .thenConflicts(conflictAt('a/x'), conflictAt('b/x'));
+  });
+
+  it('a removal names everything below its path, each place once', () => {
+    withThreeConflicts()
+      .write('ap', [at('a', at('y', set('new'))), { op: 'remove', key: 'a' }])
+      .thenMet('ap', conflictAt('a/x'), conflictAt('a/y'));
+  });
+
+  it('a delete names all places', () => {
+    withThreeConflicts().delete('ap').thenMet('ap', conflictAt('a/x'), conflictAt('a/y'), conflictAt('b/x'));
+  });
 });
 
-test('a delete conflicts with concurrent updates of any field, but not with other deletes', () => {
-  const update = eventOf('us:1', { changes: like });
-  const [one, two] = [eventOf('eu:1', { kind: 'delete' }), eventOf('ap:1', { kind: 'delete' })];
-  expect(ofLast([update, one])).toEqual(['eu:1|us:1|*']);
-  expect(ofLast([one, update])).toEqual(['eu:1|us:1|*']);
-  expect(ofLast([one, two])).toEqual([]);
-});
+describe('the limits of met', () => {
+  const event = eventOf('ap:1', { context: 'us:1 eu:1' });
+  const conflicts = (count: number, prefix = ''): Conflict[] =>
+    Array.from({ length: count }, (_, key) => ({
+      field: 'it',
+      path: [`${prefix}${key}`],
+      kept: [dotOf('us:1')],
+      lost: [dotOf('eu:1')],
+    }));
 
-test('a multi-value write conflicts with the values that it names as unread', () => {
-  const first = eventOf('us:1', { changes: draft('a') });
-  const second = eventOf('us:2', { context: 'us:1', observed: '', changes: draft('b') });
-  const event = { ...second, unread: [{ field: 'draft', dot: first.dot }] };
-  expect(ofLast([first, event])).toEqual(['us:1|us:2|draft']);
-  expect(shown(findAllConflicts(type, [first, event]))).toEqual(['us:1|us:2|draft']);
-});
+  it('names the lost sides first, and counts the dots beyond 1,000', () => {
+    const { met = [], metOmitted } = boundMet(conflicts(800), Infinity);
+    expect(met.flatMap(({ lost }) => lost)).toHaveLength(800);
+    expect(met.flatMap(sidesOf)).toHaveLength(1_000);
+    expect(metOmitted).toBe(600);
+  });
 
-test('an unread value needs no tail', () => {
-  const first = eventOf('us:1', { changes: draft('a') });
-  const second = eventOf('us:2', { context: 'us:1', observed: '', changes: draft('b') });
-  const event = { ...second, unread: [{ field: 'draft', dot: first.dot }] };
-  expect(ofLast([first, event], 'us:1')).toEqual(['us:1|us:2|draft']);
-});
+  it.each([32, 400, 5_000])('adds at most %i bytes to an event that every region can read', (bytesMax) => {
+    const named = { ...event, ...boundMet(conflicts(100, '語'.repeat(50)), bytesMax) };
+    const text = encodeEvent(named);
+    expect(Buffer.byteLength(text) - encodeEvent(event).length).toBeLessThanOrEqual(bytesMax);
+    expect(decodeEvent(text)).toEqual(named);
+    expect(canonicalText(JSON.parse(text))).toBe(text);
+  });
 
-test('asks for a longer tail if it is too short', () => {
-  const us = eventOf('us:2', { context: 'us:1', changes: set('a') });
-  const known = [eventOf('us:1', { changes: set('a') }), eventOf('eu:1', { changes: set('b') })];
-  const late = eventOf('eu:2', { context: 'eu:1', changes: set('c') });
-  expect(ofLast([...known, us, late], 'us:1 eu:1')).toBe('needs [["eu~1",1]]');
-  expect(ofLast([...known, us, late], 'eu:1')).toBe('needs []');
-  expect(ofLast([...known, us, late])).toEqual(['eu:2|us:1|name']);
-});
+  it('decodes no event with more than 1,000 dots, or with a conflict without sides', () => {
+    const decode = (met: readonly Conflict[]) => decodeEvent(encodeEvent({ ...event, met }));
+    expect(decode(conflicts(500))).toBeDefined();
+    expect(decode(conflicts(501))).toBeUndefined();
+    expect(decode([{ field: 'it', path: [], kept: [], lost: [] }])).toBeUndefined();
+  });
 
-test('an event that has seen all others needs no tail', () => {
-  const us = eventOf('us:1', { changes: set('a') });
-  const state = rebuildFromLog(type, [us]);
-  const event = eventOf('us:2', { context: 'us:1', changes: set('b') });
-  const tail = { above: vectorOf('us:1'), events: [] };
-  expect(findConflicts({ type, event, state, tail })).toEqual({ kind: 'pairs', pairs: [], partners: [] });
-});
-
-test('the canonical event of a retried command takes over the conflicts of its duplicate', () => {
-  const mutation = 'us.01900000-0000-7000-8000-000000000001';
-  const write = eventOf('eu:1', { changes: set('a') });
-  const retried = eventOf('ap:1', { mutation, changes: set('b') });
-  const canonical = eventOf('us:1', { mutation, changes: set('b') });
-  expect(shown(findAllConflicts(type, [write, retried]))).toEqual(['ap:1|eu:1|name']);
-  expect(shown(findAllConflicts(type, [write, retried, canonical]))).toEqual(['eu:1|us:1|name']);
+  it('quarantines an event that names a side outside its context', () => {
+    const readinessWith = (lost: string) =>
+      checkReadiness({
+        type: entityTypeOf({ it: lastWriterWins() }),
+        event: { ...event, met: [{ field: 'it', path: [], kept: [dotOf('us:1')], lost: [dotOf(lost)] }] },
+        seen: event.context,
+        isEntityQuarantined: false,
+        ownActor: 'us~1',
+        nowMillis: 1,
+        attempts: [],
+        missingDependency: undefined,
+        shards: 8,
+        phase: 'fits',
+      });
+    expect(readinessWith('eu:1')).toEqual({ kind: 'ready' });
+    expect(readinessWith('eu:2')).toEqual({ kind: 'quarantined', reason: 'invalid_change' });
+  });
 });

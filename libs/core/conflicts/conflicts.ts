@@ -1,170 +1,187 @@
-import { assert } from '../encoding/assert.js';
-import { compareDots, formatDot, sameDot, type Dot } from '../clocks/dot.js';
-import { emptyVector, includes, seqOf, type VersionVector } from '../clocks/version-vector.js';
-import { runToEnd } from '../encoding/collections.js';
-import type { EntityRef, Event, UnreadValue } from '../events/event.js';
-import { ConflictIndex, indexOfTail, mayConflict, type EntityTail } from './conflict-index.js';
-import { pairsPerEventMax } from './footprints.js';
-import { canonicalDotOf, attemptsByDot, groupIntoCommands, type AttemptsByDot } from '../crdt/duplicates.js';
+/**
+ * Conflicts are a function of an entity's state. Finding them reads neither the log nor a table (PROTOCOL §4).
+ *
+ *     concurrent writes at one place ──► open conflict ──► a later write there names it in `met` ──► past conflict
+ *
+ * A merge policy reports the conflicts in its field (`conflictsAt`). The entity's own heads show those with a delete.
+ */
+
+import { sameDot, type Dot } from '../clocks/dot.js';
+import { seqOf } from '../clocks/version-vector.js';
+import { canonicalDotOf } from '../crdt/duplicates.js';
+import { headsThatMissedRemoval, sidesWhereRemovalsWin } from '../crdt/heads.js';
+import { compareUtf8 } from '../encoding/canonical-json.js';
+import { getOrPut } from '../encoding/collections.js';
 import type { EntityState } from '../entity/entity-state.js';
-import type { EntityType } from '../entity/entity-type.js';
+import { addsSomething, fieldOf, type EntityType } from '../entity/entity-type.js';
+import { isErased } from '../entity/erasure.js';
+import { metDotsMax, type Conflict, type Event, type Place } from '../events/event.js';
+
+/** The field of a conflict between a delete and an update. */
+export const everyField = '*';
 
 /**
- * Two conflicting events: concurrent ones whose changes of a field do not commute, or a multi-value write and
- * a value that its client had not read (PROTOCOL §4). `low` is the smaller dot by `compareDots`.
- */
-export interface ConflictPair {
-  readonly entity: EntityRef;
-  /** The name of the field, or `*` for a delete and an update. */
-  readonly field: string;
-  readonly low: Dot;
-  readonly high: Dot;
-}
-
-export interface ConflictsInput {
-  readonly type: EntityType;
-  readonly event: Event;
-  /** The entity's state before the event. */
-  readonly state: EntityState;
-  /** Recent events that were applied before this event. */
-  readonly tail: EntityTail;
-  /** An index of the same tail, to check many successive events. Every applied event must be added to it. */
-  readonly index?: ConflictIndex;
-  /** Default: `pairsPerEventMax`. */
-  readonly pairsMax?: number;
-}
-
-export type FoundConflicts =
-  | {
-      readonly kind: 'pairs';
-      readonly pairs: readonly ConflictPair[];
-      /** The other event of each pair, except for values that the client had not read. */
-      readonly partners: readonly Event[];
-    }
-  /** The tail is too short. Retry with all events that `above` does not include. */
-  | { readonly kind: 'incomplete'; readonly above: VersionVector };
-
-/** The text whose hash is the conflict's id. It is the same in all regions (INV-7). */
-export function conflictKeyText({ low, high, field }: ConflictPair, shard: number): string {
-  return `${formatDot(low, shard)}|${formatDot(high, shard)}|${field}`;
-}
-
-/**
- * The conflicts between an event and those applied before it. Two concurrent changes conflict if their policy says so:
- * `areInConflict` asks `MergePolicy.conflicts`. To limit their number, an event is paired with the earliest conflicting
- * event of each other actor only, and at most `pairsPerEventMax` events of an actor with the same one.
+ * The open conflicts of an entity, one per place, in the order of `comparePlaces`. Equal states have equal conflicts (INV-7).
  *
- * Does not handle events whose command has another attempt in the state, because they can withdraw or move conflicts.
+ * @param fields default: all, with `*`
  */
-export function findConflicts(input: ConflictsInput): FoundConflicts {
-  const { type, event, state, index } = input;
-  const pairs = new PairSet(event.entity);
-  const partners: Event[] = [];
-  if (index !== undefined || mayConflict(type, event, state)) {
-    const found = (index ?? indexFor(input)).addAndFindPartners(event, state);
-    if (found.kind === 'incomplete') return found;
-    for (const { field, partner } of found.partners) {
-      pairs.add(field, event.dot, partner.canonical.dot);
-      partners.push(partner.canonical);
-    }
-  }
-  for (const { field, dot } of unreadOf(type, event))
-    pairs.add(field, event.dot, canonicalDotOf(dot, state.attempts));
-  return { kind: 'pairs', pairs: pairs.sorted(), partners };
-}
-
-/**
- * An index with only the events that one query needs: the concurrent ones, and those of the event's own actor
- * that some of them had not seen.
- */
-function indexFor({ type, event, state, tail, pairsMax = pairsPerEventMax }: ConflictsInput): ConflictIndex {
-  const others = tail.events.filter(({ dot }) => !sameDot(dot, event.dot));
-  const { actor } = event.dot;
-  const concurrent = others.filter(({ dot }) => !includes(event.context, dot));
-  let lowest = Infinity;
-  for (const { context } of concurrent) lowest = Math.min(lowest, seqOf(context, actor));
-  const own = others.filter(({ dot }) => dot.actor === actor && dot.seq > lowest);
-  const isEnough = state.attempts.size === 0 && own.length < pairsMax;
-  const events = isEnough ? [...concurrent, ...own] : others;
-  return indexOfTail(type, { above: tail.above, events }, state.attempts, pairsMax);
-}
-
-/**
- * All conflicts of an entity, in short steps. Equals the results of `findConflicts` for each event, but also handles retried
- * commands.
- *
- * @param index an empty one, which gets all events
- * @param attempts of the entity's state with the events applied
- */
-export function* findAllInSteps(
-  index: ConflictIndex,
-  events: readonly Event[],
-  attempts: AttemptsByDot,
-): Generator<undefined, readonly ConflictPair[]> {
-  const [first] = events;
-  if (first === undefined) return [];
-  yield* index.addTail(events, attempts);
-  const pairs = new PairSet(first.entity);
-  for (const pair of index.allPairs()) {
-    if (pair) pairs.add(pair[0].field, pair[0].command.canonical.dot, pair[1].command.canonical.dot);
-    yield undefined;
-  }
-  for (const event of events) {
-    const { dot, unread } = event;
-    if (!unread || !sameDot(canonicalDotOf(dot, attempts), dot)) continue;
-    for (const value of unreadOf(index.type, event))
-      pairs.add(value.field, dot, canonicalDotOf(value.dot, attempts));
-  }
-  return pairs.sorted();
-}
-
-/** The same for a short history. */
-export function findAllConflicts(
+export function openConflicts(
   type: EntityType,
-  events: readonly Event[],
-  pairsMax?: number,
-): readonly ConflictPair[] {
-  const attempts = attemptsByDot(groupIntoCommands(events));
-  const index = new ConflictIndex(type, emptyVector, pairsMax);
-  return runToEnd(findAllInSteps(index, events, attempts));
+  state: EntityState,
+  fields: readonly string[] = [everyField, ...state.fields.keys()],
+): readonly Conflict[] {
+  return fields.flatMap((field) => conflictsAt(type, state, { field, path: [] })).sort(comparePlaces);
 }
 
-/** The values that the client had not read. They are no conflicts if a revision has given the field a policy without such values. */
-function unreadOf({ fields }: EntityType, { unread }: Event): readonly UnreadValue[] {
-  return unread?.filter(({ field }) => fields.get(field)?.policy.replacesObserved === true) ?? [];
-}
-
-/** Identifies a pair within one entity. */
-function pairKey(pair: ConflictPair): string {
-  return conflictKeyText(pair, 0);
-}
-
-/** A set of pairs of one entity. */
-class PairSet {
-  readonly #pairs = new Map<string, ConflictPair>();
-  readonly #entity: EntityRef;
-
-  constructor(entity: EntityRef) {
-    this.#entity = entity;
+/** The number of open conflicts in each field that has some; `undefined` if the entity has none. */
+export function countConflicts(
+  type: EntityType,
+  state: EntityState,
+): Readonly<Record<string, number>> | undefined {
+  let counts: Record<string, number> | undefined;
+  for (const field of [everyField, ...state.fields.keys()]) {
+    const { length } = conflictsAt(type, state, { field, path: [] });
+    if (length > 0) (counts ??= {})[field] = length;
   }
-
-  add(field: string, a: Dot, b: Dot): void {
-    const [low, high] = [a, b].sort(compareDots);
-    assert(low !== undefined && high !== undefined, 'a pair has two dots');
-    const pair: ConflictPair = { entity: this.#entity, field, low, high };
-    this.#pairs.set(pairKey(pair), pair);
-  }
-
-  /** Sorted by dots and field, so the result is deterministic. */
-  sorted(): readonly ConflictPair[] {
-    return [...this.#pairs.values()].sort(comparePairs);
-  }
+  return counts;
 }
 
-function comparePairs(a: ConflictPair, b: ConflictPair): number {
-  return (
-    compareDots(a.low, b.low) ||
-    compareDots(a.high, b.high) ||
-    (a.field < b.field ? -1 : a.field > b.field ? 1 : 0)
-  );
+/** The open conflicts at a place and below it. */
+function conflictsAt(type: EntityType, state: EntityState, { field, path }: Place): readonly Conflict[] {
+  if (field === everyField) return conflictsWithDeletes(type, state);
+  if (!state.fields.has(field)) return [];
+  const found = fieldOf(type, field).policy.conflictsAt?.(state.fields.get(field), path) ?? [];
+  return found.map((conflict) => ({ field, ...conflict }));
+}
+
+function conflictsWithDeletes(
+  { onDelete }: EntityType,
+  { heads, deletes, liveUpdates }: EntityState,
+): readonly Conflict[] {
+  const updates = headsThatMissedRemoval(heads);
+  if (updates.length === 0) return [];
+  if (onDelete === 'update-wins') return [{ field: everyField, path: [], kept: updates, lost: deletes }];
+  const isLive = ({ actor, seq }: Dot): boolean => seqOf(liveUpdates, actor) === seq;
+  return [{ field: everyField, path: [], ...sidesWhereRemovalsWin(updates, deletes, isLive) }];
+}
+
+/**
+ * The open conflicts at the places that an event writes. A delete writes all places, a removal everything below its path, and an
+ * update that adds something also `*`. An erasure names none, because it erases their sides.
+ *
+ * @param state before the event, in the region that creates it
+ */
+export function conflictsMetBy(
+  type: EntityType,
+  state: EntityState,
+  event: Pick<Event, 'kind' | 'changes' | 'erasure'>,
+): readonly Conflict[] {
+  if (event.erasure !== undefined) return [];
+  if (event.kind === 'delete') return openConflicts(type, state);
+  const met = changedPlaces(type, state, event).flatMap((place) => conflictsAt(type, state, place));
+  const withDeletes = conflictsWithDeletes(type, state);
+  if (withDeletes.length > 0 && addsSomething(type, event)) met.push(...withDeletes);
+  return met.sort(comparePlaces);
+}
+
+/** The places of an update that can have conflicts. No place is below another, so no part of the state is visited twice. */
+function changedPlaces(
+  type: EntityType,
+  state: EntityState,
+  { changes }: Pick<Event, 'changes'>,
+): readonly Place[] {
+  const places: Place[] = [];
+  for (const { field, change } of changes) {
+    const { policy } = fieldOf(type, field);
+    if (policy.conflictsAt && state.fields.has(field))
+      places.push({ field, path: policy.scopeOf(policy.readChange(change)).path });
+  }
+  const outermost: Place[] = [];
+  for (const place of places.sort(comparePlaces)) {
+    const last = outermost.at(-1);
+    if (!last || !isWithin(place, last)) outermost.push(place);
+  }
+  return outermost;
+}
+
+/** Of the keys `met` and `metOmitted` in an encoded event, with the number. */
+export const metKeysBytes = 32;
+
+/** Of one UTF-16 code unit. */
+const utf8BytesMax = 3;
+
+/**
+ * The part of the conflicts that an event can name: at most `metDotsMax` dots. Lost sides come first, because no read has shown them.
+ *
+ * @param bytesMax what the result may add to the encoded event; at least 32
+ */
+export function boundMet(
+  conflicts: readonly Conflict[],
+  bytesMax: number,
+): Pick<Event, 'met' | 'metOmitted'> {
+  const bytesOf = (json: unknown): number => utf8BytesMax * JSON.stringify(json).length;
+  const named = new Map<Conflict, Place & Record<'kept' | 'lost', Dot[]>>();
+  let dotsLeft = metDotsMax;
+  let bytesLeft = bytesMax - metKeysBytes;
+  let metOmitted = 0;
+  for (const side of ['lost', 'kept'] as const) {
+    for (const conflict of conflicts) {
+      const { field, path } = conflict;
+      const placeBytes = dotsLeft > 0 ? bytesOf([field, path, [], []]) : Infinity;
+      for (const dot of conflict[side]) {
+        const bytes = bytesOf([dot.actor, dot.seq]) + (named.has(conflict) ? 0 : placeBytes);
+        if (dotsLeft === 0 || bytes > bytesLeft) metOmitted += 1;
+        else {
+          getOrPut(named, conflict, () => ({ field, path, kept: [], lost: [] }))[side].push(dot);
+          dotsLeft -= 1;
+          bytesLeft -= bytes;
+        }
+      }
+    }
+  }
+  return {
+    ...(named.size > 0 && { met: [...named.values()].sort(comparePlaces) }),
+    ...(metOmitted > 0 && { metOmitted }),
+  };
+}
+
+/**
+ * The first open conflict of which an event is a side.
+ *
+ * @param state after the event
+ */
+export function conflictWithSide(type: EntityType, state: EntityState, event: Event): Conflict | undefined {
+  if (isErased(event, state.erased?.by)) return undefined;
+  const own = canonicalDotOf(event.dot, state.attempts);
+  return [{ field: everyField, path: [] }, ...changedPlaces(type, state, event)]
+    .flatMap((place) => conflictsAt(type, state, place))
+    .find((conflict) => sidesOf(conflict).some((dot) => sameDot(dot, own)));
+}
+
+export function sidesOf({ kept, lost }: Conflict): readonly Dot[] {
+  return [...kept, ...lost];
+}
+
+/** Orders by field, with `*` first, and then by path. A place comes directly before those below it. */
+export function comparePlaces(a: Place, b: Place): number {
+  let order = compareUtf8(a.field, b.field);
+  for (let at = 0; order === 0 && at < a.path.length && at < b.path.length; at += 1)
+    order = compareUtf8(a.path[at] as string, b.path[at] as string);
+  return order || a.path.length - b.path.length;
+}
+
+/** Whether a place is the outer place, or below it. */
+export function isWithin(place: Place, outer: Place): boolean {
+  return place.field === outer.field && outer.path.every((key, at) => key === place.path[at]);
+}
+
+/**
+ * The fields whose conflicts no rule can decide: those that keep concurrent values, and `*` if an edit brings a deleted entity
+ * back, because the result does not have what the delete removed.
+ */
+export function fieldsLeftToUsers({ fields, onDelete }: EntityType): readonly string[] {
+  const keeping = [...fields]
+    .filter(([, { policy, isRemoved }]) => policy.replacesObserved && !isRemoved)
+    .map(([name]) => name);
+  return onDelete === 'update-wins' ? [everyField, ...keeping] : keeping;
 }

@@ -7,7 +7,6 @@ import {
   commandKey,
   attemptsByDot,
   groupIntoCommands,
-  happenedBefore,
   retriedByDot,
   stampOf,
   type ExecutedCommand,
@@ -73,9 +72,10 @@ test('two retried commands are concurrent if not every attempt of one had seen a
     eventOf('eu:1', y),
     eventOf('eu:2', { ...x, context: 'eu:1' }),
   ]);
-  const [first, second] = commands as [ExecutedCommand, ExecutedCommand];
-  expect(happenedBefore(first, second)).toBe(false);
-  expect(happenedBefore(second, first)).toBe(false);
+  for (const [one, other] of [commands, commands.toReversed()] as [ExecutedCommand, ExecutedCommand][]) {
+    const { everyAttemptCovers } = stampOf(one, attemptsByDot(commands), retriedByDot(commands));
+    expect(everyAttemptCovers(other.canonical.dot)).toBe(false);
+  }
 });
 
 /** Commands that a region executed one after the other, without events of other regions. */

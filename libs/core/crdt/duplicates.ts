@@ -20,11 +20,6 @@ export interface ExecutedCommand {
   readonly attempts: readonly Event[];
 }
 
-/** A command with only one event. */
-export function commandOfEvent(event: Event): ExecutedCommand {
-  return { canonical: event, latest: event, attempts: [event] };
-}
-
 /** The dots of all attempts, the canonical one first, by the dot of each attempt. Has only commands with several attempts. */
 export type AttemptsByDot = ReadonlyMap<string, readonly Dot[]>;
 
@@ -75,23 +70,6 @@ export function retriedByDot(commands: readonly ExecutedCommand[]): RetriedByDot
 }
 
 /**
- * The commands of events, in any order. Faster than `groupIntoCommands`, because it groups only events of retried commands.
- *
- * @param attempts of the entity's state with the events applied
- */
-export function* commandsOf(
-  events: readonly Event[],
-  attempts: AttemptsByDot,
-): Generator<ExecutedCommand, void> {
-  const retried: Event[] = [];
-  for (const event of events) {
-    if (attempts.size > 0 && attempts.has(dotKey(event.dot))) retried.push(event);
-    else yield commandOfEvent(event);
-  }
-  yield* groupIntoCommands(retried);
-}
-
-/**
  * Whether an event belongs to a later use of an idempotency key than another event. A region accepts a key again only
  * after the events of its earlier use have become stable, so every event of the later use has seen all of them.
  */
@@ -116,7 +94,7 @@ function usesOf(events: readonly Event[]): readonly (readonly Event[])[] {
 
 function commandOf(group: readonly Event[]): ExecutedCommand {
   const [only] = group;
-  if (group.length === 1 && only !== undefined) return commandOfEvent(only);
+  if (group.length === 1 && only !== undefined) return { canonical: only, latest: only, attempts: group };
   const originRegion = originOf(group[0]?.mutation.id ?? '')?.region;
   const attempts = group.toSorted((a, b) => comparePrecedence(a.dot, b.dot, originRegion));
   const latest = group.toSorted(compareEvents).at(-1);
@@ -153,16 +131,6 @@ export function includesCommand(vector: VersionVector, command: ExecutedCommand)
   const { attempts } = command;
   if (attempts.length === 1) return includes(vector, command.canonical.dot);
   return attempts.some(({ dot }) => includes(vector, dot));
-}
-
-/**
- * x happened before y for conflicts if the context of each attempt of y includes x. This is a strict order (PROTOCOL §4). A
- * retried command that had seen x only in one region replaces x too, but is reported as in conflict with it.
- */
-export function happenedBefore(x: ExecutedCommand, y: ExecutedCommand): boolean {
-  const { attempts } = y;
-  if (attempts.length === 1) return includesCommand(y.canonical.context, x);
-  return attempts.every(({ context }) => includesCommand(context, x));
 }
 
 /** True if a vector includes the dot or another attempt of the same command. */
@@ -274,6 +242,11 @@ export function withWholeCommands(vector: VersionVector, attempts: AttemptsByDot
     }
   }
   return whole;
+}
+
+/** The dots of all attempts of the same command. */
+export function attemptsOf(dot: Dot, attempts: AttemptsByDot): readonly Dot[] {
+  return attempts.get(dotKey(dot)) ?? [dot];
 }
 
 /** The dot of the canonical event of the same command. */

@@ -94,23 +94,6 @@ describe.each(Object.entries(policyCases))('%s', (name, { policy, definition, op
     );
     expect(noops).toBeGreaterThan(0);
   });
-
-  test('conflicts are symmetric, and conflicting changes have the same conflict key', () => {
-    fc.assert(
-      fc.property(histories, (events) => {
-        const changes = events.flatMap((event) => changesOf(policy, event));
-        for (const change of changes) {
-          for (const other of changes) {
-            expect(policy.conflicts(change, other)).toBe(policy.conflicts(other, change));
-            if (!policy.conflicts(change, other)) continue;
-            expect(policy.conflictKey(change)).toBeDefined();
-            expect(policy.conflictKey(change)).toBe(policy.conflictKey(other));
-          }
-        }
-      }),
-      { numRuns: 200 },
-    );
-  });
 });
 
 /** Applies all events, with restarts in between. */

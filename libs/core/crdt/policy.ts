@@ -12,7 +12,7 @@
  *    compares both over generated histories with concurrent changes, retries, deletes and restarts.
  * 5. Write a spec beside the policy with `scenario()` (`test/properties/scenario.ts`): one test for each rule of its own,
  *    and one for the operations it rejects.
- * 6. If concurrent changes can conflict, add the rule to `libs/checkers/history/field-rules.ts`, which checks the conflicts
+ * 6. If merging can hide a write, implement `conflictsAt`. Add the rule to `libs/checkers/history/field-rules.ts`, which checks the conflicts
  *    that a running service reports.
  * 7. Describe when to use it in `docs/guides/modelling.md`, and its operations in `docs/reference/api.md`. Name it in
  *    `test/docs/references.spec.ts`.
@@ -24,7 +24,7 @@ import type { Actor, Dot } from '../clocks/dot.js';
 import type { HybridTimestamp } from '../clocks/hybrid-timestamp.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import type { Json, JsonObject } from '../encoding/json.js';
-import type { Event } from '../events/event.js';
+import type { Conflict, Event } from '../events/event.js';
 import type { Attempts } from './causal-ranks.js';
 
 /**
@@ -164,7 +164,7 @@ export interface Operation {
 }
 
 /**
- * The part of a field that a change affects, and what it removes there. Conflict detection compares scopes. After a retried
+ * The part of a field that a change affects, and what it removes there. A change meets the conflicts in its scope. After a retried
  * command, removals also need the log: a context then no longer covers a prefix of each actor's commands.
  */
 export interface ChangeScope {
@@ -178,6 +178,9 @@ export interface ChangeScope {
    */
   readonly removes: 'nothing' | 'seen' | 'unaware';
 }
+
+/** A conflict as its policy reports it. */
+export type FieldConflict = Omit<Conflict, 'field'>;
 
 /** One of the values of a field that keeps concurrent values. */
 export interface Sibling {
@@ -215,8 +218,8 @@ export interface MergePolicy<State = unknown, Change = unknown> {
    */
   readonly appliesDuplicates: boolean;
   /**
-   * True if a write replaces what it `observes` instead of what it `covers` (multi-value registers and maps of them). Such
-   * a write also conflicts with the live values in its context that it had not observed (§4).
+   * True if a write replaces what it `observes` instead of what it `covers` (multi-value registers and maps of them). A
+   * value that its client had not read stays a head (§4).
    */
   readonly replacesObserved: boolean;
   /**
@@ -273,17 +276,11 @@ export interface MergePolicy<State = unknown, Change = unknown> {
    */
   isNoop?(state: State, stamped: StampedChange<Change>): boolean;
 
-  /** True if two concurrent changes do not commute. Symmetric. */
-  conflicts(a: Change, b: Change): boolean;
-
   /**
-   * The change with other values. `conflicts` has the same results if `replace` maps different values to different ones. Only
-   * policies with values of any length have it.
+   * The open conflicts at a path and below it, one per place, in any order (§4). Only policies have it in which a write can lose
+   * against a concurrent change, or become a sibling.
    */
-  withValues?(change: Change, replace: (value: Json) => Json): Change;
-
-  /** Changes with different keys never conflict. `undefined`: the change never conflicts. */
-  conflictKey(change: Change): string | undefined;
+  conflictsAt?(state: State, path: readonly string[]): readonly FieldConflict[];
 
   /** The value that a read returns. Regions with the same events return the same value (INV-4). */
   value(state: State): Json;

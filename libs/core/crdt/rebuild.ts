@@ -1,7 +1,7 @@
 import { sameDot, type Actor, type Dot } from '../clocks/dot.js';
-import type { VersionVector } from '../clocks/version-vector.js';
+import { covers, includes, type VersionVector } from '../clocks/version-vector.js';
 import { assert } from '../encoding/assert.js';
-import { causalRanks } from './causal-ranks.js';
+import { causalRanks, type Attempts } from './causal-ranks.js';
 import { compareEvents } from './duplicates.js';
 import { needsRebuild, type MergePolicy, type StampedChange } from './policy.js';
 
@@ -47,19 +47,39 @@ export function findRemoved<Change>(
   log: readonly StampedChange<Change>[],
   isRemoval: (change: Change) => boolean,
 ): readonly boolean[] {
-  const removals: number[] = [];
-  // Latest first: most removed contributions are covered by a late removal.
-  for (let at = log.length - 1; at >= 0; at -= 1) {
-    const { role, change } = log[at] as StampedChange<Change>;
-    if (role === 'canonical' && isRemoval(change)) removals.push(at);
-  }
+  const removals = widestRemovals(
+    log.filter(({ role, change }) => role === 'canonical' && isRemoval(change)),
+  );
   return log.map(({ role, change, dot }, at) => {
     if (role === 'duplicate' || isRemoval(change)) return false;
-    return removals.some((later) => {
-      const removal = log[later] as StampedChange<Change>;
-      return sameDot(removal.dot, dot) ? later > at : removal.covers(dot);
-    });
+    return removals.some((removal) =>
+      sameDot(removal.dot, dot) ? log.includes(removal, at) : removal.covers(dot),
+    );
   });
+}
+
+/**
+ * The removals that together remove what all of them remove: about one per actor. Comparing each contribution with each removal
+ * would be quadratic in the length of a network partition.
+ *
+ * @param removals in the order of the log
+ */
+export function widestRemovals<Removal extends Pick<StampedChange<unknown>, 'dot' | 'event' | 'attempts'>>(
+  removals: readonly Removal[],
+): readonly Removal[] {
+  const single: Removal[] = [];
+  const retried: Removal[] = [];
+  for (const removal of removals.toReversed()) {
+    const attempts = removal.attempts ?? [removal.event];
+    const isSeen = ({ dot, context }: Attempts[number]): boolean =>
+      single.some(
+        ({ event }) =>
+          sameDot(event.dot, dot) || (includes(event.context, dot) && covers(event.context, context)),
+      );
+    // A retried removal does not cover all that it had seen, so it stands for no other.
+    if (!attempts.every(isSeen)) (removal.attempts ? retried : single).push(removal);
+  }
+  return [...single, ...retried];
 }
 
 /** Drops the actors whose last change is removed. */

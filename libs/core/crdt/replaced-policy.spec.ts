@@ -3,7 +3,7 @@ import { eventOf, entityTypeOf } from '@atoll/test/properties/make-event.js';
 import { applyEvent } from '../entity/apply-event.js';
 import { emptyEntity, entityValue, type EntityState } from '../entity/entity-state.js';
 import { rebuildFromLog } from '../entity/rebuild-from-log.js';
-import { findAllConflicts } from '../conflicts/conflicts.js';
+import { openConflicts } from '../conflicts/conflicts.js';
 import { addWinsSet, lastWriterWins } from './policies.js';
 import { replacing } from './replaced-policy.js';
 
@@ -26,7 +26,7 @@ it.each([
     if (applied.kind === 'applied') ({ state } = applied);
   }
   expect(entityValue(type, state)).toEqual({ notes: expected });
-  expect(findAllConflicts(type, events)).toEqual([]);
+  expect(openConflicts(type, state)).toEqual([]);
 });
 
 it('an entity does not exist by a change without effect', () => {

@@ -16,7 +16,7 @@ export function isReadable(change: unknown): boolean {
  * Other earlier changes count as if they had been written under this policy.
  */
 export function replacing(policy: AnyPolicy): AnyPolicy {
-  const { withValues, isVisible } = policy;
+  const { isVisible } = policy;
   return {
     ...policy,
     readChange: (json) => (policy.readChange(json) as unknown) ?? new UnreadableChange(json),
@@ -32,12 +32,6 @@ export function replacing(policy: AnyPolicy): AnyPolicy {
     scopeOf: (change) => (isReadable(change) ? policy.scopeOf(change) : { path: [], removes: 'nothing' }),
     onlyRemoves: (change) => !isReadable(change) || onlyRemoves(policy, change),
     isNoop: (state, stamped) => !isReadable(stamped.change) || isNoop(policy, state, stamped),
-    conflicts: (a, b) => isReadable(a) && isReadable(b) && policy.conflicts(a, b),
-    conflictKey: (change) => (isReadable(change) ? policy.conflictKey(change) : undefined),
-    ...(withValues && {
-      withValues: (change: unknown, replace) =>
-        isReadable(change) ? (withValues(change, replace) as unknown) : change,
-    }),
     ...(isVisible && {
       isVisible: (state: unknown, change: unknown) => isReadable(change) && isVisible(state, change),
     }),

@@ -51,8 +51,3 @@ export function firstAbove<T>(entries: readonly T[], seq: number, seqOfEntry: (e
   }
   return low;
 }
-
-/** Runs a computation that is divided into short steps without a pause. */
-export function runToEnd<Result>(steps: Generator<unknown, Result>): Result {
-  for (let step = steps.next(); ; step = steps.next()) if (step.done) return step.value;
-}

@@ -1,9 +1,10 @@
 import { assert } from '../encoding/assert.js';
 import { compareDots, type Dot } from '../clocks/dot.js';
-import { covers, includes, emptyVector, withDot, type VersionVector } from '../clocks/version-vector.js';
+import { includes, emptyVector, withDot, type VersionVector } from '../clocks/version-vector.js';
 import { copyMap } from '../encoding/collections.js';
 import type { Event, FieldChange } from '../events/event.js';
 import { stampOfEvent, stampChange, type CommandStamp } from '../crdt/duplicates.js';
+import { headsAfterRemoval, headsAfterUpdate } from '../crdt/heads.js';
 import type { EntityState } from './entity-state.js';
 import { addsSomething, type EntityType, fieldOf } from './entity-type.js';
 import { applyErased, isErased } from './erasure.js';
@@ -46,45 +47,34 @@ export function applyEvent(
   const seen = withDot(state.seen, event.dot);
   const events = state.events + 1;
   const stamp = stampOfEvent(event, state.attempts);
-  const removesWholePrefixes = state.attempts.size === 0 || covers(event.context, state.seen);
-  if (event.kind === 'delete')
-    return applyDelete(type, { ...state, seen, events }, { stamp, removesWholePrefixes });
-  if (type.onDelete === 'delete-wins' && !state.deletes.every(stamp.covers)) {
-    const ignored = applyChanges(type, state, event.changes, {
-      stamp,
-      removesWholePrefixes,
-      role: 'duplicate',
-    });
-    return ignored === needsRebuild
-      ? rebuildForDetail
-      : { kind: 'applied', state: { ...state, seen, events, fields: ignored } };
-  }
-  const fields = applyChanges(type, state, event.changes, { stamp, removesWholePrefixes, role: 'canonical' });
+  if (event.kind === 'delete') return applyDelete(type, { ...state, seen, events }, stamp);
+  const isIgnored = type.onDelete === 'delete-wins' && !state.deletes.every(stamp.covers);
+  const role = isIgnored ? 'duplicate' : 'canonical';
+  const fields = applyChanges(type, state, event.changes, { stamp, role });
   if (fields === needsRebuild) return rebuildForDetail;
-  return {
-    kind: 'applied',
-    state: { ...state, seen, events, liveUpdates: withUpdate(type, state, event, seen), fields },
-  };
+  if (!addsSomething(type, event)) return { kind: 'applied', state: { ...state, seen, events, fields } };
+  const heads = headsAfterUpdate(state.heads, stamp, state.deletes);
+  const liveUpdates = isIgnored ? state.liveUpdates : withUpdate(state, event, seen);
+  return { kind: 'applied', state: { ...state, seen, events, liveUpdates, heads, fields } };
 }
 
 /** The live updates after another update. They are the same object as `seen` while possible: most entities need only one. */
 function withUpdate(
-  type: EntityType,
   { liveUpdates, seen: before }: EntityState,
-  event: Event,
+  { dot }: Event,
   seen: VersionVector,
 ): VersionVector {
-  if (!addsSomething(type, event)) return liveUpdates;
-  return liveUpdates === before ? seen : withDot(liveUpdates, event.dot);
+  return liveUpdates === before ? seen : withDot(liveUpdates, dot);
 }
 
-interface Removal {
-  readonly stamp: CommandStamp;
-  /**
-   * Whether the event covers a prefix of each actor's commands, as the compact state needs to remove them. After a
-   * retried command that is certain only of an event that has seen all others.
-   */
-  readonly removesWholePrefixes: boolean;
+/**
+ * Whether the event covers a prefix of each actor's commands, as the compact state needs to remove them. That is uncertain if it has
+ * seen only some attempts of a retried command.
+ */
+function removesWholePrefixes({ attempts }: EntityState, { event: { context } }: CommandStamp): boolean {
+  const isSeen = (dot: Dot): boolean => includes(context, dot);
+  for (const dots of attempts.values()) if (dots.some(isSeen) && !dots.every(isSeen)) return false;
+  return true;
 }
 
 /**
@@ -95,17 +85,21 @@ function applyChanges(
   type: EntityType,
   state: EntityState,
   changes: readonly FieldChange[],
-  { stamp, removesWholePrefixes, role }: Removal & Pick<StampedChange<unknown>, 'role'>,
+  { stamp, role }: { readonly stamp: CommandStamp } & Pick<StampedChange<unknown>, 'role'>,
 ): EntityState['fields'] | typeof needsRebuild {
   if (changes.length === 0) return state.fields;
   const fields = copyMap(state.fields);
+  let canRemove = state.attempts.size === 0;
   for (const { field: name, change: json } of changes) {
     const { policy } = fieldOf(type, name);
     if (role === 'duplicate' && !policy.appliesDuplicates) continue;
     if (policy.resetsOnDelete === true && !state.deletes.every(stamp.covers)) continue;
     const change: unknown = policy.readChange(json);
     assert(change !== undefined, 'INV-14: changes are validated before they are applied');
-    if (!removesWholePrefixes && policy.scopeOf(change).removes !== 'nothing') return needsRebuild;
+    if (!canRemove && policy.scopeOf(change).removes !== 'nothing') {
+      if (!removesWholePrefixes(state, stamp)) return needsRebuild;
+      canRemove = true;
+    }
     const before: unknown = fields.has(name) ? fields.get(name) : policy.initial();
     const after: unknown = policy.apply(before, stampChange(stamp, change, role));
     if (after === needsRebuild) return needsRebuild;
@@ -115,22 +109,19 @@ function applyChanges(
 }
 
 /** Applies a delete whose command has no other attempt. No applied event has seen it yet. */
-function applyDelete(
-  type: EntityType,
-  state: EntityState,
-  { stamp, removesWholePrefixes }: Removal,
-): Applied | Rebuild {
+function applyDelete(type: EntityType, state: EntityState, stamp: CommandStamp): Applied | Rebuild {
   const deletes = [...state.deletes.filter((dot) => !stamp.covers(dot)), stamp.dot].sort(compareDots);
+  const heads = headsAfterRemoval(state.heads, stamp);
   if (type.onDelete === 'delete-wins') {
     const fields = withoutContributions(type, state.fields, () => true);
     if (fields === needsRebuild) return rebuildForDetail;
-    return { kind: 'applied', state: { ...state, deletes, liveUpdates: emptyVector, fields } };
+    return { kind: 'applied', state: { ...state, deletes, heads, liveUpdates: emptyVector, fields } };
   }
-  if (!removesWholePrefixes) return rebuildForDetail;
+  if (!removesWholePrefixes(state, stamp)) return rebuildForDetail;
   const fields = removeFromFields(type, state.fields, stamp.covers);
   if (fields === needsRebuild) return rebuildForDetail;
   const liveUpdates = withoutRemoved(state.liveUpdates, stamp.covers);
-  return { kind: 'applied', state: { ...state, deletes, liveUpdates, fields } };
+  return { kind: 'applied', state: { ...state, deletes, heads, liveUpdates, fields } };
 }
 
 /** The fields after a delete. With delete-wins, no applied update has seen it. */

@@ -14,7 +14,7 @@ import type { Json, JsonObject } from '../encoding/json.js';
 import type { AttemptsByDot } from '../crdt/duplicates.js';
 import { type EntityType, type Field, fieldOf } from './entity-type.js';
 import type { ReadContext } from '../crdt/policy.js';
-import { decodeConflictSummary, encodeConflictSummary, type ConflictSummary } from './conflict-summary.js';
+import { decodeHeads, encodeHeads, type Heads } from '../crdt/heads.js';
 import { decodeDot, encodeDot, storedArray, storedNumber, storedObject } from '../crdt/state-codec.js';
 import type { FieldChange } from '../events/event.js';
 
@@ -47,6 +47,8 @@ export interface EntityState {
    * effect only if it has seen all of them. With update-wins, such an update is concurrent with no delete.
    */
   readonly deletes: readonly Dot[];
+  /** The updates that added something, and that no later such update or delete has seen. They show conflicts with deletes. */
+  readonly heads: Heads;
   /** State per field. Fields without changes are absent. */
   readonly fields: ReadonlyMap<string, unknown>;
   /**
@@ -62,15 +64,6 @@ export interface EntityState {
    */
   readonly dependencies?: Dependencies | undefined;
   /**
-   * Absent if no later event can resolve a conflict of the entity. Not part of the value, and may differ between regions.
-   */
-  readonly conflicts?: ConflictSummary | undefined;
-  /**
-   * The latest stable event per actor that resolved a conflict. `conflicts` leaves out what these resolved. Not part of the value,
-   * and may differ between regions.
-   */
-  readonly finalResolvers?: VersionVector | undefined;
-  /**
    * Only after decoding: the stored state has a field of another revision, or one that this process does not know, or a delete may
    * have removed such a field. The entity has to be computed again from its log before it changes.
    */
@@ -82,6 +75,7 @@ export const emptyEntity: EntityState = {
   events: 0,
   liveUpdates: emptyVector,
   deletes: [],
+  heads: [],
   fields: new Map(),
   attempts: new Map(),
 };
@@ -136,7 +130,7 @@ export function unwrittenValue({ policy, fallback = null }: Field): Json {
  * `seen`, which is the case until the first delete or duplicate.
  */
 export function encodeEntity(type: EntityType, state: EntityState): JsonObject {
-  const { seen, events, liveUpdates, dependencies, conflicts, finalResolvers, erased } = state;
+  const { seen, events, liveUpdates, dependencies, erased } = state;
   const areAllLive = liveUpdates === seen || compare(liveUpdates, seen) === 'equal';
   const encoded: [string, Json][] = [];
   for (const [name, field] of state.fields) {
@@ -146,19 +140,19 @@ export function encodeEntity(type: EntityType, state: EntityState): JsonObject {
   const attempts = attemptsOfCommands(state.attempts).map((group) => group.map(encodeDot));
   const deletes = state.deletes.toSorted(compareDots).map(encodeDot);
   const fields = Object.fromEntries(encoded);
+  const heads = encodeHeads(state.heads);
   const revisions = deletes.length > 0 ? revisionsOf(type) : 0;
   // Keys are in canonical order, which makes `canonicalText` fast.
-  if (!dependencies && !conflicts && !finalResolvers && !erased && areAllLive && revisions === 0)
-    return { attempts, deletes, events, fields, seen: encodeVector(seen) };
+  if (!dependencies && !erased && areAllLive && revisions === 0)
+    return { attempts, deletes, events, fields, heads, seen: encodeVector(seen) };
   return {
     attempts,
-    ...(conflicts && { conflicts: encodeConflictSummary(conflicts) }),
     deletes,
     ...(dependencies && { dependencies: encodeSession(dependencies) }),
     ...(erased && { erased: [encodeVector(erased.by), encodeVector(erased.events)] }),
     events,
     fields,
-    ...(finalResolvers && { finalResolvers: encodeVector(finalResolvers) }),
+    heads,
     ...(revisions > 0 && { revisions }),
     seen: encodeVector(seen),
     ...(!areAllLive && { liveUpdates: encodeVector(liveUpdates) }),
@@ -197,7 +191,7 @@ function attemptsOfCommands(attempts: AttemptsByDot): readonly (readonly Dot[])[
  * Version of what `encodeEntity` returns. Increase it when earlier states can no longer be decoded: a process then does not
  * start with a database that has them.
  */
-export const storedFormat = 4;
+export const storedFormat = 5;
 
 /** Decodes a state that this region encoded itself. Malformed data throws an `InvariantViolation`. */
 export function decodeEntity(type: EntityType, json: Json): EntityState {
@@ -222,11 +216,10 @@ export function decodeEntity(type: EntityType, json: Json): EntityState {
     events: storedNumber(stored.events),
     liveUpdates: stored.liveUpdates === undefined ? seen : decodeStoredVector(stored.liveUpdates),
     deletes,
+    heads: decodeHeads(stored.heads),
     fields,
     attempts,
     ...(stored.dependencies !== undefined && { dependencies: decodeDependencies(stored.dependencies) }),
-    ...(stored.conflicts !== undefined && { conflicts: decodeConflictSummary(stored.conflicts) }),
-    ...(stored.finalResolvers !== undefined && { finalResolvers: decodeStoredVector(stored.finalResolvers) }),
     ...(stored.erased !== undefined && { erased: decodeErased(stored.erased) }),
     ...(isOutdated && { isOutdated }),
   };

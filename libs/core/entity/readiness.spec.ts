@@ -85,10 +85,8 @@ test('INV-14: quarantines invalid events of a peer', () => {
 test('quarantines an event whose context is missing an earlier event of its actor', () => {
   expect(check({ event: eventOf('us:2', { context: 'eu:1' }) })).toBe('invalid_change');
   const late = eventOf('us:3', { context: 'us:1' });
-  expect(check({ event: late, seen: vectorOf('us:1'), unapplied: [dotOf('us:2')] })).toBe('invalid_change');
-  expect(check({ event: late, seen: vectorOf('us:1'), unapplied: [dotOf('us:3'), dotOf('eu:2')] })).toBe(
-    'ready',
-  );
+  expect(check({ event: late, seen: vectorOf('us:1'), firstUnseen: dotOf('us:2') })).toBe('invalid_change');
+  expect(check({ event: late, seen: vectorOf('us:1'), firstUnseen: dotOf('us:3') })).toBe('ready');
 });
 
 test('INV-13: quarantines a timestamp beyond the drift limit, except the region’s own', () => {

@@ -5,7 +5,7 @@ import { covers, firstMissing, includes, seqOf, type VersionVector } from '../cl
 import { dependsOnItself, type Dependency } from '../sessions/dependencies.js';
 import type { EntityType } from './entity-type.js';
 import { isErased } from './erasure.js';
-import type { Event, UnreadValue } from '../events/event.js';
+import type { Event } from '../events/event.js';
 
 export type QuarantinedReason =
   | 'unreadable'
@@ -64,8 +64,8 @@ export interface ReadinessInput {
   readonly missingDependency: Dependency | undefined;
   /** Number of shards. */
   readonly shards: number;
-  /** Dots of the entity's other unapplied events. Default: none. */
-  readonly unapplied?: readonly Dot[];
+  /** The first unapplied event of the same entity and actor that the event has not seen. */
+  readonly firstUnseen?: Dot | undefined;
   /** Whether the region of the event applies differently what it changes (PROTOCOL §12). */
   readonly hasPolicyMismatch?: boolean;
   /** Result of `checkPhase` (`consensus/type-moves.ts`). */
@@ -110,11 +110,11 @@ function quarantineReason(input: ReadinessInput): QuarantinedReason | undefined 
  * Whether the context is missing an earlier event of the same actor. Regions could apply such an event in
  * different orders.
  */
-function omitsOwnEvents({ event: { dot, context }, seen, unapplied = [] }: ReadinessInput): boolean {
+function omitsOwnEvents({ event: { dot, context }, seen, firstUnseen }: ReadinessInput): boolean {
   const applied = seqOf(seen, dot.actor);
   const known = seqOf(context, dot.actor);
   if (applied < dot.seq && known < applied) return true;
-  return unapplied.some(({ actor, seq }) => actor === dot.actor && seq < dot.seq && seq > known);
+  return firstUnseen !== undefined && firstUnseen.seq < dot.seq;
 }
 
 /** Whether a dependency can never be covered. It would block the entity forever (INV-14). */
@@ -139,22 +139,10 @@ function findInvalidChange(type: EntityType, event: Event): QuarantinedReason | 
       return 'unknown_policy_version';
     if (field.policy.readChange(change) === undefined) return 'invalid_change';
   }
-  if (event.unread !== undefined && !areUnreadValues(type, event, event.unread)) return 'invalid_change';
-  return undefined;
+  return hasSeenMet(event) ? undefined : 'invalid_change';
 }
 
-/** Whether an event can have found these values: at most one per field and actor, in its context, where it writes. */
-function areUnreadValues(
-  type: EntityType,
-  { changes, context }: Event,
-  unread: readonly UnreadValue[],
-): boolean {
-  const places = new Set(unread.map(({ field, dot }) => `${field}\n${dot.actor}`));
-  if (places.size < unread.length) return false;
-  return unread.every(({ field: name, dot }) => {
-    const field = type.fields.get(name);
-    // The policy before a revision may have had unread values.
-    const mayHaveThem = field?.policy.replacesObserved === true || field?.revision !== undefined;
-    return mayHaveThem && includes(context, dot) && changes.some((change) => change.field === name);
-  });
+/** Whether the event had seen the sides of the conflicts that it names. */
+function hasSeenMet({ met = [], context }: Event): boolean {
+  return met.every(({ kept, lost }) => [...kept, ...lost].every((dot) => includes(context, dot)));
 }

@@ -12,7 +12,6 @@ import {
   retriedByDot,
   type RetriedByDot,
   stampOf,
-  includesCommand,
   includesAttemptOf,
 } from '../crdt/duplicates.js';
 import { withoutContributions } from './apply-event.js';
@@ -20,7 +19,8 @@ import { emptyEntity, type EntityState } from './entity-state.js';
 import { addsSomething, type DeleteRule, type EntityType, fieldOf } from './entity-type.js';
 import { applyErased, withoutErased } from './erasure.js';
 import { needsRebuild, type AnyPolicy, type StampedChange } from '../crdt/policy.js';
-import { withoutRemoved } from '../crdt/rebuild.js';
+import { rebuildHeads } from '../crdt/heads.js';
+import { widestRemovals, withoutRemoved } from '../crdt/rebuild.js';
 
 /** A change of one field, with everything that decides how it is applied. */
 interface LoggedChange {
@@ -71,14 +71,17 @@ function applyCommands(
   const commands = all.filter((command) => !isWithin(start.seen, command));
   const stampFor = cacheStamps(attempts, retriedByDot(all));
   const deletes = resolveDeletes(type.onDelete, commands, { start: start.deletes, attempts, stampFor });
+  const updates: CommandStamp[] = [];
   const liveUpdates: Dot[] = [];
   const changes = new Map<string, LoggedChange[]>();
   for (const command of commands) {
     if (command.canonical.kind === 'delete') continue;
     const isLater = through !== undefined && !isWithin(through, command);
     const effect = deletes.effectOn(command);
-    if (effect === 'applied' && !isLater && addsSomething(type, command.latest))
-      liveUpdates.push(command.canonical.dot);
+    if (!isLater && addsSomething(type, command.latest)) {
+      updates.push(stampFor(command));
+      if (effect === 'applied') liveUpdates.push(command.canonical.dot);
+    }
     const source = { command, effect, isLater, isReset: !deletes.areAllSeenBy(command) };
     for (const attempt of command.attempts) collectChanges(type, { ...source, attempt }, changes);
   }
@@ -102,6 +105,12 @@ function applyCommands(
       vectorOf(liveUpdates),
     ),
     deletes: deletes.latest.toSorted(compareDots),
+    heads: rebuildHeads(start.heads, {
+      updates,
+      removals: deletes.widest,
+      latestRemovals: deletes.latest,
+      isRemoved: deletes.isRemoved,
+    }),
     fields,
     attempts: through
       ? new Map([...attempts].filter(([, group]) => group.some((dot) => includes(through, dot))))
@@ -212,6 +221,10 @@ interface ResolvedDeletes {
   readonly latest: readonly Dot[];
   /** What the deletes had seen. */
   readonly removed: VersionVector;
+  /** See `widestRemovals`. */
+  readonly widest: readonly CommandStamp[];
+  /** Whether a delete comes after the command. */
+  readonly isRemoved: (canonical: Pick<Event, 'dot'>) => boolean;
   areAllSeenBy(command: ExecutedCommand): boolean;
   effectOn(command: ExecutedCommand): DeleteEffect;
 }
@@ -245,14 +258,12 @@ function resolveDeletes(
   }
   const areAllSeenBy = (command: ExecutedCommand): boolean =>
     latest.every((dot) => command.attempts.some(({ context }) => includesAttemptOf(context, dot, attempts)));
-  // The latest first, because it covers most commands.
-  const isRemoved = (command: ExecutedCommand): boolean =>
-    includesCommand(removed, command) &&
-    stamps.findLast(({ covers }) => covers(command.canonical.dot)) !== undefined;
+  const widest = widestRemovals(stamps);
+  const isRemoved = ({ dot }: Pick<Event, 'dot'>): boolean => widest.some(({ covers }) => covers(dot));
   // Also with delete-wins, a delete can come after a retried command that had seen it.
   const effectOn = (command: ExecutedCommand): DeleteEffect => {
     if (rule === 'delete-wins' && !areAllSeenBy(command)) return 'ignored';
-    return isRemoved(command) ? 'removed' : 'applied';
+    return isRemoved(command.canonical) ? 'removed' : 'applied';
   };
-  return { latest, removed, areAllSeenBy, effectOn };
+  return { latest, removed, widest, isRemoved, areAllSeenBy, effectOn };
 }

@@ -57,7 +57,7 @@ test('INV-14: rejects dependencies that name a shard twice', () => {
 
 /** One part of an event with every text around its limits, and every nesting of a change. */
 function* candidates(): Generator<Event> {
-  for (const length of [0, 64, 65, 128, 129, 256, 257, 500, 501, 512, 513])
+  for (const length of [0, 1, 63, 64, 65, 128, 129, 256, 257, 500, 501, 512, 513])
     for (const text of ['x'.repeat(length), `${'x'.repeat(length)}\0`, `${'x'.repeat(length)}\ud800`]) {
       const { entity, mutation } = event;
       yield { ...event, entity: { ...entity, type: text } };
@@ -65,8 +65,6 @@ function* candidates(): Generator<Event> {
       yield { ...event, mutation: { ...mutation, id: text } };
       yield { ...event, mutation: { ...mutation, digest: text } };
       yield { ...event, changes: [{ field: text, policyVersion: 1, change: 1 }] };
-      yield { ...event, resolves: ['x', text] };
-      yield { ...event, unread: [{ field: text, dot: event.dot }] };
       yield { ...event, epoch: text };
       yield { ...event, trace: text };
       yield { ...event, caller: text };

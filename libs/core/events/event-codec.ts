@@ -7,17 +7,17 @@ import { canonicalText, escaped, quoted } from '../encoding/canonical-json.js';
 import {
   actorLengthMax,
   callerLengthMax,
-  conflictIdLengthMax,
   digestLengthMax,
   fieldNameLengthMax,
   groupSizeMax,
+  metDotsMax,
   noteLengthMax,
   traceLengthMax,
+  type Conflict,
   type EntityRef,
   type Event,
   type EventGroup,
   type FieldChange,
-  type UnreadValue,
 } from './event.js';
 import { isWellFormed, nestingDepth } from '../encoding/text-limits.js';
 
@@ -50,7 +50,7 @@ const levelsAboveChange = 3;
  */
 export function encodeEvent(event: Event): string {
   const { dot, entity, time, mutation, acks, caller, dependencies, description, epoch } = event;
-  const { erasure, group, noop, note, observed, phase, resolves, trace, unread } = event;
+  const { erasure, group, met, metOmitted, noop, note, observed, phase, trace } = event;
   let text = `{${acks === undefined ? '' : '"acks":true,'}"actor":"${escaped(dot.actor)}"`;
   if (caller !== undefined) text += `,"caller":"${escaped(caller)}"`;
   text += `,"changes":[${changesText(event.changes)}],"context":${vectorText(event.context)}`;
@@ -61,23 +61,25 @@ export function encodeEvent(event: Event): string {
   // A release without erasures quarantines this kind. It would ignore an unknown key, and only delete the entity.
   const kind = erasure === undefined ? event.kind : 'erase';
   if (group) text += `,"group":[${group.index},${group.size}]`;
-  text +=
-    `,"id":"${escaped(entity.id)}","kind":"${kind}",` +
-    `"mutation":["${escaped(mutation.id)}","${escaped(mutation.digest)}"]`;
+  text += `,"id":"${escaped(entity.id)}","kind":"${kind}"`;
+  if (met) text += `,"met":${canonicalText(met.map(encodeConflict))}`;
+  if (metOmitted !== undefined) text += `,"metOmitted":${metOmitted}`;
+  text += `,"mutation":["${escaped(mutation.id)}","${escaped(mutation.digest)}"]`;
   if (noop !== undefined) text += ',"noop":true';
   if (note !== undefined) text += `,"note":${quoted(note)}`;
   if (observed) text += `,"observed":${vectorText(observed)}`;
   if (phase !== undefined) text += `,"phase":${phase}`;
   text += `,"prev":"${escaped(event.prev)}"`;
-  if (resolves) text += `,"resolves":${canonicalText(resolves)}`;
   text +=
     `,"schema":${event.schemaVersion},"seq":${dot.seq},"shard":${event.shard},` +
     `"time":[${time.wallMillis},${time.counter}]`;
   if (trace !== undefined) text += `,"trace":${quoted(trace)}`;
   text += `,"type":"${escaped(entity.type)}"`;
-  if (unread)
-    text += `,"unread":${canonicalText(unread.map(({ field, dot }) => [field, dot.actor, dot.seq]))}`;
   return `${text},"v":${envelopeVersion}}`;
+}
+
+function encodeConflict({ field, path, kept, lost }: Conflict): Json {
+  return [field, path, ...[kept, lost].map((dots) => dots.map(({ actor, seq }) => [actor, seq]))];
 }
 
 /** Most vectors have one actor. No object is created for them. */
@@ -163,7 +165,7 @@ export const unreadableType = 'atoll.unreadable';
  * Measured: decoding each new event would take several times as long.
  */
 export function findUnreadablePart(event: Event): string | undefined {
-  const { entity, mutation, changes, resolves = [], unread = [], epoch, trace, caller, note } = event;
+  const { entity, mutation, changes, epoch, trace, caller, note } = event;
   if (!isType(entity.type)) return 'type';
   if (!isEntityId(entity.id)) return 'id';
   if (!isText(mutation.id, mutationIdLengthMax) || !isText(mutation.digest, digestLengthMax))
@@ -171,8 +173,6 @@ export function findUnreadablePart(event: Event): string | undefined {
   for (const { field, change } of changes)
     if (!isText(field, fieldNameLengthMax) || !isEncodable(change, eventDepthMax - levelsAboveChange))
       return `change of ${field}`;
-  if (!isArray(resolves) || !resolves.every((id) => isText(id, conflictIdLengthMax))) return 'resolves';
-  if (!unread.every(({ field }) => isText(field, fieldNameLengthMax))) return 'unread';
   if (epoch !== undefined && !isText(epoch, epochLengthMax)) return 'epoch';
   if (trace !== undefined && !isText(trace, traceLengthMax)) return 'trace';
   if (caller !== undefined && !isText(caller, callerLengthMax)) return 'caller';
@@ -263,12 +263,12 @@ type OptionalParts = Pick<
   | 'observed'
   | 'dependencies'
   | 'description'
-  | 'resolves'
+  | 'met'
+  | 'metOmitted'
   | 'epoch'
   | 'group'
   | 'phase'
   | 'trace'
-  | 'unread'
 >;
 
 function readOptional(json: JsonObject): OptionalParts | undefined {
@@ -300,10 +300,14 @@ function readOptional(json: JsonObject): OptionalParts | undefined {
     parts.dependencies = dependencies;
   }
   if (json.description !== undefined) parts.description = json.description;
-  if (json.resolves !== undefined) {
-    if (!isArray(json.resolves) || !json.resolves.every((id) => isText(id, conflictIdLengthMax)))
-      return undefined;
-    parts.resolves = json.resolves as readonly string[];
+  if (json.met !== undefined) {
+    const met = readMet(json.met);
+    if (!met) return undefined;
+    parts.met = met;
+  }
+  if (json.metOmitted !== undefined) {
+    if (!isCount(json.metOmitted) || json.metOmitted === 0) return undefined;
+    parts.metOmitted = json.metOmitted;
   }
   if (json.epoch !== undefined) {
     if (!isText(json.epoch, epochLengthMax)) return undefined;
@@ -322,11 +326,6 @@ function readOptional(json: JsonObject): OptionalParts | undefined {
     if (!isText(json.trace, traceLengthMax)) return undefined;
     parts.trace = json.trace;
   }
-  if (json.unread !== undefined) {
-    const unread = readUnread(json.unread);
-    if (!unread) return undefined;
-    parts.unread = unread;
-  }
   return parts;
 }
 
@@ -335,17 +334,37 @@ function readGroup(json: Json | undefined): EventGroup | undefined {
   return index < size && size <= groupSizeMax ? { index, size } : undefined;
 }
 
-function readUnread(json: Json): readonly UnreadValue[] | undefined {
-  if (!isArray(json)) return undefined;
-  const values: UnreadValue[] = [];
+function readMet(json: Json): readonly Conflict[] | undefined {
+  if (!isArray(json) || json.length === 0) return undefined;
+  const met: Conflict[] = [];
+  let dots = 0;
   for (const entry of json) {
-    if (!isArray(entry) || entry.length !== 3) return undefined;
-    const [field, actor, seq] = entry;
-    if (!isText(field, fieldNameLengthMax) || !isText(actor, actorLengthMax) || !isCount(seq) || seq < 1)
-      return undefined;
-    values.push({ field, dot: { actor, seq } });
+    if (!isArray(entry) || entry.length !== 4) return undefined;
+    const [field, path] = entry;
+    const [kept, lost] = entry.slice(2).map(readDots);
+    if (!isText(field, fieldNameLengthMax) || !isPath(path) || !kept || !lost) return undefined;
+    const sides = kept.length + lost.length;
+    dots += sides;
+    if (sides === 0 || dots > metDotsMax) return undefined;
+    met.push({ field, path, kept, lost });
   }
-  return values;
+  return met;
+}
+
+function isPath(json: Json | undefined): json is readonly string[] {
+  return isArray(json) && json.length <= eventDepthMax && json.every((key) => isText(key, Infinity));
+}
+
+function readDots(json: Json): readonly Dot[] | undefined {
+  if (!isArray(json)) return undefined;
+  const dots: Dot[] = [];
+  for (const entry of json) {
+    if (!isArray(entry) || entry.length !== 2) return undefined;
+    const [actor, seq] = entry;
+    if (!isText(actor, actorLengthMax) || !isCount(seq) || seq < 1) return undefined;
+    dots.push({ actor, seq });
+  }
+  return dots;
 }
 
 function readChanges(json: Json | undefined): readonly FieldChange[] | undefined {

@@ -16,7 +16,6 @@ export const operationsMax = 1_000;
 export const fieldNameLengthMax = 256;
 export const actorLengthMax = 128;
 export const digestLengthMax = 64;
-export const conflictIdLengthMax = 128;
 export const traceLengthMax = 256;
 
 /** Identifies an entity, the unit of merging. */
@@ -32,11 +31,23 @@ export interface FieldChange {
   readonly change: Json;
 }
 
-/** A value of a multi-value field, by the event that wrote it. */
-export interface UnreadValue {
+/** A part of an entity that changes write. */
+export interface Place {
+  /** The name of a field, or `*` for the entity. */
   readonly field: string;
-  readonly dot: Dot;
+  /** The keys of maps, and then the element of a set as canonical JSON. */
+  readonly path: readonly string[];
 }
+
+/** Concurrent writes at one place (PROTOCOL §4). Each side is the canonical attempt of a command. Both lists are in order of dots. */
+export interface Conflict extends Place {
+  /** The sides whose effect reads show. */
+  readonly kept: readonly Dot[];
+  readonly lost: readonly Dot[];
+}
+
+/** Most dots in `Event.met`. Without a limit, a map with many conflicts could not be deleted. */
+export const metDotsMax = 1_000;
 
 /** Most events in one atomic group. Larger groups would delay the other commands of a batch. */
 export const groupSizeMax = 100;
@@ -77,14 +88,14 @@ export interface Event {
    * `context`.
    */
   readonly observed?: VersionVector;
-  /** Values in the context that the write conflicts with, because its client had not read them. */
-  readonly unread?: readonly UnreadValue[];
+  /** The conflicts that were open at the places that the event writes, in its region. They change no state. Never empty. */
+  readonly met?: readonly Conflict[];
+  /** Number of dots for which `met` had no room. */
+  readonly metOmitted?: number;
   /** Cursors per shard that must be covered before this event is applied (consistency level causal). */
   readonly dependencies?: ReadonlyMap<number, VersionVector>;
   readonly time: HybridTimestamp;
   readonly mutation: MutationRef;
-  /** Ids of the conflicts that this change resolves. */
-  readonly resolves?: readonly string[];
   /**
    * A client waits for acknowledgements: regions that store the event confirm it to the origin immediately.
    */

@@ -1,12 +1,13 @@
-import { dotKey, type Dot } from '../clocks/dot.js';
-import { decodeVector, encodeVector, seqOf, type VersionVector } from '../clocks/version-vector.js';
+import type { Dot } from '../clocks/dot.js';
+import { decodeVector, emptyVector, encodeVector, includes } from '../clocks/version-vector.js';
+import { openConflicts, sidesOf } from '../conflicts/conflicts.js';
+import { attemptsOf } from '../crdt/duplicates.js';
 import { storedNumber, storedObject } from '../crdt/state-codec.js';
 import { assert } from '../encoding/assert.js';
 import type { Json, JsonObject } from '../encoding/json.js';
 import { emptyCheckpoint, type Checkpoint } from '../entity/checkpoint.js';
-import { decodeEntity, encodeEntity, revisionsOf } from '../entity/entity-state.js';
+import { decodeEntity, encodeEntity, revisionsOf, type EntityState } from '../entity/entity-state.js';
 import { fieldOf, type EntityType } from '../entity/entity-type.js';
-import type { Event } from '../events/event.js';
 
 /** A checkpoint whose events were compacted. The log of its entity begins with it (PROTOCOL §16). */
 export interface BaseSnapshot extends Checkpoint {
@@ -36,36 +37,28 @@ export function decodeBaseSnapshot(type: EntityType, json: Json): BaseSnapshot {
   return { state, known, untilMillis: storedNumber(stored.untilMillis) };
 }
 
-/** The events of a base snapshot that stay in the log. A conflict with a value of a multi-value field needs the event that wrote it. The history begins with the last erasures. */
-export function keptEvents(type: EntityType, { state }: BaseSnapshot): readonly Dot[] {
+/**
+ * The events of a base snapshot that stay in the log, each with all its attempts (PROTOCOL §16):
+ * - the sides of open and past conflicts, because only the events have the values that lost,
+ * - the values of multi-value fields, which a write that has not read them turns into sides,
+ * - the last erasures, with which the history begins. No other erased event stays.
+ *
+ * @param met the dots that the events above the base snapshot name in `met`
+ */
+export function keptEvents(
+  type: EntityType,
+  { state }: BaseSnapshot,
+  present: EntityState,
+  met: Iterable<Dot>,
+): readonly Dot[] {
   const erasures = [...(state.erased?.by ?? [])].map(([actor, seq]) => ({ actor, seq }));
+  const open = openConflicts(type, present).flatMap(sidesOf);
   const values = [...state.fields].flatMap(([name, field]) => {
     const { policy } = fieldOf(type, name);
     const siblings = policy.replacesObserved ? (policy.siblings?.(field, []) ?? []) : [];
-    return siblings.flatMap(({ dot }) => state.attempts.get(dotKey(dot)) ?? [dot]);
+    return siblings.map(({ dot }) => dot);
   });
-  return [...erasures, ...values];
-}
-
-/**
- * Finds an applied event that a page of an entity's log is missing. The context of each event names the previous one of its actor.
- *
- * @param page of each actor, in order, the next `limit` events that `above` does not include
- * @param seen the version of the entity before the page was read
- */
-export function findGap(
-  page: readonly Event[],
-  { above, limit }: { readonly above: VersionVector; readonly limit: number },
-  seen: VersionVector,
-): Dot | undefined {
-  for (const [actor, last] of seen) {
-    const applied = page.filter(({ dot }) => dot.actor === actor && dot.seq <= last);
-    let reached = seqOf(above, actor);
-    for (const { dot, context } of applied) {
-      if (seqOf(context, actor) > reached) return { actor, seq: seqOf(context, actor) };
-      reached = dot.seq;
-    }
-    if (reached < last && applied.length < limit) return { actor, seq: last };
-  }
-  return undefined;
+  const erased = present.erased?.events ?? emptyVector;
+  const sides = [...open, ...met, ...values].flatMap((dot) => attemptsOf(dot, present.attempts));
+  return [...erasures, ...sides.filter((dot) => includes(state.seen, dot) && !includes(erased, dot))];
 }

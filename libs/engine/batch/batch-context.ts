@@ -44,6 +44,8 @@ export interface BatchContext {
   readonly stable: VersionVector;
   /** By replaced actor: the number of its last event in this shard. What it wrote after that is lost. */
   readonly lastSeqs: ReadonlyMap<Actor, number>;
+  /** Whether many more events of other regions are on their way to this shard, as after a network partition. */
+  readonly hasBacklog: boolean;
   readonly data: BatchData;
 }
 
@@ -66,32 +68,17 @@ export function clusterViewOf(
 }
 
 /**
- * Thrown by a step of a batch that needs more data. The executor loads it, and decides the batch again from the start.
+ * Thrown when a batch reaches an unapplied event whose data `BatchLoader` did not foresee. It loads that, and the batch is decided
+ * again from the start.
  */
 export class Missing extends Error {
   override readonly name = 'Missing';
 
   constructor(
     readonly need:
-      | {
-          readonly kind: 'tail';
-          readonly entity: EntityRef;
-          readonly above: VersionVector;
-          /** The received event that needs it. If the tail is too long for a batch, the event is postponed. */
-          readonly postponable?: Dot;
-        }
-      | { readonly kind: 'conflicts'; readonly entity: EntityRef; readonly above: VersionVector }
-      | { readonly kind: 'checkpoint'; readonly entity: EntityRef }
-      | { readonly kind: 'base-snapshot'; readonly entity: EntityRef }
-      /** Events that the log of the entity has lost. */
-      | { readonly kind: 'lost'; readonly entity: EntityRef }
-      /** Too many events for a batch. */
-      | { readonly kind: 'rebuild'; readonly entity: EntityRef; readonly dot: Dot }
       | { readonly kind: 'entity'; readonly entity: EntityRef }
       | { readonly kind: 'mutations'; readonly id: string }
-      | { readonly kind: 'event'; readonly dot: Dot }
-      /** One side of a conflict. */
-      | { readonly kind: 'side'; readonly entity: EntityRef; readonly dot: Dot },
+      | { readonly kind: 'event'; readonly entity: EntityRef; readonly dot: Dot },
   ) {
     super(`the batch needs ${need.kind}`);
   }

@@ -3,6 +3,7 @@ import { lastWriterWins } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { storedEventsOf } from '@atoll/simulation/stored-events.js';
 import { memoryOfEvents } from '../runtime/memory-size.js';
 
 const fallback = 'x'.repeat(2_000);
@@ -35,8 +36,8 @@ async function started() {
   const storedInEu = async () => {
     await world.converged();
     const log = new MemoryEventLog(world.databases.get('eu')!);
-    const seats = [0, 1, 2].map((at) => log.entityEvents({ type: 'seat', id: `row:${at}` }, 0, new Map()));
-    const events = (await Promise.all(seats)).flat().map(({ event }) => event);
+    const seats = [0, 1, 2].map((at) => storedEventsOf(log, { type: 'seat', id: `row:${at}` }, 0));
+    const events = (await Promise.all(seats)).flat();
     return events.sort((one, other) => one.dot.seq - other.dot.seq);
   };
   const described = async (): Promise<boolean[]> =>

@@ -1,11 +1,8 @@
-import { assert } from '@atoll/core/encoding/assert.js';
 import type { Dot } from '@atoll/core/clocks/dot.js';
-import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
-import type { ConflictRow, ShardCommit } from '../ports/event-log.js';
 import type { BatchContext } from './batch-context.js';
+import type { MissingHistory } from './batch-data.js';
 import type { BatchCounts } from './batch-result.js';
-import type { ConflictChanges } from './conflict-changes.js';
 import { WorkingEntity } from './working-entity.js';
 
 /** The entities that a batch reads and changes. */
@@ -13,9 +10,8 @@ export class BatchEntities {
   /** The erasures that the batch has applied. */
   readonly erasures: Event[] = [];
   private readonly working = new Map<string, WorkingEntity>();
-  /** Keys of the entities that have changed, in the order of their first change. */
-  private readonly changedKeys = new Set<string>();
-  private readonly conflicts = new BatchConflicts();
+  private readonly changedEntities = new Set<WorkingEntity>();
+  private readonly missingForCommands = new Map<WorkingEntity, MissingHistory>();
 
   constructor(
     private readonly shard: number,
@@ -26,93 +22,59 @@ export class BatchEntities {
   of(entity: EntityRef, key = entityKey(entity)): WorkingEntity {
     const known = this.working.get(key);
     if (known) return known;
-    const created = new WorkingEntity(entity, key, this.shard, this.context, this.context.data.entity(key));
+    const created = new WorkingEntity(entity, key, this.shard, this.context, this.counts);
     this.working.set(key, created);
     return created;
   }
 
-  /** The entity with a complete state. @throws Missing */
-  rebuilt(ref: EntityRef, key = entityKey(ref)): WorkingEntity {
+  /**
+   * The entity with a complete state, for a command.
+   *
+   * @returns `undefined` if its history is not loaded. The batch continues, to find all missing histories, and is decided again
+   */
+  rebuilt(ref: EntityRef, key = entityKey(ref)): WorkingEntity | undefined {
     const entity = this.of(ref, key);
     if (!entity.needsRebuild) return entity;
-    const type = this.context.types.get(ref.type);
-    assert(type !== undefined, 'an entity with applied events has a known type');
-    this.addConflicts(entity.rebuild(type));
-    // Also if only a rejected command needed it: the conflicts of an outdated entity are stored together with its state.
-    this.changedKeys.add(key);
-    this.counts.rebuilds.push(ref.type);
-    return entity;
+    this.changedEntities.add(entity);
+    const missing = entity.rebuild();
+    if (!missing) return entity;
+    this.missingForCommands.set(entity, { ...missing, added: [...missing.added] });
+    return undefined;
   }
 
-  /** Applies an event that is ready. @param duplicates other events of its command @throws Missing */
+  /** Whether a command could not be decided. */
+  get hasSkippedCommands(): boolean {
+    return this.missingForCommands.size > 0;
+  }
+
+  /** Rebuilds the changed entities that need it. @returns the histories that are missing for that, or for commands */
+  rebuildAll(): readonly MissingHistory[] {
+    return this.changed().flatMap((entity) => this.missingForCommands.get(entity) ?? entity.rebuild() ?? []);
+  }
+
+  /** Applies an event that is ready. @param duplicates other events of its command */
   apply(event: Event, duplicates: readonly Dot[]): void {
     const { counts } = this;
     const entity = this.of(event.entity);
-    const type = this.context.types.get(event.entity.type);
-    assert(type !== undefined, 'an event that is ready has a known type');
-    this.addConflicts(entity.apply(type, event, duplicates));
-    this.changedKeys.add(entity.key);
+    entity.apply(event, duplicates);
+    this.changedEntities.add(entity);
     counts.applied += 1;
     if (event.erasure !== undefined) this.erasures.push(event);
     if (duplicates.length > 0) counts.duplicates += 1;
   }
 
-  /** Replaces the stored state of an entity if a field of it has another policy now. @throws Missing */
-  refresh(ref: EntityRef): void {
-    const entity = this.of(ref);
-    if (entity.isOutdated) this.changedKeys.add(entity.key);
+  /** Replaces the stored state of an entity if a field of it has another policy now. */
+  refresh(entity: WorkingEntity): void {
+    if (entity.needsRebuild) this.changedEntities.add(entity);
   }
 
-  /** In the order of their first change. @throws Missing */
+  /** In the order of their first change. */
   changed(): readonly WorkingEntity[] {
-    return [...this.changedKeys].map((key) => {
-      const entity = this.working.get(key);
-      assert(entity !== undefined, 'a changed entity is one of the batch');
-      return this.rebuilt(entity.entity, key);
-    });
+    return [...this.changedEntities];
   }
 
-  conflictRows(): Pick<ShardCommit, 'conflicts' | 'withdrawnConflicts' | 'resolvedConflicts'> {
-    return this.conflicts.rows();
-  }
-
-  private addConflicts(changes: ConflictChanges): void {
-    this.conflicts.add(changes);
-    this.counts.conflicts.push(...changes.found);
-  }
-}
-
-/** The conflicts that a batch finds, withdraws and resolves, in all its entities. */
-class BatchConflicts {
-  private readonly found = new Map<string, ConflictRow>();
-  private readonly withdrawn = new Set<string>();
-  /** Conflicts of earlier batches. */
-  private readonly resolved = new Map<string, TrackedConflict>();
-
-  add(changes: ConflictChanges): void {
-    for (const id of changes.withdrawn) {
-      this.resolved.delete(id);
-      // Also one that this batch has found: those of an outdated entity are stored already.
-      this.found.delete(id);
-      this.withdrawn.add(id);
-    }
-    for (const row of changes.found) {
-      this.withdrawn.delete(row.id);
-      this.found.set(row.id, row);
-    }
-    for (const conflict of changes.resolved) {
-      const { id, resolutions } = conflict;
-      const found = this.found.get(id);
-      if (found) this.found.set(id, { ...found, resolutions });
-      else this.resolved.set(id, conflict);
-    }
-  }
-
-  rows(): Pick<ShardCommit, 'conflicts' | 'withdrawnConflicts' | 'resolvedConflicts'> {
-    return {
-      conflicts: [...this.found.values()],
-      withdrawnConflicts: [...this.withdrawn],
-      resolvedConflicts: [...this.resolved.values()].map(({ id, resolutions }) => ({ id, resolutions })),
-    };
+  /** Entities whose rebuild has to be prepared before their pending events can be applied. */
+  postponed(): readonly EntityRef[] {
+    return [...this.working.values()].filter(({ isPostponed }) => isPostponed).map(({ entity }) => entity);
   }
 }

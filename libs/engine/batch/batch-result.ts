@@ -3,7 +3,7 @@ import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { Dependencies } from '@atoll/core/sessions/dependencies.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import type { QuarantinedReason } from '@atoll/core/entity/readiness.js';
-import type { MutationRow, ConflictRow } from '../ports/event-log.js';
+import type { MutationRow } from '../ports/event-log.js';
 
 /** A command that was not executed. */
 export interface RejectedDecision {
@@ -49,6 +49,11 @@ export function reject(code: ErrorCode, detail: string): RejectedDecision {
   return { kind: 'rejected', error: new OperatingError(code, detail) };
 }
 
+/** No client receives it: the batch is decided again with the history. */
+export function historyNotLoaded(): RejectedDecision {
+  return reject('unavailable', 'the history of the entity is not loaded');
+}
+
 /** Counts for metrics. They are reported after the commit. */
 export interface BatchCounts {
   applied: number;
@@ -62,7 +67,8 @@ export interface BatchCounts {
     readonly reason: QuarantinedReason;
     readonly events: number;
   }[];
-  readonly conflicts: ConflictRow[];
+  /** One for each applied event that has become a side of a conflict. */
+  readonly conflicts: { readonly type: string; readonly policy: string }[];
 }
 
 export function noCounts(): BatchCounts {

@@ -50,7 +50,7 @@ export interface BatchStrongLogContext {
   /** Stamps an event of this region and stores it. */
   readonly append: (event: UnstampedEvent) => Event;
   /** @throws Missing */
-  readonly storedEvent: (dot: Dot) => Event;
+  readonly storedEvent: (row: Pick<Event, 'dot' | 'entity'>) => Event;
   readonly undecidedBytesMax: number;
   /** Applies all events of a group, or none. @throws Missing */
   readonly applyTogether: (group: readonly Event[]) => void;
@@ -196,7 +196,7 @@ export class BatchStrongLog {
       // This batch may have resolved it already: several of its tasks may call this method.
       if (this.removed.has(dotKey(dot))) continue;
       if (row.epoch !== undefined && this.statusAt(row.last ?? dot, row.epoch) === 'undecided') continue;
-      const event = known ?? this.context.storedEvent(dot);
+      const event = known ?? this.context.storedEvent(row);
       // A stored event never changes, so this may be kept even if the batch is not committed.
       if (row.epoch === undefined) this.committed.addUndecided(toUndecided(event), 0);
       const first = dotKey({ actor: dot.actor, seq: dot.seq - (event.group?.index ?? 0) });

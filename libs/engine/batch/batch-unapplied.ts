@@ -1,13 +1,14 @@
-import { copyMap, getOrPut } from '@atoll/core/encoding/collections.js';
+import { assert } from '@atoll/core/encoding/assert.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { dotKey, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
-import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { entityKey, type Event } from '@atoll/core/events/event.js';
 import type { QuarantinedReason, WaitCause } from '@atoll/core/entity/readiness.js';
 import type { UnappliedRow } from '../ports/event-log.js';
 import { hasCause, isWaitingFor, pendingRow } from '../ports/pending-rows.js';
 import { DependentEvents } from '../shard/dependent-events.js';
 import type { UnappliedIndex } from '../shard/unapplied-index.js';
-import { UnappliedSeqs } from '../shard/unapplied-seqs.js';
+import { UnappliedSeqs, type UnappliedSummary } from '../shard/unapplied-seqs.js';
 
 /** The unapplied events of a shard, with the changes of one batch. */
 export class BatchUnapplied {
@@ -15,8 +16,8 @@ export class BatchUnapplied {
   private readonly added = new Map<string, UnappliedRow>();
   /** Rows of the committed index that the batch removes, by dot. */
   private readonly removed = new Map<string, UnappliedRow>();
-  /** The rows of each entity that the batch has changed, by dot. */
-  private readonly entities = new Map<string, Map<string, UnappliedRow>>();
+  /** Of the entities whose unapplied events the batch has changed. */
+  private readonly summaries = new Map<string, UnappliedSummary>();
   /** Those of `added` that wait for a causal dependency. */
   private readonly addedDependents = new DependentEvents();
   /** Of the actors whose unapplied events the batch has changed. */
@@ -24,54 +25,84 @@ export class BatchUnapplied {
 
   constructor(private readonly committed: UnappliedIndex) {}
 
-  /** Unapplied events of one entity, in order of arrival. */
+  /** All unapplied events of one entity, those of each actor in order. */
   rowsOf(key: string): readonly UnappliedRow[] {
-    return [...this.byDot(key).values()];
+    return [...(this.summaryOf(key)?.actors() ?? [])].flatMap((actor) => [...this.rowsAbove(key, actor, 0)]);
   }
 
-  private byDot(key: string): ReadonlyMap<string, UnappliedRow> {
-    return this.entities.get(key) ?? this.committed.byDot(key);
+  /** The first unapplied event of each actor that matches. */
+  firstRowsOf(key: string, matches: (row: UnappliedRow) => boolean): readonly UnappliedRow[] {
+    const rows: UnappliedRow[] = [];
+    for (const actor of this.summaryOf(key)?.actors() ?? []) {
+      const first = this.nextRow(key, { actor, seq: 0 }, matches);
+      if (first) rows.push(first);
+    }
+    return rows;
   }
 
-  /** Whether the event is still unapplied. */
-  has({ dot, entity }: Pick<UnappliedRow, 'dot' | 'entity'>): boolean {
-    return this.byDot(entityKey(entity)).has(dotKey(dot));
+  /** The first unapplied event of an entity after a dot of the same actor that matches. */
+  nextRow(key: string, after: Dot, matches: (row: UnappliedRow) => boolean): UnappliedRow | undefined {
+    for (const row of this.rowsAbove(key, after.actor, after.seq)) if (matches(row)) return row;
+    return undefined;
+  }
+
+  private *rowsAbove(key: string, actor: Actor, seq: number): Generator<UnappliedRow, void> {
+    for (const dot of this.summaryOf(key)?.dotsAbove(actor, seq) ?? []) {
+      const row = this.find(key, dot);
+      assert(row !== undefined, 'a summary has the dots of unapplied events');
+      yield row;
+    }
+  }
+
+  private summaryOf(key: string): UnappliedSummary | undefined {
+    return this.summaries.get(key) ?? (this.committed.has(key) ? this.committed.summaryOf(key) : undefined);
+  }
+
+  find(key: string, dot: Dot): UnappliedRow | undefined {
+    const id = dotKey(dot);
+    return this.removed.has(id) ? undefined : (this.added.get(id) ?? this.committed.byDot(key).get(id));
   }
 
   findPending(key: string, dot: Dot): UnappliedRow | undefined {
-    const row = this.byDot(key).get(dotKey(dot));
+    const row = this.find(key, dot);
     return row?.state === 'pending' ? row : undefined;
+  }
+
+  /**
+   * The first unapplied event of the same entity and actor that an event has not seen. An undecided event is left out: if it is
+   * discarded, no later event has seen it.
+   */
+  firstUnseenBy({ entity, dot: { actor }, context }: Event): Dot | undefined {
+    const after = { actor, seq: seqOf(context, actor) };
+    return this.nextRow(entityKey(entity), after, (row) => !isWaitingFor(row, 'undecided'))?.dot;
   }
 
   /** Whether the event was valid when it arrived. One that waits for policies was not checked (PROTOCOL §12). */
   isChecked(key: string, dot: Dot): boolean {
-    const row = this.byDot(key).get(dotKey(dot));
-    return row?.state === 'pending' && !isWaitingFor(row, 'policies');
+    const row = this.findPending(key, dot);
+    return row !== undefined && !isWaitingFor(row, 'policies');
   }
 
   isQuarantined(key: string): boolean {
-    if (this.isEmpty) return false;
-    for (const { state } of this.byDot(key).values()) if (state === 'quarantined') return true;
-    return false;
+    return (this.summaryOf(key)?.counts.quarantined ?? 0) > 0;
   }
 
   /** Whether events of the entity wait until its rebuild is prepared. */
   isRebuilding(key: string): boolean {
-    return !this.isEmpty && this.rowsOf(key).some((row) => isWaitingFor(row, 'rebuilding'));
+    return (this.summaryOf(key)?.counts.rebuilding ?? 0) > 0;
   }
 
   add(row: UnappliedRow): void {
     const key = dotKey(row.dot);
-    const before = this.added.get(key);
-    if (before) this.addedDependents.delete(before);
+    this.forget(row);
     this.removed.delete(key);
     this.added.set(key, row);
     this.addedDependents.add(row);
-    this.changeEntity(row.entity).set(key, row);
+    this.changeSummary(entityKey(row.entity)).add(row);
     this.changeSeqs(row.dot.actor).add(row);
   }
 
-  addPending(event: Event, cause: WaitCause): void {
+  addPending(event: Pick<Event, 'dot' | 'entity'>, cause: WaitCause): void {
     this.add(pendingRow(event, cause));
   }
 
@@ -84,6 +115,7 @@ export class BatchUnapplied {
   quarantine({ dot, entity }: Event, reason: QuarantinedReason, ownActor: Actor): number {
     this.add({ dot, entity, state: 'quarantined', reason });
     let quarantined = 1;
+    if (this.summaryOf(entityKey(entity))?.counts.pending === 0) return quarantined;
     for (const row of this.rowsOf(entityKey(entity))) {
       const isUndecided = isWaitingFor(row, 'undecided');
       if (row.state !== 'pending' || isUndecided || row.dot.actor === ownActor) continue;
@@ -101,17 +133,23 @@ export class BatchUnapplied {
 
   remove(row: UnappliedRow): void {
     const key = dotKey(row.dot);
-    const before = this.added.get(key);
-    if (before) this.addedDependents.delete(before);
+    this.forget(row);
     this.added.delete(key);
     if (this.committed.byDot(entityKey(row.entity)).has(key)) this.removed.set(key, row);
-    this.changeEntity(row.entity).delete(key);
     this.changeSeqs(row.dot.actor).delete(row.dot.seq);
   }
 
-  private changeEntity(entity: EntityRef): Map<string, UnappliedRow> {
+  /** Takes the present row of an event out of the summary and the dependents. */
+  private forget({ entity, dot }: UnappliedRow): void {
     const key = entityKey(entity);
-    return getOrPut(this.entities, key, () => copyMap(this.committed.byDot(key)));
+    const before = this.find(key, dot);
+    if (!before) return;
+    if (this.added.has(dotKey(dot))) this.addedDependents.delete(before);
+    this.changeSummary(key).delete(before);
+  }
+
+  private changeSummary(key: string): UnappliedSummary {
+    return getOrPut(this.summaries, key, () => this.committed.summaryOf(key).copy());
   }
 
   private changeSeqs(actor: Actor): UnappliedSeqs {

@@ -1,11 +1,8 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { tick, type HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
-import { furtherValues } from '@atoll/core/conflicts/further-values.js';
-import { writtenPlaces } from '@atoll/core/conflicts/resolutions.js';
+import { boundMet, conflictsMetBy, metKeysBytes } from '@atoll/core/conflicts/conflicts.js';
 import { hasUnreadSiblings } from '@atoll/core/conflicts/unread-siblings.js';
-import { unreadValues } from '@atoll/core/conflicts/unread-values.js';
-import { stampOfEvent } from '@atoll/core/crdt/duplicates.js';
-import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
+import { OperatingError } from '@atoll/core/errors.js';
 import { encodeEvent, findUnreadablePart } from '@atoll/core/events/event-codec.js';
 import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js';
 import { decideChange, type EntityStamp } from '@atoll/core/entity/decide-change.js';
@@ -13,12 +10,20 @@ import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
 import { erasureStatement, isErased } from '@atoll/core/entity/erasure.js';
 import type { Consistency } from '@atoll/core/consensus/type-moves.js';
 import type { Writable } from '@atoll/core/encoding/collections.js';
+import { errorOf } from '../entity-log/read-failures.js';
+import type { Limits } from '../ports/limits.js';
 import type { Hashing } from '../ports/record-auth.js';
 import type { BatchDescriptions } from './batch-descriptions.js';
 import type { BatchTypeMoves } from './batch-type-moves.js';
 import type { BatchStrongLog } from './batch-strong-log.js';
 import type { MutationRow } from '../ports/event-log.js';
-import { entityQuarantined, reject, type CommandDecision, type RejectedDecision } from './batch-result.js';
+import {
+  entityQuarantined,
+  historyNotLoaded,
+  reject,
+  type CommandDecision,
+  type RejectedDecision,
+} from './batch-result.js';
 import type { BatchUnapplied } from './batch-unapplied.js';
 import { clusterViewOf, type BatchContext } from './batch-context.js';
 import type { WorkingEntity } from './working-entity.js';
@@ -40,7 +45,8 @@ export interface CreationContext {
   readonly moves: BatchTypeMoves;
   readonly unapplied: BatchUnapplied;
   readonly descriptions: Pick<BatchDescriptions, 'missing'>;
-  readonly entity: (ref: EntityRef, key: string) => WorkingEntity;
+  /** See `BatchEntities.rebuilt`. */
+  readonly entity: (ref: EntityRef, key: string) => WorkingEntity | undefined;
   /** Records of the command's mutation id. */
   readonly mutations: readonly MutationRow[];
 }
@@ -53,15 +59,28 @@ export type CreatedEvents =
  * Creates one event for each part of a command, with consecutive sequence numbers. If one part is rejected, the command
  * is rejected as a whole (PROTOCOL §8).
  *
- * Descriptions never make a command too large. If they do not fit, the next events that change the fields have them.
+ * Descriptions and `met` never make a command too large. If they do not fit, the next events that change the fields have the
+ * descriptions, and `met` gets the room that the changes leave.
  */
 export function createEvents(batch: CreationContext, command: PreparedCommand): CreatedEvents {
-  const created = createGroup(batch, command);
-  if (created.kind === 'created' || created.error.code !== 'too_large') return created;
-  return createGroup({ ...batch, descriptions: { missing: () => undefined } }, command);
+  const { limits } = batch.context;
+  const whole = createGroup(batch, command, limits.eventBytesMax);
+  if (whole.kind === 'created' || whole.error.code !== 'too_large') return whole;
+  const withoutDescriptions = { ...batch, descriptions: { missing: () => undefined } };
+  const bare = createGroup(withoutDescriptions, command, 0);
+  if (bare.kind === 'rejected') return bare;
+  return createGroup(withoutDescriptions, command, roomInEach(bare.events, limits));
 }
 
-function createGroup(batch: CreationContext, command: PreparedCommand): CreatedEvents {
+/** The bytes by which each event of a command can grow. */
+function roomInEach(events: readonly StoredEvent[], { eventBytesMax, groupBytesMax }: Limits): number {
+  const lengths = events.map(({ bytes }) => bytes.length);
+  const inEvent = eventBytesMax - Math.max(...lengths);
+  const inGroup = groupBytesMax - lengths.reduce((sum, length) => sum + length);
+  return events.length === 1 ? inEvent : Math.min(inEvent, Math.floor(inGroup / events.length));
+}
+
+function createGroup(batch: CreationContext, command: PreparedCommand, metBytesMax: number): CreatedEvents {
   const { isClockTrusted, nowMillis, limits } = batch.context;
   if (!isClockTrusted)
     return reject('clock_out_of_bounds', 'the clock of this region differs too much from the other regions');
@@ -78,7 +97,15 @@ function createGroup(batch: CreationContext, command: PreparedCommand): CreatedE
     const group = parts.length > 1 ? { index, size: parts.length } : undefined;
     clock = tick(clock, nowMillis);
     seq += 1;
-    const created = createEvent(batch, part, { seq, prev, clock, group, earlier: events, consistency });
+    const created = createEvent(batch, part, {
+      seq,
+      prev,
+      clock,
+      group,
+      earlier: events,
+      consistency,
+      metBytesMax,
+    });
     if (created.kind === 'rejected') return group ? withPathOf(created, index) : created;
     const { stored } = created;
     prev = stored.hash;
@@ -113,8 +140,8 @@ function checkAtomic(
 
 type CreatedEvent = { readonly kind: 'created'; readonly stored: StoredEvent } | RejectedDecision;
 
-/** The place of an event in the stream of this region. */
-interface Place {
+/** The position of an event in the stream of this region. */
+interface StreamPosition {
   readonly seq: number;
   readonly prev: string;
   readonly clock: HybridClock;
@@ -123,16 +150,19 @@ interface Place {
   readonly earlier: readonly StoredEvent[];
   /** How the command came here. Its type must be written in the same way. */
   readonly consistency: Consistency;
+  readonly metBytesMax: number;
 }
 
-function createEvent(batch: CreationContext, part: PreparedCommand, place: Place): CreatedEvent {
+function createEvent(batch: CreationContext, part: PreparedCommand, position: StreamPosition): CreatedEvent {
   const { context } = batch;
   const type = context.types.get(part.entity.type);
   if (!type) return reject('unknown_type', `there is no entity type ${part.entity.type}`);
-  const { seq, clock, consistency } = place;
+  const { seq, clock, consistency } = position;
   const notReady = checkReady(batch, part, type, consistency);
   if (notReady) return notReady;
-  const { state, textLength } = batch.entity(part.entity, part.key);
+  const entity = batch.entity(part.entity, part.key);
+  if (!entity) return historyNotLoaded();
+  const { state, textLength } = entity;
   const stale = checkVersion(part, consistency, state, context.lastSeqs);
   if (stale) return stale;
   const at: Writable<EntityStamp> = {
@@ -153,21 +183,20 @@ function createEvent(batch: CreationContext, part: PreparedCommand, place: Place
       'too_large',
       `the entity has ${textLength} bytes; with more than ${context.limits.entityBytesMax} it accepts only deletes and removals`,
     );
-  const event = eventOf(part, { at, place, type, shard: batch.shard, changes: decision.changes });
+  const event = eventOf(part, { at, position, type, shard: batch.shard, changes: decision.changes });
   if (!decision.hasEffect) event.noop = true;
-  const unread = unreadValues(type, state, event);
-  if (unread.length > 0) event.unread = unread;
-  const useless = checkResolution(part, type, state, event);
-  if (useless) return useless;
   const { phase } = batch.moves.modeOf(type);
   if (consistency === 'strong') event.epoch = batch.strong.epoch;
   if (phase > 0) event.phase = phase;
-  const description = batch.descriptions.missing(type, event.changes, place.earlier);
+  const description = batch.descriptions.missing(type, event.changes, position.earlier);
   if (description !== undefined) event.description = description;
   if (part.kind === 'erase')
     event.erasure = context.hashing.base64Url(
       context.auth.sign(context.hashing.utf8(erasureStatement(event))),
     );
+  const met = conflictsMetBy(type, state, event);
+  if (met.length > 0 && position.metBytesMax >= metKeysBytes)
+    Object.assign(event, boundMet(met, position.metBytesMax));
   const unreadable = findUnreadablePart(event);
   if (unreadable !== undefined)
     return reject(
@@ -199,8 +228,9 @@ function checkReady(
   type: EntityType,
   consistency: Consistency,
 ): RejectedDecision | undefined {
+  const fault = context.data.faultOf(part.key);
   const error =
-    context.data.whyUnreadable(part.key) ??
+    (fault && errorOf(fault)) ??
     moves.checkCommand(type, part.entity, consistency) ??
     (consistency === 'strong' ? strong.checkCommand(part, mutations) : undefined);
   return error ? { kind: 'rejected', error } : checkUnapplied(part, unapplied, context);
@@ -208,18 +238,18 @@ function checkReady(
 
 interface DecidedChange {
   readonly at: EntityStamp;
-  readonly place: Place;
+  readonly position: StreamPosition;
   readonly type: EntityType;
   readonly shard: number;
   readonly changes: Event['changes'];
 }
 
 function eventOf(command: PreparedCommand, decided: DecidedChange): Writable<Event> {
-  const { at, place, type, shard, changes } = decided;
+  const { at, position, type, shard, changes } = decided;
   const event: Writable<Event> = {
     shard,
     dot: at.dot,
-    prev: place.prev,
+    prev: position.prev,
     entity: command.entity,
     kind: command.kind === 'erase' ? 'delete' : command.kind,
     schemaVersion: type.schemaVersion,
@@ -228,15 +258,14 @@ function eventOf(command: PreparedCommand, decided: DecidedChange): Writable<Eve
     time: at.time,
     mutation: { id: command.mutationId, digest: command.digest },
   };
-  const { observed, dependencies, resolves, trace, caller, note } = command;
+  const { observed, dependencies, trace, caller, note } = command;
   if (observed) event.observed = observed;
   if (dependencies) event.dependencies = dependencies;
-  if (resolves && resolves.length > 0) event.resolves = resolves;
   if (trace !== undefined) event.trace = trace;
   if (caller !== undefined) event.caller = caller;
   if (note !== undefined) event.note = note;
   if (command.needsAcks) event.acks = true;
-  if (place.group) event.group = place.group;
+  if (position.group) event.group = position.group;
   return event;
 }
 
@@ -304,40 +333,6 @@ function checkVersion(
     : reject('not_caught_up', 'this region has not received the observed version yet');
 }
 
-/** Whether a command that is to resolve a conflict does so, without replacing values that its client does not know. */
-function checkResolution(
-  { conflict, observed }: PreparedCommand,
-  type: EntityType,
-  state: EntityState,
-  event: Event,
-): RejectedDecision | undefined {
-  if (!conflict) return undefined;
-  const { field, low, high, places } = conflict;
-  const written = writtenPlaces(type, field, event);
-  if (written !== 'all' && !places.some((place) => written.has(place)))
-    return rejectField('invalid_value', '/operations', [
-      `the conflict is about another part of the field ${field}`,
-    ]);
-  const { observes } = stampOfEvent(event, state.attempts);
-  if (!observes(low) || !observes(high))
-    return reject(
-      'precondition_failed',
-      'the observed version is missing a side of the conflict; read the entity again',
-    );
-  const further = observed ? [] : furtherValues(type, state, conflict);
-  if (further.length === 0) return undefined;
-  return rejectField(
-    'observed_required',
-    '/observed',
-    further.map((value) => `the field ${field} also has the value ${value}`),
-  );
-}
-
-function rejectField(code: ErrorCode, path: string, details: readonly string[]): RejectedDecision {
-  const fields = details.map((detail) => ({ path, code, detail }));
-  return { kind: 'rejected', error: new OperatingError(code, details.join('; '), { fields }) };
-}
-
 /** A command has to wait for unapplied events that its session has seen, and for those of its own region. */
 function checkUnapplied(
   command: PreparedCommand,
@@ -345,7 +340,10 @@ function checkUnapplied(
   context: Pick<BatchContext, 'ownActor' | 'types'>,
 ): RejectedDecision | undefined {
   if (unapplied.isEmpty) return undefined;
-  for (const row of unapplied.rowsOf(command.key)) {
+  const { key } = command;
+  // A session that has seen an event has seen the earlier ones of its actor.
+  const rows = unapplied.isQuarantined(key) ? unapplied.rowsOf(key) : unapplied.firstRowsOf(key, () => true);
+  for (const row of rows) {
     const isOwn = row.dot.actor === context.ownActor;
     // A quarantined event may have changed the escrow of this region. An erasure needs none.
     const mayChangeEscrow =

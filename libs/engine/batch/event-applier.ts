@@ -1,4 +1,4 @@
-import { sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
+import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import { firstMissing, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { checkPhase } from '@atoll/core/consensus/type-moves.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
@@ -14,6 +14,7 @@ import { missingDependency, type Dependency } from '@atoll/core/sessions/depende
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import type { UnappliedRow } from '../ports/event-log.js';
 import { causeOf, isWaitingFor } from '../ports/pending-rows.js';
+import { isAwaited } from '../shard/unapplied-seqs.js';
 import { Missing, type BatchContext } from './batch-context.js';
 import type { BatchEntities } from './batch-entities.js';
 import type { BatchMutations } from './batch-mutations.js';
@@ -27,7 +28,7 @@ export interface EventApplierParts {
   readonly mutations: BatchMutations;
   readonly counts: BatchCounts;
   /** An event of the batch or of the log. @throws Missing */
-  readonly storedEvent: (dot: Dot) => Event;
+  readonly storedEvent: (row: Pick<Event, 'dot' | 'entity'>) => Event;
   /** See `ShardBatch.causalVector`. */
   readonly causalVector: () => VersionVector;
   /** The last event of an actor that was stored before this batch. */
@@ -38,7 +39,6 @@ export interface EventApplierParts {
   readonly phaseOf: (type: EntityType, event: Event) => ReturnType<typeof checkPhase>;
 }
 
-const noDots: readonly Dot[] = [];
 const rebuilding = { kind: 'pending', cause: { kind: 'rebuilding' } } as const;
 
 /**
@@ -47,8 +47,6 @@ const rebuilding = { kind: 'pending', cause: { kind: 'rebuilding' } } as const;
  */
 export class EventApplier {
   private causalVectorOf: BatchContext['causalVectorOf'];
-  /** Keys of entities with an event that needs a rebuild which is not prepared yet. */
-  private readonly postponed = new Set<string>();
 
   constructor(
     private readonly context: BatchContext,
@@ -67,25 +65,32 @@ export class EventApplier {
   retryUnapplied(entity: EntityRef): void {
     // Also a release that can read the entity does not find these events in its history.
     if (entity.type === unreadableType) return;
-    this.parts.entities.refresh(entity);
-    const key = entityKey(entity);
+    const { data } = this.context;
+    const working = this.parts.entities.of(entity);
+    const { key } = working;
+    this.parts.entities.refresh(working);
+    if (data.faultOf(key) || this.hasLastingQuarantine(key)) return;
+    const prepared = data.prepared(key);
+    if (prepared) {
+      this.retryFirst(key, (row) => includes(prepared.upTo, row.dot) && this.retry(row));
+      // Before later events, which may not have seen the start of the prepared history.
+      working.rebuild();
+    } else if (this.unapplied.isRebuilding(key) && this.context.types.has(entity.type))
+      working.isPostponed = true;
+    for (let hasProgress = !working.isPostponed; hasProgress;) {
+      this.retryFirst(key, (row) => (prepared && !this.isLoaded(row) ? this.postpone(row) : this.retry(row)));
+      hasProgress = !working.isPostponed && this.retryOthers(key);
+    }
+  }
+
+  /** @throws Missing */
+  private hasLastingQuarantine(key: string): boolean {
+    if (!this.unapplied.isQuarantined(key)) return false;
     const quarantined = this.unapplied.rowsOf(key).filter(({ state }) => state === 'quarantined');
-    if (quarantined.some(({ dot }) => !this.context.arePoliciesCompared(dot.actor))) return;
+    if (quarantined.some(({ dot }) => !this.context.arePoliciesCompared(dot.actor))) return true;
     // Rows with the reason 'quarantined' are held by the others.
     const causes = quarantined.filter(({ reason }) => reason !== 'quarantined');
-    if (causes.some(({ dot }) => this.staysQuarantined(this.parts.storedEvent(dot)))) return;
-    this.applyWhileReady(key, (row) => {
-      if (isWaitingFor(row, 'undecided')) return undefined;
-      const event = this.parts.storedEvent(row.dot);
-      const result = this.groupReadiness(event, () => false);
-      if (result.kind === 'ready') return this.applyUnapplied(event);
-      if (this.isOrphaned(event, result)) return this.discardUnapplied(event);
-      if (result.kind === 'pending' && (event.group || this.unapplied.isChanged(row, result.cause)))
-        this.keepPending(event, result.cause);
-      else if (result.kind === 'quarantined' && row.state === 'pending')
-        this.addQuarantined(event, result.reason);
-      return undefined;
-    });
+    return causes.some((row) => this.staysQuarantined(this.parts.storedEvent(row)));
   }
 
   /** @throws Missing */
@@ -95,20 +100,59 @@ export class EventApplier {
   }
 
   /**
-   * Retries the unapplied events of an entity until no further one can be applied.
+   * Retries the first pending event of each actor, until none can be applied. The later ones have seen it, so they cannot be ready.
    *
-   * @param retry returns the event if it was applied or discarded
+   * @param retry returns whether the event was applied or discarded
    */
-  private applyWhileReady(key: string, retry: (row: UnappliedRow) => Event | undefined): void {
-    for (let hasProgress = true; hasProgress;) {
-      hasProgress = false;
-      for (const row of this.unapplied.rowsOf(key)) {
-        const applied = retry(row);
-        if (applied) hasProgress = true;
-        // The rest of its group may have changed the rows of this entity.
-        if (applied?.group) break;
-      }
+  private retryFirst(key: string, retry: (row: UnappliedRow) => boolean): void {
+    while (this.unapplied.firstRowsOf(key, isAwaited).some(retry));
+  }
+
+  /**
+   * Retries the events whose state can change although an earlier one still waits: those that are quarantined or not checked yet,
+   * and all if a stream has ended.
+   *
+   * @returns whether one was applied or discarded @throws Missing
+   */
+  private retryOthers(key: string): boolean {
+    const mayBeOrphaned = this.context.lastSeqs.size > 0;
+    let hasProgress = false;
+    for (const { dot } of this.unapplied.rowsOf(key)) {
+      // An earlier retry may have changed the row.
+      const row = this.unapplied.find(key, dot);
+      if (!row || isWaitingFor(row, 'undecided') || (isWaitingFor(row, 'predecessor') && !mayBeOrphaned))
+        continue;
+      if (this.retry(row)) hasProgress = true;
     }
+    return hasProgress;
+  }
+
+  /** Checks an unapplied event as if its entity were not quarantined. @returns whether it was applied or discarded @throws Missing */
+  private retry(row: UnappliedRow): boolean {
+    const event = this.parts.storedEvent(row);
+    const result = this.groupReadiness(event, () => false);
+    if (result.kind === 'ready') this.applyUnapplied(event);
+    else if (this.isOrphaned(event, result)) this.discardUnapplied(event);
+    else {
+      if (result.kind === 'pending' && (event.group || this.unapplied.isChanged(row, result.cause)))
+        this.keepPending(event, result.cause);
+      else if (result.kind === 'quarantined' && row.state === 'pending')
+        this.addQuarantined(event, result.reason);
+      return false;
+    }
+    return true;
+  }
+
+  private isLoaded({ dot }: UnappliedRow): boolean {
+    const event = this.context.data.event(dot);
+    return event !== undefined && this.context.data.mutations(event.mutation.id) !== undefined;
+  }
+
+  /** Leaves an event to the next prepared rebuild, which reads it. */
+  private postpone(row: UnappliedRow): false {
+    this.parts.entities.of(row.entity).isPostponed = true;
+    this.unapplied.addPending(row, rebuilding.cause);
+    return false;
   }
 
   /**
@@ -120,8 +164,10 @@ export class EventApplier {
   retryDependent(row: UnappliedRow, causalVectorOf: BatchContext['causalVectorOf']): void {
     const { entity } = row;
     this.causalVectorOf = causalVectorOf;
-    if (!this.context.data.hasEntity(entityKey(entity))) throw new Missing({ kind: 'entity', entity });
-    if (this.unapplied.has(row) && this.retryPending(row)) this.applyPending(this.parts.entities.of(entity));
+    const key = entityKey(entity);
+    if (!this.context.data.hasEntity(key)) throw new Missing({ kind: 'entity', entity });
+    if (this.context.data.faultOf(key) || !this.unapplied.find(key, row.dot)) return;
+    if (this.retryPending(row)) this.applyPending(this.parts.entities.of(entity));
   }
 
   /** Applies a received eventual event if it is ready. @throws Missing */
@@ -134,6 +180,9 @@ export class EventApplier {
     }
     this.parts.mutations.add(event);
     this.applyTogether([event]);
+    // The events before an erasure may wait for a damaged history, which they no longer need.
+    if (event.erasure !== undefined && this.isRebuilding(event))
+      this.parts.entities.of(event.entity).isPostponed = true;
   }
 
   /** Applies all events of a group, or none: then all are pending, or all are quarantined. @throws Missing */
@@ -159,25 +208,26 @@ export class EventApplier {
   /** Applies the pending events of an entity that have become ready by what was just applied to it. @throws Missing */
   private applyPending(entity: WorkingEntity): void {
     if (this.unapplied.isEmpty) return;
-    this.applyWhileReady(entity.key, (row) => {
+    this.retryFirst(entity.key, (row) => {
       // Events with another cause are replayed when that ends.
       const cause = causeOf(row);
-      return cause?.kind === 'predecessor' && includes(entity.seen, cause.dot)
-        ? this.retryPending(row)
-        : undefined;
+      return cause?.kind === 'predecessor' && includes(entity.seen, cause.dot) && this.retryPending(row);
     });
   }
 
-  /** Checks a pending event again. @returns the event if it was applied @throws Missing */
-  private retryPending({ dot }: UnappliedRow): Event | undefined {
-    const event = this.parts.storedEvent(dot);
+  /** Checks a pending event again. @returns whether it was applied @throws Missing */
+  private retryPending(row: UnappliedRow): boolean {
+    const event = this.parts.storedEvent(row);
     const result = this.groupReadiness(event, (other) => this.isQuarantined(other));
     if (result.kind === 'quarantined') this.addQuarantined(event, result.reason);
     else if (result.kind === 'pending') this.keepPending(event, result.cause);
     else if (this.groupOf(event).some((one) => this.isRebuilding(one)))
       this.unapplied.addPending(event, rebuilding.cause);
-    else return this.applyUnapplied(event);
-    return undefined;
+    else {
+      this.applyUnapplied(event);
+      return true;
+    }
+    return false;
   }
 
   /**
@@ -198,15 +248,14 @@ export class EventApplier {
     }
   }
 
-  /** Applies an event that was unapplied, and the rest of its group. @returns the event @throws Missing */
-  private applyUnapplied(event: Event): Event {
+  /** Applies an event that was unapplied, and the rest of its group. @throws Missing */
+  private applyUnapplied(event: Event): void {
     const group = this.groupOf(event);
     for (const one of group) {
       this.unapplied.remove({ dot: one.dot, entity: one.entity, state: 'pending' });
       this.parts.entities.apply(one, this.duplicateDots(one));
     }
     for (const one of group) if (one !== event) this.retryUnapplied(one.entity);
-    return event;
   }
 
   /**
@@ -240,21 +289,17 @@ export class EventApplier {
    * @throws Missing
    */
   private mayStillCover(entity: EntityRef, wanted: Dot): boolean {
-    const later = this.unapplied
-      .rowsOf(entityKey(entity))
-      .flatMap(({ dot }) => (dot.actor === wanted.actor && dot.seq >= wanted.seq ? [dot] : []));
-    const [first] = later.sort((a, b) => a.seq - b.seq);
+    const first = this.unapplied.nextRow(entityKey(entity), { ...wanted, seq: wanted.seq - 1 }, () => true);
     if (!first) return false;
-    return first.seq === wanted.seq || !includes(this.parts.storedEvent(first).context, wanted);
+    return first.dot.seq === wanted.seq || !includes(this.parts.storedEvent(first).context, wanted);
   }
 
-  /** Discards an unapplied event, and the rest of its group. @returns the event @throws Missing */
-  private discardUnapplied(event: Event): Event {
+  /** Discards an unapplied event, and the rest of its group. @throws Missing */
+  private discardUnapplied(event: Event): void {
     const group = this.groupOf(event);
     for (const { dot, entity } of group) this.unapplied.remove({ dot, entity, state: 'pending' });
     this.parts.discard(group);
     for (const one of group) if (one !== event) this.retryUnapplied(one.entity);
-    return event;
   }
 
   /** Of a group, the first result that is not 'ready', because a group is applied as a whole. @throws Missing */
@@ -274,7 +319,9 @@ export class EventApplier {
     // PROTOCOL §12: the region's policies have to be compared first. Its events are replayed after that.
     if (!context.arePoliciesCompared(actor)) return { kind: 'pending', cause: { kind: 'policies' } };
     const type = context.types.get(event.entity.type);
-    const { seen, erasures } = this.parts.entities.of(event.entity);
+    const entity = this.parts.entities.of(event.entity);
+    const { key, seen, erasures } = entity;
+    const attempts = this.duplicateDots(event);
     const readiness = checkReadiness({
       type,
       event,
@@ -283,22 +330,15 @@ export class EventApplier {
       isEntityQuarantined,
       ownActor: context.ownActor,
       nowMillis: context.nowMillis,
-      attempts: this.duplicateDots(event),
+      attempts,
       missingDependency: this.missingDependencyOf(event),
       shards: context.shardCount,
-      unapplied: this.unappliedDots(event),
+      firstUnseen: this.firstUnseenBy(event),
       phase: type ? this.parts.phaseOf(type, event) : 'fits',
       hasPolicyMismatch: context.hasPolicyMismatch(event),
     });
-    return readiness.kind === 'ready' && this.isPostponed(event) ? rebuilding : readiness;
-  }
-
-  private isPostponed({ entity, dot }: Event): boolean {
-    const key = entityKey(entity);
-    if (this.context.data.isUnreadable(key)) return true;
-    const from = this.context.data.postponedFrom(key);
-    if (from && sameDot(from, dot)) this.postponed.add(key);
-    return this.postponed.has(key);
+    if (readiness.kind !== 'ready') return readiness;
+    return context.data.faultOf(key) || entity.mustPostpone(event, attempts) ? rebuilding : readiness;
   }
 
   /** Received events wait behind earlier ones that need a rebuild: they might not have seen what it starts from. */
@@ -307,15 +347,12 @@ export class EventApplier {
     return this.unapplied.isRebuilding(entityKey(entity));
   }
 
-  /**
-   * Dots of the entity's unapplied events, if the event was not compared with them yet. A strong event needs none: its log
-   * alone decides the order. An undecided event is left out: if it is discarded, no later event has seen it.
-   */
-  private unappliedDots({ epoch, entity, dot }: Event): readonly Dot[] {
-    if (epoch !== undefined || this.unapplied.isEmpty) return noDots;
-    const key = entityKey(entity);
-    if (this.unapplied.isChecked(key, dot)) return noDots;
-    return this.unapplied.rowsOf(key).flatMap((row) => (isWaitingFor(row, 'undecided') ? [] : [row.dot]));
+  /** Only for an event that was not checked yet. A strong event needs no check: its log alone decides the order. */
+  private firstUnseenBy(event: Event): Dot | undefined {
+    if (event.epoch !== undefined || this.unapplied.isEmpty) return undefined;
+    return this.unapplied.isChecked(entityKey(event.entity), event.dot)
+      ? undefined
+      : this.unapplied.firstUnseenBy(event);
   }
 
   private missingDependencyOf({ dependencies }: Event): Dependency | undefined {
@@ -326,11 +363,11 @@ export class EventApplier {
 
   /** All events of the event's group, in order. @throws Missing */
   private groupOf(event: Event): readonly Event[] {
-    const { group, dot } = event;
+    const { group, dot, entity } = event;
     if (!group) return [event];
     return Array.from({ length: group.size }, (_, index) => {
       if (index === group.index) return event;
-      const one = this.parts.storedEvent({ actor: dot.actor, seq: dot.seq - group.index + index });
+      const one = this.parts.storedEvent({ entity, dot: { ...dot, seq: dot.seq - group.index + index } });
       if (!this.context.data.hasEntity(entityKey(one.entity)))
         throw new Missing({ kind: 'entity', entity: one.entity });
       return one;

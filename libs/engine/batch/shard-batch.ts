@@ -1,6 +1,7 @@
 import { assert } from '@atoll/core/encoding/assert.js';
-import { sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
+import { type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { advanceTo, tick, type HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { entityKey, type Event, type StoredEvent } from '@atoll/core/events/event.js';
 import { hasUnreadSiblings } from '@atoll/core/conflicts/unread-siblings.js';
@@ -15,8 +16,13 @@ import { BatchStrongLog } from './batch-strong-log.js';
 import { BatchDescriptions } from './batch-descriptions.js';
 import { BatchEntities } from './batch-entities.js';
 import { EventApplier } from './event-applier.js';
-import type { WorkingEntity } from './working-entity.js';
-import { noCounts, reject, type CommandDecision, type StoreDecision } from './batch-result.js';
+import {
+  historyNotLoaded,
+  noCounts,
+  reject,
+  type CommandDecision,
+  type StoreDecision,
+} from './batch-result.js';
 import { createEvents, outcomeOfRetry, toStored } from './create-events.js';
 import { BatchMutations } from './batch-mutations.js';
 import { BatchUnapplied } from './batch-unapplied.js';
@@ -35,22 +41,24 @@ import { withLostEvents, type Cursor, type ShardState } from '../shard/shard-sta
  *       │               event    ─► store ─────────┼─► EventApplier ─► BatchEntities
  *       │               replay   ──────────────────┘      │ not ready
  *       │               task     ─► strong, moves         └─► BatchUnapplied
- *       └── Missing ─────┘
+ *       └─ missing data ─┘
  * ```
  *
  * A batch works on its own copy of the shard's state, without I/O, clock or randomness. So it can be decided again from the
- * start when a step is missing data (it throws `Missing`), or when the commit fails. Timestamps of a batch that was not
+ * start when a step is missing data (see `ShardDecision`), or when the commit fails. Timestamps of a batch that was not
  * committed are never used (PROTOCOL §2).
  */
 export class ShardBatch {
   readonly strong: BatchStrongLog;
   readonly moves: BatchTypeMoves;
   readonly applier: EventApplier;
+  readonly entities: BatchEntities;
   readonly counts = noCounts();
   private clock: HybridClock;
   private readonly events: StoredEvent[] = [];
+  /** The same events by actor. Each list begins after the committed cursor. */
+  private readonly streams = new Map<Actor, StoredEvent[]>();
   private readonly cursors = new Map<Actor, Cursor>();
-  private readonly entities: BatchEntities;
   private readonly mutations: BatchMutations;
   private readonly unapplied: BatchUnapplied;
   private readonly descriptions: BatchDescriptions;
@@ -65,7 +73,7 @@ export class ShardBatch {
     this.unapplied = new BatchUnapplied(committed.unapplied);
     this.descriptions = new BatchDescriptions(committed.described);
     this.entities = new BatchEntities(committed.shard, context, this.counts);
-    const storedEvent = (dot: Dot): Event => this.storedEvent(dot);
+    const storedEvent = (row: Pick<Event, 'dot' | 'entity'>): Event => this.storedEvent(row);
     this.applier = new EventApplier(context, this.unapplied, {
       shard: committed.shard,
       entities: this.entities,
@@ -73,7 +81,7 @@ export class ShardBatch {
       counts: this.counts,
       storedEvent,
       causalVector: () => this.causalVector(),
-      committedSeq: (actor) => committed.cursors.get(actor)?.stored ?? 0,
+      committedSeq: (actor) => this.committedSeq(actor),
       discard: (group) => this.strong.discard(group),
       phaseOf: (type, event) => checkPhase(this.moves.all, type, event),
     });
@@ -115,7 +123,8 @@ export class ShardBatch {
       // Its dependencies belong to the session token, and the entity has them only once the event is applied.
       if (command.consistency === 'causal' && this.unapplied.findPending(command.key, earlier.dot))
         return reject('not_caught_up', 'the event of this command is not applied in this region yet');
-      const { state } = this.entities.rebuilt(command.entity, command.key);
+      const state = this.entities.rebuilt(command.entity, command.key)?.state;
+      if (!state) return historyNotLoaded();
       return outcomeOfRetry(command, earlier, this.context.types.get(command.entity.type), state);
     }
     if (records.length > 0)
@@ -151,7 +160,8 @@ export class ShardBatch {
     for (const stored of created.events) this.storeOwn(stored);
     const [event, ...also] = created.events.map((stored) => stored.event);
     assert(event !== undefined, 'a command creates at least one event');
-    const { state } = this.entities.rebuilt(command.entity, command.key);
+    const state = this.entities.rebuilt(command.entity, command.key)?.state;
+    if (!state) return historyNotLoaded();
     const seen = withDot(state.seen, event.dot);
     const type = context.types.get(command.entity.type);
     const hasUnread = type !== undefined && hasUnreadSiblings(type, state, event);
@@ -220,7 +230,7 @@ export class ShardBatch {
     else this.applier.applyTogether(group);
   }
 
-  /** All changes of the batch as one commit; `undefined` if there are none. @throws Missing */
+  /** All changes of the batch as one commit; `undefined` if there are none. No history may be missing. */
   toCommit(): ShardCommit | undefined {
     const entities = this.entities.changed();
     const hasChanged = entities.length > 0 || this.unapplied.hasChanged || this.strong.hasChanged;
@@ -236,7 +246,6 @@ export class ShardBatch {
       ...this.mutations.rows(),
       unapplied: this.unapplied.addedRows(),
       newlyApplied: this.unapplied.removedDots(),
-      ...this.entities.conflictRows(),
       ...this.strong.rows(),
       ...(this.entities.erasures.length > 0 && { erasures: this.entities.erasures }),
     };
@@ -257,14 +266,9 @@ export class ShardBatch {
     for (const { actor, stored, hash, applied } of commit.cursors)
       committed.cursors.set(actor, { stored, hash, applied });
     for (const [index, entity] of this.entities.changed().entries())
-      cache.set(entity.key, entity.toCached(), commit.entities[index]?.state ?? '');
+      cache.set(entity.key, entity, commit.entities[index]?.state ?? '');
     const hasMoved = this.moves.afterCommit();
     return this.strong.afterCommit() || hasMoved;
-  }
-
-  /** Entities whose number of events has reached a multiple of `step` in this batch, with their versions. */
-  grownEntities(step: number): readonly Pick<WorkingEntity, 'entity' | 'state'>[] {
-    return this.entities.changed().filter((entity) => entity.hasGrown(step));
   }
 
   /** Second events of a dot. Their streams are stopped even if nothing was committed. */
@@ -291,14 +295,20 @@ export class ShardBatch {
     const cursor = this.cursor(actor);
     assert(seq === cursor.stored + 1, 'INV-3: a stored cursor has no gap');
     this.events.push(stored);
+    getOrPut(this.streams, actor, () => []).push(stored);
     this.cursors.set(actor, { stored: seq, hash: stored.hash, applied: cursor.applied });
   }
 
   /** An unapplied event, from this batch or from the log. @throws Missing */
-  private storedEvent(dot: Dot): Event {
-    const found = this.events.find(({ event }) => sameDot(event.dot, dot)) ?? this.context.data.event(dot);
-    if (!found) throw new Missing({ kind: 'event', dot });
-    return found.event;
+  private storedEvent({ dot, entity }: Pick<Event, 'dot' | 'entity'>): Event {
+    const index = dot.seq - this.committedSeq(dot.actor) - 1;
+    const found = index < 0 ? this.context.data.event(dot) : this.streams.get(dot.actor)?.[index]?.event;
+    if (!found) throw new Missing({ kind: 'event', entity, dot });
+    return found;
+  }
+
+  private committedSeq(actor: Actor): number {
+    return this.committed.cursors.get(actor)?.stored ?? 0;
   }
 
   private cursor(actor: Actor): Cursor {

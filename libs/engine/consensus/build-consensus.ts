@@ -1,3 +1,4 @@
+import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Schemas } from '../schemas/build-schemas.js';
 import type { Escrow } from '../escrow/build-escrow.js';
@@ -27,6 +28,7 @@ export function buildConsensus(
     schemas: { protocolVersions },
     antiEntropy: { antiEntropy, cursors },
     escrow: { decider },
+    entityLog,
     requests,
     processRequests,
     checkCommand,
@@ -36,12 +38,13 @@ export function buildConsensus(
     readonly schemas: Schemas;
     readonly antiEntropy: AntiEntropyComponents;
     readonly escrow: Escrow;
+    readonly entityLog: EntityLog;
     readonly requests: PeerRequests;
     readonly processRequests: ProcessRequests;
     readonly checkCommand: StrongCommandsParts['checkCommand'];
   },
 ) {
-  const memberships = new KnownMemberships(context, { entities });
+  const memberships = new KnownMemberships(context, { entities, entityLog });
   const leaders = new LeaderTracker(context, {
     workQueue,
     commitHealth,

@@ -81,7 +81,7 @@ describe('a discarded strong write', () => {
   });
 
   it('is in no checkpoint of its long history', async () => {
-    const limits = { rebuildEventsMax: 4, tailEventsMax: 4, checkpointEvents: 4 };
+    const limits = { rebuildEventsMax: 4, checkpointEvents: 4 };
     const world = await movedToEventual({ limits });
     for (let written = 0; written < 20; written += 1) await like(world, 'us');
     await world.clock.advance(5_000);
@@ -98,8 +98,10 @@ describe('a discarded strong write', () => {
       await like(world, 'eu');
     });
     for (const region of regions) {
-      const [conflict] = await world.run(world.region(region).conflicts({ entity, limit: 9 }));
-      expect(await world.run(world.region(region).removedValue(conflict!))).toEqual({
+      const { conflicts } = await world.run(
+        world.region(region).conflicts({ state: 'open', ...entity, limit: 9 }),
+      );
+      expect(conflicts[0]?.removed).toEqual({
         count: 3,
         title: null,
       });

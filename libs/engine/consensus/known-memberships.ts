@@ -10,6 +10,8 @@ import {
 import { membershipEntity, readMemberships, strongEventOf } from '@atoll/core/consensus/records.js';
 import type { Epoch } from '@atoll/core/consensus/epoch.js';
 import { comparePositions, statusOf, type Position } from '@atoll/core/consensus/strong-log.js';
+import type { EntityLog } from '../entity-log/entity-log.js';
+import { errorOf } from '../entity-log/read-failures.js';
 import type { CommittedEntities } from '../shard/committed-entities.js';
 import type { ShardState } from '../shard/shard-state.js';
 import { SingleFlight } from '../runtime/single-flight.js';
@@ -17,6 +19,7 @@ import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface KnownMembershipsParts {
+  readonly entityLog: Pick<EntityLog, 'storedAt'>;
   readonly entities: Pick<CommittedEntities, 'read'>;
 }
 
@@ -89,16 +92,16 @@ export class KnownMemberships {
   /**
    * The position of the first membership record that is not applied, in the log of the membership shard that ends at `end`.
    *
-   * @throws LogUnavailable
+   * @throws OperatingError entity_damaged; LogUnavailable
    */
   async nextRecord({ strong }: ShardState, end: Position): Promise<Position | undefined> {
-    const { log, limits } = this.context;
+    const { log } = this.context;
     const shard = this.membershipShard;
     const records: Position[] = [];
     for (const { dot } of await log.unapplied({ shard, entity: membershipEntity, limit: undecidedMax })) {
-      const range = { shard, actor: dot.actor, from: dot.seq, limit: 1, bytesMax: limits.fetchBytesMax };
-      const [stored] = await log.range(range);
-      const record = stored && strongEventOf(stored.event);
+      const read = await this.parts.entityLog.storedAt({ entity: membershipEntity, shard }, dot);
+      if (read.kind !== 'events') throw errorOf(read);
+      const record = read.events[0] && strongEventOf(read.events[0]);
       if (record && statusOf(strong.consensus.termStarts, end, record) === 'decided')
         records.push({ epoch: record.epoch, seq: record.seq });
     }

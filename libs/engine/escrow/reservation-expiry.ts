@@ -140,7 +140,8 @@ export class ReservationExpiry {
       await this.parts.ownCommands.submit({ entity, kind: 'update', operations }, submitMillisMax);
       return true;
     } catch (error) {
-      if (error instanceof OperatingError) return !error.retryable && error.code !== 'entity_quarantined';
+      if (error instanceof OperatingError)
+        return !error.retryable && error.code !== 'entity_quarantined' && error.code !== 'entity_damaged';
       throw error;
     }
   }

@@ -1,54 +1,42 @@
-import type { Dot } from '@atoll/core/clocks/dot.js';
+import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import {
-  covers,
   emptyVector,
   includes,
-  intersection,
+  seqOf,
+  withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
-import type { Checkpoint } from '@atoll/core/entity/checkpoint.js';
-import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
-import { LogUnavailable, type BatchRows, type StateRow } from '../ports/event-log.js';
+import type { EntityLog } from '../entity-log/entity-log.js';
+import { errorOf } from '../entity-log/read-failures.js';
+import type { BatchRows, StateRow } from '../ports/event-log.js';
+import { causeOf } from '../ports/pending-rows.js';
+import type { HistoryLoader, Rebuilds } from './history-loader.js';
 import type { BatchContext, Missing } from '../batch/batch-context.js';
-import { BatchData } from '../batch/batch-data.js';
-import { entityQuarantined } from '../batch/batch-result.js';
-import type { PreparedConflicts } from '../batch/conflict-changes.js';
+import { BatchData, type PreparedRebuild } from '../batch/batch-data.js';
 import type { ClockGuard } from './clock-guard.js';
 import type { CachedEntity, EntityCache } from '../shard/entity-cache.js';
 import type { BufferedEvents } from '../shard/buffered-events.js';
 import type { MutationHorizon } from '../shard/known-mutations.js';
-import { eventsAtOnce } from './events-at-once.js';
-import { hasUnreadable } from './readable-history.js';
 import type { ShardWork } from './take-batch.js';
 import { partsOf } from '../shard/prepared-command.js';
 import { isRevocable } from '../shard/escrow-fields.js';
 import { eventsOf, middleOf, type Work } from './work-items.js';
 import { hasAppliedAllOf, type ShardState } from '../shard/shard-state.js';
-import { typeNamed } from '../shard/committed-entities.js';
-import { decodeStoredState, storedBaseSnapshot } from '../shard/decode-stored-state.js';
-import { EventsMissing, reportGap } from '../runtime/log-gap.js';
-import { memoryOfEvent } from '../runtime/memory-size.js';
+import { decodeStoredState } from '../shard/decode-stored-state.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface BatchLoaderParts {
   readonly clockGuard: Pick<ClockGuard, 'reading'>;
   readonly cache: EntityCache;
-  readonly checkpoints: Checkpoints;
+  readonly entityLog: Pick<EntityLog, 'streamFrom'>;
+  readonly histories: Pick<HistoryLoader, 'addPrepared'>;
+  readonly rebuilds: Rebuilds;
   readonly bufferedEvents: BufferedEvents;
   readonly horizon: MutationHorizon;
   readonly knowledge: RegionKnowledge;
   readonly knownTypes: Pick<TypeLearning, 'learnFromEvent'>;
-}
-
-/** The part of `EntityCheckpoints` that batches need. */
-export interface Checkpoints {
-  /** @throws LogUnavailable */
-  latest(entity: EntityRef): Promise<Checkpoint>;
-  conflictsOf(key: string): PreparedConflicts | undefined;
-  grown(shard: number, entity: EntityRef, state: EntityState): void;
-  prepareRebuild(shard: number, entity: EntityRef): void;
 }
 
 /** The part of `KnownTypes` that keeps the types of this process up to date before it decides a batch. */
@@ -82,70 +70,63 @@ export interface EscrowView {
 /** Unapplied events for which data is read at once: they often waited for the same event. */
 const unappliedEventsMin = 64;
 
-/** Mutation records of the batch's entities that are read at once: after each load the batch is decided again. */
+/** Unapplied events of one entity and actor whose mutation records are read at once. */
 const mutationRecordsMax = 512;
-
-/** Events per entity and actor that are read before a decision asks for them. */
-const eventsAheadMax = 64;
 
 /** A batch with so few entities is never too large. Splitting it would write the same states again and again. */
 const unsplitEntitiesMax = 8;
 
-/** The states of a batch's entities would take too much memory at once (INV-15). The batch has to be split. */
-export class BatchTooLarge extends Error {
-  override readonly name = 'BatchTooLarge';
-}
-
-/** Reads what a batch needs from the log: one round trip before the decision, and more only for concurrent events. */
+/** Reads the states, mutation records and unapplied events that a batch needs, usually with one round trip before the decision. */
 export class BatchLoader {
   constructor(
     private readonly context: RegionContext,
     private readonly parts: BatchLoaderParts,
   ) {}
 
-  /** Loads what the items of a batch need, for each shard. @throws LogUnavailable; BatchTooLarge, only if it can be split */
-  async load(work: readonly ShardWork[]): Promise<ReadonlyMap<ShardWork, BatchData>> {
-    const data = new Map<ShardWork, BatchData>();
+  /**
+   * Loads what the items of a batch need, for each shard.
+   *
+   * @returns `too-large` if the batch can be split, and its states would take too much memory at once (INV-15)
+   * @throws LogUnavailable
+   */
+  async load(work: readonly ShardWork[]): Promise<ReadonlyMap<ShardWork, BatchData> | 'too-large'> {
+    const { bufferedEvents, histories } = this.parts;
+    const loaded = new Map<ShardWork, BatchData>();
     const wanted: Wanted[] = [];
+    const rebuilds = [];
     for (const one of work) {
       const { state } = one.queues;
-      const of = this.emptyData(state.shard);
-      data.set(one, of);
+      const data = new BatchData((dot) => bufferedEvents.get(state.shard, dot)?.event);
+      loaded.set(one, data);
       for (const item of one.items) {
         if (item.kind === 'task' && item.before) await item.before();
         // Before the events are stored: a database that has an event also has the description in it.
         if (item.kind === 'event')
           for (const { event } of eventsOf(item))
             if (event.description !== undefined) await this.parts.knownTypes.learnFromEvent(event);
-        const subjects = subjectsOf(item);
-        for (const subject of subjects)
-          wanted.push({ data: of, subject, isNew: isSurelyNew(state, item, subject) });
-        if (item.kind === 'replay')
-          for (const event of this.bufferedOf(state, item.entity))
-            wanted.push({ data: of, subject: subjectOf(event), isNew: false });
+        for (const subject of subjectsOf(item))
+          wanted.push({ data, subject, isNew: isSurelyNew(state, item, subject) });
       }
+      if (state.unapplied.isEmpty) continue;
+      const prepared = this.takePrepared(one, data);
+      for (const rebuild of prepared) rebuilds.push({ ...rebuild, data });
+      for (const event of likelyReady(one, data, prepared)) wanted.push({ data, subject: subjectOf(event) });
     }
     const hasFewEntities = new Set(wanted.map(({ subject }) => subject.key)).size <= unsplitEntitiesMax;
     const canSplit = work.length > 1 || work.some(({ items }) => middleOf(items) !== undefined);
-    await this.loadSubjects(
-      wanted,
-      canSplit && !hasFewEntities ? this.context.limits.batchBytesMax : Infinity,
-    );
-    return data;
+    const bytesMax = canSplit && !hasFewEntities ? this.context.limits.batchBytesMax : Infinity;
+    if ((await this.loadSubjects(wanted, bytesMax)) === 'too-large') return 'too-large';
+    if (rebuilds.length > 0) await histories.addPrepared(rebuilds);
+    return loaded;
   }
 
-  private emptyData(shard: number): BatchData {
-    return new BatchData({
-      event: (dot) => this.parts.bufferedEvents.get(shard, dot),
-      preparedConflicts: (key) => this.parts.checkpoints.conflictsOf(key),
+  /** Adds the rebuilds to the data that are prepared for tasks of the batch. */
+  private takePrepared({ items }: ShardWork, data: BatchData): readonly PreparedRebuild[] {
+    return [...keysOf(items, 'task')].flatMap((key) => {
+      const prepared = this.parts.rebuilds.prepared(key);
+      if (prepared) data.addPrepared(key, prepared);
+      return prepared ?? [];
     });
-  }
-
-  /** The unapplied events of an entity that are in memory. */
-  private bufferedOf(state: ShardState, entity: EntityRef): readonly Event[] {
-    return [...state.unapplied.ofEntity(entityKey(entity))].flatMap(
-      ({ dot }) => this.parts.bufferedEvents.get(state.shard, dot)?.event ?? [],
-    );
   }
 
   contextFor(shard: ShardState, data: BatchData): BatchContext {
@@ -179,117 +160,28 @@ export class BatchLoader {
       stable: knowledge.stable(shard.shard),
       mutationHorizonMillis: this.parts.horizon.millis,
       stableVectorOf: knowledge.stable,
+      hasBacklog: this.parts.rebuilds.hasBacklog(shard),
       data,
     };
   }
 
-  /** Loads what a decision was missing, before it is repeated. @throws LogUnavailable */
+  /** Loads what a decision was missing, and the same for the events that it will probably reach next. @throws LogUnavailable */
   async loadMissing(work: ShardWork, data: BatchData, need: Missing['need']): Promise<void> {
-    const shard = work.queues.state;
-    if (need.kind === 'side') {
-      if ((await this.loadEvents(shard, data, need.dot, 1)).length > 0) return;
-      return this.markDamaged(data, entityKey(need.entity));
+    switch (need.kind) {
+      case 'event':
+        return this.loadEvents(work, data, need);
+      case 'mutations': {
+        const keys = new Set([...keysOf(work.items, 'replay'), ...keysOf(work.items, 'event')]);
+        const ofEntities = [...keys].flatMap((key) => nextOfEntity(work.queues.state, data, key));
+        const next = [...this.nextPending(work, data), ...ofEntities.slice(0, mutationRecordsMax)];
+        return this.loadMutations(data, [need.id, ...next.map(({ mutation }) => mutation.id)]);
+      }
+      case 'entity': {
+        const { entity } = need;
+        const subjects = [{ key: entityKey(entity), entity }, ...this.nextPending(work, data).map(subjectOf)];
+        await this.loadSubjects(subjects.map((subject) => ({ data, subject })));
+      }
     }
-    if (need.kind === 'event') {
-      const events = await this.loadEvents(shard, data, need.dot, this.unappliedAtOnce(work));
-      if (events.length === 0)
-        throw new LogUnavailable(`event ${need.dot.actor}:${need.dot.seq} could not be read`);
-      const ids = events.map(({ mutation }) => mutation.id);
-      return this.loadMutations(data, ids);
-    }
-    if (need.kind === 'mutations') return this.loadMutations(data, this.missingRecords(need.id, work, data));
-    const key = entityKey(need.entity);
-    if (need.kind === 'entity')
-      return this.loadSubjects(
-        [{ key, entity: need.entity }, ...this.nextPending(work, data).map(subjectOf)].map((subject) => ({
-          data,
-          subject,
-        })),
-      );
-    if (need.kind === 'conflicts') {
-      const { entity, above } = need;
-      const conflicts = await this.context.log.trackedConflicts(entity, above);
-      data.addConflicts(key, { above, conflicts });
-      return;
-    }
-    if (need.kind === 'rebuild') return data.postpone(key, need);
-    if (need.kind === 'checkpoint') {
-      data.addCheckpoint(key, await this.parts.checkpoints.latest(need.entity));
-      return;
-    }
-    if (need.kind === 'base-snapshot') {
-      const baseSnapshot = await storedBaseSnapshot(
-        this.context.log,
-        need.entity,
-        typeNamed(need.entity.type, this.context.types),
-      );
-      return baseSnapshot.state.isOutdated
-        ? data.markUnreadable(key, entityQuarantined(need.entity))
-        : data.addBaseSnapshot(key, baseSnapshot);
-    }
-    if (need.kind === 'lost') return this.markDamaged(data, key);
-    const cached = data.entity(key);
-    // The new tail replaces the one before, which other events of the batch need.
-    const before = data.tailAbove(key) ?? cached?.tailAbove;
-    const above = before ? intersection(need.above, before) : need.above;
-    const { postponable } = need;
-    const { state = emptyEntity } = cached ?? {};
-    const type = this.context.types.get(need.entity.type);
-    const limit = postponable && eventsAtOnce(type, { state }, this.context.limits.rebuildEventsMax) + 1;
-    const stored = await this.context.log.entityEvents(need.entity, shard.shard, above, limit);
-    this.context.telemetry.count('rebuild_events_read_total', { type: need.entity.type }, stored.length);
-    const perActor = Map.groupBy(stored, ({ event }) => event.dot.actor);
-    if (postponable && [...perActor.values()].some(({ length }) => length === limit))
-      return data.postpone(key, { entity: need.entity, dot: postponable });
-    const applied = appliedOf(
-      stored.map(({ event }) => event),
-      state.seen,
-    );
-    if (hasUnreadable(type, applied, state)) return data.markUnreadable(key, entityQuarantined(need.entity));
-    data.addTail(key, above, applied);
-  }
-
-  /**
-   * Loads what the items of a batch will probably need for the entities of a type, and what is not in memory: their conflicts, and
-   * the events that are concurrent with received ones. After a long partition that concerns nearly every item.
-   *
-   * @throws LogUnavailable
-   */
-  async loadAhead({ items, queues }: ShardWork, { data }: BatchContext, type: string): Promise<void> {
-    const { limits, log, telemetry, types } = this.context;
-    const isOfType = ({ entity }: { readonly entity: EntityRef }): boolean => entity.type === type;
-    for (const { key, entity } of items.flatMap(subjectsOf).filter(isOfType)) {
-      const cached = data.entity(key);
-      const above = cached?.state.finalResolvers ?? emptyVector;
-      if (cached?.state.conflicts && !cached.conflicts && !data.conflicts(key, above))
-        data.addConflicts(key, { above, conflicts: await log.trackedConflicts(entity, above) });
-    }
-    const received = items.flatMap((item) => this.receivedBy(queues.state, item)).filter(isOfType);
-    let bytesLeft = limits.historyBytesMax / 2 / log.identity.shards;
-    for (const [key, events] of Map.groupBy(received, ({ entity }) => entityKey(entity))) {
-      if (bytesLeft <= 0) return;
-      const cached = data.entity(key);
-      if (!cached || data.tailAbove(key)) continue;
-      const known = events.reduce((least, { context }) => intersection(least, context), cached.tailAbove);
-      if (covers(known, cached.tailAbove)) continue;
-      // The other side of a conflict can need earlier events.
-      const above = cached.state.events < eventsAheadMax ? emptyVector : known;
-      const stored = await log.entityEvents(cached.entity, cached.shard, above, eventsAheadMax);
-      telemetry.count('rebuild_events_read_total', { type }, stored.length);
-      for (const { event } of stored) bytesLeft -= memoryOfEvent(event);
-      const applied = appliedOf(
-        stored.map(({ event }) => event),
-        cached.state.seen,
-      );
-      if (stored.length < eventsAheadMax && !hasUnreadable(types.get(type), applied, cached.state))
-        data.addTail(key, above, applied);
-    }
-  }
-
-  /** The events of other regions that an item may apply. */
-  private receivedBy(state: ShardState, item: Work): readonly Event[] {
-    if (item.kind === 'replay') return this.bufferedOf(state, item.entity);
-    return item.kind === 'event' ? eventsOf(item).map(({ event }) => event) : [];
   }
 
   /**
@@ -318,9 +210,12 @@ export class BatchLoader {
    * Reads entities that are not in memory, and mutation records, in one round trip.
    *
    * @param bytesMax of all states, as they are stored
-   * @throws LogUnavailable, BatchTooLarge
+   * @throws LogUnavailable
    */
-  private async loadSubjects(wanted: readonly Wanted[], bytesMax = Infinity): Promise<void> {
+  private async loadSubjects(
+    wanted: readonly Wanted[],
+    bytesMax = Infinity,
+  ): Promise<'loaded' | 'too-large'> {
     const entities = new Map<string, EntityRef>();
     const ids = new Set<string>();
     for (const { data, subject, isNew } of wanted) {
@@ -332,12 +227,12 @@ export class BatchLoader {
       else entities.set(key, entity);
       bytesMax -= cached?.textLength ?? 0;
     }
-    if (bytesMax < 0) throw new BatchTooLarge();
+    if (bytesMax < 0) return 'too-large';
     const isInMemory = entities.size === 0 && ids.size === 0;
     const found: BatchRows = isInMemory
       ? { entities: [], mutations: [] }
       : await this.context.log.prepare({ entities: [...entities.values()], mutations: [...ids], bytesMax });
-    if (found.isTooLarge) throw new BatchTooLarge();
+    if (found.isTooLarge) return 'too-large';
     const states = new Map(found.entities.map((row) => [entityKey(row.entity), this.decode(row)]));
     const records = Map.groupBy(found.mutations, ({ id }) => id);
     for (const { data, subject } of wanted) {
@@ -345,54 +240,31 @@ export class BatchLoader {
       if (!data.hasEntity(key)) data.addEntity(key, states.get(key));
       if (mutationId !== undefined) data.addMutations(mutationId, records.get(mutationId) ?? []);
     }
+    return 'loaded';
   }
 
-  private markDamaged(data: BatchData, key: string): void {
-    assert(!data.isUnreadable(key), 'an entity that cannot be read does not change');
-    data.markUnreadable(key, reportGap(this.context.telemetry, new EventsMissing(`events of ${key}`)));
-  }
-
-  /** @returns none if the log is missing the first one */
+  /** @throws OperatingError if the batch needs a damaged event even without changing its entity, as the strong log does */
   private async loadEvents(
-    shard: ShardState,
+    work: ShardWork,
     data: BatchData,
-    dot: Dot,
-    limit: number,
-  ): Promise<readonly Event[]> {
-    const found = await this.context.log.range({
-      shard: shard.shard,
-      actor: dot.actor,
-      from: dot.seq,
-      limit,
-      bytesMax: this.context.limits.fetchBytesMax,
-    });
-    if (found[0]?.event.dot.seq !== dot.seq) return [];
-    for (const stored of found) data.addEvent(stored);
-    return found.map(({ event }) => event);
-  }
-
-  /** The mutation id, and those of other unapplied events that the batch may apply, if their records are not loaded yet. */
-  private missingRecords(id: string, work: ShardWork, data: BatchData): readonly string[] {
-    const { queues, items } = work;
-    const ids = new Set([id]);
-    for (const { mutation } of this.nextPending(work, data)) ids.add(mutation.id);
-    const sizeMax = ids.size + mutationRecordsMax;
-    const entities = new Map(
-      items.flatMap((item) =>
-        item.kind === 'task' ? [] : subjectsOf(item).map(({ key, entity }) => [key, entity]),
-      ),
-    );
-    for (const entity of entities.values()) {
-      for (const { mutation } of this.bufferedOf(queues.state, entity)) {
-        if (ids.size === sizeMax) return [...ids];
-        if (mutation.id && !data.mutations(mutation.id)) ids.add(mutation.id);
-      }
+    { entity, dot }: Pick<Event, 'entity' | 'dot'>,
+  ): Promise<void> {
+    const { shard } = work.queues.state;
+    const size = { limit: this.unappliedAtOnce(work), bytesMax: this.context.limits.fetchBytesMax };
+    const found = await this.parts.entityLog.streamFrom({ entity, shard }, dot, size);
+    if (found.kind !== 'events') {
+      if (data.faultOf(entityKey(entity))) throw errorOf(found);
+      return data.addFault(entityKey(entity), found);
     }
-    return [...ids];
+    for (const { event } of found.events) data.addEvent(event);
+    await this.loadMutations(
+      data,
+      found.events.map(({ event }) => event.mutation.id),
+    );
   }
 
   private async loadMutations(data: BatchData, ids: readonly string[]): Promise<void> {
-    const { mutations } = await this.context.log.prepare({ entities: [], mutations: ids });
+    const { mutations } = await this.context.log.prepare({ entities: [], mutations: [...new Set(ids)] });
     const found = Map.groupBy(mutations, ({ id }) => id);
     for (const id of ids) data.addMutations(id, found.get(id) ?? []);
   }
@@ -402,13 +274,69 @@ export class BatchLoader {
     if (!type) return undefined;
     const state = decodeStoredState(type, row.entity, row.state);
     const { entity, shard, state: text } = row;
-    return { entity, shard, state, textLength: text.length, tailAbove: state.seen, tail: [] };
+    return { entity, shard, state, textLength: text.length };
   }
 }
 
-/** The applied ones among stored events. The events of an actor are applied in order, so `seen` has them. */
-function appliedOf(events: readonly Event[], seen: VersionVector): readonly Event[] {
-  return events.filter(({ dot }) => includes(seen, dot));
+/** The unapplied events in memory that the items of a batch will probably apply. */
+function likelyReady(
+  { items, queues: { state } }: ShardWork,
+  data: BatchData,
+  rebuilds: readonly PreparedRebuild[],
+): readonly Event[] {
+  const arriving = new Map<string, VersionVector>();
+  for (const { event } of items.flatMap((item) => (item.kind === 'event' ? eventsOf(item) : []))) {
+    const key = entityKey(event.entity);
+    if (state.unapplied.has(key)) arriving.set(key, withDot(arriving.get(key) ?? emptyVector, event.dot));
+  }
+  return [
+    ...[...arriving].flatMap(([key, last]) => releasedBy(last, state, data, key)),
+    ...[...keysOf(items, 'replay')].flatMap((key) => nextOfEntity(state, data, key)),
+    ...rebuilds.flatMap(({ entity, unapplied }) => [
+      ...unapplied,
+      ...nextOfEntity(state, data, entityKey(entity)),
+    ]),
+  ];
+}
+
+/** The unapplied events of an entity that wait for arriving events, and for no later ones of these actors. */
+function releasedBy(
+  arriving: VersionVector,
+  state: ShardState,
+  data: BatchData,
+  key: string,
+): readonly Event[] {
+  const summary = state.unapplied.summaryOf(key);
+  const isAwaited = [...summary.actors()].some((actor) => {
+    const [first] = summary.dotsAbove(actor, 0);
+    const row = first && state.unapplied.byDot(key).get(dotKey(first));
+    const cause = row && causeOf(row);
+    return cause?.kind === 'predecessor' && includes(arriving, cause.dot);
+  });
+  if (!isAwaited) return [];
+  return nextOfEntity(state, data, key).filter(({ context }) =>
+    [...arriving].every(([actor, seq]) => seqOf(context, actor) <= seq),
+  );
+}
+
+/** The next unapplied events of an entity that are in memory without their mutation records. None while it waits for a rebuild. */
+function nextOfEntity({ unapplied }: ShardState, data: BatchData, key: string): readonly Event[] {
+  const summary = unapplied.summaryOf(key);
+  const prepared = data.prepared(key);
+  if (summary.counts.rebuilding > 0 && !prepared) return [];
+  return [...summary.actors()].flatMap((actor) => {
+    const events: Event[] = [];
+    for (const dot of summary.dotsAbove(actor, seqOf(prepared?.upTo ?? emptyVector, actor))) {
+      const event = data.event(dot);
+      if (!event || events.length === mutationRecordsMax) break;
+      if (!data.mutations(event.mutation.id)) events.push(event);
+    }
+    return events;
+  });
+}
+
+function keysOf(items: readonly Work[], kind: Work['kind']): ReadonlySet<string> {
+  return new Set(items.flatMap((item) => (item.kind === kind ? subjectsOf(item) : [])).map(({ key }) => key));
 }
 
 /** Whether the shard certainly has no record of the mutation id. */

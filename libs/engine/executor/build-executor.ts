@@ -1,12 +1,14 @@
+import type { EntityLog } from '../entity-log/entity-log.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
 import { MutationHorizon } from '../shard/known-mutations.js';
-import { BatchLoader, type Checkpoints, type RegionKnowledge, type TypeLearning } from './batch-loader.js';
+import { BatchLoader, type RegionKnowledge, type TypeLearning } from './batch-loader.js';
 import { ClockGuard } from './clock-guard.js';
 import { CommitHealth } from './commit-health.js';
 import { Executor } from './executor.js';
+import type { Checkpoints, HistoryLoader, Rebuilds } from './history-loader.js';
 import { Ownership, type DatabaseChange } from './ownership.js';
 import type { ShardListener } from './shard-listener.js';
 import { ShardOwners } from './shard-owners.js';
@@ -34,27 +36,35 @@ export function buildExecutor(
     owned: { clockGuard, commitHealth, horizon, owners, workQueue },
     memory: { cache, bufferedEvents },
     checkpoints,
+    histories,
+    rebuilds,
     knownTypes,
     links,
     knowledge,
     onMoved,
     onDatabaseChange,
+    entityLog,
   }: {
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
     readonly checkpoints: Checkpoints;
+    readonly histories: HistoryLoader;
+    readonly rebuilds: Rebuilds;
     readonly knownTypes: TypeLearning;
     readonly links: LinkDelays;
     readonly knowledge: RegionKnowledge;
     readonly onMoved: () => void;
     readonly onDatabaseChange: (change: DatabaseChange) => void;
+    readonly entityLog: EntityLog;
   },
   listener: ShardListener,
 ): Runnable & Pick<Ownership, 'leave'> {
   const loader = new BatchLoader(context, {
+    entityLog,
     cache,
     bufferedEvents,
-    checkpoints,
+    histories,
+    rebuilds,
     clockGuard,
     horizon,
     knowledge,
@@ -66,6 +76,8 @@ export function buildExecutor(
     cache,
     bufferedEvents,
     checkpoints,
+    histories,
+    rebuilds,
     causal,
     links,
     workQueue,
@@ -73,6 +85,7 @@ export function buildExecutor(
     health: commitHealth,
   });
   const ownership = new Ownership(context, {
+    entityLog,
     workQueue,
     owners,
     horizon,

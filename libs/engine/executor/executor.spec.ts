@@ -120,10 +120,10 @@ describe('a command', () => {
     expect(world.count('batches_split_total')).toBeGreaterThan(0);
   });
 
-  it('is rejected if it has an id of a conflict, a note or a caller whose event no region could read', async () => {
+  it('is rejected if it has a note, a caller or a trace whose event no region could read', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const long = 'x'.repeat(600);
-    for (const part of [{ note: long }, { caller: long }, { resolves: [long] }, { trace: long }]) {
+    for (const part of [{ note: long }, { caller: long }, { trace: long }]) {
       const command = { ...world.incrementCommand('likes', 'a', 1), ...part };
       const rejected = world.run(world.region('eu').submit(command, wait));
       await expect(rejected).rejects.toMatchObject({ code: 'invalid_value' });

@@ -15,7 +15,8 @@ import {
 import type { PartOutcome } from '../ports/service.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import { applyDependents, isFulfilled, type ReliedOn } from './apply-dependents.js';
-import { BatchTooLarge, type BatchLoader, type Checkpoints } from './batch-loader.js';
+import type { BatchLoader } from './batch-loader.js';
+import type { Checkpoints, HistoryLoader, Rebuilds } from './history-loader.js';
 import type { CommitHealth } from './commit-health.js';
 import type { EntityCache } from '../shard/entity-cache.js';
 import type { BufferedEvents } from '../shard/buffered-events.js';
@@ -23,7 +24,7 @@ import type { WorkQueue, Worker } from './work-queue.js';
 import { middleOf, type CommandWork, type Work } from './work-items.js';
 import type { CommandDecision } from '../batch/batch-result.js';
 import type { ShardBatch } from '../batch/shard-batch.js';
-import { ShardDecision } from './shard-decision.js';
+import { completeDecisions, ShardDecision } from './shard-decision.js';
 import type { ShardListener } from './shard-listener.js';
 import type { ShardQueues, ShardWork } from './take-batch.js';
 import type { ShardState } from '../shard/shard-state.js';
@@ -34,8 +35,10 @@ import type { RegionContext } from '../runtime/region-context.js';
 export interface ExecutorParts {
   readonly health: Pick<CommitHealth, 'observe' | 'failed'>;
   readonly loader: BatchLoader;
+  readonly histories: HistoryLoader;
   readonly cache: EntityCache;
   readonly checkpoints: Checkpoints;
+  readonly rebuilds: Rebuilds;
   /** Cursors that satisfy dependencies, of any shard. */
   readonly causal: (shard: number) => VersionVector;
   readonly bufferedEvents: BufferedEvents;
@@ -48,6 +51,29 @@ export interface ExecutorParts {
 interface DecidedShard {
   readonly decision: ShardDecision;
   readonly commit: ShardCommit | undefined;
+}
+
+interface DecidedBatch {
+  readonly kind: 'decided';
+  readonly shards: readonly DecidedShard[];
+  /** Whether events that wait for a dependency were checked again. They are not items of the batch. */
+  readonly hasDependents: boolean;
+  /** Whether the shards may be committed only together. */
+  readonly isLinked: boolean;
+}
+
+type Sent =
+  | {
+      readonly kind: 'committed';
+      readonly shards: readonly DecidedShard[];
+      readonly fenced: ReadonlySet<number>;
+    }
+  | { readonly kind: 'unknown'; readonly shards: readonly DecidedShard[]; readonly error: CommitUnknown };
+
+/** Why nothing of a batch was committed. `not-linkable`: it may succeed without the events that wait for a dependency. */
+interface Failure {
+  readonly kind: 'not-linkable' | 'too-large' | 'too-slow' | 'rejected' | 'unavailable';
+  readonly error?: unknown;
 }
 
 /**
@@ -107,58 +133,70 @@ export class Executor {
    * @returns the part that was not committed and has to be decided again
    */
   private async runBatch(work: readonly ShardWork[], mayLink: boolean): Promise<readonly ShardWork[]> {
-    let sent: readonly DecidedShard[] | undefined;
-    let hasDependents = false;
     const began = this.context.clock.monotonicMillis();
-    try {
-      const decisions = await deciding(this.decide(work));
-      hasDependents = mayLink && decisions.some(({ batch }) => batch.hasDependents);
-      const reliedOn = hasDependents
-        ? await deciding(
-            applyDependents(decisions, { causal: this.parts.causal, limits: this.context.limits }),
-          )
-        : nothing;
-      const isLinked = reliedOn.size > 0;
-      const decided: DecidedShard[] = [];
-      for (const decision of decisions)
-        decided.push({ decision, commit: await deciding(decision.toCommit()) });
-      if (!isFulfilled(reliedOn)) return await this.runBatch(work, false);
-      const commits = decided.flatMap(({ commit }) => (commit ? [commit] : []));
-      sent = decided;
-      const { fenced } =
-        commits.length > 0
-          ? await this.parts.health.observe(() => this.context.log.commit(commits, isLinked))
-          : { fenced: [] };
-      if (isLinked && fenced.length > 0) return await this.runBatch(work, false);
-      this.apply(decided, new Set(fenced));
-      this.context.telemetry.observe('commit_millis', this.context.clock.monotonicMillis() - began);
-      return [];
-    } catch (error) {
-      if (error instanceof BatchTooLarge) return this.runParts(work, middleOf);
-      if (isStorageError(error)) this.parts.health.failed(error, began);
-      if (error instanceof CommitTimedOut)
-        return hasDependents ? this.runBatch(work, false) : this.splitSlow(work);
-      if (error instanceof CommitUnknown && sent) return this.resolveUnknown(sent);
-      if (
-        error instanceof CommitRejected ||
-        error instanceof OperatingError ||
-        error instanceof DecisionFailed
-      )
-        return hasDependents ? this.runBatch(work, false) : this.bisect(work, error);
-      if (isStorageError(error)) return work;
-      throw error;
+    const batch = await this.decide(work, mayLink);
+    const outcome = batch.kind === 'decided' ? await this.commit(batch) : batch;
+    if ('error' in outcome && isStorageError(outcome.error)) this.parts.health.failed(outcome.error, began);
+    switch (outcome.kind) {
+      case 'committed':
+        this.apply(outcome.shards, outcome.fenced);
+        this.context.telemetry.observe('commit_millis', this.context.clock.monotonicMillis() - began);
+        return [];
+      case 'not-linkable':
+        return this.runBatch(work, false);
+      case 'too-large':
+        return this.runParts(work, middleOf);
+      case 'too-slow':
+        return this.splitSlow(work);
+      case 'rejected':
+        return this.bisect(work, outcome.error);
+      case 'unknown':
+        return this.resolveUnknown(outcome.shards);
+      case 'unavailable':
+        return work;
     }
   }
 
-  private async decide(work: readonly ShardWork[]): Promise<readonly ShardDecision[]> {
-    const { loader } = this.parts;
-    const decisions: ShardDecision[] = [];
-    for (const [one, data] of await loader.load(work)) {
-      const decision = new ShardDecision(one, loader.contextFor(one.queues.state, data), loader);
-      await decision.decide();
-      decisions.push(decision);
+  /**
+   * One command or event must not end the process, for all others, again after each restart. So a bug in its decision, even a
+   * broken invariant, costs only that item: the batch works on a copy of the committed state.
+   */
+  private async decide(work: readonly ShardWork[], mayLink: boolean): Promise<DecidedBatch | Failure> {
+    const { loader, histories, causal } = this.parts;
+    let hasDependents = false;
+    try {
+      const loaded = await loader.load(work);
+      if (loaded === 'too-large') return { kind: 'too-large' };
+      const decisions = [...loaded].map(
+        ([one, data]) =>
+          new ShardDecision(one, loader.contextFor(one.queues.state, data), loader, this.context.telemetry),
+      );
+      for (const decision of decisions) await decision.decide();
+      hasDependents = mayLink && decisions.some(({ batch }) => batch.hasDependents);
+      const reliedOn = hasDependents
+        ? await applyDependents(decisions, { causal, limits: this.context.limits })
+        : nothing;
+      await completeDecisions(decisions, histories);
+      if (!isFulfilled(reliedOn)) return { kind: 'not-linkable' };
+      const shards = decisions.map((decision) => ({ decision, commit: decision.batch.toCommit() }));
+      return { kind: 'decided', shards, hasDependents, isLinked: reliedOn.size > 0 };
+    } catch (error) {
+      return failureOf(error, hasDependents);
     }
-    return decisions;
+  }
+
+  private async commit({ shards, hasDependents, isLinked }: DecidedBatch): Promise<Sent | Failure> {
+    const commits = shards.flatMap(({ commit }) => (commit ? [commit] : []));
+    if (commits.length === 0) return { kind: 'committed', shards, fenced: new Set() };
+    try {
+      const { fenced } = await this.parts.health.observe(() => this.context.log.commit(commits, isLinked));
+      if (isLinked && fenced.length > 0) return { kind: 'not-linkable' };
+      return { kind: 'committed', shards, fenced: new Set(fenced) };
+    } catch (error) {
+      if (error instanceof CommitUnknown) return { kind: 'unknown', shards, error };
+      if (!isStorageError(error) && !isRejection(error)) throw error;
+      return failureOf(error, hasDependents);
+    }
   }
 
   private apply(decided: readonly DecidedShard[], fenced: ReadonlySet<number>): void {
@@ -184,7 +222,8 @@ export class Executor {
     const callbacks = decided.map((one) => this.changeState(one));
     for (const notify of callbacks) notify?.();
     for (const { decision } of decided) {
-      for (const entity of decision.postponed) this.parts.checkpoints.prepareRebuild(decision.shard, entity);
+      for (const entity of decision.batch.entities.postponed())
+        this.parts.rebuilds.prepare(decision.shard, entity);
       for (const [command, outcome] of decision.decisions) answer(command, outcome);
       for (const [task, result] of decision.results) task.resolve(result);
     }
@@ -202,7 +241,7 @@ export class Executor {
   private changeState({ decision, commit }: DecidedShard): (() => void) | undefined {
     const { batch, work } = decision;
     const { state } = work.queues;
-    const { limits, telemetry, log } = this.context;
+    const { telemetry, log } = this.context;
     const { checkpoints, listener } = this.parts;
     for (const dot of batch.forks()) {
       state.stoppedStreams.set(dot.actor, { dot, reason: 'fork' });
@@ -214,7 +253,7 @@ export class Executor {
     // If the shard was lost and acquired again during the commit, its new state was read with this batch.
     const isCurrent = this.parts.workQueue.stateOf(state.shard) === state;
     if (!commit || !isCurrent) return undefined;
-    for (const { entity, state: grown } of batch.grownEntities(limits.checkpointEvents))
+    for (const { entity, state: grown } of batch.entities.changed().filter((one) => one.needsCheckpoint))
       checkpoints.grown(state.shard, entity, grown);
     const isStrongLogChanged = batch.afterCommit(this.parts.cache, commit);
     const { actor } = log.identity;
@@ -251,8 +290,7 @@ export class Executor {
     for (const type of counts.rebuilds) telemetry.count('rebuilds_total', { type });
     for (const { type, reason, events } of counts.quarantined)
       telemetry.count('events_quarantined_total', { type, reason }, events);
-    for (const row of counts.conflicts)
-      telemetry.count('conflicts_total', { type: row.entity.type, policy: row.policy });
+    for (const labels of counts.conflicts) telemetry.count('conflicts_total', labels);
   }
 
   private reportLag(received: readonly StoredEvent[]): void {
@@ -336,7 +374,7 @@ export class Executor {
    * Finds the item that the database rejects, whose entity cannot be decoded, or that causes an unexpected error, by bisection.
    * Commits the others.
    */
-  private async bisect(work: readonly ShardWork[], error: Error): Promise<readonly ShardWork[]> {
+  private async bisect(work: readonly ShardWork[], error: unknown): Promise<readonly ShardWork[]> {
     this.context.telemetry.count('batches_split_total');
     const [first] = work;
     const item = first?.items[0];
@@ -382,11 +420,11 @@ export class Executor {
       : this.runBatch([{ queues, items: second }], false);
   }
 
-  private rejectWork(queues: ShardQueues, item: Work, error: Error): void {
+  private rejectWork(queues: ShardQueues, item: Work, error: unknown): void {
     const { telemetry } = this.context;
-    if (error instanceof DecisionFailed) {
+    if (!isRejection(error)) {
       telemetry.count('unexpected_errors_total', { during: item.kind });
-      telemetry.log('error', 'an unexpected error: one item of a batch is rejected', { error: error.cause });
+      telemetry.log('error', 'an unexpected error: one item of a batch is rejected', { error });
     } else telemetry.log('error', 'the database rejects one item of a batch', { reason: error.message });
     if (item.kind === 'command' || item.kind === 'task')
       item.reject(
@@ -413,23 +451,15 @@ export class Executor {
 
 const nothing: ReliedOn = new Map();
 
-/** An unexpected error before anything was committed. */
-class DecisionFailed extends Error {
-  override readonly name = 'DecisionFailed';
+function failureOf(error: unknown, hasDependents: boolean): Failure {
+  const isSlow = error instanceof CommitTimedOut;
+  if (isStorageError(error) && !isSlow) return { kind: 'unavailable', error };
+  if (hasDependents) return { kind: 'not-linkable', error };
+  return { kind: isSlow ? 'too-slow' : 'rejected', error };
 }
 
-/**
- * One command or event must not end the process, for all others, again after each restart. So a bug in its decision, even a
- * broken invariant, costs only that item: the batch works on a copy of the committed state.
- */
-async function deciding<T>(work: Promise<T>): Promise<T> {
-  try {
-    return await work;
-  } catch (error) {
-    if (error instanceof OperatingError || error instanceof BatchTooLarge || isStorageError(error))
-      throw error;
-    throw new DecisionFailed('the batch could not be decided', { cause: error });
-  }
+function isRejection(error: unknown): error is CommitRejected | OperatingError {
+  return error instanceof CommitRejected || error instanceof OperatingError;
 }
 
 function answer(work: CommandWork, decision: CommandDecision): void {

@@ -6,7 +6,7 @@ const regions = ['us', 'eu', 'ap'];
 const entity = { type: 'likes', id: 'viral' };
 
 /** Small, so that a short history is a long one. */
-const limits = { checkpointEvents: 32, rebuildEventsMax: 100, tailEventsMax: 64 };
+const limits = { checkpointEvents: 32, rebuildEventsMax: 100 };
 
 /** Increments an entity many times in one region, and waits until every region knows that the increments are stable. */
 async function worldWithHistory(increments: number): Promise<MemoryWorld> {

@@ -1,7 +1,7 @@
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import { typeMovesEntity, shardEntity } from '@atoll/core/consensus/records.js';
-import { OperatingError } from '@atoll/core/errors.js';
-import type { EntityRef, Event } from '@atoll/core/events/event.js';
+import type { EntityLog } from '../entity-log/entity-log.js';
+import type { LogFault } from '../entity-log/read-failures.js';
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import type { ProcessRow } from '../ports/event-log.js';
 import { planOwnership } from './plan-ownership.js';
@@ -25,6 +25,7 @@ export type DatabaseChange = 'replaced' | 'restarted' | 'uncertain';
 
 export interface OwnershipParts {
   readonly workQueue: WorkQueue;
+  readonly entityLog: Pick<EntityLog, 'records'>;
   readonly owners: ShardOwners;
   readonly horizon: MutationHorizon;
   readonly listener: ShardListener;
@@ -211,13 +212,8 @@ export class Ownership {
     const ownedBefore = workQueue.ownedCount;
     const problems: DeploymentProblem[] = [];
     for (const shard of mayTake ? free : []) {
-      try {
-        await this.takeOver(shard);
-      } catch (error) {
-        // A record of the shard is damaged. The process must live, because it has to repair the record.
-        if (!(error instanceof OperatingError) || error.code !== 'internal') throw error;
-        problems.push(damagedShard(shard, error));
-      }
+      const fault = await this.takeOver(shard);
+      if (fault) problems.push(damagedShard(shard, fault));
     }
     this.context.telemetry.report('takeover', problems);
     const released = this.leasesOf(plan.release);
@@ -243,37 +239,45 @@ export class Ownership {
     telemetry.report('address', isShared ? [sharedAddress(address)] : []);
   }
 
-  private async takeOver(shard: number): Promise<void> {
+  /** @returns the fault of a record of the shard. The process must live, because it has to repair the record */
+  private async takeOver(shard: number): Promise<LogFault | undefined> {
     const { log, timing, telemetry } = this.context;
     const leaseUntilMillis = this.leaseEndMillis();
     const taken = await log.takeOver(shard, this.process, timing.leaseMillis);
-    if (taken.kind === 'held') return;
+    if (taken.kind === 'held') return undefined;
     const image = await log.loadShard(shard);
     // Another process may have taken it over before it was read.
-    if (image.fence.ownerEpoch !== taken.ownerEpoch) return;
-    const read = async (entity: EntityRef): Promise<readonly Event[]> =>
-      (await log.entityEvents(entity, shard, emptyVector)).map(({ event }) => event);
-    const termStarts = image.promised === '' ? [] : await read(shardEntity(shard));
-    const moves = await read(typeMovesEntity(shard));
+    if (image.fence.ownerEpoch !== taken.ownerEpoch) return undefined;
+    const stored = new Map(image.cursors.map((cursor) => [cursor.actor, cursor.stored]));
+    const { entityLog } = this.parts;
+    // A shard without a promise has no term starts.
+    const termStarts = await entityLog.records(
+      { entity: shardEntity(shard), shard },
+      image.promised === '' ? emptyVector : stored,
+    );
+    if (termStarts.kind !== 'events') return termStarts;
+    const moves = await entityLog.records({ entity: typeMovesEntity(shard), shard }, stored);
+    if (moves.kind !== 'events') return moves;
     const newest = await log.newestMutationMillis(this.context.allRegions);
     // The former owner may run a later release, and have written fields of it.
     await this.parts.knownTypes.readStored();
     // It has replaced the policy of a field. This process does the same first, and then takes the shard over again.
-    if (this.parts.owners.hasChanges) return;
+    if (this.parts.owners.hasChanges) return undefined;
     const mutations = new KnownMutations(newest, generationSize(log.identity.shards));
     // The former owner may have deleted mutation records by a clock that was ahead of the local clock.
     this.parts.horizon.raise(await log.mutationHorizonMillis());
     telemetry.count('shards_taken_over_total');
-    const known = { leaseUntilMillis, termStarts, moves, mutations };
+    const known = { leaseUntilMillis, termStarts: termStarts.events, moves: moves.events, mutations };
     this.parts.listener.acquired(createShardState(shard, image, known), image);
+    return undefined;
   }
 }
 
-function damagedShard(shard: number, { message }: OperatingError): DeploymentProblem {
+function damagedShard(shard: number, { detail }: LogFault): DeploymentProblem {
   return {
     subject: 'log',
     severity: 'error',
-    problem: `No process can own shard ${shard}: ${message}`,
+    problem: `No process can own shard ${shard}. ${detail}`,
     remedy: 'Run atoll verify --deep --repair --apply',
   };
 }

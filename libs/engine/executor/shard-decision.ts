@@ -1,16 +1,37 @@
-import type { EntityRef } from '@atoll/core/events/event.js';
-import type { ShardCommit, UnappliedRow } from '../ports/event-log.js';
+import type { UnappliedRow } from '../ports/event-log.js';
+import type { Telemetry } from '../ports/telemetry.js';
 import { Missing, type BatchContext } from '../batch/batch-context.js';
 import type { CommandDecision } from '../batch/batch-result.js';
 import { ShardBatch } from '../batch/shard-batch.js';
 import type { BatchLoader } from './batch-loader.js';
+import type { HistoryLoader } from './history-loader.js';
 import type { ShardWork } from './take-batch.js';
 import type { CommandWork, TaskWork } from './work-items.js';
 
-/** After so many histories of one type, the decision is probably missing most of them, and would be repeated for each one. */
-const singleLoadsMax = 8;
+/**
+ * Decides the shards of a batch, and rebuilds their entities. The histories of all shards are loaded together. A shard is decided again
+ * only if a command needed a history, or if received events have to stay pending after all.
+ *
+ * @throws LogUnavailable
+ */
+export async function completeDecisions(
+  decisions: readonly ShardDecision[],
+  histories: HistoryLoader,
+): Promise<void> {
+  for (;;) {
+    for (const decision of decisions) await decision.decide();
+    const missing = decisions.flatMap(({ batch, context: { data } }) =>
+      batch.entities.rebuildAll().map((one) => ({ ...one, data })),
+    );
+    if (missing.length === 0) return;
+    const outdated = await histories.load(missing);
+    for (const decision of decisions)
+      if (decision.batch.entities.hasSkippedCommands || outdated.has(decision.context.data))
+        decision.restart();
+  }
+}
 
-/** The decision of a batch about one shard. When a step is missing data, it is loaded, and all steps are repeated. */
+/** The decision of a batch about one shard, as steps that can be repeated. */
 export class ShardDecision {
   readonly decisions = new Map<CommandWork, CommandDecision>();
   readonly results = new Map<TaskWork, unknown>();
@@ -18,13 +39,12 @@ export class ShardDecision {
   private current: ShardBatch;
   /** Number of steps that `current` has taken. */
   private taken = 0;
-  /** By type. */
-  private readonly loadedHistories = new Map<string, number>();
 
   constructor(
     readonly work: ShardWork,
-    private readonly context: BatchContext,
+    readonly context: BatchContext,
     private readonly loader: BatchLoader,
+    private readonly telemetry: Telemetry,
   ) {
     this.current = new ShardBatch(work.queues.state, context);
     this.steps = [(batch) => this.decideItems(batch)];
@@ -38,54 +58,38 @@ export class ShardDecision {
     return this.current;
   }
 
-  /** Entities whose rebuild has to be prepared before their pending events can be applied. */
-  get postponed(): readonly EntityRef[] {
-    return this.context.data.postponedEntities;
-  }
-
-  /** Decides the items of the shard. */
-  decide(): Promise<void> {
-    return this.complete(() => undefined);
-  }
-
   /**
    * Checks a pending event again.
    *
    * @param causalVectorOf includes what the transaction applies in other shards
    * @returns the number of events that were applied because of it
    */
-  retryDependent(row: UnappliedRow, causalVectorOf: BatchContext['causalVectorOf']): Promise<number> {
+  async retryDependent(row: UnappliedRow, causalVectorOf: BatchContext['causalVectorOf']): Promise<number> {
     const { applied } = this.current.counts;
     this.steps.push((batch) => batch.applier.retryDependent(row, causalVectorOf));
-    return this.complete(({ counts }) => counts.applied - applied);
+    await this.decide();
+    return this.current.counts.applied - applied;
   }
 
-  toCommit(): Promise<ShardCommit | undefined> {
-    return this.complete((batch) => batch.toCommit());
-  }
-
-  /** Takes all steps that were not taken yet. */
-  private async complete<T>(resultOf: (batch: ShardBatch) => T): Promise<T> {
-    for (;;) {
+  /** Takes all steps that were not taken yet. @throws LogUnavailable */
+  async decide(): Promise<void> {
+    while (this.taken < this.steps.length) {
       try {
-        for (; this.taken < this.steps.length; this.taken += 1) this.steps[this.taken]?.(this.current);
-        return resultOf(this.current);
+        this.steps[this.taken]?.(this.current);
+        this.taken += 1;
       } catch (error) {
         if (!(error instanceof Missing)) throw error;
-        await this.load(error.need);
-        this.current = new ShardBatch(this.work.queues.state, this.context);
-        this.taken = 0;
+        await this.loader.loadMissing(this.work, this.context.data, error.need);
+        this.restart();
       }
     }
   }
 
-  private async load(need: Missing['need']): Promise<void> {
-    await this.loader.loadMissing(this.work, this.context.data, need);
-    if (need.kind !== 'tail' && need.kind !== 'conflicts') return;
-    const { type } = need.entity;
-    const count = (this.loadedHistories.get(type) ?? 0) + 1;
-    this.loadedHistories.set(type, count);
-    if (count === singleLoadsMax) await this.loader.loadAhead(this.work, this.context, type);
+  /** Forgets the results of all steps. */
+  restart(): void {
+    this.telemetry.count('batches_repeated_total');
+    this.current = new ShardBatch(this.work.queues.state, this.context);
+    this.taken = 0;
   }
 
   private decideItems(batch: ShardBatch): void {

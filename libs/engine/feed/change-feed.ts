@@ -44,7 +44,7 @@ const discardedRowsMax = 10_000;
  * The parts of an event that are needed to deliver it later. Many events may be unapplied for a long time, so
  * nothing else is kept.
  */
-export type PendingChange = Pick<Event, 'dependencies' | 'erasure' | 'resolves' | 'time'> &
+export type PendingChange = Pick<Event, 'dependencies' | 'erasure' | 'time'> &
   Pick<UndecidedEvent, 'dot' | 'entity' | 'epoch' | 'last'> & {
     readonly mutationId: string;
     readonly changedFields: readonly string[];
@@ -306,7 +306,7 @@ export class ChangeFeed {
 
   private async notify(shard: number, event: PendingChange, after: CommittedValue): Promise<void> {
     const own = event.dot.actor === this.context.log.identity.actor;
-    const change = event.resolves?.length ? 'resolved' : own ? 'local' : 'remote';
+    const change = own ? 'local' : 'remote';
     await this.deliver({
       position: this.position(),
       entity: event.entity,
@@ -397,13 +397,12 @@ export function memoryOfSkipped(change: PendingChange): number {
 }
 
 export function pendingChange(event: Event): PendingChange {
-  const { time, changes, dependencies, erasure, resolves, mutation } = event;
+  const { time, changes, dependencies, erasure, mutation } = event;
   const changedFields = [...new Set(changes.map(({ field }) => field))].sort();
   const kept = { ...toUndecided(event), time, changedFields, mutationId: mutation.id };
   return {
     ...kept,
     ...(dependencies && { dependencies }),
-    ...(resolves && { resolves }),
     ...(erasure !== undefined && { erasure }),
   };
 }

@@ -6,7 +6,7 @@ import { sleep } from '../ports/clock.js';
 const entity = { type: 'likes', id: 'a' };
 const wait = { maxWaitMillis: 5_000 };
 /** Small, so that a short history is a long one. */
-const limits = { checkpointEvents: 32, rebuildEventsMax: 50, tailEventsMax: 16 };
+const limits = { checkpointEvents: 32, rebuildEventsMax: 50 };
 const historyEvents = 100;
 
 function started(regions: readonly string[]): Promise<MemoryWorld> {
@@ -15,9 +15,9 @@ function started(regions: readonly string[]): Promise<MemoryWorld> {
     limits,
     shards: 1,
     observe: (_region, ports) => {
-      const read = ports.log.entityEvents.bind(ports.log);
+      const read = ports.log.entityEventRows.bind(ports.log);
       // Without a duration, an endless loop of reads would stop the simulated clock.
-      ports.log.entityEvents = (...args) => sleep(ports.clock, 10).then(() => read(...args));
+      ports.log.entityEventRows = (...args) => sleep(ports.clock, 10).then(() => read(...args));
       return ports;
     },
   });
@@ -42,7 +42,6 @@ it.each([
     const resume = world.pauseHistories('us');
     world.links.healAll();
     await world.clock.advance(5_000);
-    // Both writes have seen everything else. Only in the order of their arrival may the later one have a conflict.
     world.links.isolate('eu', ['ap']);
     await like(world, first);
     await world.clock.advance(20);

@@ -1,3 +1,4 @@
+import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Consensus } from '../consensus/build-consensus.js';
 import type { Escrow } from '../escrow/build-escrow.js';
@@ -29,6 +30,7 @@ export function buildLifecycle(
     consensus: { leaders, memberships },
     lostCommits,
     requests,
+    entityLog,
   }: {
     readonly owned: OwnedShards;
     readonly replication: Replication;
@@ -37,6 +39,7 @@ export function buildLifecycle(
     readonly consensus: Consensus;
     readonly lostCommits: LostCommits;
     readonly requests: PeerRequests;
+    readonly entityLog: EntityLog;
   },
 ) {
   const actorChanges = new ActorChanges(context, { receiver, dependencies });
@@ -70,7 +73,7 @@ export function buildLifecycle(
   const lifecycle = new RegionLifecycle(context, { joining });
   return {
     region: lifecycle,
-    forks: new Forks(context, { workQueue, requests, peerTracker, lostCommits }),
+    forks: new Forks(context, { entityLog, workQueue, requests, peerTracker, lostCommits }),
     joining,
     handlers: {
       ...lifecycleHandlers(context, { replacementRecords, shardRemovals, peerTracker, lifecycle }),

@@ -3,9 +3,9 @@ import { compareEpochs, formatEpoch, isAbove, sameEpoch } from '@atoll/core/cons
 import { readTermStart, shardEntity } from '@atoll/core/consensus/records.js';
 import { decidedTermStarts, type TermStart } from '@atoll/core/consensus/strong-log.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
+import type { EntityLog } from '../entity-log/entity-log.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { Fork } from '../ports/service.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
@@ -15,11 +15,12 @@ import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { streamKey } from '../runtime/stream-key.js';
 import { withTimeout } from '../runtime/with-timeout.js';
-import type { ShardState } from '../shard/shard-state.js';
+import { storedVector, type ShardState } from '../shard/shard-state.js';
 import { askAboutDatabases, type DatabaseResponses } from './ask-about-databases.js';
 import type { LostCommits } from './lost-commits.js';
 
 export interface ForksParts {
+  readonly entityLog: Pick<EntityLog, 'records' | 'has'>;
   readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
   readonly requests: Pick<PeerRequests, 'one'>;
   readonly peerTracker: Pick<PeerTracker, 'isAlive'>;
@@ -162,11 +163,16 @@ export class Forks {
     return [];
   }
 
-  /** All term starts of a shard in the order of their epochs, also a second one of an epoch. */
-  private async readTermStarts({ shard }: ShardState): Promise<readonly TimedTermStart[]> {
-    const events = await this.context.log.entityEvents(shardEntity(shard), shard, emptyVector);
-    return events
-      .flatMap(({ event }) => {
+  /** All term starts of a shard in the order of their epochs, also a second one of an epoch. None if one is damaged. */
+  private async readTermStarts(state: ShardState): Promise<readonly TimedTermStart[]> {
+    const { shard } = state;
+    const read = await this.parts.entityLog.records(
+      { entity: shardEntity(shard), shard },
+      storedVector(state),
+    );
+    if (read.kind !== 'events') return [];
+    return read.events
+      .flatMap((event) => {
         const start = readTermStart(event);
         return start ? [{ ...start, wallMillis: event.time.wallMillis }] : [];
       })
@@ -182,9 +188,7 @@ export class Forks {
   private async findApplied(shard: number, start: TermStart, next: TimedTermStart): Promise<Dot | null> {
     const event = await this.firstExcluded(shard, start, next);
     if (event?.epoch !== formatEpoch(start.epoch)) return null;
-    const { actor, seq } = event.dot;
-    const kept = await this.context.log.entityEvents(event.entity, shard, new Map([[actor, seq - 1]]), 1);
-    return kept.some(({ event: { dot } }) => dot.actor === actor && dot.seq === seq) ? event.dot : null;
+    return (await this.parts.entityLog.has(event, event.dot)) ? event.dot : null;
   }
 
   /** The stream of a leader also has its eventual events, and may have no further strong one. So the search ends with the epoch. */

@@ -1,15 +1,14 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityRef, Event, EventBytes, StoredEvent } from '@atoll/core/events/event.js';
-import type { Json } from '@atoll/core/encoding/json.js';
 import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
-import type { TrackedConflict } from '@atoll/core/conflicts/resolution-tracker.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
+import type { ConflictIndexes } from './conflicts.js';
 import type { EntityIndexes } from './entity-indexes.js';
 import type { EntityRow, FoundState, ListedRow } from './entity-row.js';
-import type { RetentionLog } from './retention-log.js';
-import type { VerificationLog } from './verification.js';
+import type { RetentionLog, StreamPart } from './retention-log.js';
+import type { EventRow, PageSize, VerificationLog } from './verification.js';
 import type { BootstrapSource } from './region-database.js';
 
 /** Identity of this region's database, fixed when the database was created. */
@@ -56,8 +55,8 @@ export interface RegionCursorRow extends CursorRow {
   readonly causal: number;
 }
 
-/** The merge state without the value. */
-export type StateRow = Omit<EntityRow, 'value'>;
+/** The merge state without the columns that follow from it. */
+export type StateRow = Pick<EntityRow, 'entity' | 'shard' | 'state'>;
 
 /**
  * The state of an entity after its oldest events, so that it can be rebuilt without them. It can be deleted at any time:
@@ -110,18 +109,6 @@ export interface DiscardedRow {
   readonly mutationId: string;
 }
 
-/** `low` and `high` are the two conflicting events, ordered by dot. */
-export interface ConflictRow extends TrackedConflict {
-  readonly shard: number;
-  readonly entity: EntityRef;
-  readonly policy: string;
-  /** What each event did to the field, who made it, when and why. Keeps the losing value available. */
-  readonly lowChange: Json;
-  readonly highChange: Json;
-  /** When this region detected the conflict. Milliseconds since 1970. */
-  readonly detectedMillis: number;
-}
-
 export interface BatchRead {
   readonly entities: readonly EntityRef[];
   /** Mutation ids. */
@@ -159,10 +146,6 @@ export interface ShardCommit {
   readonly unapplied: readonly UnappliedRow[];
   /** Events that were unapplied until this batch. */
   readonly newlyApplied: readonly Dot[];
-  readonly conflicts: readonly ConflictRow[];
-  readonly withdrawnConflicts: readonly string[];
-  /** Conflicts of earlier batches whose resolutions have changed. */
-  readonly resolvedConflicts: readonly Pick<ConflictRow, 'id' | 'resolutions'>[];
   /** The epoch that this region promises from now on. Absent: unchanged. */
   readonly promised?: string;
   readonly discarded: readonly DiscardedRow[];
@@ -234,38 +217,6 @@ export class ServerUnchecked extends LogUnavailable {
   }
 }
 
-/** Position of a conflict in a listing. */
-export type ConflictPosition = Pick<ConflictRow, 'detectedMillis' | 'id'>;
-
-/** A field of an entity type, or `*` for deletes. */
-export interface FieldRef {
-  readonly type: string;
-  readonly field: string;
-}
-
-/** The open conflicts of a field. */
-export interface ConflictCount extends FieldRef {
-  readonly conflicts: number;
-  readonly entities: number;
-  /** When the newest one was detected. */
-  readonly newestMillis: number;
-}
-
-export interface ConflictQuery {
-  readonly entity?: EntityRef;
-  /** Only with `entity`: conflicts in these fields. */
-  readonly fields?: readonly string[];
-  readonly type?: string;
-  /** Only without `entity` and `type`: unresolved conflicts in these fields. */
-  readonly openIn?: readonly FieldRef[];
-  /** Position of the last conflict on the previous page. */
-  readonly after?: ConflictPosition;
-  readonly limit: number;
-  /** The rows end when their changes have so many bytes, but there is at least one. */
-  readonly bytesMax?: number;
-  readonly onlyUnresolved?: boolean;
-}
-
 /**
  * Part of one actor's stream in one shard: at most `limit` events from `from` on, with about `bytesMax` bytes
  * in total, but at least one event.
@@ -278,8 +229,19 @@ export interface EventRange {
   readonly bytesMax: number;
 }
 
+/** The first `limit` events of one entity and actor among the sequence numbers `from` to `to`. */
+export interface EntityEventRange extends StreamPart {
+  readonly entity: EntityRef;
+  readonly limit: number;
+}
+
+export interface RowOfRange extends EventRow {
+  /** The index of its range in the request. */
+  readonly range: number;
+}
+
 /** A stored event with its place in the order in which the events of its shard arrived. */
-export interface ArrivedEvent extends StoredEvent {
+export interface ArrivedRow extends EventRow {
   readonly arrival: number;
 }
 
@@ -299,7 +261,7 @@ export interface ArrivalPage {
  * Unless stated otherwise, methods throw `LogUnavailable`. Those that read states or events of entities throw `ServerUnchecked`
  * between a start of the server and `RegionDatabase.confirm`.
  */
-export interface EventLog extends EntityIndexes, VerificationLog, RetentionLog {
+export interface EventLog extends EntityIndexes, ConflictIndexes, VerificationLog, RetentionLog {
   readonly identity: RegionIdentity;
   readonly bootstrapSource: BootstrapSource;
 
@@ -385,20 +347,13 @@ export interface EventLog extends EntityIndexes, VerificationLog, RetentionLog {
   states(entities: readonly EntityRef[], bytesMax: number): Promise<readonly FoundState[]>;
 
   /**
-   * The events of an entity that are applied or wait to be applied, and are not in `above`, ordered by actor and sequence number.
-   * Everything that is computed from the log of an entity reads it here.
+   * Events of entities that are applied or wait to be applied, in the order of the ranges and then by sequence number. Only `EntityLog`
+   * calls it.
    *
-   * Discarded and undecided events are left out, and do not count for the limit. A version vector cannot tell them from applied
+   * Discarded and undecided events are left out, and do not count for the limits. A version vector cannot tell them from applied
    * ones: it includes them as soon as a later event of their actor is applied (INV-11).
-   *
-   * @param limitPerActor default: all of them
    */
-  entityEvents(
-    entity: EntityRef,
-    shard: number,
-    above: VersionVector,
-    limitPerActor?: number,
-  ): Promise<readonly StoredEvent[]>;
+  entityEventRows(ranges: readonly EntityEventRange[], size: PageSize): Promise<readonly RowOfRange[]>;
   checkpoint(entity: EntityRef): Promise<CheckpointRow | undefined>;
   /** Replaces the entity's checkpoint, unless that has more events, or a start of the server is not checked yet. */
   saveCheckpoint(checkpoint: CheckpointRow): Promise<void>;
@@ -408,7 +363,7 @@ export interface EventLog extends EntityIndexes, VerificationLog, RetentionLog {
     shard: number,
     page: ArrivalPage,
     above?: VersionVector,
-  ): Promise<readonly ArrivedEvent[]>;
+  ): Promise<readonly ArrivedRow[]>;
   /** Committed events of one actor in one shard, in order. Compacted ones leave gaps. */
   range(range: EventRange): Promise<readonly StoredEvent[]>;
   /** The same as encoded bytes, to pass them on. They end before the first gap, so there are none if the event `from` is missing. */
@@ -467,22 +422,6 @@ export interface EventLog extends EntityIndexes, VerificationLog, RetentionLog {
     readonly mutationIds?: readonly string[];
     readonly limit: number;
   }): Promise<readonly (DiscardedRow & { readonly shard: number })[]>;
-  /**
-   * Conflicts by time of detection, the newest first; those of the same millisecond by descending id. Pages
-   * stay stable while conflicts are added or withdrawn.
-   */
-  conflicts(query: ConflictQuery): Promise<readonly ConflictRow[]>;
-  /**
-   * Counts the unresolved conflicts of each of the fields that has some, in any order.
-   *
-   * @param countMax conflicts per field that are counted, the newest ones
-   */
-  countConflicts(fields: readonly FieldRef[], countMax: number): Promise<readonly ConflictCount[]>;
-  conflict(id: string): Promise<ConflictRow | undefined>;
-  /** Conflicts of an entity that are unresolved, or were resolved by an event that `above` does not include. */
-  trackedConflicts(entity: EntityRef, above: VersionVector): Promise<readonly TrackedConflict[]>;
-  /** Ids of unresolved conflicts in these fields of an entity, the newest first, at most `limit`. */
-  openConflicts(entity: EntityRef, fields: readonly string[], limit: number): Promise<readonly string[]>;
 
   /** May lag behind: an offset that is too low only causes events to be published twice. */
   savePublishedOffsets(

@@ -8,7 +8,7 @@ const mebibyte = 1024 * 1024;
  * them, test/memory compares the count with the memory.
  */
 export const memoryShares = {
-  /** Entity states, with their events that are not stable. */
+  /** Entity states. */
   cacheBytesMax: 28,
   /**
    * Requests in progress of one client that is alone, HTTP and gRPC together; more are answered `overloaded`. Several clients share
@@ -31,7 +31,7 @@ export const memoryShares = {
   unappliedBytesMax: 12,
   /** Undecided strong events. The limit is per shard. A leader whose own events take half of it accepts no further command. */
   undecidedBytesMax: 6,
-  /** Earlier events of entities: half for those that batches read ahead, and half for the pending events of rebuilds. */
+  /** Earlier events of entities: half for those that batches read, and half for the pending events of rebuilds. */
   historyBytesMax: 5,
   /** Committed events kept for the publisher; older ones are read from the log. */
   publishRingBytesMax: 2,
@@ -85,19 +85,16 @@ const fixedLimits = {
   /** Bounded counters of which a process remembers its requests for escrow (INV-15). */
   escrowShortagesMax: 10_000,
   /**
-   * Applied events kept per cached entity, to detect conflicts without reading the log. The value covers the
-   * events that are not stable yet of an entity with a thousand writes per second.
-   */
-  tailEventsMax: 2_048,
-  /** Memory of these events. Documents are large, and none of their changes is stable while a region is down. */
-  tailBytesMax: 2 * mebibyte,
-  /**
    * A checkpoint is written whenever an entity has this many more events. A rebuild reads the events above it,
    * which takes a batch a few milliseconds.
    */
   checkpointEvents: 512,
   /** Events from which a batch rebuilds an entity. With more, the rebuild is prepared outside of batches. */
   rebuildEventsMax: 1_500,
+  /** A shard has a backlog while it is missing so many events of other regions. Fewer arrive in one batch. */
+  backlogEventsMin: 128,
+  /** Events of an entity that is rebuilt while its shard has a backlog. With more, it is rebuilt once, after the backlog. */
+  backlogRebuildEventsMax: 64,
   /** Events that a deep verification replays for one entity. With more it begins at the checkpoint, which strong types then get too. */
   replayEventsMax: 10_000,
   /** One event. Must be below the record limit of Kafka, with room for the envelope (PROTOCOL §2). */

@@ -62,7 +62,7 @@ export interface RetentionLog {
   /** As `EventLog.states`, for base snapshots. `undefined` for an entity that has all its events. */
   baseSnapshots(entities: readonly EntityRef[], bytesMax: number): Promise<readonly (string | undefined)[]>;
   /**
-   * Stores base snapshots of different entities. With each it deletes its events, the conflicts that they resolved, and a checkpoint that is not
+   * Stores base snapshots of different entities. With each it deletes its events and a checkpoint that is not
    * ahead of it, and raises the last compacted numbers. A change has no effect if the stored base snapshot is neither the earlier nor the new one.
    *
    * Very many events are deleted in several transactions, of which the first one stores the base snapshots.

@@ -1,5 +1,4 @@
 import type { Dot } from '@atoll/core/clocks/dot.js';
-import type { ConflictSubject } from '@atoll/core/conflicts/resolutions.js';
 import type { ClockCheck } from '@atoll/core/clocks/clock-check.js';
 import type { HybridTimestamp } from '@atoll/core/clocks/hybrid-timestamp.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
@@ -7,23 +6,15 @@ import type { Acks } from '@atoll/core/sessions/acks.js';
 import type { Level } from '@atoll/core/sessions/level.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
-import type { EntityRef, Event } from '@atoll/core/events/event.js';
+import type { EntityRef, Event, Place } from '@atoll/core/events/event.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import type { KeyRange } from '@atoll/core/entity/index-definition.js';
 import type { RegionStanding } from '@atoll/core/lifecycle/region-state.js';
 import type { Epoch } from '@atoll/core/consensus/epoch.js';
 import type { FormerVoter, VoterChange, Membership } from '@atoll/core/consensus/membership.js';
 import type { Consistency } from '@atoll/core/consensus/type-moves.js';
-import type {
-  ArrivalPage,
-  ConflictCount,
-  ConflictQuery,
-  ConflictRow,
-  FieldRef,
-  DiscardedRow,
-  ShardOwner,
-  UnappliedRow,
-} from './event-log.js';
+import type { ConflictPage, ConflictQuery, FieldConflicts } from './conflicts.js';
+import type { ArrivalPage, DiscardedRow, ShardOwner, UnappliedRow } from './event-log.js';
 import type {
   RepairRequest,
   RepairResult,
@@ -67,10 +58,6 @@ export interface Command extends CommandPart {
   readonly also?: readonly CommandPart[];
   /** Makes a retry safe: a command with the same id is executed once. Absent: the service creates one. */
   readonly mutationId?: string;
-  /** Ids of the conflicts that this command resolves. */
-  readonly resolves?: readonly string[];
-  /** The conflict of `resolves`. The command is rejected if it would not resolve the conflict. */
-  readonly conflict?: ConflictSubject;
   /** Session token as the client sent it. */
   readonly session?: string;
   /**
@@ -216,10 +203,10 @@ export interface ReadOutcome {
   /** Session token that covers `after`. */
   readonly session: string;
   /**
-   * Ids of unresolved conflicts that need a decision by a user: of fields that keep concurrent values, and between a delete and
-   * an update that brought the entity back.
+   * The first places of the open conflicts that a user decides, from the same state as `value`: of fields that keep concurrent
+   * values, and between a delete and an update that brought the entity back.
    */
-  readonly openConflicts: readonly string[];
+  readonly conflicts: readonly Place[];
   /** True if an event of the entity is quarantined, so that `value` does not have it. */
   readonly quarantined: boolean;
   /** Upper bound on the age of anything that the value is missing, in whole milliseconds; `null` if unknown. */
@@ -246,6 +233,8 @@ export interface HistoryEntry {
   readonly state: 'applied' | 'pending' | 'quarantined' | 'duplicate' | 'discarded' | 'erased';
   /** Why it is quarantined. */
   readonly reason?: string;
+  /** True if a concurrent delete or removal took the effect from the event, or from one of its changes. */
+  readonly lost: boolean;
 }
 
 export type WriteState =
@@ -290,7 +279,7 @@ export interface ChangeNotification {
   readonly seen: VersionVector;
   /** Names of the fields that the event changed, sorted; empty for a delete. `value` may also contain later changes. */
   readonly changedFields: readonly string[];
-  readonly cause: 'local' | 'remote' | 'resolved' | 'deleted';
+  readonly cause: 'local' | 'remote' | 'deleted';
   /** True if the event is an erasure. */
   readonly isErasure: boolean;
   readonly dot: string;
@@ -593,28 +582,18 @@ export interface RegionService {
   compactedUntilMillis(entity: EntityRef): Promise<number | undefined>;
   /** The erasures of an entity that this region has applied. */
   erasures(entity: EntityRef): Promise<readonly ErasureStatus[]>;
-  /** Conflicts, the newest first. */
-  conflicts(query: ConflictQuery): Promise<readonly ConflictRow[]>;
-  /** As `EventLog.countConflicts`. */
-  countConflicts(fields: readonly FieldRef[], countMax: number): Promise<readonly ConflictCount[]>;
-  conflict(id: string): Promise<ConflictRow | undefined>;
   /**
-   * The value that a delete removed, for a conflict between a delete and an update. `undefined` for other conflicts, and for
-   * entities with very many events.
-   */
-  removedValue(conflict: ConflictRow): Promise<JsonObject | undefined>;
-  /**
-   * Writes the operations, which resolves the conflict in all regions. Without `observed`, the write replaces both sides
-   * of the conflict.
+   * One page of the open or past conflicts, from local data.
    *
-   * @throws OperatingError observed_required if the field has further values, which `fields` lists; precondition_failed if
-   *   `observed` does not have a side of the conflict; invalid_value if the operations do not write what the conflict is about
+   * @throws OperatingError unknown_type; invalid_request for another `after` than a `next`; internal if the query names a damaged entity
    */
-  resolveConflict(
-    id: string,
-    command: Omit<Command, 'entity' | 'kind' | 'resolves' | 'conflict'>,
-    options: WriteOptions,
-  ): Promise<WriteOutcome>;
+  conflicts(query: ConflictQuery): Promise<ConflictPage>;
+  /**
+   * The fields with open conflicts, those with the most entities first.
+   *
+   * @param entitiesMax entities that are counted per type and decision
+   */
+  conflictSummary(entitiesMax: number): Promise<readonly FieldConflicts[]>;
   /**
    * The state of a command, for clients that lost the response; `undefined` for an unknown command.
    *

@@ -23,8 +23,7 @@ function assertShardRules(commit: ShardCommit): void {
     commit.events.every((stored) => stored.event.shard === shard) &&
       commit.entities.every((row) => row.shard === shard) &&
       commit.mutations.every((row) => row.shard === shard) &&
-      commit.receivedKeys.every((row) => row.shard === shard) &&
-      commit.conflicts.every((row) => row.shard === shard),
+      commit.receivedKeys.every((row) => row.shard === shard),
     'INV-1: all rows of a shard commit belong to its shard',
   );
   assertOnce(
@@ -44,14 +43,6 @@ function assertShardRules(commit: ShardCommit): void {
   assertOnce(
     [...commit.unapplied.map((row) => dotKey(row.dot)), ...commit.newlyApplied.map(dotKey)],
     'a batch lists an event either as unapplied or as newly applied, once',
-  );
-  assertOnce(
-    [
-      ...commit.conflicts.map(({ id }) => id),
-      ...commit.resolvedConflicts.map(({ id }) => id),
-      ...commit.withdrawnConflicts,
-    ],
-    'a batch records, resolves or withdraws a conflict, once',
   );
 }
 

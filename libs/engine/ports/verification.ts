@@ -1,7 +1,6 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
-import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
+import type { EntityRef, StoredEvent } from '@atoll/core/events/event.js';
 import type { EntityRow } from './entity-row.js';
 
 /** Why an entity is wrong in a region. docs/operating/runbooks/atoll-regions-differ.md explains each. */
@@ -75,9 +74,8 @@ export interface RepairResult {
 }
 
 /** For a read of the log that meets bytes which are no event. It must not stop the process, which has to repair them. */
-export function damagedEvent(entity?: EntityRef): OperatingError {
-  const of = entity ? ` of ${entityKey(entity)}` : '';
-  return new OperatingError('internal', `a stored event${of} cannot be decoded; run atoll verify --deep`);
+export function damagedEvent(): OperatingError {
+  return new OperatingError('internal', 'a stored event cannot be decoded; run atoll verify --deep');
 }
 
 /** A row of the log, which may be damaged. */
@@ -88,17 +86,15 @@ export interface EventRow {
   readonly hash: string;
 }
 
+export interface StreamRow extends EventRow {
+  /** The column that the index of past conflicts uses. */
+  readonly hasMet: boolean;
+}
+
 /** A page ends at `limit` rows, or with the row that reaches `bytesMax` together with those before it. */
 export interface PageSize {
   readonly limit: number;
   readonly bytesMax: number;
-}
-
-/** The events of an entity that a vector does not include. */
-export interface EventsOfEntity {
-  readonly entity: EntityRef;
-  readonly shard: number;
-  readonly above: VersionVector;
 }
 
 export interface EntityReplacement {
@@ -106,7 +102,7 @@ export interface EntityReplacement {
   readonly shard: number;
   readonly fence: { readonly ownerEpoch: number; readonly batch: number };
   /** `undefined` deletes the row. */
-  readonly row: Pick<EntityRow, 'state' | 'value'> | undefined;
+  readonly row: Omit<EntityRow, 'entity' | 'shard'> | undefined;
   /** The base snapshot that must be stored now; `undefined` for none. */
   readonly baseSnapshotBefore: string | undefined;
   /** `undefined`: the base snapshot stays. */
@@ -122,9 +118,7 @@ export interface VerificationLog {
   /** The next stored events of a stream, also after a gap. */
   eventRows(
     range: { readonly shard: number; readonly actor: Actor; readonly from: number } & PageSize,
-  ): Promise<readonly EventRow[]>;
-  /** The events that `EventLog.entityEvents` reads, of different entities. A full page has the first ones of some entities and actors. */
-  entityEventRows(wanted: readonly EventsOfEntity[], size: PageSize): Promise<readonly EventRow[]>;
+  ): Promise<readonly StreamRow[]>;
   /** Stores an event below the cursor of its stream, in place of a damaged or missing one. */
   restoreEvent(stored: StoredEvent): Promise<void>;
   /**

@@ -22,7 +22,6 @@ import { entityIdLengthMax, eventDepthMax, typeNameLengthMax } from '@atoll/core
 import {
   actorLengthMax,
   callerLengthMax,
-  conflictIdLengthMax,
   digestLengthMax,
   entityKey,
   fieldNameLengthMax,
@@ -89,9 +88,6 @@ const part = {
 };
 const sentPart = object(part);
 
-/** An element of a set, or a key of a map. It can be as long as a request. */
-const place = text(1024 * 1024);
-
 const dependencies = custom('cursors by shard', {
   write: encodeSession,
   read: (json) => decodeSession(json, shardsMax),
@@ -109,10 +105,6 @@ const sentCommand = object({
   needsAcks: flag,
   acks: optional(oneOf('local', '1', 'majority', 'all')),
   isAnsweredEarly: optional(flag),
-  resolves: optional(list(text(conflictIdLengthMax), operationsMax)),
-  conflict: optional(
-    object({ field: text(fieldNameLengthMax), low: dot, high: dot, places: list(place, Infinity) }),
-  ),
   consistency: optional(oneOf('causal')),
   trace: optional(text(traceLengthMax)),
   caller: optional(text(callerLengthMax)),
@@ -126,19 +118,17 @@ export const preparedCommand = mapped(sentCommand, {
 });
 
 function prepared(sent: TypeOf<typeof sentCommand>): PreparedCommand {
-  const { entity, kind, operations, observed, ifMatch, also, resolves, conflict, bytes, ...shared } = sent;
+  const { entity, kind, operations, observed, ifMatch, also, bytes, ...shared } = sent;
   const prepare = (one: TypeOf<typeof sentPart>): PreparedCommand => ({
     ...shared,
     ...one,
     key: entityKey(one.entity),
-    hasObserved: one.observed !== undefined || conflict !== undefined,
+    hasObserved: one.observed !== undefined,
     bytes: 0,
   });
   return {
     ...prepare({ entity, kind, operations, ...(observed && { observed }), ...(ifMatch && { ifMatch }) }),
     bytes,
-    ...(resolves && { resolves }),
-    ...(conflict && { conflict }),
     ...(also && { also: also.map(prepare) }),
   };
 }

@@ -21,9 +21,11 @@ import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { declaredName, typeDescription } from '@atoll/core/entity/description-codec.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { eventDepthMax } from '@atoll/core/events/event-codec.js';
+import { fieldNameLengthMax } from '@atoll/core/events/event.js';
 import { shardsMax } from '@atoll/core/events/sharding.js';
 import type { Ack } from '@atoll/core/consensus/promises.js';
 import type { Position } from '@atoll/core/consensus/strong-log.js';
+import { placesPerReadMax } from '../ports/conflicts.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { Hashing } from '../ports/record-auth.js';
 import {
@@ -160,7 +162,14 @@ export type ShardRead = TypeOf<typeof shardRead>;
 export type StrongReadRequest = Extract<Request, { readonly kind: 'read' }>;
 export type ShardRequest = Extract<Request, { readonly shard: number }>;
 
-const foundValue = object({ value: orNull(anyObject(eventDepthMax)), seen: vector });
+/** The size of the entity bounds the keys in a path. */
+const place = object({ field: text(fieldNameLengthMax), path: list(text(Infinity), eventDepthMax) });
+
+const foundValue = object({
+  value: orNull(anyObject(eventDepthMax)),
+  seen: vector,
+  conflicts: list(place, placesPerReadMax),
+});
 
 const shardValues = variants({
   /**

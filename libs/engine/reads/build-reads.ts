@@ -1,9 +1,11 @@
+import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Consensus } from '../consensus/build-consensus.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
+import { ConflictLists } from './conflict-lists.js';
 import { EventHistory } from './event-history.js';
 import { FreshReads } from './fresh-reads.js';
 import { PointInTimeReads } from './point-in-time-reads.js';
@@ -22,12 +24,14 @@ export function buildReads(
     replication: { stable, stabilityTest },
     antiEntropy: { antiEntropy, cursors, staleness },
     consensus: { strongReadRpc },
+    entityLog,
   }: {
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly consensus: Consensus;
+    readonly entityLog: EntityLog;
   },
 ) {
   const { identity, tokenAuth, hashing, limits } = context;
@@ -60,7 +64,8 @@ export function buildReads(
     sessions,
     fresh,
     reader,
-    pointInTimeReads: new PointInTimeReads(context, { reader, entities, cursors }),
-    eventHistory: new EventHistory(context, { entities, workQueue, stabilityTest }),
+    pointInTimeReads: new PointInTimeReads(context, { entityLog, reader, entities, cursors }),
+    conflictLists: new ConflictLists(context, { entities, entityLog }),
+    eventHistory: new EventHistory(context, { entityLog, entities, workQueue, stabilityTest }),
   };
 }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { includes } from '@atoll/core/clocks/version-vector.js';
-import { findAllConflicts } from '@atoll/core/conflicts/conflicts.js';
+import { openConflicts, sidesOf } from '@atoll/core/conflicts/conflicts.js';
 import { boundedCounter, custom, lastWriterWins, removeWinsSet } from '@atoll/core/crdt/policies.js';
 import { entityValue } from '@atoll/core/entity/entity-state.js';
 import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
@@ -8,10 +8,10 @@ import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { regionContext } from '@atoll/simulation/region-context.js';
 import { randomBelow } from '@atoll/test/properties/entity-histories.js';
-import { replayEntity } from '../history/replay-entity.js';
+import { EntityLog } from '../entity-log/entity-log.js';
 import type { Command, FieldOperation } from '../ports/service.js';
-import type { RegionContext } from '../runtime/region-context.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 
 const regions = ['us', 'eu', 'ap'];
@@ -56,6 +56,14 @@ async function start(consistency: EntityType['consistency'], more: Partial<Memor
   };
 }
 
+/** The open conflicts, and then the past ones. */
+async function conflictsIn(world: MemoryWorld, region: string) {
+  const pages = (['open', 'past'] as const).map((state) =>
+    world.region(region).conflicts({ state, limit: 999 }),
+  );
+  return (await world.run(Promise.all(pages))).flatMap(({ conflicts }) => conflicts);
+}
+
 describe('an erasure', () => {
   it('wins over a concurrent change and says so, and leaves no value in states, conflicts, the history and point-in-time reads', async () => {
     const { world, name, change, erase, valueIn } = await start('eventual');
@@ -65,7 +73,7 @@ describe('an erasure', () => {
     const { dot } = await change('eu', { field: 'tags', op: 'remove', element: 'Maria 3' });
     world.links.healAll();
     await world.converged();
-    expect(world.databases.get('ap')?.conflicts.size).toBe(1);
+    expect(await conflictsIn(world, 'ap')).toHaveLength(1);
     world.links.isolate('us', ['eu', 'ap']);
     await erase('us');
     await name('us', 'Ada');
@@ -78,7 +86,7 @@ describe('an erasure', () => {
       expect(JSON.stringify([...(world.databases.get(region)?.entities.values() ?? [])])).not.toContain(
         'Maria',
       );
-      expect(await world.run(process.conflicts({ entity, limit: 10 }))).toEqual([]);
+      expect(await conflictsIn(world, region)).toEqual([]);
       const history = await world.run(process.history(entity, { limit: 9 }));
       const entries = history.map(({ event, state }) => `${event.dot.actor} ${event.kind} ${state}`);
       expect(entries.sort()).toEqual(['eu~1 update erased', 'us~1 delete applied', 'us~1 update applied']);
@@ -104,7 +112,7 @@ describe('an erasure', () => {
       let conflictCount = 0;
       for (let seed = 1; seed <= 12; seed += 1) {
         const { world, customer, send, valueIn, allApplied } = await start('eventual', {
-          limits: { rebuildEventsMax, tailEventsMax: rebuildEventsMax },
+          limits: { rebuildEventsMax },
         });
         const random = randomBelow(seed);
         for (let round = 0; round < 5; round += 1) {
@@ -128,16 +136,15 @@ describe('an erasure', () => {
           .map(({ bytes }) => decodeEvent(Buffer.from(bytes).toString())!);
         const erasures = events.filter(({ erasure }) => erasure !== undefined);
         const later = events.filter(({ context }) => erasures.every(({ dot }) => includes(context, dot)));
-        const expected = findAllConflicts(customer, later).map(({ field, low, high }) => ({
-          field,
-          low,
-          high,
-        }));
+        const expected = [
+          ...openConflicts(customer, rebuildFromLog(customer, later)),
+          ...later.flatMap(({ met = [] }) => met),
+        ].map((conflict) => ({ field: conflict.field, dots: sidesOf(conflict) }));
         conflictCount += expected.length;
         for (const region of regions) {
-          const found = await world.run(world.region(region).conflicts({ entity, limit: 999 }));
+          const found = await conflictsIn(world, region);
           expect(
-            new Set(found.map(({ field, low, high }) => ({ field, low, high }))),
+            new Set(found.map(({ field, sides }) => ({ field, dots: sides.map(({ dot }) => dot) }))),
             `seed ${seed}`,
           ).toEqual(new Set(expected));
           expect(await valueIn(region)).toEqual(entityValue(customer, rebuildFromLog(customer, later)));
@@ -177,40 +184,47 @@ describe('an erasure', () => {
     await erase('us');
     const database = world.databases.get('us')!;
     const present = decodeStoredState(customer, entity, database.entities.get('customer/acme:1')!.state);
-    const context = { log: new MemoryEventLog(database), clock: world.clock } as unknown as RegionContext;
-    const logged = { type: customer, entity, shard: 0, present, deadlineMillis: Infinity };
-    await expect(replayEntity(context, logged, seen)).rejects.toMatchObject({ code: 'history_compacted' });
+    const entityLog = new EntityLog(regionContext({ log: new MemoryEventLog(database) }));
+    const logged = { type: customer, entity, shard: 0, present };
+    expect(await entityLog.replay(logged, { kind: 'state', upTo: seen })).toMatchObject({
+      kind: 'compacted',
+    });
   });
 
-  it('is applied behind a change whose conflicts need more history than a batch reads', async () => {
-    const limits = { rebuildEventsMax: 4, tailEventsMax: 4 };
-    const { world, name, erase, valueIn, allApplied } = await start('eventual', { limits });
+  it('is applied behind a retried command that needs more history than a batch reads', async () => {
+    const { world, name, send, erase, valueIn, allApplied } = await start('eventual', {
+      limits: { rebuildEventsMax: 4 },
+    });
     await name('us', 'Maria');
     await world.converged();
     world.links.isolate('ap', ['us', 'eu']);
     for (let count = 0; count < 20; count += 1) await name('us', `Maria ${count}`);
-    await name('ap', 'Maria');
+    const retried = {
+      operations: [{ field: 'name', op: 'set', value: 'Maria' }],
+      mutationId: world.newMutationId('us'),
+    };
+    for (const region of ['us', 'ap']) await send(region, { kind: 'update', ...retried });
     await erase('ap');
     world.links.healAll();
     await allApplied();
     for (const region of regions) expect(await valueIn(region)).toBeUndefined();
   });
 
-  it('withdraws the conflicts of an entity that the same batch computes again', async () => {
+  it('ends the conflicts of an entity that the same batch computes again', async () => {
     const { world, name, erase } = await start('eventual');
     world.links.isolate('us', ['eu', 'ap']);
     await name('us', 'Maria 1');
     await name('eu', 'Maria 2');
     world.links.healAll();
     await world.converged();
-    const { entities, conflicts } = world.databases.get('us')!;
+    const { entities } = world.databases.get('us')!;
     const row = entities.get('customer/acme:1')!;
     // As a release with another revision of the field has stored it.
     entities.set('customer/acme:1', { ...row, state: row.state.replace('"name":', '"name.1":') });
     await world.restart('us');
-    expect(conflicts.size).toBe(1);
+    expect(entities.get('customer/acme:1')).toHaveProperty('conflicts');
     await erase('us');
-    expect(conflicts.size).toBe(0);
+    expect(entities.get('customer/acme:1')).not.toHaveProperty('conflicts');
   });
 
   it('resets a bounded counter, which can be used again when no sale can be concurrent', async () => {

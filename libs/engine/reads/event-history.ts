@@ -1,19 +1,20 @@
 import { dotKey, formatDot, regionOf, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { emptyVector, includes, union, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { isSuperseded, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { erasureStatement, isErased } from '@atoll/core/entity/erasure.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import type { EntityLog } from '../entity-log/entity-log.js';
+import { errorOf } from '../entity-log/read-failures.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import type { ArrivalPage, ConflictRow, EventLog, MutationRow, UnappliedRow } from '../ports/event-log.js';
+import type { ArrivalPage, EventLog, MutationRow, UnappliedRow } from '../ports/event-log.js';
 import type { ErasureStatus, HistoryEntry, WriteState, WriteStatus } from '../ports/service.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
-import { storedBaseSnapshot } from '../shard/decode-stored-state.js';
-import { removedValue } from './removed-value.js';
+import { findLostWrites } from './find-lost-writes.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface EventHistoryParts {
+  readonly entityLog: EntityLog;
   readonly entities: CommittedEntities;
   readonly workQueue: WorkQueue;
   readonly stabilityTest: (shard: number) => (dot: Dot) => boolean;
@@ -31,23 +32,21 @@ export class EventHistory {
     private readonly parts: EventHistoryParts,
   ) {}
 
-  /** The latest arrival first. @throws OperatingError unknown_type */
+  /** The latest arrival first. @throws OperatingError unknown_type, entity_damaged, entity_quarantined */
   async ofEntity(entity: EntityRef, page: ArrivalPage): Promise<readonly HistoryEntry[]> {
-    typeNamed(entity.type, this.context.userTypes);
+    const type = typeNamed(entity.type, this.context.userTypes);
     const shard = this.parts.entities.shardOf(entity);
-    const stored = await this.context.log.entityHistory(
-      entity,
-      shard,
-      page,
-      await this.seenByErasures(entity),
-    );
+    const before = { type, entity, shard, present: await this.parts.entities.stateOf(entity) };
+    const read = await this.parts.entityLog.arrivals(before, page, await this.seenByErasures(entity));
+    if (read.kind !== 'events') throw errorOf(read);
+    const stored = read.events;
     const unapplied = await this.unapplied(entity, shard);
     const state = await this.parts.entities.stateOf(entity);
     const doubtful = stored.filter(
       ({ event }) => event.epoch !== undefined || !includes(state.seen, event.dot),
     );
     const discardedRows = await this.discardedOf(doubtful.map(({ event }) => event.mutation.id));
-    return stored.map(({ event, hash, bytes, arrival }) => {
+    const entries = stored.map(({ event, hash, bytes, arrival }): Omit<HistoryEntry, 'lost'> => {
       const isDiscarded = discardedRows.some(({ dot }) => sameDot(dot, event.dot));
       const unappliedRow = isDiscarded ? undefined : unapplied.find(({ dot }) => sameDot(dot, event.dot));
       const entryState = isDiscarded
@@ -62,6 +61,12 @@ export class EventHistory {
         ...(unappliedRow?.reason !== undefined && { reason: unappliedRow.reason }),
       };
     });
+    const applied = entries
+      .filter((entry) => entry.state === 'applied' || entry.state === 'duplicate')
+      .map(({ event }) => event);
+    const sources = { log: this.context.log, entityLog: this.parts.entityLog };
+    const lost = await findLostWrites(sources, { ...before, present: state }, applied);
+    return entries.map((entry) => ({ ...entry, lost: lost.has(entry.event) }));
   }
 
   /** The history begins above these events. Those that were concurrent with an erasure stay in it, without their values. */
@@ -73,7 +78,11 @@ export class EventHistory {
   /** @see RegionService.compactedUntilMillis */
   async compactedUntilMillis(entity: EntityRef): Promise<number | undefined> {
     const { log, userTypes } = this.context;
-    const { untilMillis } = await storedBaseSnapshot(log, entity, typeNamed(entity.type, userTypes));
+    const { entities, entityLog } = this.parts;
+    const type = typeNamed(entity.type, userTypes);
+    const found = await entityLog.baseSnapshot({ type, entity, shard: entities.shardOf(entity) });
+    if (found.kind !== 'found') throw errorOf(found);
+    const { untilMillis } = found.baseSnapshot;
     const erasures = await log.erasuresOf(entity);
     const millis = erasures.reduce(
       (latest, { event }) => Math.max(latest, event.time.wallMillis),
@@ -95,12 +104,6 @@ export class EventHistory {
         isSigned: signature !== undefined && auth.verify(regionOf(dot.actor), statement, signature),
       };
     });
-  }
-
-  /** @see RegionService.removedValue */
-  async removedValue(conflict: ConflictRow): Promise<JsonObject | undefined> {
-    const type = this.context.userTypes.get(conflict.entity.type);
-    return type && conflict.field === '*' ? removedValue(this.context.log, type, conflict) : undefined;
   }
 
   /** @see RegionService.writeStatus */
@@ -125,8 +128,9 @@ export class EventHistory {
     const type = typeNamed(first.entity.type, this.context.userTypes);
     const entityState = await this.parts.entities.stateOf(first.entity);
     const unapplied = await this.unapplied(first.entity, first.shard);
-    const stateOf = async ({ dot, shard }: MutationRow): Promise<WriteState> =>
-      unapplied.find((row) => sameDot(row.dot, dot))?.state ?? this.writeState(type, entityState, dot, shard);
+    const stateOf = async (attempt: MutationRow): Promise<WriteState> =>
+      unapplied.find((row) => sameDot(row.dot, attempt.dot))?.state ??
+      this.writeState(type, entityState, attempt);
     const attempts = await Promise.all(
       ofFirst.map(async (row) => ({
         dot: formatDot(row.dot, row.shard),
@@ -137,7 +141,7 @@ export class EventHistory {
     const canonical =
       attempts.find(({ state }) => state !== 'duplicate' && state !== 'erased') ?? attempts[0];
     const state = canonical?.state ?? 'stored';
-    const event = await this.storedEvent(first.dot, first.shard);
+    const event = await this.storedEvent(first.entity, first.dot, first.shard);
     const note = event && withoutValues(entityState, event).note;
     return {
       mutationId,
@@ -165,7 +169,7 @@ export class EventHistory {
   ): ReturnType<EventLog['discarded']> {
     const rows = await this.discardedOf([mutationId]);
     const callers = await Promise.all(
-      rows.map(async ({ dot, shard }) => (await this.storedEvent(dot, shard))?.caller ?? ''),
+      rows.map(async ({ entity, dot, shard }) => (await this.storedEvent(entity, dot, shard))?.caller ?? ''),
     );
     return rows.filter((_row, index) => caller === undefined || callers[index] === caller);
   }
@@ -174,20 +178,23 @@ export class EventHistory {
   private async writeState(
     type: EntityType,
     state: EntityState,
-    dot: Dot,
-    shard: number,
+    { entity, dot, shard }: MutationRow,
   ): Promise<WriteState> {
     if (!includes(state.seen, dot)) return 'stored';
-    const event = await this.storedEvent(dot, shard);
+    const read = await this.parts.entityLog.eventsOf({ type, entity, shard, present: state }, [dot]);
+    if (read.kind !== 'events') throw errorOf(read);
+    const [event] = read.events;
     const without = withoutEffect(state, dot, event);
     if (without) return without;
     if (event && isSuperseded(type, state, event.changes)) return 'superseded';
     return this.parts.stabilityTest(shard)(dot) ? 'converged' : 'applied';
   }
 
-  private async storedEvent({ actor, seq }: Dot, shard: number): Promise<Event | undefined> {
-    const [stored] = await this.context.log.range({ shard, actor, from: seq, limit: 1, bytesMax: 1 });
-    return stored?.event.dot.seq === seq ? stored.event : undefined;
+  /** @returns `undefined` if it was deleted @throws OperatingError entity_damaged */
+  private async storedEvent(entity: EntityRef, dot: Dot, shard: number): Promise<Event | undefined> {
+    const read = await this.parts.entityLog.storedAt({ entity, shard }, dot);
+    if (read.kind !== 'events') throw errorOf(read);
+    return read.events[0];
   }
 }
 
@@ -214,9 +221,9 @@ function withoutEffect(
   return sameDot(canonical, dot) ? undefined : 'duplicate';
 }
 
-/** The event as clients may see it. */
+/** The event as clients may see it. The places in `met` are values too: keys of maps, and elements of sets. */
 function withoutValues({ erased }: EntityState, event: Event): Event {
   if (event.erasure !== undefined || !isErased(event, erased?.by)) return event;
-  const { note: _, ...rest } = event;
+  const { note: _note, met: _met, metOmitted: _omitted, ...rest } = event;
   return { ...rest, changes: [] };
 }

@@ -19,7 +19,7 @@ export interface LevelReadsParts {
   /** Waits until this region has everything that the session and the version name, and reads the entity. */
   readonly readCovered: (request: ReadRequest, seenByMajority: VersionVector) => Promise<ReadState>;
   readonly readSnapshot: ReadSnapshot;
-  readonly resultOf: (read: ReadState) => Promise<ReadResult>;
+  readonly resultOf: (read: ReadState) => ReadResult;
   /** True if events of the entity are stored and not applied. */
   readonly hasUnapplied: (request: ReadRequest) => Promise<boolean>;
 }
@@ -87,7 +87,7 @@ export class LevelReads {
     for (const [at, one] of requests.entries()) {
       const state = await reads.read(at, before ? { ...one, session: before } : one);
       if (one.level.kind !== 'eventual') before = sessionAfter(state);
-      const result = await this.parts.resultOf(state);
+      const result = this.parts.resultOf(state);
       limit?.add(result.value);
       results.push(result);
     }

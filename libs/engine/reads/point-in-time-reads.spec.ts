@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { emptyVector, includes } from '@atoll/core/clocks/version-vector.js';
+import { includes } from '@atoll/core/clocks/version-vector.js';
 import { entityValue } from '@atoll/core/entity/entity-state.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
@@ -7,6 +7,7 @@ import { addWinsMap, counter, defineAtoll, entity as entityOf, lastWriterWins, t
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
 import { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { storedEventsOf } from '@atoll/simulation/stored-events.js';
 import type { Moment } from '../ports/point-in-time.js';
 import type { Command, FieldOperation } from '../ports/service.js';
 
@@ -80,7 +81,7 @@ describe('a point-in-time read', () => {
     const entity = { type: name, id: 'a' };
     const shard = world.shardOf(name, 'a');
     const log = new MemoryEventLog(world.databases.get('us')!);
-    const events = (await log.entityEvents(entity, shard, emptyVector)).map(({ event }) => event);
+    const events = await storedEventsOf(log, entity, shard);
     const type = types.get(name)!;
     const replay = (isEarlier: (event: Event) => boolean) =>
       entityValue(type, rebuildFromLog(type, events.filter(isEarlier)));
@@ -97,7 +98,7 @@ describe('a point-in-time read', () => {
   });
 
   it('reads a long history in pages, starts from a checkpoint if it can, and ends at the deadline', async () => {
-    const reads = vi.spyOn(MemoryEventLog.prototype, 'entityEvents');
+    const reads = vi.spyOn(MemoryEventLog.prototype, 'entityEventRows');
     const world = await start();
     const written = [];
     for (let count = 0; count < 400; count += 1)
@@ -158,8 +159,8 @@ describe('the list of changed entities', () => {
     );
 
   it('searches each stream once, and reads no log of an unchanged entity', async () => {
-    const logs = vi.spyOn(MemoryEventLog.prototype, 'entityEvents');
-    const probes = vi.spyOn(MemoryEventLog.prototype, 'range');
+    const logs = vi.spyOn(MemoryEventLog.prototype, 'entityEventRows');
+    const probes = vi.spyOn(MemoryEventLog.prototype, 'eventRows');
     const world = await start({ shards: 1 });
     const write = (id: number) =>
       world.run(world.region('us').submit({ ...increment, entity: { type: 'note', id: `${id}` } }, wait));
@@ -172,7 +173,8 @@ describe('the list of changed entities', () => {
     expect((await changedSince(world, since)).entities).toMatchObject([
       { entity: { id: '250' }, value: { count: 2 }, inPeriod: { value: { count: 1 } } },
     ]);
-    expect(new Set(logs.mock.calls.map(([{ id }]) => id))).toEqual(new Set(['250']));
+    const ranges = logs.mock.calls.flatMap(([ofCall]) => ofCall);
+    expect(new Set(ranges.map(({ entity }) => entity.id))).toEqual(new Set(['250']));
     expect(probes.mock.calls.filter(([{ limit }]) => limit === 1).length).toBeLessThanOrEqual(1 + 8);
   });
 

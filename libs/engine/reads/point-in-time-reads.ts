@@ -1,21 +1,19 @@
-import { formatDot, sameDot } from '@atoll/core/clocks/dot.js';
+import { formatDot } from '@atoll/core/clocks/dot.js';
 import {
   covers,
   includes,
   emptyVector,
   intersection,
   union,
-  withoutDots,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { PeriodChanges, type Period } from '@atoll/core/entity/period-changes.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
-import type { BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
-import { eventPages, eventsOf, fromBaseSnapshot, type LoggedEntity } from '../history/entity-events.js';
-import { historyCompacted, replayEntity } from '../history/replay-entity.js';
+import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
+import { compacted, errorOf, type ReadFailure } from '../entity-log/read-failures.js';
 import { sleep } from '../ports/clock.js';
 import type { StateRow } from '../ports/event-log.js';
 import type { ChangedEntity, ChangedPage, ChangedQuery, Moment, ShardDot } from '../ports/point-in-time.js';
@@ -28,6 +26,7 @@ import type { Reader } from './reader.js';
 import { TimeCut } from './time-cut.js';
 
 export interface PointInTimeReadsParts {
+  readonly entityLog: EntityLog;
   readonly reader: Reader;
   readonly entities: CommittedEntities;
   readonly cursors: RegionCursors;
@@ -60,10 +59,12 @@ export class PointInTimeReads {
     const { after, session, quarantined, stalenessMillis } = await reader.read(entity, options);
     const type = typeNamed(entity.type, userTypes);
     const shard = entities.shardOf(entity);
-    const logged = { type, entity, shard, present: await entities.stateOf(entity), deadlineMillis };
+    const logged = { type, entity, shard, present: await entities.stateOf(entity) };
     // Before an erasure, the entity reads as it does directly after it.
     const upTo = union(await this.eventsUntil(logged, moment), logged.present.erased?.events ?? emptyVector);
-    const state = await this.stateAfter(logged, upTo);
+    const earlier = await this.stateAfter(logged, upTo, deadlineMillis);
+    if (earlier.kind !== 'state') throw errorOf(earlier);
+    const { state } = earlier;
     const value = entities.valueOf(type, state, shard);
     return {
       entity,
@@ -71,7 +72,7 @@ export class PointInTimeReads {
       seen: state.seen,
       after,
       session,
-      openConflicts: [],
+      conflicts: [],
       quarantined,
       stalenessMillis,
     };
@@ -79,20 +80,22 @@ export class PointInTimeReads {
 
   /** @see RegionService.changedEntities */
   async changed(query: ChangedQuery, { maxWaitMillis }: CallOptions): Promise<ChangedPage> {
-    const { clock, log, userTypes } = this.context;
+    const { clock, userTypes } = this.context;
     const { period, limit, bytesMax } = query;
     const type = typeNamed(query.type, userTypes);
     const deadlineMillis = clock.monotonicMillis() + maxWaitMillis;
     const endMillis = clock.monotonicMillis() + Math.min(scanMillisMax, maxWaitMillis / 2);
-    const cut = new TimeCut(log, this.parts.cursors, period.sinceMillis - 1);
+    const cut = new TimeCut(this.context, this.parts.cursors, period.sinceMillis - 1);
     const entities: ChangedEntity[] = [];
     let bytes = 0;
     for await (const { entity, shard, state } of this.states(query)) {
       const present = decodeStoredState(type, entity, state);
       // No period begins before an erasure.
       const start = union(await cut.of(shard, present.seen), present.erased?.events ?? emptyVector);
-      const logged = { type, entity, shard, present, deadlineMillis };
-      const changed = covers(start, present.seen) ? undefined : await this.describe(logged, period, start);
+      const logged = { type, entity, shard, present };
+      const changed = covers(start, present.seen)
+        ? undefined
+        : await this.describe(logged, period, start, deadlineMillis);
       if (changed) {
         entities.push(changed);
         bytes += memoryOf(changed);
@@ -103,38 +106,59 @@ export class PointInTimeReads {
     return { entities, next: undefined };
   }
 
-  private async stateAfter(logged: LoggedEntity, upTo: VersionVector): Promise<EntityState> {
-    return covers(upTo, logged.present.seen) ? logged.present : replayEntity(this.context, logged, upTo);
-  }
-
-  /** @throws OperatingError event_not_found, history_compacted */
-  private async eventsUntil(logged: LoggedEntity, moment: Moment): Promise<VersionVector> {
-    const { context } = this;
-    const { entity, shard, present } = logged;
-    if ('before' in moment)
-      return fromBaseSnapshot(context, logged, (baseSnapshot) =>
-        this.contextOf(logged, moment.before, baseSnapshot),
-      );
-    const cut = await new TimeCut(context.log, this.parts.cursors, moment.atMillis).of(shard, present.seen);
-    if (covers(cut, present.seen)) return cut;
-    return fromBaseSnapshot(context, logged, async (baseSnapshot) =>
-      withBaseSnapshot(entity, baseSnapshot, { cut, millis: moment.atMillis }),
-    );
-  }
-
-  /** What the region of an event had applied when it created the event. @throws OperatingError event_not_found, history_compacted */
-  private async contextOf(
+  private async stateAfter(
     logged: LoggedEntity,
-    { dot, shard }: ShardDot,
-    baseSnapshot: BaseSnapshot,
-  ): Promise<VersionVector> {
+    upTo: VersionVector,
+    deadlineMillis: number,
+  ): Promise<{ readonly kind: 'state'; readonly state: EntityState } | ReadFailure> {
+    const { clock, limits } = this.context;
+    const { present } = logged;
+    if (covers(upTo, present.seen)) return { kind: 'state', state: present };
+    const options = {
+      usesCheckpoint: present.events >= limits.checkpointEvents,
+      shouldStop: () => clock.monotonicMillis() >= deadlineMillis,
+    };
+    const result = await this.parts.entityLog.replay(logged, { kind: 'state', upTo }, options);
+    return result.kind === 'replayed' ? { kind: 'state', state: result.checkpoint.state } : result;
+  }
+
+  /** @throws OperatingError event_not_found, or that of a `ReadFailure` */
+  private async eventsUntil(logged: LoggedEntity, moment: Moment): Promise<VersionVector> {
+    if ('before' in moment) return this.contextOf(logged, moment.before);
+    const { shard, present } = logged;
+    const cut = await new TimeCut(this.context, this.parts.cursors, moment.atMillis).of(shard, present.seen);
+    if (covers(cut, present.seen)) return cut;
+    const whole = await this.withBaseSnapshot(logged, cut, moment.atMillis);
+    if (whole.kind !== 'cut') throw errorOf(whole);
+    return whole.cut;
+  }
+
+  /** Adds the compacted events of an entity to the consistent cut at a time, which may not include them. */
+  private async withBaseSnapshot(
+    logged: LoggedEntity,
+    cut: VersionVector,
+    millis: number,
+  ): Promise<{ readonly kind: 'cut'; readonly cut: VersionVector } | ReadFailure> {
+    const found = await this.parts.entityLog.baseSnapshot(logged);
+    if (found.kind !== 'found') return found;
+    const { state, known, untilMillis } = found.baseSnapshot;
+    if (state.events > 0 && millis < untilMillis) return compacted(logged.entity, found.baseSnapshot);
+    return { kind: 'cut', cut: union(cut, known) };
+  }
+
+  /** What the region of an event had applied when it created the event. @throws as `eventsUntil` */
+  private async contextOf(logged: LoggedEntity, { dot, shard }: ShardDot): Promise<VersionVector> {
     const { entity, present } = logged;
-    const isApplied = shard === logged.shard && includes(present.seen, dot);
-    if (isApplied && includes(present.erased?.events ?? emptyVector, dot)) return emptyVector;
-    if (isApplied && includes(baseSnapshot.state.seen, dot)) throw historyCompacted(entity, baseSnapshot);
-    const events = isApplied ? await eventsOf(this.context, logged)(withoutDots(present.seen, [dot]), 1) : [];
-    const event = events.find((one) => sameDot(one.dot, dot));
-    if (event) return event.context;
+    const { entityLog } = this.parts;
+    if (shard === logged.shard && includes(present.seen, dot)) {
+      if (includes(present.erased?.events ?? emptyVector, dot)) return emptyVector;
+      const read = await entityLog.eventsOf(logged, [dot]);
+      if (read.kind !== 'events') throw errorOf(read);
+      if (read.events[0]) return read.events[0].context;
+      const found = await entityLog.baseSnapshot(logged);
+      if (found.kind !== 'found') throw errorOf(found);
+      if (includes(found.baseSnapshot.state.seen, dot)) throw errorOf(compacted(entity, found.baseSnapshot));
+    }
     const detail = `${formatDot(dot, shard)} is no event of ${entityKey(entity)} that this region has applied.`;
     throw new OperatingError('event_not_found', detail);
   }
@@ -160,41 +184,33 @@ export class PointInTimeReads {
     logged: LoggedEntity,
     period: Period,
     cut: VersionVector,
+    deadlineMillis: number,
   ): Promise<ChangedEntity | undefined> {
     const { type, entity, shard, present } = logged;
-    const { entities } = this.parts;
+    const { entities, entityLog } = this.parts;
     const now = { entity, shard, value: entities.valueOf(type, present, shard), seen: present.seen };
-    try {
-      const summary = await fromBaseSnapshot(this.context, logged, async (baseSnapshot) => {
-        const start = withBaseSnapshot(entity, baseSnapshot, { cut, millis: period.sinceMillis - 1 });
-        const changes = new PeriodChanges(period, present, start);
-        for await (const page of eventPages(this.context, eventsOf(this.context, logged), start))
-          for (const event of page) changes.add(event);
-        return changes.summary();
-      });
-      if (summary === undefined) return undefined;
-      const earlier = await this.stateAfter(logged, intersection(summary.earlier, present.seen));
-      return { ...now, inPeriod: { summary, value: entities.valueOf(type, earlier, shard) } };
-    } catch (error) {
-      // One entity must not hide the following ones.
-      if (!(error instanceof OperatingError)) throw error;
-      return { ...now, inPeriod: error };
-    }
+    // One entity must not hide the following ones, so its error is a part of the page.
+    const failed = (failure: ReadFailure): ChangedEntity => ({ ...now, inPeriod: errorOf(failure) });
+    const start = await this.withBaseSnapshot(logged, cut, period.sinceMillis - 1);
+    if (start.kind !== 'cut') return failed(start);
+    const changes = new PeriodChanges(period, present, start.cut);
+    const scanned = await entityLog.scan(
+      logged,
+      { above: start.cut },
+      {
+        visit: (events) => events.forEach((event) => changes.add(event)),
+        shouldStop: () => this.context.clock.monotonicMillis() >= deadlineMillis,
+      },
+    );
+    if (scanned.kind !== 'scanned') return failed(scanned);
+    const summary = changes.summary();
+    if (summary === undefined) return undefined;
+    const earlier = await this.stateAfter(
+      logged,
+      intersection(summary.earlier, present.seen),
+      deadlineMillis,
+    );
+    if (earlier.kind !== 'state') return failed(earlier);
+    return { ...now, inPeriod: { summary, value: entities.valueOf(type, earlier.state, shard) } };
   }
-}
-
-/**
- * Adds the compacted events of an entity to a consistent cut, which may not include them.
- *
- * @param baseSnapshot read after the cut was made
- * @throws OperatingError history_compacted
- */
-function withBaseSnapshot(
-  entity: EntityRef,
-  baseSnapshot: BaseSnapshot,
-  { cut, millis }: { readonly cut: VersionVector; readonly millis: number },
-): VersionVector {
-  if (baseSnapshot.state.events > 0 && millis < baseSnapshot.untilMillis)
-    throw historyCompacted(entity, baseSnapshot);
-  return union(cut, baseSnapshot.known);
 }

@@ -2,11 +2,12 @@ import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import type { EntityRef } from '@atoll/core/events/event.js';
+import type { EntityRef, Place } from '@atoll/core/events/event.js';
 import type { Level } from '@atoll/core/sessions/level.js';
 import { combineSessions, withCursors, type SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { Staleness } from '../anti-entropy/staleness.js';
 import type { ReadOutcome } from '../ports/service.js';
+import { placesToDecide } from '../shard/committed-entities.js';
 import type { Sessions } from './sessions.js';
 
 /** One entity to read. */
@@ -38,12 +39,6 @@ export function sessionAfter({ session, shard, state, causal }: ReadState): Sess
   return causal && state.dependencies ? combineSessions(seen, state.dependencies) : seen;
 }
 
-/** The parts of a result that depend on the entity's type. */
-export interface VisibleValue {
-  readonly value: JsonObject | undefined;
-  readonly openConflicts: readonly string[];
-}
-
 export interface ReadResultParts {
   readonly sessions: Sessions;
   readonly staleness: Staleness;
@@ -54,20 +49,20 @@ export class ReadResult implements ReadOutcome {
   readonly entity: EntityRef;
   readonly value: JsonObject | undefined;
   readonly seen: VersionVector;
-  readonly openConflicts: readonly string[];
+  readonly conflicts: readonly Place[];
   readonly quarantined: boolean;
   stalenessMillis: number | null;
   private token: string | undefined;
 
   constructor(
     private readonly read: ReadState,
-    { value, openConflicts }: VisibleValue,
+    value: JsonObject | undefined,
     private readonly parts: ReadResultParts,
   ) {
     this.entity = read.entity;
     this.value = value;
     this.seen = read.state.seen;
-    this.openConflicts = openConflicts;
+    this.conflicts = placesToDecide(read.type, read.state);
     this.quarantined = read.quarantined;
     this.stalenessMillis = parts.staleness.age(read.sinceMillis);
   }
@@ -92,27 +87,4 @@ export class ReadResult implements ReadOutcome {
   updateStaleness(): void {
     this.stalenessMillis = this.parts.staleness.age(this.read.sinceMillis);
   }
-}
-
-/**
- * Whether a user may have to decide an open conflict: a multi-value field shows siblings, or the entity came back after a
- * delete.
- */
-export function mayNeedDecision(
-  type: EntityType,
-  { conflicts, deletes }: EntityState,
-  value: JsonObject | undefined,
-): boolean {
-  return (
-    value !== undefined && conflicts?.isOpen === true && (deletes.length > 0 || hasSiblings(type, value))
-  );
-}
-
-function hasSiblings(type: EntityType, value: JsonObject): boolean {
-  for (const [name, { policy }] of type.fields) {
-    if (!policy.replacesObserved) continue;
-    const fieldValue = value[name];
-    if (typeof fieldValue === 'object' && fieldValue !== null && 'siblings' in fieldValue) return true;
-  }
-  return false;
 }

@@ -37,7 +37,7 @@ function reading(seqs: Readonly<Record<string, readonly number[]>>) {
           seen: new Map([['us~1', seq]]),
           after: new Map(),
           session: '',
-          openConflicts: [],
+          conflicts: [],
           quarantined: false,
           stalenessMillis: 0,
         };

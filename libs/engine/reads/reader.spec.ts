@@ -32,7 +32,7 @@ it('reads from memory without waiting at the levels eventual, session and causal
       value: { count: 3 },
       seen,
       quarantined: false,
-      openConflicts: [],
+      conflicts: [],
     });
     expect(result?.session).toEqual(expect.any(String));
   }

@@ -23,10 +23,9 @@ import {
   type CommittedValue,
 } from '../shard/committed-entities.js';
 import { readUnapplied } from './event-history.js';
-import { OpenConflicts } from './open-conflicts.js';
 import type { FreshReads } from './fresh-reads.js';
 import { LevelReads } from './level-reads.js';
-import { mayNeedDecision, ReadResult, type ReadRequest, type ReadState } from './read-result.js';
+import { ReadResult, type ReadRequest, type ReadState } from './read-result.js';
 import { readTogether } from './read-together.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { Sessions } from './sessions.js';
@@ -47,8 +46,6 @@ export interface ReaderParts {
   readonly strongReads: StrongReads;
 }
 
-const noConflicts: readonly string[] = [];
-
 /** With more entities that are not in memory, a read takes all its entities from the database. */
 const singleLookupsMax = 4;
 
@@ -58,13 +55,11 @@ const singleLookupsMax = 4;
  */
 export class Reader {
   private readonly levels: LevelReads;
-  private readonly openConflicts: OpenConflicts;
 
   constructor(
     private readonly context: RegionContext,
     private readonly parts: ReaderParts,
   ) {
-    this.openConflicts = new OpenConflicts(context.log);
     this.levels = new LevelReads(context, {
       staleness: parts.staleness,
       fresh: parts.fresh,
@@ -92,12 +87,9 @@ export class Reader {
     const state = owned && cache.get(key)?.state;
     if (!state || owned.unapplied.has(key) || !cursors.hasStored(session)) return undefined;
     if (level.kind !== 'eventual' && !this.hasValidLease(shard)) return undefined;
-    const value = this.parts.entities.valueOf(type, state, shard);
-    if (mayNeedDecision(type, state, value)) return undefined;
     const sinceMillis = staleness.since(shard, 'stored');
     const causal = level.kind === 'causal';
-    const read = { type, entity, shard, state, quarantined: false, session, causal, sinceMillis };
-    return new ReadResult(read, { value, openConflicts: noConflicts }, this.parts);
+    return this.resultOf({ type, entity, shard, state, quarantined: false, session, causal, sinceMillis });
   }
 
   /** @throws OperatingError unknown_type, invalid_session, not_caught_up, entity_quarantined, no_quorum, TooStale */
@@ -252,23 +244,23 @@ export class Reader {
       staleness.since(shard, 'applied'),
     );
     const rows = await log.listEntities(typeName, after, limit, bytesMax, withDeleted);
-    const outcomes = await this.outcomesOf(typeName, rows, { since, causal: false });
+    const outcomes = this.outcomesOf(typeName, rows, { since, causal: false });
     const lengths = rows.reduce((sum, { state }) => sum + state.length, 0);
     return { outcomes, isLast: rows.length < limit && lengths * utf8BytesMax < bytesMax };
   }
 
   /** What clients read of these rows of the database. `since` has `ReadState.sinceMillis` for each shard. */
-  async outcomesOf(
+  outcomesOf(
     typeName: string,
     rows: readonly ListedRow[],
     { since, causal }: { readonly since: readonly (number | undefined)[]; readonly causal: boolean },
-  ): Promise<readonly ReadOutcome[]> {
+  ): readonly ReadOutcome[] {
     const type = typeNamed(typeName, this.context.userTypes);
     const outcomes: ReadOutcome[] = [];
     for (const { entity, shard, isQuarantined: quarantined, ...row } of rows) {
       const state = decodeStoredState(type, entity, row.state);
       const read = { type, entity, shard, state, quarantined, causal, session: emptySession };
-      outcomes.push(await this.resultOf({ ...read, sinceMillis: since[shard] }));
+      outcomes.push(this.resultOf({ ...read, sinceMillis: since[shard] }));
     }
     return outcomes;
   }
@@ -314,13 +306,8 @@ export class Reader {
     return readUnapplied(this.context.log, this.parts.workQueue, entity, shard);
   }
 
-  private async resultOf(read: ReadState): Promise<ReadResult> {
-    const { type, entity, shard, state } = read;
-    const value = this.parts.entities.valueOf(type, state, shard);
-    const openConflicts = mayNeedDecision(type, state, value)
-      ? await this.openConflicts.of(entity, type)
-      : noConflicts;
-    return new ReadResult(read, { value, openConflicts }, this.parts);
+  private resultOf(read: ReadState): ReadResult {
+    return new ReadResult(read, this.parts.entities.valueOf(read.type, read.state, read.shard), this.parts);
   }
 }
 

@@ -50,7 +50,6 @@ export class StrongReads {
       return {
         entity,
         after,
-        openConflicts: [],
         quarantined: false,
         stalenessMillis: 0,
         ...strongValue,

@@ -2,7 +2,8 @@ import type { Actor } from '@atoll/core/clocks/dot.js';
 import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
-import type { EventLog } from '../ports/event-log.js';
+import { eventOfRow } from '../entity-log/stored-rows.js';
+import type { RegionContext } from '../runtime/region-context.js';
 
 /** What is known of one stream: the events up to `low` are not after the time, and those from `high` on are. */
 interface Bounds {
@@ -14,14 +15,14 @@ interface Bounds {
  * The consistent cut at a time, as sequence numbers. Timestamps grow along each stream, so a binary search finds the place, and the log needs
  * no index by time. An instance searches each stream once. It is not for concurrent calls.
  *
- * A compacted event counts as the next stored one of its stream. So a cut is exact for stored events, and can be missing compacted ones.
+ * A compacted or damaged event counts as the next intact one of its stream. So a cut is exact for intact events, and can be missing others.
  */
 export class TimeCut {
   private readonly streams = new Map<string, Bounds>();
 
   /** @param millis since 1970 */
   constructor(
-    private readonly log: Pick<EventLog, 'range'>,
+    private readonly context: RegionContext,
     private readonly cursors: Pick<RegionCursors, 'vector'>,
     private readonly millis: number,
   ) {}
@@ -43,10 +44,18 @@ export class TimeCut {
         bounds.high === Infinity
           ? Math.max(upTo, seqOf(this.cursors.vector(shard, 'stored'), actor))
           : Math.floor((bounds.low + bounds.high) / 2);
-      const [stored] = await this.log.range({ shard, actor, from, limit: 1, bytesMax: 1 });
-      if (stored !== undefined && stored.event.time.wallMillis <= this.millis) bounds.low = from;
+      if ((await this.millisAt(shard, actor, from)) <= this.millis) bounds.low = from;
       else bounds.high = from;
     }
     return Math.min(bounds.low, upTo);
+  }
+
+  /** The time of the next intact event; `Infinity` if there is none. */
+  private async millisAt(shard: number, actor: Actor, from: number): Promise<number> {
+    const [row] = await this.context.log.eventRows({ shard, actor, from, limit: 1, bytesMax: 1 });
+    if (!row) return Infinity;
+    return (
+      eventOfRow(this.context, row, shard)?.time.wallMillis ?? this.millisAt(shard, actor, row.dot.seq + 1)
+    );
   }
 }

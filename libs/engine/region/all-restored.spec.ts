@@ -7,6 +7,7 @@ import type { EntityRef } from '@atoll/core/events/event.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { storedEventsOf } from '@atoll/simulation/stored-events.js';
 import type { Command } from '../ports/service.js';
 
 const regions = ['us', 'eu', 'ap'];
@@ -115,7 +116,7 @@ it('only the first event of a stream that changes a field describes it', async (
   for (const operation of [addTag('blue'), addTag('red'), setTitle('second'), setTitle('third')])
     await write('us', note, operation);
   const log = new MemoryEventLog(world.databases.get('us')!);
-  const events = await log.entityEvents(note, world.shardOf('note', '1'), new Map());
-  const described = events.map(({ event }) => event.description && Object.keys(descriptionIn(event)!.fields));
+  const events = await storedEventsOf(log, note, world.shardOf('note', '1'));
+  const described = events.map((event) => event.description && Object.keys(descriptionIn(event)!.fields));
   expect(described).toEqual([['title'], ['tags'], undefined, ['title'], undefined]);
 });

@@ -8,6 +8,7 @@ import { TypeAdmin } from '../consensus/type-admin.js';
 import { AppliedTypes } from '../schemas/applied-types.js';
 import { buildSchemas } from '../schemas/build-schemas.js';
 import { ComparisonResults } from '../schemas/comparison-results.js';
+import { EntityLog } from '../entity-log/entity-log.js';
 import { buildEscrow } from '../escrow/build-escrow.js';
 import { EscrowAdmin } from '../escrow/escrow-admin.js';
 import { buildExecutor, buildOwnedShards } from '../executor/build-executor.js';
@@ -68,6 +69,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
 
   const owned = buildOwnedShards(context);
   const { workQueue, owners, clockGuard } = owned;
+  const entityLog = new EntityLog(context, ({ shard, entity }) => workQueue.replay(shard, entity));
   const replication = buildReplication(context, owned, { policies: comparisonResults, processRequests });
   const { stable, receiver, publisher, peerTracker, proofs } = replication;
   const memory = buildShardMemory(context, replication);
@@ -85,7 +87,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     onLearned: () => context.allRegions.forEach(retryEventsOf),
   });
   const { protocolVersions } = schemas;
-  const history = buildHistory(context, { owned, memory, schemas, replication });
+  const history = buildHistory(context, { entityLog, owned, memory, schemas, replication });
   const lostCommits = new LostCommits(context, { proofs, onLoss: listener.onLoss });
   const antiEntropy = buildAntiEntropy(context, { owned, replication, schemas, lostCommits, links });
   const { cursors, staleness } = antiEntropy;
@@ -101,6 +103,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   });
   const rules = { types: context.types, shards: context.identity.shards, leasedWrites: escrow.leasedWrites };
   const consensus = buildConsensus(context, {
+    entityLog,
     owned,
     memory,
     schemas,
@@ -112,6 +115,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   });
   const { leaders, memberships, strongReadRpc } = consensus;
   const lifecycle = buildLifecycle(context, {
+    entityLog,
     owned,
     replication,
     antiEntropy,
@@ -120,10 +124,18 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     lostCommits,
     requests,
   });
-  const retention = buildRetention(context, { owned, schemas, replication, antiEntropy, ownCommands });
-  const reads = buildReads(context, { owned, memory, replication, antiEntropy, consensus });
+  const retention = buildRetention(context, {
+    entityLog,
+    owned,
+    schemas,
+    replication,
+    antiEntropy,
+    ownCommands,
+  });
+  const reads = buildReads(context, { entityLog, owned, memory, replication, antiEntropy, consensus });
   const queries = buildQueries(context, { antiEntropy, reads });
   const verification = buildVerification(context, {
+    entityLog,
     owned,
     memory,
     history,
@@ -167,7 +179,8 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const typeAdmin = new TypeAdmin(context, { router });
   const escrowAdmin = new EscrowAdmin(context, { router, peerTracker });
   const removalAdmin = new RemovalAdmin(context, { router, peerTracker });
-  const repair = (request: RepairRequest) => Repair.run(context, { ...verification.asking, router }, request);
+  const repair = (request: RepairRequest) =>
+    Repair.run(context, { ...verification.asking, entityLog, router }, request);
   const operations = new OperationsReader(context, {
     workQueue,
     requests,
@@ -179,7 +192,6 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   });
   const status = new StatusReader(context, {
     operations,
-    cache: memory.cache,
     workQueue,
     receiver,
     publisher,
@@ -230,9 +242,12 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const executor = buildExecutor(
     context,
     {
+      entityLog,
       owned,
       memory,
       checkpoints: history.checkpoints,
+      histories: history.histories,
+      rebuilds: history.rebuilds,
       knownTypes: schemas.knownTypes,
       links,
       knowledge,
@@ -246,13 +261,14 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
 
   /** Started in this order, and stopped in the reverse: work in progress ends while everything that it waits for still runs. */
   const runnables: readonly Runnable[] = [
+    // It removes its problems from the status when it stops, so no component may read after it.
+    entityLog.faulty,
     // No event is applied before the process has the types that its region has learned.
     schemas.runnable,
     // Everything below commits through it. It releases the shards when it stops, and another process takes them over at once.
     executor,
     // It saves its offsets when it stops, which needs the shards.
     publisher,
-    memory.cacheTrimming,
     history.runnable,
     retention.runnable,
     queries.builder,
@@ -293,6 +309,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     reader: reads.reader,
     sessions: reads.sessions,
     entityQueries: queries.entityQueries,
+    conflictLists: reads.conflictLists,
     eventHistory: reads.eventHistory,
     pointInTimeReads: reads.pointInTimeReads,
     followedEvents,

@@ -1,5 +1,4 @@
 import { describe, expect, it } from 'vitest';
-import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { encodeCheckpoint } from '@atoll/core/entity/checkpoint.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
@@ -9,6 +8,7 @@ import { counter, defineAtoll, entity as entityOf } from '@atoll/schema';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { removeEvents } from '@atoll/simulation/memory-retention.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { storedEventsOf } from '@atoll/simulation/stored-events.js';
 import type { Limits } from '../ports/limits.js';
 import type { Command } from '../ports/service.js';
 
@@ -40,7 +40,7 @@ async function compactHistory(world: MemoryWorld): Promise<number> {
   const database = world.databases.get('us')!;
   const log = new MemoryEventLog(database);
   const type = types.get('note')!;
-  const events = (await log.entityEvents(note, 0, emptyVector)).map(({ event }) => event);
+  const events = await storedEventsOf(log, note, 0);
   const state = rebuildFromLog(type, events);
   const untilMillis = events.at(-1)!.time.wallMillis;
   const baseSnapshot = canonicalText(encodeBaseSnapshot(type, { state, known: state.seen, untilMillis }));
@@ -111,7 +111,7 @@ describe('an entity with a base snapshot', () => {
     const world = await start({ rebuildEventsMax });
     const log = new MemoryEventLog(world.databases.get('us')!);
     const type = types.get('note')!;
-    const events = (await log.entityEvents(note, 0, emptyVector, 2)).map(({ event }) => event);
+    const events = (await storedEventsOf(log, note, 0)).slice(0, 2);
     const state = rebuildFromLog(type, events);
     await compactHistory(world);
     const text = canonicalText(encodeCheckpoint(type, { state, known: state.seen }));
@@ -172,7 +172,7 @@ describe('a log that has lost an event', () => {
     await damage(world);
     const atMillis = world.clock.wallMillis() - 1;
     await world.run(world.region('us').submit(increment(note), wait));
-    await expect(valueOf(world, atMillis)).rejects.toThrow(/is missing event us.*:3 of note\/a/);
+    await expect(valueOf(world, atMillis)).rejects.toThrow(/note\/a is damaged: event us.*:3 is missing/);
     expect(await follow(world, 'note')).toEqual({ notifications: 1, code: 'internal' });
   });
 

@@ -9,20 +9,10 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { covers, includes } from '@atoll/core/clocks/version-vector.js';
 import type { VoterChange } from '@atoll/core/consensus/membership.js';
 import type { RegionStanding } from '@atoll/core/lifecycle/region-state.js';
-import type { JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
-import type {
-  ArrivalPage,
-  ConflictCount,
-  ConflictQuery,
-  ConflictRow,
-  EventRange,
-  FieldRef,
-  DiscardedRow,
-  ShardOwner,
-  UnappliedRow,
-} from '../ports/event-log.js';
+import type { ArrivalPage, EventRange, DiscardedRow, ShardOwner, UnappliedRow } from '../ports/event-log.js';
+import type { ConflictPage, ConflictQuery, FieldConflicts } from '../ports/conflicts.js';
 import type { Forks } from '../lifecycle/forks.js';
 import type { LostCommits } from '../lifecycle/lost-commits.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
@@ -264,46 +254,12 @@ export class RegionProcess implements RegionService {
     return mapStorageErrors(() => this.components.eventHistory.erasures(entity));
   }
 
-  conflicts(query: ConflictQuery): Promise<readonly ConflictRow[]> {
-    return mapStorageErrors(() => this.ports.log.conflicts(query));
+  conflicts(query: ConflictQuery): Promise<ConflictPage> {
+    return mapStorageErrors(() => this.components.conflictLists.page(query));
   }
 
-  countConflicts(fields: readonly FieldRef[], countMax: number): Promise<readonly ConflictCount[]> {
-    return mapStorageErrors(() => this.ports.log.countConflicts(fields, countMax));
-  }
-
-  conflict(id: string): Promise<ConflictRow | undefined> {
-    return mapStorageErrors(() => this.ports.log.conflict(id));
-  }
-
-  removedValue(conflict: ConflictRow): Promise<JsonObject | undefined> {
-    return mapStorageErrors(() => this.components.eventHistory.removedValue(conflict));
-  }
-
-  async resolveConflict(
-    id: string,
-    command: Omit<Command, 'entity' | 'kind' | 'resolves' | 'conflict'>,
-    options: WriteOptions,
-  ): Promise<WriteOutcome> {
-    const conflict = await this.conflict(id);
-    if (!conflict)
-      throw new OperatingError('conflict_not_found', `there is no conflict ${id} in this region`);
-    const { entity, field, low, high, resolutions } = conflict;
-    const {
-      ifMatch,
-      observed = typeof ifMatch === 'object' && ifMatch.length === 1 ? ifMatch[0] : undefined,
-    } = command;
-    return this.submit(
-      {
-        ...command,
-        ...(observed && { observed }),
-        entity,
-        kind: 'update',
-        resolves: [id],
-        conflict: { field, low, high, places: [...resolutions.keys()] },
-      },
-      options,
-    );
+  conflictSummary(entitiesMax: number): Promise<readonly FieldConflicts[]> {
+    return mapStorageErrors(() => this.components.conflictLists.summary(entitiesMax));
   }
 
   writeStatus(mutationId: string, caller?: string): Promise<WriteStatus | undefined> {

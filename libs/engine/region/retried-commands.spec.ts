@@ -60,8 +60,8 @@ it.each<readonly [string, string, Json, FieldOperation, readonly (FieldOperation
     await world.converged();
     for (const region of regions) {
       expect([region, await shown(region)]).toEqual([region, expected]);
-      const open = await world.run(world.region(region).conflicts({ limit: 10, onlyUnresolved: true }));
-      expect(open, 'the retried command had seen what it replaced').toEqual([]);
+      const open = await world.run(world.region(region).conflicts({ state: 'open', limit: 10 }));
+      expect(open.conflicts, 'the retried command had seen what it replaced').toEqual([]);
     }
   },
 );

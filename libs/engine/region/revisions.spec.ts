@@ -47,7 +47,8 @@ function write(region: string, ...operations: Command['operations']): Promise<un
   return world.run(world.region(region).submit({ entity: note, kind: 'update', operations }, wait));
 }
 
-const conflictsIn = (region: string) => world.run(world.region(region).conflicts({ entity: note, limit: 9 }));
+const conflictsIn = async (region: string, state: 'open' | 'past' = 'open') =>
+  (await world.run(world.region(region).conflicts({ state, limit: 9 }))).conflicts;
 
 /** What each region reads, and what its database has for SQL views. */
 async function expectTags(tags: unknown): Promise<void> {
@@ -123,6 +124,33 @@ describe('after a revision of a field, without a further write', () => {
         conflicts.map(({ policy }) => policy),
         region,
       ).toEqual([multiValue().name]);
+      expect(await world.run(world.region(region).conflictSummary(9))).toMatchObject([
+        { field: 'tags', decision: 'user' },
+      ]);
+    }
+  });
+
+  it('a past conflict stays, with changes that the new policy cannot read', async () => {
+    world.links.isolate('eu', regions);
+    await deploy('eu', counter());
+    for (const region of ['us', 'ap']) await deploy(region, lastWriterWins());
+    for (const round of [1, 2]) {
+      await Promise.all(
+        ['us', 'ap'].map((region) =>
+          write(region, { field: 'tags', op: 'set', value: `${region} ${round}` }),
+        ),
+      );
+      await world.clock.advance(1_000);
+    }
+    const sides = (await conflictsIn('us', 'past')).map((conflict) => conflict.sides);
+    expect(sides.flat().flatMap(({ changes }) => changes)).toHaveLength(4);
+    world.links.healAll();
+    await world.clock.advance(5_000);
+    for (const region of ['us', 'ap']) await deploy(region, counter());
+    await world.converged();
+    for (const region of regions) {
+      expect(await world.run(world.region(region).conflictSummary(9))).toEqual([]);
+      expect((await conflictsIn(region, 'past')).map((conflict) => conflict.sides)).toEqual(sides);
     }
   });
 

@@ -16,6 +16,7 @@ import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { storedEventsOf } from '@atoll/simulation/stored-events.js';
 import type { RegionPorts } from '../ports/region-ports.js';
 import type { Command } from '../ports/service.js';
 import { decodeRequest, encodeResponse } from '../protocol/messages.js';
@@ -165,12 +166,12 @@ describe('a release in one region', () => {
     await deploy('us', old);
     await write('us', set('title', 'taken back'));
     await everywhere();
-    const events = await new MemoryEventLog(world.databases.get('ap')!).entityEvents(
+    const events = await storedEventsOf(
+      new MemoryEventLog(world.databases.get('ap')!),
       note,
       world.shardOf('note', '1'),
-      new Map(),
     );
-    const versions = events.map(({ event }) => [event.dot.actor, event.schemaVersion]);
+    const versions = events.map((event) => [event.dot.actor, event.schemaVersion]);
     expect(versions).toEqual([
       ['eu~1', 1],
       ['us~1', 1],
@@ -491,7 +492,7 @@ describe('a field whose policy was replaced', () => {
   const count: Command['operations'][number] = { field: 'tags', op: 'increment', by: 1 };
 
   it('is computed again without the checkpoints of the policy before', async () => {
-    const limits = { rebuildEventsMax: 16, tailEventsMax: 16 };
+    const limits = { rebuildEventsMax: 16 };
     world = await MemoryWorld.started({ regions, shards: 2, releases, limits });
     const writeTwice = async (title: string): Promise<void> => {
       const command: Command = {

@@ -28,13 +28,11 @@ import { combineStatus, type AskedProcess } from './region-status.js';
 import type { IndexBuilder } from '../queries/index-builder.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { EntityCache } from '../shard/entity-cache.js';
 import type { OperationsReader } from './operations-reader.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 
 export interface StatusReaderParts {
   readonly workQueue: WorkQueue;
-  readonly cache: Pick<EntityCache, 'tailBytes'>;
   readonly receiver: Pick<Receiver, 'blockedAt'>;
   readonly publisher: Publisher;
   readonly antiEntropy: AntiEntropy;
@@ -180,14 +178,13 @@ export class StatusReader {
   /** What is unknown is NaN, which a sum over the processes keeps. */
   private setGauges({ owned, isolated, pending, quarantined, links }: ProcessReport): void {
     const { telemetry } = this.context;
-    const { workQueue, admission, cache } = this.parts;
+    const { workQueue, admission } = this.parts;
     const { requests, bytes, commands } = admission.inProgress;
     telemetry.gauge('requests_in_flight', requests);
     telemetry.gauge('request_bytes_in_flight', bytes);
     telemetry.gauge('commands_in_flight', commands);
     telemetry.gauge('command_queue', workQueue.depths.commands);
     telemetry.gauge('apply_queue_bytes', workQueue.depths.eventBytes);
-    telemetry.gauge('cache_unstable_bytes', cache.tailBytes);
     telemetry.gauge('owned_shards', owned.length);
     const known = (value: number | null): number => (this.isReplicating ? (value ?? NaN) : NaN);
     telemetry.gauge('isolated', known(isolated === null ? null : Number(isolated)));

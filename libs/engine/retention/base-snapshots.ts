@@ -1,55 +1,52 @@
-import { formatDot } from '@atoll/core/clocks/dot.js';
+import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import {
   covers,
   emptyVector,
-  includes,
   intersection,
   union,
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
+import { sidesOf } from '@atoll/core/conflicts/conflicts.js';
+import { includesAttemptOf } from '@atoll/core/crdt/duplicates.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
-import { advanceCheckpoint } from '@atoll/core/entity/checkpoint.js';
-import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { countErased, withoutErased } from '@atoll/core/entity/erasure.js';
-import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
-import {
-  decodeBaseSnapshot,
-  emptyBaseSnapshot,
-  encodeBaseSnapshot,
-  findGap,
-  keptEvents,
-  type BaseSnapshot,
-} from '@atoll/core/retention/base-snapshot.js';
+import { encodeBaseSnapshot, keptEvents, type BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
+import { eventsWithin, firstPageEvents } from '@atoll/core/retention/replay.js';
 import type { KnownTypes } from '../schemas/known-types.js';
-import { checkReadable, checkReadableBaseSnapshot } from '../executor/readable-history.js';
-import { eventPages, firstPageEvents, type ReadEvents } from '../history/entity-events.js';
-import { entitiesAtOnce, readShortHistories } from '../history/event-rows.js';
-import { sleep } from '../ports/clock.js';
+import {
+  entitiesAtOnce,
+  type EntityLog,
+  type History,
+  type HistoryRequest,
+  type LoggedEntity,
+} from '../entity-log/entity-log.js';
+import { eventsWithMet } from '../entity-log/events-with-met.js';
+import { damaged, orFailed, type ReadFailure } from '../entity-log/read-failures.js';
+import { eventPage } from '../entity-log/stored-rows.js';
 import type { BaseSnapshotChange } from '../ports/retention-log.js';
-import { isStorageError } from '../runtime/errors.js';
-import { EventsMissing } from '../runtime/log-gap.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { decodeStored, decodeStoredState } from '../shard/decode-stored-state.js';
 import type { ShardState } from '../shard/shard-state.js';
 import { ownerOf, type CompactionTarget } from './watermarks.js';
 
 /** Why the base snapshot of an entity cannot move. */
 export interface Obstacle {
-  readonly cause: 'policies' | 'damage';
+  readonly cause: 'policies' | 'damage' | 'replay';
   /** A sentence without a full stop. */
   readonly detail: string;
 }
 
-interface StoredEntity {
-  readonly entity: EntityRef;
-  readonly present: EntityState;
-  readonly baseSnapshot: BaseSnapshot;
-  /** All events above the base snapshot, if they were read already. */
-  readonly events?: readonly Event[] | undefined;
+export interface BaseSnapshotsParts {
+  readonly entityLog: EntityLog;
+  readonly knownTypes: Pick<KnownTypes, 'makeFinal' | 'isFinalIn'>;
+}
+
+interface Move {
+  readonly before: BaseSnapshot;
+  readonly after: BaseSnapshot;
 }
 
 /** Limits the entities whose states are read together, and whose base snapshots are written together. */
@@ -59,7 +56,7 @@ const bytesAtOnce = 2 * 1024 * 1024;
 export class BaseSnapshots {
   constructor(
     private readonly context: RegionContext,
-    private readonly knownTypes: Pick<KnownTypes, 'makeFinal' | 'isFinalIn'>,
+    private readonly parts: BaseSnapshotsParts,
   ) {}
 
   /**
@@ -76,33 +73,31 @@ export class BaseSnapshots {
     ids: readonly string[],
     target: CompactionTarget,
   ): Promise<Obstacle | undefined> {
-    const { log } = this.context;
+    const { entityLog } = this.parts;
     let obstacle: Obstacle | undefined;
     for (let from = 0; from < ids.length;) {
       const entities = ids.slice(from, from + entitiesAtOnce).map((id) => ({ type: type.name, id }));
-      const states = await log.states(entities, bytesAtOnce);
-      const baseSnapshots = await log.baseSnapshots(entities.slice(0, states.length), bytesAtOnce);
-      const readable: (StoredEntity & { readonly shard: number })[] = [];
-      for (const [index, entity] of entities.slice(0, baseSnapshots.length).entries()) {
-        const [present, baseSnapshot] = [states[index]?.state, baseSnapshots[index]];
-        // All its events were discarded.
-        if (present === undefined) continue;
-        const stored = await orDamage(entity, () => decode(type, entity, { present, baseSnapshot }));
-        if ('cause' in stored) obstacle ??= stored;
-        else readable.push({ ...stored, shard: state.shard });
+      const rows = await this.context.log.states(entities, bytesAtOnce);
+      const requests: HistoryRequest[] = [];
+      for (const [at, entity] of entities.slice(0, rows.length).entries()) {
+        const logged = entityLog.withState({ type, entity, shard: state.shard }, rows[at]?.state);
+        if (logged.kind !== 'logged') obstacle ??= obstacleOf(logged);
+        // An entity has no state if all its events were discarded.
+        else if (logged.present.events > 0) requests.push({ ...logged, eventsMax: firstPageEvents - 1 });
       }
-      const histories = await readShortHistories(this.context, readable);
+      const histories = await entityLog.histories(requests, eventPage.bytesMax);
+      const hasMet = await this.context.log.hasMet(requests.map(({ entity }) => entity));
       const changes: BaseSnapshotChange[] = [];
-      for (const stored of readable) {
-        const events = histories.get(stored.entity.id);
-        const result = await orDamage(stored.entity, () =>
-          this.nextBaseSnapshot(state, type, { ...stored, events }, target),
-        );
-        if (result && 'cause' in result) obstacle ??= result;
-        else if (result) changes.push(result);
+      for (const [at, logged] of requests.entries()) {
+        const history = histories[at]?.kind === 'events' ? histories[at] : undefined;
+        const move = await this.nextBaseSnapshot(state, logged, history, target);
+        if (!move) continue;
+        const result = 'cause' in move ? move : await this.changeFor(logged, move, hasMet[at] === true);
+        if ('cause' in result) obstacle ??= result;
+        else changes.push(result);
       }
       if (changes.length > 0) await this.store(state, type, changes);
-      from += baseSnapshots.length;
+      from += rows.length;
     }
     return obstacle;
   }
@@ -119,34 +114,30 @@ export class BaseSnapshots {
     entity: EntityRef,
     watermark: VersionVector,
   ): Promise<Obstacle | 'deleted' | 'kept'> {
-    const { log } = this.context;
-    const [row] = await log.states([entity], Infinity);
-    const [baseSnapshot] = await log.baseSnapshots([entity], Infinity);
-    return orDamage(entity, async () => {
-      const stored =
-        row?.state === undefined ? undefined : decode(type, entity, { present: row.state, baseSnapshot });
-      const erased = stored?.present.erased;
-      if (!erased)
-        throw new OperatingError('internal', `The state of ${entityKey(entity)} does not have its erasure`);
-      const last = intersection(watermark, erased.events);
-      const read: ReadEvents = async (above, limit) =>
-        (await this.readPage(state.shard, stored, { above, limit })).filter(({ dot }) => includes(last, dot));
-      let after = stored.baseSnapshot.state;
-      for await (const page of eventPages(this.context, read, after.seen))
-        after = countErased(after, erased.by, page);
-      const moved = {
-        ...stored.baseSnapshot,
-        state: after,
-        known: union(stored.baseSnapshot.known, union(after.seen, erased.by)),
-      };
-      checkReadableBaseSnapshot(entity, moved);
-      await this.store(state, type, [baseSnapshotChange(type, stored, moved)]);
-      // Of each actor, one erasure stays.
-      const left = await log.entityEvents(entity, state.shard, emptyVector, 2);
-      return left.some(({ event }) => event.erasure === undefined && includes(last, event.dot))
-        ? 'kept'
-        : 'deleted';
-    });
+    const { entityLog } = this.parts;
+    const logged = await entityLog.withPresent({ entity, shard: state.shard });
+    if (logged.kind !== 'logged') return obstacleOf(logged);
+    const { erased } = logged.present;
+    if (!erased) return obstacleOf(damaged(entity, 'its state does not have its erasure'));
+    const last = intersection(watermark, erased.events);
+    const found = await entityLog.baseSnapshot(logged, erased.by);
+    if (found.kind !== 'found') return obstacleOf(found);
+    const before = found.baseSnapshot;
+    let after = countErased(before.state, erased.by, []);
+    const visit = (events: readonly Event[]): void => {
+      after = countErased(after, erased.by, events);
+    };
+    const scanned = await entityLog.scan(logged, { above: after.seen, upTo: last }, { visit });
+    if (scanned.kind === 'compacted') return 'kept';
+    if (scanned.kind !== 'scanned') return obstacleOf(scanned);
+    const moved = { ...before, state: after, known: union(before.known, union(after.seen, erased.by)) };
+    const change = await this.changeFor(logged, { before, after: moved }, !covers(erased.events, after.seen));
+    if ('cause' in change) return change;
+    await this.store(state, type, [change]);
+    // Of each actor, one erasure stays.
+    for await (const left of entityLog.inspect(logged, emptyVector, last))
+      if (left.some(({ event }) => event?.erasure === undefined)) return 'kept';
+    return 'deleted';
   }
 
   /** @throws LogUnavailable */
@@ -163,73 +154,98 @@ export class BaseSnapshots {
     );
   }
 
-  /** @returns `undefined` if the entity has no base snapshot, and gets none @throws OperatingError if it cannot be read; LogUnavailable */
+  /**
+   * Damage must not become part of a base snapshot: other regions compact the event too.
+   *
+   * @param history `undefined` if it is not read yet
+   * @returns `undefined` if the entity has no base snapshot, and gets none
+   * @throws LogUnavailable
+   */
   private async nextBaseSnapshot(
     state: ShardState,
-    type: EntityType,
-    stored: StoredEntity,
+    logged: LoggedEntity,
+    history: History | undefined,
     { upTo, next }: CompactionTarget,
-  ): Promise<BaseSnapshotChange | Obstacle | undefined> {
-    const { entity, present, baseSnapshot: before } = stored;
-    checkReadableBaseSnapshot(entity, before);
+  ): Promise<Move | Obstacle | undefined> {
+    const { type, entity, present } = logged;
     if (present.isOutdated)
       return { cause: 'policies', detail: `${entityKey(entity)} has a field with another policy` };
-    const current = { ...present, seen: intersection(present.seen, next) };
-    const steps = advanceCheckpoint(type, before, { upTo, current, pending: [] }, firstPageEvents);
-    let { known, untilMillis } = before;
     // The base snapshot does not have the changes that these have erased, also if they are later than `next`.
-    if (present.erased) known = union(known, present.erased.by);
-    let step = steps.next();
-    while (!step.done) {
-      const page = await this.readPage(state.shard, stored, step.value);
-      const events = page.filter(({ dot, context }) => includes(next, dot) && covers(next, context));
-      checkReadable(type, entity, events, present);
-      // No policy reads an erased event, and its timestamp may be far ahead.
-      const counted = withoutErased(events, present.erased?.by);
-      const obstacle = await this.requireFinal(state, type, counted);
-      if (obstacle) return obstacle;
+    let known = present.erased?.by ?? emptyVector;
+    let untilMillis = 0;
+    const fields = new Set<string>();
+    const visit = (page: readonly Event[]): void => {
+      const events = eventsWithin(next, page);
       for (const { dot } of events) known = withDot(known, dot);
-      for (const { time } of counted) untilMillis = Math.max(untilMillis, time.wallMillis);
-      step = steps.next(events);
-      if (!step.done && !stored.events) await sleep(this.context.clock, 0);
-    }
+      // No policy reads an erased event, and its timestamp may be far ahead.
+      for (const { time, changes } of withoutErased(events, present.erased?.by)) {
+        untilMillis = Math.max(untilMillis, time.wallMillis);
+        for (const { field } of changes) fields.add(field);
+      }
+    };
+    const goal = { kind: 'checkpoint', upTo, considered: next, pending: [] } as const;
+    const replayed = this.parts.entityLog.replay(logged, goal, { history, pageSize: firstPageEvents, visit });
+    const result = await orFailed(this.context.telemetry, entity, replayed);
+    if (result.kind !== 'replayed') return obstacleOf(result);
+    const obstacle = await this.requireFinal(state, type, fields);
+    if (obstacle) return obstacle;
+    const { checkpoint, baseSnapshot: before } = result;
+    if (checkpoint.state.events === 0) return undefined;
+    const moved = {
+      state: checkpoint.state,
+      known: union(before.known, known),
+      untilMillis: Math.max(before.untilMillis, untilMillis),
+    };
     // An unchanged base snapshot is stored again, because an interrupted compaction may have left some of its events.
-    const baseSnapshot =
-      step.value.state === before.state ? before : { state: step.value.state, known, untilMillis };
-    return baseSnapshot.state.events === 0 ? undefined : baseSnapshotChange(type, stored, baseSnapshot);
+    return { before, after: checkpoint.state === before.state ? before : moved };
   }
 
-  /** Damage must not become part of a base snapshot: other regions compact the event too. @throws EventsMissing, LogUnavailable */
-  private async readPage(
-    shard: number,
-    { entity, present, events: known }: StoredEntity,
-    request: Parameters<typeof findGap>[1],
-  ): Promise<readonly Event[]> {
-    const { log, hashing } = this.context;
-    const stored = known ? [] : await log.entityEvents(entity, shard, request.above, request.limit);
-    const events =
-      known?.filter(({ dot }) => !includes(request.above, dot)) ?? stored.map(({ event }) => event);
-    const damaged = stored.find(({ bytes, hash }) => hashing.sha256Hex(bytes) !== hash)?.event.dot;
-    const gap = damaged ?? findGap(events, request, present.seen);
-    if (gap) throw new EventsMissing(`an intact event ${formatDot(gap, shard)} of ${entityKey(entity)}`);
-    return events;
+  /**
+   * Decides again which events stay. A conflict ends only by a later event of its entity, whose compaction then deletes the sides.
+   *
+   * @param mayBeMet false if no `met` can keep an event of the base snapshot
+   * @throws LogUnavailable
+   */
+  private async changeFor(
+    logged: LoggedEntity,
+    { before, after }: Move,
+    mayBeMet: boolean,
+  ): Promise<BaseSnapshotChange | Obstacle> {
+    const { type, entity, present } = logged;
+    const { seen, events } = after.state;
+    const sources = { log: this.context.log, entityLog: this.parts.entityLog };
+    const named = new Map<string, Dot>();
+    for await (const page of mayBeMet ? eventsWithMet(sources, logged, seen) : []) {
+      if (page.kind !== 'events') return obstacleOf(page);
+      const sides = page.events.flatMap(({ met = [] }) => met.flatMap(sidesOf));
+      for (const dot of sides)
+        if (includesAttemptOf(seen, dot, present.attempts)) named.set(dotKey(dot), dot);
+    }
+    return {
+      entity,
+      baseSnapshot: canonicalText(encodeBaseSnapshot(type, after)),
+      events,
+      eventsBefore: before.state.events,
+      upTo: seen,
+      kept: keptEvents(type, after, present, named.values()),
+      untilMillis: after.untilMillis,
+    };
   }
 
   /** A revision needs all changes of its field, so no region may make one after the first is compacted. @throws LogUnavailable */
   private async requireFinal(
     { actors }: ShardState,
     type: EntityType,
-    events: readonly Event[],
+    fields: ReadonlySet<string>,
   ): Promise<Obstacle | undefined> {
     const { identity, peers } = this.context;
     const regions = [
       identity.region,
       ...peers.regions.filter((region) => countsForStability(actors, region)),
     ];
-    const fields = new Set(events.flatMap(({ changes }) => changes.map(({ field }) => field)));
-    const open = [...fields].filter((field) => !this.knownTypes.isFinalIn(regions, type, field));
+    const open = [...fields].filter((field) => !this.parts.knownTypes.isFinalIn(regions, type, field));
     if (open.length === 0) return undefined;
-    await this.knownTypes.makeFinal(type.name, open);
+    await this.parts.knownTypes.makeFinal(type.name, open);
     return {
       cause: 'policies',
       detail: `not all regions have confirmed the policy of ${type.name}.${open[0]}`,
@@ -237,50 +253,7 @@ export class BaseSnapshots {
   }
 }
 
-function baseSnapshotChange(
-  type: EntityType,
-  { entity, baseSnapshot: before }: StoredEntity,
-  baseSnapshot: BaseSnapshot,
-): BaseSnapshotChange {
-  return {
-    entity,
-    baseSnapshot: canonicalText(encodeBaseSnapshot(type, baseSnapshot)),
-    events: baseSnapshot.state.events,
-    eventsBefore: before.state.events,
-    upTo: baseSnapshot.state.seen,
-    kept: keptEvents(type, baseSnapshot),
-    untilMillis: baseSnapshot.untilMillis,
-  };
-}
-
-/** @throws OperatingError internal */
-function decode(
-  type: EntityType,
-  entity: EntityRef,
-  { present, baseSnapshot }: { readonly present: string; readonly baseSnapshot: string | undefined },
-): StoredEntity {
-  return {
-    entity,
-    present: decodeStoredState(type, entity, present),
-    baseSnapshot:
-      baseSnapshot === undefined
-        ? emptyBaseSnapshot
-        : decodeStored(entity, baseSnapshot, (json) => decodeBaseSnapshot(type, json)),
-  };
-}
-
-/** One entity must neither stop the others nor the process. @throws LogUnavailable */
-async function orDamage<T>(entity: EntityRef, work: () => Promise<T> | T): Promise<T | Obstacle> {
-  try {
-    return await work();
-  } catch (error) {
-    if (isStorageError(error)) throw error;
-    if (!(error instanceof OperatingError))
-      return {
-        cause: 'damage',
-        detail: `the events of ${entityKey(entity)} cannot be read: ${String(error)}`,
-      };
-    const cause = error.code === 'entity_quarantined' ? 'policies' : 'damage';
-    return { cause, detail: error.message.replace(/\.$/, '') };
-  }
+function obstacleOf({ kind, detail }: ReadFailure): Obstacle {
+  if (kind === 'damaged') return { cause: 'damage', detail };
+  return { cause: kind === 'unreadable' ? 'policies' : 'replay', detail };
 }

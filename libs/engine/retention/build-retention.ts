@@ -1,3 +1,4 @@
+import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Schemas } from '../schemas/build-schemas.js';
 import type { OwnedShards } from '../executor/build-executor.js';
@@ -19,16 +20,18 @@ export function buildRetention(
     replication: { stable, peerTracker },
     antiEntropy: { staleness },
     ownCommands,
+    entityLog,
   }: {
     readonly owned: OwnedShards;
     readonly schemas: Schemas;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly ownCommands: OwnCommands;
+    readonly entityLog: EntityLog;
   },
 ) {
   const watermarks = new Watermarks(context, stable);
-  const baseSnapshots = new BaseSnapshots(context, knownTypes);
+  const baseSnapshots = new BaseSnapshots(context, { entityLog, knownTypes });
   const erasures = new Erasures(context, { watermarks, baseSnapshots });
   return {
     watermarks,

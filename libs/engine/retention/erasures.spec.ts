@@ -215,7 +215,9 @@ describe('an entity of a type with `expires`', () => {
     await world.converged();
     for (const region of regions) {
       expect(await valueIn(region)).toMatchObject({ set: ['cup'] });
-      const conflicts = await world.run(world.region(region).conflicts({ entity, limit: 9 }));
+      const { conflicts } = await world.run(
+        world.region(region).conflicts({ state: 'open', ...entity, limit: 9 }),
+      );
       expect(conflicts).toMatchObject([{ field: '*' }]);
     }
   });

@@ -6,6 +6,7 @@ const remedies = {
   quarantine: 'Resolve the quarantined events',
   policies: 'Deploy one schema in all regions',
   damage: 'Run atoll verify --deep, and repair what it names',
+  replay: 'Look at the error in the log of the process',
   database: 'Repair the row if one is named, or look at the log of Postgres',
 };
 

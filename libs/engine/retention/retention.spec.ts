@@ -59,6 +59,10 @@ async function apart(world: MemoryWorld, inRegion: (region: string) => Promise<u
   await world.converged();
 }
 
+async function conflictsIn(world: MemoryWorld, region: string) {
+  return (await world.run(world.region(region).conflicts({ state: 'open', limit: 9 }))).conflicts;
+}
+
 describe('retention', () => {
   it('compacts old events of types with a history, and a retried command counts once', async () => {
     const world = await start();
@@ -82,11 +86,12 @@ describe('retention', () => {
     const ids = Array.from({ length: 200 }, (_, at) => `${at}`);
     for (const id of ids) await write(world, 'us', increment, { entity: { type: 'note', id } });
     await world.converged();
-    const reads = vi.spyOn(MemoryEventLog.prototype, 'entityEvents');
+    const reads = vi.spyOn(MemoryEventLog.prototype, 'entityEventRows');
     onTestFinished(() => reads.mockRestore());
     await world.clock.advance(historyMillis);
     expect(ids.filter((id) => storedIn(world, 'eu', `note/${id}`) > 0)).toEqual([]);
-    expect(reads.mock.calls.filter(([{ type }]) => type === 'note')).toEqual([]);
+    // Each of two regions reads them twice: the first round only makes the policy final.
+    expect(reads.mock.calls.length).toBeLessThanOrEqual(2 * 2 * Math.ceil(ids.length / 64));
   });
 
   it('compacts nothing that a region is missing, says why, and begins to count when it returns', async () => {
@@ -114,10 +119,10 @@ describe('retention', () => {
     expect(storedIn(world, 'eu')).toBe(1);
     const { seen } = await write(world, 'eu', name('Bo'), { observed: emptyVector });
     await world.converged();
-    expect(world.databases.get('us')!.conflicts.size).toBe(1);
+    expect(await conflictsIn(world, 'us')).toMatchObject([{ sides: { length: 2 } }]);
     await write(world, 'eu', name('Cy'), { observed: seen });
     await world.clock.advance(historyMillis);
-    expect([storedIn(world, 'us'), world.databases.get('us')!.conflicts.size]).toEqual([1, 0]);
+    expect([storedIn(world, 'us'), await conflictsIn(world, 'us')]).toEqual([1, []]);
   });
 
   it('leaves the values of the last days readable while the entity is written', async () => {
@@ -185,15 +190,16 @@ describe('retention', () => {
     },
   );
 
-  it('holds only the entity whose log has lost the value that a client overwrites unread', async () => {
+  it('accepts a write over an unread value whose event is missing, and names the entity when its conflict is listed', async () => {
     const world = await start();
     await write(world, 'us', { field: 'name', op: 'set', value: 'Ann' });
     await world.converged();
     removeEvents(world.databases.get('eu')!.shard(0), note, () => true);
     await world.restart('eu');
     await world.clock.advance(4_000);
-    const unread = write(world, 'eu', { field: 'name', op: 'set', value: 'Bo' }, { observed: emptyVector });
-    await expect(unread).rejects.toThrow(/The log is missing events of note\/a/);
+    await write(world, 'eu', { field: 'name', op: 'set', value: 'Bo' }, { observed: emptyVector });
+    await conflictsIn(world, 'eu');
+    expect(await problemsOf(world, 'eu')).toMatch(/note\/a is damaged/);
     await write(world, 'eu', increment, { entity: { type: 'note', id: 'b' } });
   });
 });
@@ -238,7 +244,7 @@ describe('the policy of a field', () => {
     await world.clock.advance(4_000);
     for (const region of regions) {
       expect(await valueIn(world, region)).toMatchObject({ count: 1, tags: ['tea'] });
-      expect(world.databases.get(region)!.conflicts.size).toBe(1);
+      expect(await conflictsIn(world, region)).toMatchObject([{ sides: { length: 2 } }]);
     }
   });
 

@@ -106,6 +106,8 @@ export class Retention {
     if (covers(passed, target.upTo)) return undefined;
     await log.deleteDiscarded(ownerOf(state), { type: type.name }, target.upTo);
     let steps = 0;
+    // A busy entity has events in each step, and its base snapshot reaches the target in the first.
+    let advanced: ReadonlySet<string> = new Set();
     for (const [actor, last] of target.upTo) {
       while (seqOf(passed, actor) < last) {
         steps += 1;
@@ -114,7 +116,13 @@ export class Retention {
         const from = seqOf(passed, actor) + 1;
         const to = Math.min(last, from + stepEvents - 1);
         const ids = await log.entitiesIn({ shard: state.shard, actor, from, to }, type.name);
-        const obstacle = await baseSnapshots.advance(state, type, ids, target);
+        const obstacle = await baseSnapshots.advance(
+          state,
+          type,
+          ids.filter((id) => !advanced.has(id)),
+          target,
+        );
+        advanced = new Set(ids);
         if (obstacle)
           return { ...obstacle, events: Math.max(1, causalSize(target.upTo) - causalSize(passed)) };
         passed = withDot(passed, { actor, seq: to });

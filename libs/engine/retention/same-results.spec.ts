@@ -1,7 +1,5 @@
 import { expect, it } from 'vitest';
-import { dotKey } from '@atoll/core/clocks/dot.js';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
-import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
 import {
   addWinsMap,
   boundedCounter,
@@ -75,21 +73,22 @@ function eventsIn(world: MemoryWorld, region: string): number {
 
 /** Heals all links. Then all regions must have the same values and open conflicts, also when the new events are compacted too. */
 async function resultOf(world: MemoryWorld) {
-  const inRegion = (region: string) => {
-    const { entities, conflicts } = world.databases.get(region)!;
-    const open = [...conflicts.values()].filter(({ resolutions }) => resolvedBy(resolutions) === null);
+  const inRegion = async (region: string) => {
+    const { entities } = world.databases.get(region)!;
+    const { conflicts } = await world.run(world.region(region).conflicts({ state: 'open', limit: 9 }));
     return {
       values: ['cart/a', 'stock/a'].map((key) => JSON.parse(entities.get(key)?.value ?? 'null') as unknown),
-      conflicts: open.map(({ field, low, high }) => `${field} ${dotKey(low)} ${dotKey(high)}`).sort(),
+      conflicts,
     };
   };
   world.links.healAll();
   await world.converged();
-  const result = inRegion('ap');
-  expect(regions.map(inRegion)).toEqual([result, result, result]);
+  const result = await inRegion('ap');
+  for (const region of regions) expect(await inRegion(region)).toEqual(result);
   await world.clock.advance(historyMillis);
-  expect(regions.map(inRegion)).toEqual([result, result, result]);
-  expect(eventsIn(world, 'us')).toBeLessThanOrEqual(2);
+  for (const region of regions) expect(await inRegion(region)).toEqual(result);
+  // Only the sides stay, or else the event of the name.
+  expect(eventsIn(world, 'us')).toBe(result.conflicts.flatMap(({ sides }) => sides).length || 1);
   return { cart: result.values[0], stock: result.values[1], conflicts: result.conflicts };
 }
 
@@ -116,7 +115,7 @@ it('finds the conflicts of concurrent writes, and of a value that its client had
   world.links.isolate('us', ['eu', 'ap']);
   for (const value of ['us', 'eu']) await write(world, value, { field: 'coupon', op: 'set', value });
   await write(world, 'us', { field: 'name', op: 'set', value: 'Bo' }, { observed: emptyVector });
-  expect((await resultOf(world)).conflicts.map((text) => text.split(' ')[0])).toEqual(['coupon', 'name']);
+  expect((await resultOf(world)).conflicts.map(({ field }) => field)).toEqual(['coupon', 'name']);
 });
 
 it('shows what a delete has removed', async () => {
@@ -126,8 +125,8 @@ it('shows what a delete has removed', async () => {
   await write(world, 'eu', tea(1));
   world.links.healAll();
   await world.converged();
-  const [conflict] = world.databases.get('eu')!.conflicts.values();
-  expect(await world.run(world.region('eu').removedValue(conflict!))).toMatchObject({ lines: { tea: 6 } });
+  const { conflicts } = await world.run(world.region('eu').conflicts({ state: 'open', ...cart, limit: 1 }));
+  expect(conflicts[0]?.removed).toMatchObject({ lines: { tea: 6 } });
   expect(await resultOf(world)).toMatchObject({ cart: { lines: { tea: 1 } } });
 });
 

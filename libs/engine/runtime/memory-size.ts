@@ -82,11 +82,11 @@ const changeBytes = 56;
 
 /** Faster than `memoryOf`, because each event is counted several times. */
 export function memoryOfEvent(event: Event): number {
-  const { entity, mutation, context, changes, description, observed, unread, dependencies, resolves } = event;
+  const { entity, mutation, context, changes, description, observed, met, dependencies } = event;
   let bytes = eventBytes + memoryOfText(entity.id) + mutation.id.length + memoryOfTable(context.size);
   for (const { change } of changes) bytes += changeBytes + memoryOf(change);
-  bytes += memoryOf(description) + memoryOf(observed) + memoryOf(unread) + memoryOf(dependencies);
-  return bytes + memoryOf(resolves) + memoryOf(event.trace) + memoryOf(event.note);
+  bytes += memoryOf(description) + memoryOf(observed) + memoryOf(met) + memoryOf(dependencies);
+  return bytes + memoryOf(event.trace) + memoryOf(event.note);
 }
 
 export function memoryOfEvents(events: readonly Event[]): number {

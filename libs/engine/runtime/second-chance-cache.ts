@@ -68,25 +68,8 @@ export class SecondChanceCache<T extends CacheEntry> {
     return slot.entry;
   }
 
-  *values(): Generator<T, void> {
-    for (const { entry } of this.slots.values()) yield entry;
-  }
-
-  /** @returns the removed entries with their keys */
-  removeWhere(matches: (entry: T) => boolean): readonly (readonly [string, T])[] {
-    const removed: [string, T][] = [];
-    for (const { key, entry } of this.slots.values()) if (matches(entry)) removed.push([key, entry]);
-    for (const [key] of removed) this.remove(key);
-    return removed;
-  }
-
-  /** Replaces each entry by one that is not larger. That does not count as a use. */
-  shrink(smaller: (entry: T) => T): void {
-    for (const slot of this.slots.values()) {
-      const entry = smaller(slot.entry);
-      this.bytesKept += entry.bytes - slot.entry.bytes;
-      slot.entry = entry;
-    }
+  removeWhere(matches: (entry: T) => boolean): void {
+    for (const { key, entry } of this.slots.values()) if (matches(entry)) this.remove(key);
   }
 
   get bytes(): number {

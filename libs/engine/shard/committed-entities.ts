@@ -1,11 +1,13 @@
 import type { Dot } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { fieldsLeftToUsers, openConflicts } from '@atoll/core/conflicts/conflicts.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { entityValue, emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import { entityKey, type EntityRef, type Place } from '@atoll/core/events/event.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
+import { placesPerReadMax } from '../ports/conflicts.js';
 import type { FoundState } from '../ports/entity-row.js';
 import type { EntityCache } from './entity-cache.js';
 import { EntityLookups } from './entity-lookups.js';
@@ -23,6 +25,8 @@ export interface CommittedValue {
   readonly value: JsonObject | undefined;
   /** The events that the value includes. */
   readonly seen: VersionVector;
+  /** See `ReadOutcome`. */
+  readonly conflicts: readonly Place[];
 }
 
 /** Entities as they are committed in this region now: from memory, or else from the database. */
@@ -48,7 +52,11 @@ export class CommittedEntities {
   async read(entity: EntityRef): Promise<CommittedValue> {
     const type = typeNamed(entity.type, this.context.types);
     const state = await this.stateOf(entity);
-    return { value: this.valueOf(type, state, this.shardOf(entity)), seen: state.seen };
+    return {
+      value: this.valueOf(type, state, this.shardOf(entity)),
+      seen: state.seen,
+      conflicts: placesToDecide(type, state),
+    };
   }
 
   /** The value that clients read. For bounded counters it includes what this region may spend. */
@@ -65,6 +73,21 @@ export class CommittedEntities {
     const { log, types } = this.context;
     return shardOfEntity(entity, { shards: log.identity.shards, types });
   }
+}
+
+/** Every read needs `fieldsLeftToUsers`. */
+const fieldsToDecide = new WeakMap<EntityType, readonly string[]>();
+
+/** See `ReadOutcome.conflicts`. */
+export function placesToDecide(type: EntityType, state: EntityState): readonly Place[] {
+  let fields = fieldsToDecide.get(type);
+  if (!fields) {
+    fields = fieldsLeftToUsers(type);
+    fieldsToDecide.set(type, fields);
+  }
+  return openConflicts(type, state, fields)
+    .slice(0, placesPerReadMax)
+    .map(({ field, path }) => ({ field, path }));
 }
 
 export function decodeFoundState(type: EntityType, entity: EntityRef, { state }: FoundState): EntityState {

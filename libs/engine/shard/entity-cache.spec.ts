@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { lastWriterWins } from '@atoll/core/crdt/policies.js';
@@ -16,12 +15,12 @@ const state = rebuildFromLog(type, [first, second]);
 const text = canonicalText(encodeEntity(type, state));
 
 function cached(id: string, changes: Partial<CachedEntity> = {}): CachedEntity {
-  return { entity: { type: type.name, id }, shard: 0, state, tailAbove: state.seen, tail: [], ...changes };
+  return { entity: { type: type.name, id }, shard: 0, state, ...changes };
 }
 
 /** Has room for a few decoded entities and about a hundred encoded ones. */
-function small(stable: VersionVector = emptyVector): EntityCache {
-  return new EntityCache({ bytesMax: 16 * 4_000, types, stable: () => stable });
+function small(): EntityCache {
+  return new EntityCache({ bytesMax: 16 * 4_000, types });
 }
 
 function fill(cache: EntityCache, from: number, to: number): void {
@@ -35,44 +34,9 @@ test('decodes an entity again that was encoded after a while without use', () =>
   fill(cache, 0, 20);
   const after = cache.get('a');
   expect(after?.state).not.toBe(state);
-  expect(after).toMatchObject({ entity: before.entity, shard: 3, tail: [] });
+  expect(after).toMatchObject({ entity: before.entity, shard: 3 });
   expect(canonicalText(encodeEntity(type, after?.state ?? state))).toBe(text);
-  expect(after?.tailAbove).toEqual(vectorOf('us:2'));
   expect(cache.get('a')).toBe(after);
-});
-
-test('keeps the unstable events of an encoded entity, and drops the stable ones', () => {
-  const cache = small(vectorOf('us:1'));
-  cache.set('a', cached('a', { tail: [first, second], tailAbove: emptyVector }), text);
-  cache.set('b', cached('b', { tail: [first], tailAbove: emptyVector }), text);
-  fill(cache, 0, 20);
-  expect(cache.get('a')).toMatchObject({ tail: [second], tailAbove: vectorOf('us:1') });
-  expect(cache.get('b')).toMatchObject({ tail: [], tailAbove: vectorOf('us:2') });
-});
-
-test('keeps the states when unstable events fill their part of the cache', () => {
-  const cache = small();
-  const unstable = { tail: [first, second], tailAbove: emptyVector, tailBytes: 5_000 };
-  for (let at = 0; at < 20; at += 1) cache.set(`${at}`, cached(`${at}`, unstable), text);
-  expect(cache.get('18')).toMatchObject({ tail: [first, second], tailAbove: emptyVector });
-  expect(cache.get('0')).toMatchObject({ tail: [], tailAbove: state.seen });
-});
-
-test('frees the tails of entities that are not written again, when they have become stable', () => {
-  const stable = new Map(vectorOf('us:1'));
-  const cache = small(stable);
-  const unstable = { tail: [first, second], tailAbove: emptyVector, tailBytes: 5_000 };
-  for (const id of ['encoded', 'decoded']) cache.set(id, cached(id, unstable), text);
-  const { bytes } = cache;
-  cache.dropStableTails();
-  expect(cache.bytes).toBe(bytes);
-  expect(cache.tailBytes).toBeGreaterThan(unstable.tailBytes);
-  stable.set(second.dot.actor, second.dot.seq);
-  cache.dropStableTails();
-  expect(cache.bytes).toBeLessThan(bytes - unstable.tailBytes);
-  expect(cache.tailBytes).toBe(0);
-  for (const id of ['decoded', 'encoded'])
-    expect(cache.get(id)).toMatchObject({ tail: [], tailAbove: state.seen });
 });
 
 test('replaces an encoded entity when it is set again', () => {

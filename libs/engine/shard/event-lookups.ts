@@ -1,5 +1,6 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import type { Event } from '@atoll/core/events/event.js';
+import { eventOfRow } from '../entity-log/stored-rows.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { streamKey } from '../runtime/stream-key.js';
 
@@ -20,9 +21,9 @@ export class EventLookups {
   /** By stream, while it is read. */
   private readonly waiting = new Map<string, Lookup[]>();
 
-  constructor(private readonly context: Pick<RegionContext, 'log' | 'limits'>) {}
+  constructor(private readonly context: RegionContext) {}
 
-  /** @returns `undefined` if the log does not have it @throws LogUnavailable */
+  /** @returns `undefined` if the log does not have it intact @throws LogUnavailable */
   find(shard: number, { actor, seq }: Dot): Promise<Event | undefined> {
     return new Promise((resolve, reject) => {
       const lookup = { seq, resolve, reject };
@@ -39,16 +40,16 @@ export class EventLookups {
     try {
       while (lookups.length > 0) {
         const { from, to } = firstRun(lookups);
-        const found = await log.range({
+        const found = await log.eventRows({
           shard,
           actor,
           from,
           limit: to - from + 1,
           bytesMax: limits.fetchBytesMax,
         });
-        const events = new Map(found.map(({ event }) => [event.dot.seq, event]));
+        const events = new Map(found.map((row) => [row.dot.seq, eventOfRow(this.context, row, shard)]));
         // The limit on bytes can end the result early.
-        const last = Math.min(to, found.at(-1)?.event.dot.seq ?? to);
+        const last = Math.min(to, found.at(-1)?.dot.seq ?? to);
         for (const lookup of lookups.splice(0)) {
           if (lookup.seq >= from && lookup.seq <= last) lookup.resolve(events.get(lookup.seq));
           else lookups.push(lookup);

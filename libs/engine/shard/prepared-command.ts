@@ -66,9 +66,7 @@ export function prepareCommand(
   const digest = hashing.sha256OfText(canonical).slice(0, digestCharacters);
   const shared: SharedValues = { command, preparation, digest };
   const prepared = prepare(command, shared, memoryOfCommand(command, preparation));
-  const { also, resolves, conflict, session } = command;
-  if (resolves) prepared.resolves = resolves;
-  if (conflict) prepared.conflict = conflict;
+  const { also, session } = command;
   if (session !== undefined) prepared.session = session;
   if (also && also.length > 0) prepared.also = also.map((part) => prepare(part, shared, 0));
   return prepared;
@@ -102,7 +100,7 @@ function prepare(
     kind,
     operations,
     key: entityKey(entity),
-    hasObserved: observed !== undefined || command.conflict !== undefined,
+    hasObserved: observed !== undefined,
     mutationId: preparation.mutationId,
     digest,
     isFirstTry: command.mutationId === undefined,
@@ -134,11 +132,11 @@ export function dependenciesFor(
  * the encoding of events, because it is on the hot path.
  */
 function canonicalCommand(command: Command): string {
-  const { also, resolves = [], entity } = command;
+  const { also, entity } = command;
   const others = also?.map((part) => `{${canonicalPart(part)},"type":"${escaped(part.entity.type)}"}`);
   return (
     `{${others ? `"also":[${others.join(',')}],` : ''}${canonicalPart(command)},` +
-    `"resolves":${canonicalText(resolves)},"type":"${escaped(entity.type)}"}`
+    `"type":"${escaped(entity.type)}"}`
   );
 }
 

@@ -34,6 +34,10 @@ export class SortedSeqs {
     return this.seqs.slice(this.placeOf(above + 1), this.placeOf(upTo + 1));
   }
 
+  *above(seq: number): Generator<number, void> {
+    for (let at = this.placeOf(seq + 1); at < this.seqs.length; at += 1) yield this.seqs[at] as number;
+  }
+
   copy(): SortedSeqs {
     return new SortedSeqs([...this.seqs]);
   }

@@ -6,7 +6,7 @@ import { isWaitingFor } from '../ports/pending-rows.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import { memoryOfText } from '../runtime/memory-size.js';
 import { DependentEvents } from './dependent-events.js';
-import { UnappliedSeqs } from './unapplied-seqs.js';
+import { UnappliedSeqs, UnappliedSummary } from './unapplied-seqs.js';
 
 /**
  * The unapplied events of one shard, by entity and by actor. It holds their dots, not the events themselves, because a
@@ -14,6 +14,8 @@ import { UnappliedSeqs } from './unapplied-seqs.js';
  */
 export class UnappliedIndex {
   private readonly byEntity = new Map<string, Map<string, UnappliedRow>>();
+  /** Only of entities with many rows. Most have one, and its summary would take more memory than the row. */
+  private readonly summaries = new Map<string, UnappliedSummary>();
   private readonly seqsByActor = new Map<Actor, UnappliedSeqs>();
   /** Events that wait for a causal dependency, without those that are about to be checked again. */
   private readonly dependents = new DependentEvents();
@@ -29,6 +31,8 @@ export class UnappliedIndex {
     this.remove(row.dot, row.entity);
     rows.set(dotKey(row.dot), row);
     this.byEntity.set(key, rows);
+    this.summaries.get(key)?.add(row);
+    if (rows.size >= summarizedRowsMin) this.summaries.set(key, this.summaryOf(key));
     this.rowsBytes += memoryOfRow(row);
     getOrPut(this.seqsByActor, row.dot.actor, () => new UnappliedSeqs()).add(row);
     if (row.state === 'quarantined') this.quarantinedCount += 1;
@@ -46,6 +50,8 @@ export class UnappliedIndex {
     if (!rows || !row) return;
     rows.delete(dotKey(dot));
     this.rowsBytes -= memoryOfRow(row);
+    this.summaries.get(key)?.delete(row);
+    if (rows.size < summarizedRowsMin) this.summaries.delete(key);
     if (rows.size === 0) this.byEntity.delete(key);
     const seqs = this.seqsByActor.get(dot.actor);
     seqs?.delete(dot.seq);
@@ -64,6 +70,14 @@ export class UnappliedIndex {
   /** In order of arrival. */
   ofEntity(key: string): Iterable<UnappliedRow> {
     return this.byDot(key).values();
+  }
+
+  summaryOf(key: string): UnappliedSummary {
+    const kept = this.summaries.get(key);
+    if (kept) return kept;
+    const summary = new UnappliedSummary();
+    for (const row of this.ofEntity(key)) summary.add(row);
+    return summary;
   }
 
   has(key: string): boolean {
@@ -161,6 +175,8 @@ export class UnappliedIndex {
     return this.quarantinedCount;
   }
 }
+
+const summarizedRowsMin = 16;
 
 /** Memory of the map of an entity, of a row, and of a row's places among the dependent events. */
 const entityBytes = 220;

@@ -1,3 +1,5 @@
+import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { UnappliedRow } from '../ports/event-log.js';
 import { isWaitingFor } from '../ports/pending-rows.js';
 import { SortedSeqs } from './sorted-seqs.js';
@@ -61,5 +63,44 @@ export class UnappliedSeqs {
 
   copy(): UnappliedSeqs {
     return new UnappliedSeqs(this.all.copy(), this.pending.copy(), this.undecided.copy());
+  }
+}
+
+/** What a batch asks about the unapplied events of one entity. After a network partition there are too many to visit them for each event. */
+export class UnappliedSummary {
+  constructor(
+    private readonly seqs = new Map<Actor, SortedSeqs>(),
+    readonly counts = { pending: 0, quarantined: 0, rebuilding: 0 },
+  ) {}
+
+  add(row: UnappliedRow): void {
+    const { actor, seq } = row.dot;
+    getOrPut(this.seqs, actor, () => new SortedSeqs([seq])).add(seq);
+    this.count(row, 1);
+  }
+
+  /** @param row as it was added */
+  delete(row: UnappliedRow): void {
+    this.seqs.get(row.dot.actor)?.delete(row.dot.seq);
+    this.count(row, -1);
+  }
+
+  private count(row: UnappliedRow, change: 1 | -1): void {
+    this.counts[row.state] += change;
+    if (isWaitingFor(row, 'rebuilding')) this.counts.rebuilding += change;
+  }
+
+  actors(): Iterable<Actor> {
+    return this.seqs.keys();
+  }
+
+  /** The dots of an actor after a sequence number, in order. */
+  *dotsAbove(actor: Actor, above: number): Generator<Dot, void> {
+    for (const seq of this.seqs.get(actor)?.above(above) ?? []) yield { actor, seq };
+  }
+
+  copy(): UnappliedSummary {
+    const copies = new Map([...this.seqs].map(([actor, seqs]) => [actor, seqs.copy()]));
+    return new UnappliedSummary(copies, { ...this.counts });
   }
 }

@@ -1,4 +1,5 @@
 import { OperatingError } from '@atoll/core/errors.js';
+import type { EntityLog } from '../entity-log/entity-log.js';
 import { vectorOf } from '../anti-entropy/region-cursors.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { OwnedShards } from '../executor/build-executor.js';
@@ -30,6 +31,7 @@ export function buildVerification(
     replication: { stable, peerTracker, receiver },
     lifecycle,
     requests,
+    entityLog,
   }: {
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
@@ -37,6 +39,7 @@ export function buildVerification(
     readonly replication: Replication;
     readonly lifecycle: Pick<RegionLifecycle, 'rejection'>;
     readonly requests: PeerRequests;
+    readonly entityLog: EntityLog;
   },
 ) {
   let inProgress = 0;
@@ -46,12 +49,19 @@ export function buildVerification(
       throw new OperatingError('overloaded', 'too many verifications run at once');
     inProgress += 1;
     try {
-      return await mapStorageErrors(() => respond(context, request));
+      return await mapStorageErrors(() => respond(context, entityLog, request));
     } finally {
       inProgress -= 1;
     }
   };
-  const rebuilds = new EntityRebuilds(context, { workQueue, receiver, cache, checkpoints, stable });
+  const rebuilds = new EntityRebuilds(context, {
+    entityLog,
+    workQueue,
+    receiver,
+    cache,
+    checkpoints,
+    stable,
+  });
   const handlers = {
     applied: { serve },
     chain: { serve },
@@ -79,7 +89,11 @@ export function buildVerification(
   };
 }
 
-async function respond(context: RegionContext, request: VerificationMessage): Promise<Response> {
+async function respond(
+  context: RegionContext,
+  entityLog: EntityLog,
+  request: VerificationMessage,
+): Promise<Response> {
   const { log, hashing, identity } = context;
   const stored = (text: string | undefined): Response => ({ kind: 'stored', ...(text && { text }) });
   switch (request.kind) {
@@ -91,11 +105,11 @@ async function respond(context: RegionContext, request: VerificationMessage): Pr
     case 'chain':
       return checkChain(context, request.from);
     case 'digests':
-      return (await EntityChecks.at(context, request)).digests(request);
+      return (await EntityChecks.at(context, entityLog, request)).digests(request);
     case 'examine': {
-      const response = await (await EntityChecks.at(context, request)).examine(request.ids);
+      const response = await (await EntityChecks.at(context, entityLog, request)).examine(request.ids);
       // The database may have been restored meanwhile.
-      await EntityChecks.at(context, request);
+      await EntityChecks.at(context, entityLog, request);
       return response;
     }
     case 'logged': {

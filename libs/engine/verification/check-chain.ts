@@ -1,9 +1,11 @@
 import type { Dot } from '@atoll/core/clocks/dot.js';
 import { seqOf } from '@atoll/core/clocks/version-vector.js';
-import type { EntityRef } from '@atoll/core/events/event.js';
-import { eventOfRow, eventPage, isFullPage } from '../history/event-rows.js';
+import { unreadableType } from '@atoll/core/events/event-codec.js';
+import type { EntityRef, Event } from '@atoll/core/events/event.js';
+import { eventOfRow, eventPage, isFullPage } from '../entity-log/stored-rows.js';
 import type { CursorRow } from '../ports/event-log.js';
 import { lastCompactedVector } from '../ports/retention-log.js';
+import type { StreamRow } from '../ports/verification.js';
 import type { Request, Response } from '../protocol/messages.js';
 import { suspectsMax } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -35,7 +37,6 @@ export interface CheckedPage {
   readonly next: number;
 }
 
-/** Whether a statement has ended at one of its limits. */
 /**
  * Checks the next events of a stream. An event is intact if its bytes fit its row, and if no intact successor and no cursor names
  * another hash.
@@ -64,7 +65,7 @@ export async function checkStream(
       dot,
       entity,
       hash,
-      isIntact: event !== undefined,
+      isIntact: event !== undefined && hasFlagOf(row, event),
       isFirst: event?.context.size === 0,
       namedHash,
     });
@@ -90,6 +91,11 @@ export async function checkStream(
     else seq = Math.min(lastCompacted, (rows.find(({ dot }) => dot.seq > seq)?.dot.seq ?? Infinity) - 1);
   }
   return { events, next: seq };
+}
+
+/** A release that cannot read an event does not know its `met`. */
+function hasFlagOf({ entity, hasMet }: StreamRow, { isUnreadable, met }: Event): boolean {
+  return isUnreadable === true || entity.type === unreadableType || hasMet === (met !== undefined);
 }
 
 /** Checks the next part of the log of this region: by shard, actor and sequence number. @throws LogUnavailable */

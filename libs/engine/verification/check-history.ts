@@ -1,13 +1,16 @@
 import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
-import { emptyVector, includes, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { commandKey, type AttemptsByDot } from '@atoll/core/crdt/duplicates.js';
+import { emptyVector, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { commandKey } from '@atoll/core/crdt/duplicates.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
-import { OperatingError } from '@atoll/core/errors.js';
-import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import { discardsSomething } from '@atoll/core/entity/checkpoint.js';
+import { erasuresAfter } from '@atoll/core/entity/erasure.js';
+import { entityKey, type Event } from '@atoll/core/events/event.js';
 import { combineDependencies, type Dependencies } from '@atoll/core/sessions/dependencies.js';
-import { eventPage, eventOfRow } from '../history/event-rows.js';
-import { firstPageEvents } from '../history/entity-events.js';
+import { eventsWithin, firstPageEvents, outlineOf, type LogOutline } from '@atoll/core/retention/replay.js';
+import type { EntityLog, TypedEntity } from '../entity-log/entity-log.js';
+import { damagedEvent, tooLong, type LogFault, type Unfinished } from '../entity-log/read-failures.js';
+import { vectorOf } from '../anti-entropy/region-cursors.js';
 import { suspectsMax, unprovenMax } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { checkStream, type LogPlace } from './check-chain.js';
@@ -15,16 +18,13 @@ import { checkStream, type LogPlace } from './check-chain.js';
 /** The check keeps the dot and the mutation id of each event. */
 const historyEventsMax = 100_000;
 
-export interface HistoryToCheck {
-  readonly entity: EntityRef;
-  readonly shard: number;
+export interface HistoryToCheck extends TypedEntity {
   /** Of the base snapshot or the checkpoint. Its events are not read. */
   readonly start: EntityState;
   /** The version of the row, read before. */
   readonly seen: VersionVector;
   readonly cut: VersionVector;
-  /** Monotonic milliseconds. */
-  readonly deadlineMillis: number;
+  readonly shouldStop: () => boolean;
 }
 
 /**
@@ -39,17 +39,15 @@ export interface UnprovenEvent {
 export const isAbsent = ({ hash }: UnprovenEvent): boolean => hash === undefined;
 
 export interface CheckedHistory {
+  readonly kind: 'checked';
   /** Events of the entity that are damaged or missing. */
-  readonly damaged: readonly Dot[];
+  readonly damaged: readonly Required<LogFault>[];
   /** The first events that only other regions can confirm. */
   readonly unproven: readonly UnprovenEvent[];
   /** The first ones of each actor. Only these are compared with their successors in the stream. */
   readonly firstEvents: readonly Event[];
-  /** A replay in steps needs the attempts and the erasures in advance, and the row may be wrong about them. */
-  readonly attempts: AttemptsByDot;
-  readonly erasures: readonly Event[];
-  /** The last erasures of the start. */
-  readonly erasedBefore: VersionVector | undefined;
+  /** For a replay up to a vector. It comes from the events, because the row may be wrong. */
+  readonly outlineAt: (upTo: VersionVector) => LogOutline;
   /** Of the events within the cut, also the stable ones. */
   readonly dependencies: Dependencies | undefined;
 }
@@ -57,15 +55,21 @@ export interface CheckedHistory {
 /**
  * Checks the events of one entity. A context names the events before it, and the row names the last ones.
  *
- * @throws OperatingError too_large; LogUnavailable
+ * @throws LogUnavailable
  */
-export async function checkHistory(context: RegionContext, history: HistoryToCheck): Promise<CheckedHistory> {
-  const { entity, shard, start } = history;
-  const { doubtful, commands, ...found } = await readHistory(context, history);
+export async function checkHistory(
+  context: RegionContext,
+  entityLog: EntityLog,
+  history: HistoryToCheck,
+): Promise<CheckedHistory | Unfinished> {
+  const { type, entity, shard, start } = history;
   const cursors = (await context.log.cursors()).get(shard) ?? [];
-  const damaged: Dot[] = [];
+  const found = await readHistory(entityLog, history, vectorOf(cursors, 'stored'));
+  if (!found) return tooLong(entity);
+  const { doubtful, firstEvents, commands, erasures, discarding, dependencies } = found;
+  const damaged: Required<LogFault>[] = [];
   const unproven: UnprovenEvent[] = [];
-  const candidates = [...doubtful, ...found.firstEvents.map(({ dot }) => dot)];
+  const candidates = [...doubtful, ...firstEvents.map(({ dot }) => dot)];
   for (const dot of new Map(candidates.map((one) => [dotKey(one), one])).values()) {
     const cursor = cursors.find(({ actor }) => actor === dot.actor);
     if (!cursor || dot.seq > cursor.stored) continue;
@@ -74,25 +78,34 @@ export async function checkHistory(context: RegionContext, history: HistoryToChe
     if (checked?.dot.seq !== dot.seq) unproven.push({ place });
     // A damaged row can name an event of another entity.
     else if (entityKey(checked.entity ?? entity) !== entityKey(entity)) continue;
-    else if (!checked.isIntact) damaged.push(dot);
+    else if (!checked.isIntact)
+      damaged.push(damagedEvent(history, dot, checked.hash === undefined ? 'missing' : 'altered'));
     else if (checked.namedHash === undefined && checked.hash !== undefined)
       unproven.push({ place, hash: checked.hash });
   }
   const attempts = new Map(start.attempts);
   for (const dots of commands.values())
     if (dots.length > 1) for (const dot of dots) attempts.set(dotKey(dot), dots);
+  const ofStart = outlineOf(type, start);
+  const outlineAt = (upTo: VersionVector): LogOutline => ({
+    seen: ofStart.seen,
+    attempts,
+    erasures: erasuresAfter(ofStart.erasures, eventsWithin(upTo, erasures)),
+    discarding: [...ofStart.discarding, ...discarding],
+  });
   return {
-    ...found,
+    kind: 'checked',
     damaged,
     unproven: unproven.slice(0, unprovenMax),
-    attempts,
-    erasedBefore: start.erased?.by,
+    firstEvents,
+    outlineAt,
+    dependencies,
   };
 }
 
-/** `doubtful`: events that do not fit their rows, or that were named and not found. */
-async function readHistory(context: RegionContext, history: HistoryToCheck) {
-  const { entity, shard, start, seen, cut, deadlineMillis } = history;
+/** @returns `undefined` if it is too long. `doubtful`: events that do not fit their rows, or that were named and not found */
+async function readHistory(entityLog: EntityLog, history: HistoryToCheck, stored: VersionVector) {
+  const { type, start, seen, cut, shouldStop } = history;
   const read = new Set<string>();
   const named = new Map<string, Dot>();
   const name = (vector: VersionVector): void => {
@@ -102,18 +115,13 @@ async function readHistory(context: RegionContext, history: HistoryToCheck) {
   const first = new Map<string, Event[]>();
   const commands = new Map<string, Dot[]>();
   const erasures: Event[] = [];
+  const discarding: Dot[] = [];
   let dependencies: Dependencies | undefined;
   name(seen);
-  for (let above = start.seen; ;) {
-    const rows = await context.log.entityEventRows([{ entity, shard, above }], eventPage);
-    if (rows.length === 0) break;
-    if (read.size > historyEventsMax || (read.size > 0 && context.clock.monotonicMillis() > deadlineMillis))
-      throw new OperatingError('too_large', `the history of ${entityKey(entity)} is too long`);
-    for (const row of rows) {
-      const { dot } = row;
-      above = withDot(above, dot);
+  for await (const rows of entityLog.inspect(history, start.seen, stored)) {
+    if (read.size > historyEventsMax || (read.size > 0 && shouldStop())) return undefined;
+    for (const { dot, event } of rows) {
       read.add(dotKey(dot));
-      const event = eventOfRow(context, row, shard);
       if (!event) {
         if (doubtful.length < suspectsMax) doubtful.push(dot);
         continue;
@@ -123,6 +131,7 @@ async function readHistory(context: RegionContext, history: HistoryToCheck) {
       if (ofActor.length < firstPageEvents) ofActor.push(event);
       getOrPut(commands, commandKey(event), () => []).push(dot);
       if (event.erasure !== undefined) erasures.push(event);
+      if (discardsSomething(type, event)) discarding.push(dot);
       if (includes(cut, dot))
         dependencies = combineDependencies(dependencies, event.dependencies, () => emptyVector);
     }
@@ -131,5 +140,5 @@ async function readHistory(context: RegionContext, history: HistoryToCheck) {
     read.has(key) || includes(start.seen, dot) ? [] : [dot],
   );
   doubtful.push(...unread.slice(0, suspectsMax));
-  return { doubtful, firstEvents: [...first.values()].flat(), commands, erasures, dependencies };
+  return { doubtful, firstEvents: [...first.values()].flat(), commands, erasures, discarding, dependencies };
 }

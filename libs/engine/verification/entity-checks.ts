@@ -1,45 +1,37 @@
-import {
-  covers,
-  emptyVector,
-  includes,
-  withDot,
-  type VersionVector,
-} from '@atoll/core/clocks/version-vector.js';
+import { covers, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { Json } from '@atoll/core/encoding/json.js';
-import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import {
   decodeEntity,
-  emptyEntity,
   encodeEntity,
   storedFormat,
-  storedValue,
   type EntityState,
 } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { erasuresAfter } from '@atoll/core/entity/erasure.js';
 import { describeType, type TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import type { EntityRef } from '@atoll/core/events/event.js';
 import { hashToShard, shardOfEntity } from '@atoll/core/events/sharding.js';
-import {
-  decodeBaseSnapshot,
-  emptyBaseSnapshot,
-  type BaseSnapshot,
-} from '@atoll/core/retention/base-snapshot.js';
-import { entitiesAtOnce, readShortHistories } from '../history/event-rows.js';
+import type { BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
+import { eventsWithin, firstPageEvents } from '@atoll/core/retention/replay.js';
 import { vectorOf } from '../anti-entropy/region-cursors.js';
-import { checkReadableBaseSnapshot } from '../executor/readable-history.js';
-import { eventsOf, storedCheckpoint, type ReadEvents } from '../history/entity-events.js';
-import { replayEntity } from '../history/replay-entity.js';
+import {
+  entitiesAtOnce,
+  type EntityLog,
+  type History,
+  type LoggedEntity,
+  type Replayed,
+  type ReplayOptions,
+  type TypedEntity,
+} from '../entity-log/entity-log.js';
+import { orFailed, type ReadFailure } from '../entity-log/read-failures.js';
+import { baseSnapshotOfRow, decodeIfIntact, eventPage } from '../entity-log/stored-rows.js';
 import { sleep } from '../ports/clock.js';
-import type { EntityRow } from '../ports/entity-row.js';
+import { entityRow, type EntityRow } from '../ports/entity-row.js';
 import type { Request, Response } from '../protocol/messages.js';
 import { rangeEntitiesMax } from '../protocol/verification-messages.js';
-import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { decodeStored } from '../shard/decode-stored-state.js';
 import { workMillisMax } from './check-chain.js';
 import { checkHistory, isAbsent, type CheckedHistory } from './check-history.js';
 import { dependsOnOrder } from './depends-on-order.js';
@@ -52,8 +44,6 @@ export type Examined = ExaminedResponse['entities'][number];
 /** The number of buckets of each level. The level after these lists single entities. */
 export const bucketsOfLevel = [1, 32, 1_024];
 
-/** No statement reads more entities or events. */
-const statementRowsMax = 4_096;
 const pageRows = 512;
 const pageBytesMax = 4 * 1024 * 1024;
 
@@ -67,26 +57,39 @@ const unreadableBaseSnapshot = 'unreadable';
 const laterRelease: Examined = { problem: 'another process of the region has a later release' };
 
 /** An entity as it was read. `state` is `undefined` if it has no row, or that cannot be decoded. */
-interface Subject {
-  readonly entity: EntityRef;
+interface Subject extends TypedEntity {
   readonly row: EntityRow | undefined;
   readonly state: EntityState | undefined;
 }
 
 /** How an entity is replayed. */
-interface Source {
+interface Replays {
   readonly baseSnapshot: BaseSnapshot;
-  readonly usesCheckpoint: boolean;
-  /** Monotonic milliseconds. */
-  readonly deadlineMillis: number;
-  /** All events above the base snapshot, if they were read already. */
-  readonly events?: readonly Event[] | undefined;
-  /** Absent: the replay believes the row about attempts and erasures. */
-  readonly history?: CheckedHistory;
+  readonly replay: (upTo: VersionVector) => Promise<Replayed | ReadFailure>;
+  /** Whether the entity may have a checkpoint that `replay` does not use. */
+  readonly skipsCheckpoint: boolean;
 }
 
-/** What was read for several entities together. */
-type ReadAhead = Pick<Source, 'baseSnapshot' | 'events'>;
+/** Replays that do not depend on the row. */
+interface CheckedLog extends Replays {
+  readonly kind: 'checked';
+  readonly history: CheckedHistory;
+}
+
+interface Rebuilt {
+  readonly kind: 'rebuilt';
+  readonly state: EntityState;
+  readonly history: CheckedHistory;
+  readonly baseSnapshot: BaseSnapshot;
+}
+
+/** Whether the row and the checkpoint are what the log gives. */
+type Verdict = { readonly kind: 'correct' } | { readonly kind: 'wrong' } | ReadFailure;
+
+const verdict = (isCorrect: boolean): Verdict => ({ kind: isCorrect ? 'correct' : 'wrong' });
+
+/** An entity that `inspect` cannot replay. */
+const suspect = { digest: '', isCorrect: false };
 
 /** Regions with equal digests compute equal states from equal events. Defaults are not part of a state. */
 export function rulesOf({ hashing }: RegionContext, type: EntityType): string {
@@ -105,6 +108,7 @@ function rulesText({ onDelete, fields }: TypeDescription): string {
 export class EntityChecks {
   constructor(
     private readonly context: RegionContext,
+    private readonly entityLog: EntityLog,
     private readonly type: EntityType,
     private readonly cutOfShard: (shard: number) => VersionVector,
   ) {}
@@ -112,6 +116,7 @@ export class EntityChecks {
   /** @throws OperatingError if this region has other rules for the type, or is missing a part of the cut */
   static async at(
     context: RegionContext,
+    entityLog: EntityLog,
     request: Pick<DigestsRequest, 'type' | 'rules' | 'cut'>,
   ): Promise<EntityChecks> {
     const type = context.userTypes.get(request.type);
@@ -123,7 +128,7 @@ export class EntityChecks {
     const cursors = await context.log.cursors(true);
     if (!request.cut.every((vector, shard) => covers(vectorOf(cursors.get(shard) ?? [], 'applied'), vector)))
       throw new OperatingError('not_caught_up', 'its database is missing events that it had reported');
-    return new EntityChecks(context, type, (shard) => request.cut[shard] ?? emptyVector);
+    return new EntityChecks(context, entityLog, type, (shard) => request.cut[shard] ?? emptyVector);
   }
 
   async digests({ from, to, isDeep, level, within }: DigestsRequest): Promise<DigestsResponse> {
@@ -144,14 +149,13 @@ export class EntityChecks {
     };
     for await (const subjects of this.subjects({ from, to }, isWanted)) {
       const replayed = subjects.filter((subject) => isDeep || !this.isWithinCut(subject));
-      const ahead = await this.readAhead(replayed);
+      const histories = await this.shortHistories(replayed);
       for (const subject of subjects) {
         const { id } = subject.entity;
         if (entities === rangeEntitiesMax || (entities > 0 && clock.monotonicMillis() > endMillis))
           return respond(id);
         entities += 1;
-        const { digest = '', isCorrect = false } =
-          (await attemptRead(() => this.inspect(subject, isDeep, ahead.get(id)))) ?? {};
+        const { digest, isCorrect } = await this.inspect(subject, isDeep, histories.get(id));
         if (!isCorrect) wrong.push(id);
         if (digest !== '') getOrPut(buckets, bucketOf(id, level), () => []).push(id, digest);
       }
@@ -184,75 +188,71 @@ export class EntityChecks {
     return (await this.context.log.baseSnapshots([entity], Infinity))[0];
   }
 
-  /** @returns `undefined` if the base snapshot cannot be decoded, or the history is too long */
-  history(entity: EntityRef): Promise<CheckedHistory | undefined> {
-    return attemptRead(async () => {
-      const baseSnapshot = this.decodeBaseSnapshot(entity, await this.baseSnapshotOf(entity));
-      return (await this.checkedSource(await this.read(entity), baseSnapshot)).history;
-    });
+  /** @returns `undefined` if the base snapshot cannot be read, or the history is too long */
+  async history(entity: EntityRef): Promise<CheckedHistory | undefined> {
+    const log = await this.checkLog(await this.read(entity), await this.baseSnapshotOf(entity));
+    return log.kind === 'checked' ? log.history : undefined;
   }
 
   /** The digest of the entity at the cut, with another base snapshot. `undefined` if that does not fit the events of this region. */
-  replayFrom(entity: EntityRef, baseSnapshot: string): Promise<string | undefined> {
-    return attemptRead(async () => {
-      const { state, history, baseSnapshot: decoded } = await this.rebuilt(entity, baseSnapshot);
-      // A base snapshot from before an erasure would bring the erased values back into the database.
-      const hasErased = covers(decoded.state.erased?.by ?? emptyVector, state.erased?.by ?? emptyVector);
-      return hasErased && !history.unproven.some(isAbsent) ? this.digestOf(state) : undefined;
-    });
+  async replayFrom(entity: EntityRef, baseSnapshotText: string): Promise<string | undefined> {
+    const rebuilt = await this.rebuilt(entity, baseSnapshotText);
+    if (rebuilt.kind !== 'rebuilt') return undefined;
+    const { state, history, baseSnapshot } = rebuilt;
+    // A base snapshot from before an erasure would bring the erased values back into the database.
+    const hasErased = covers(baseSnapshot.state.erased?.by ?? emptyVector, state.erased?.by ?? emptyVector);
+    return hasErased && !history.unproven.some(isAbsent) ? this.digestOf(state) : undefined;
   }
 
-  /** The state at the cut. @param baseSnapshotText absent: the stored base snapshot @throws OperatingError if an event is damaged */
-  async rebuilt(entity: EntityRef, baseSnapshotText?: string) {
-    const baseSnapshot = this.decodeBaseSnapshot(
-      entity,
-      baseSnapshotText ?? (await this.baseSnapshotOf(entity)),
-    );
-    const subject = { entity, row: undefined, state: undefined };
+  /** The state at the cut. @param baseSnapshotText absent: the stored base snapshot */
+  async rebuilt(entity: EntityRef, baseSnapshotText?: string): Promise<Rebuilt | ReadFailure> {
+    const subject = this.subjectOf(entity, undefined);
+    const text = baseSnapshotText ?? (await this.baseSnapshotOf(entity));
     // A checkpoint may come from the damaged base snapshot.
-    const source = await this.checkedSource(subject, baseSnapshot, {
-      mayUseCheckpoint: baseSnapshotText === undefined,
-    });
-    const { history } = source;
-    if (history.damaged.length > 0)
-      throw new OperatingError('precondition_failed', `an event of ${entityKey(entity)} is damaged`);
-    return { state: await this.replay(subject, this.cutOf(entity), source), history, baseSnapshot };
+    const log = await this.checkLog(subject, text, { usesCheckpoint: baseSnapshotText === undefined });
+    if (log.kind !== 'checked') return log;
+    const { history, baseSnapshot } = log;
+    const result = history.damaged[0] ?? (await log.replay(this.cutOf(subject)));
+    if (result.kind !== 'replayed') return result;
+    return { kind: 'rebuilt', state: result.checkpoint.state, history, baseSnapshot };
   }
 
   private async examineOne(entity: EntityRef, baseSnapshotText: string | undefined): Promise<Examined> {
     const subject = await this.read(entity);
-    const baseSnapshot = attempt(() =>
-      baseSnapshotText === undefined
-        ? emptyBaseSnapshot
-        : decodeBaseSnapshot(this.type, parseJson(baseSnapshotText) as Json),
-    );
-    if (!baseSnapshot)
-      return (await this.isTypeCurrent())
-        ? { replay: unreadableBaseSnapshot, cause: 'result' }
-        : laterRelease;
-    const cut = this.cutOf(entity);
-    try {
-      checkReadableBaseSnapshot(entity, baseSnapshot);
-      const source = await this.checkedSource(subject, baseSnapshot);
-      const { damaged, unproven, firstEvents } = source.history;
-      if (damaged.length > 0) return { cause: 'log' };
-      const replay = this.digestOf(await this.replay(subject, cut, source));
-      const found = { replay, ...(unproven.length > 0 && { unproven }) };
-      await sleep(this.context.clock, secondReplayDelayMillis);
-      if (replay !== this.digestOf(await this.replay(subject, cut, source)))
-        return { ...found, cause: 'impure' };
-      if (await this.isCorrect(subject, replay, source)) return found;
-      if (!(await this.isTypeCurrent())) return laterRelease;
-      const events = firstEvents.filter(({ dot }) => includes(cut, dot));
-      const isOrdered = attempt(() =>
-        dependsOnOrder(this.type, baseSnapshot, events, (state) => this.digestOf(state)),
-      );
-      return { ...found, cause: isOrdered === true ? 'order' : 'row' };
-    } catch (error) {
-      if (isStorageError(error) || !(error instanceof Error)) throw error;
-      const mayPass = error instanceof OperatingError && error.code === 'history_compacted';
-      return { problem: error.message.slice(0, 500).toWellFormed(), mayPass };
-    }
+    const cut = this.cutOf(subject);
+    const log = await this.checkLog(subject, baseSnapshotText);
+    if (log.kind !== 'checked') return this.explain(subject, log);
+    const { damaged, unproven, firstEvents } = log.history;
+    const first = damaged[0] ?? (await log.replay(cut));
+    if (first.kind !== 'replayed') return this.explain(subject, first);
+    const replay = this.digestOf(first.checkpoint.state);
+    const found = { replay, ...(unproven.length > 0 && { unproven }) };
+
+    await sleep(this.context.clock, secondReplayDelayMillis);
+    const second = await log.replay(cut);
+    if (second.kind !== 'replayed') return this.explain(subject, second);
+    if (this.digestOf(second.checkpoint.state) !== replay) return { ...found, cause: 'impure' };
+
+    const row = await this.judge(subject, replay, log);
+    if (row.kind === 'correct') return found;
+    if (row.kind !== 'wrong') return this.explain(subject, row);
+    if (!(await this.isTypeCurrent())) return laterRelease;
+    const events = eventsWithin(cut, firstEvents);
+    // With a checkpoint as their start, the first events do not follow the base snapshot.
+    const isOrdered =
+      log.skipsCheckpoint &&
+      dependsOnOrder(this.type, log.baseSnapshot, events, (state) => this.digestOf(state));
+    return { ...found, cause: isOrdered ? 'order' : 'row' };
+  }
+
+  /** What a failed read says about the entity. */
+  private async explain(subject: Subject, failure: ReadFailure): Promise<Examined> {
+    if (failure.kind === 'damaged' || failure.kind === 'unreadable')
+      this.entityLog.faulty.report(subject, failure);
+    if (failure.kind !== 'damaged')
+      return { problem: failure.detail.slice(0, 500).toWellFormed(), mayPass: failure.kind === 'compacted' };
+    if (failure.dot) return { cause: 'log' };
+    return (await this.isTypeCurrent()) ? { replay: unreadableBaseSnapshot, cause: 'result' } : laterRelease;
   }
 
   /** Whether this process knows the type as the database does. If not, it may misread a correct row of another process. */
@@ -261,131 +261,155 @@ export class EntityChecks {
     return stored === undefined || rulesText(stored) === rulesText(describeType(this.type));
   }
 
-  /** A source that does not depend on the row. @throws OperatingError history_compacted, too_large */
-  private async checkedSource(
-    { entity, state = emptyEntity }: Subject,
-    baseSnapshot: BaseSnapshot,
-    { mayUseCheckpoint = true } = {},
-  ) {
-    const { context, type } = this;
-    const deadlineMillis = context.clock.monotonicMillis() + entityMillisMax;
-    const checkpoint =
-      mayUseCheckpoint &&
-      (await attemptRead(() => storedCheckpoint(context, { entity, type }, baseSnapshot)));
-    const start = checkpoint && this.isLong(checkpoint.state, baseSnapshot) ? checkpoint : baseSnapshot;
-    const cut = this.cutOf(entity);
+  /** Checks the events above the base snapshot, or above the checkpoint of a very long history. */
+  private async checkLog(
+    subject: Subject,
+    baseSnapshotText: string | undefined,
+    choice = { usesCheckpoint: true },
+  ): Promise<CheckedLog | ReadFailure> {
+    const { context, entityLog } = this;
+    const found = baseSnapshotOfRow(subject, baseSnapshotText);
+    if (found.kind !== 'found') return found;
+    const { baseSnapshot } = found;
+    const latest = await entityLog.chooseStart(subject, baseSnapshot, choice);
+    const start =
+      latest.kind === 'start' && this.isLong(latest.start.state, baseSnapshot) ? latest.start : baseSnapshot;
+    const cut = this.cutOf(subject);
     if (!covers(cut, start.known))
-      throw new OperatingError(
-        'history_compacted',
-        'its base snapshot or checkpoint has events that another region is missing',
-      );
-    const shard = this.shardOf(entity);
-    const history = await checkHistory(context, {
-      entity,
-      shard,
+      return {
+        kind: 'compacted',
+        detail: 'its base snapshot or checkpoint has events that another region is missing',
+      };
+    const shouldStop = this.timeLimit();
+    const seen = subject.state?.seen ?? emptyVector;
+    const history = await checkHistory(context, entityLog, {
+      ...subject,
       start: start.state,
-      seen: state.seen,
+      seen,
       cut,
-      deadlineMillis,
+      shouldStop,
     });
-    return { baseSnapshot, usesCheckpoint: start !== baseSnapshot, deadlineMillis, history };
+    if (history.kind !== 'checked') return history;
+    const replay: Replays['replay'] = (upTo) => {
+      const outlined = { ...subject, outline: history.outlineAt(upTo) };
+      const replayed = entityLog.replayFrom(
+        outlined,
+        { start, baseSnapshot },
+        { kind: 'state', upTo },
+        { shouldStop },
+      );
+      return orFailed(context.telemetry, subject.entity, replayed);
+    };
+    return { kind: 'checked', history, baseSnapshot, replay, skipsCheckpoint: start === baseSnapshot };
   }
 
-  /** The digest of an entity at the cut. A row that seems wrong is only a suspect: `examine` decides. */
-  private async inspect(subject: Subject, isDeep: boolean, ahead: ReadAhead | undefined) {
-    const { context, type } = this;
-    const { entity, row, state } = subject;
-    if (!row || !state) return undefined;
+  /** The digest of an entity at the cut. It trusts the row, so a row that seems wrong is only a suspect: `examine` decides. */
+  private async inspect(
+    subject: Subject,
+    isDeep: boolean,
+    history: History | undefined,
+  ): Promise<typeof suspect> {
+    const { entityLog } = this;
+    const { row, state } = subject;
+    if (!row || !state) return suspect;
     if (!isDeep && this.isWithinCut(subject))
-      return { digest: this.digestOf(state), isCorrect: this.hasColumnsOf(row, state) };
-    const baseSnapshot =
-      ahead?.baseSnapshot ?? this.decodeBaseSnapshot(entity, await this.baseSnapshotOf(entity));
-    const cut = this.cutOf(entity);
+      return { digest: this.digestOf(state), isCorrect: this.hasColumnsOf(subject, row, state) };
+    const found = history ?? (await entityLog.baseSnapshot(subject));
+    if (found.kind !== 'events' && found.kind !== 'found') return suspect;
+    const { baseSnapshot } = found;
+    const cut = this.cutOf(subject);
     const isLong = this.isLong(state, baseSnapshot);
-    if (isLong && !covers(cut, (await storedCheckpoint(context, { entity, type }, baseSnapshot)).known))
-      return undefined;
-    const deadlineMillis = context.clock.monotonicMillis() + entityMillisMax;
-    const source = { baseSnapshot, usesCheckpoint: !isDeep || isLong, deadlineMillis, events: ahead?.events };
-    const digest = this.digestOf(await this.replay(subject, cut, source));
-    return { digest, isCorrect: await this.isCorrect(subject, digest, source) };
+    const from = await entityLog.chooseStart(subject, baseSnapshot, { usesCheckpoint: isLong });
+    if (from.kind !== 'start' || !covers(cut, from.start.known)) return suspect;
+
+    const options = { history, usesCheckpoint: !isDeep || isLong, shouldStop: this.timeLimit() };
+    const replay: Replays['replay'] = (upTo) => this.replay({ ...subject, present: state }, upTo, options);
+    const atCut = await replay(cut);
+    if (atCut.kind !== 'replayed') return suspect;
+    const digest = this.digestOf(atCut.checkpoint.state);
+    const skipsCheckpoint = !options.usesCheckpoint && !history;
+    const { kind } = await this.judge(subject, digest, { baseSnapshot, replay, skipsCheckpoint });
+    return { digest, isCorrect: kind === 'correct' };
   }
 
-  /** Reads the base snapshots of entities with one statement, and their short histories with another statement. @returns by id */
-  private async readAhead(subjects: readonly Subject[]): Promise<ReadonlyMap<string, ReadAhead>> {
-    const { context } = this;
-    if (subjects.length === 0) return new Map();
-    const baseSnapshots = await context.log.baseSnapshots(
-      subjects.map(({ entity }) => entity),
-      pageBytesMax,
+  /** Reads the histories that are shorter than a page together. @returns by id */
+  private async shortHistories(subjects: readonly Subject[]): Promise<ReadonlyMap<string, History>> {
+    const requests = subjects.flatMap((subject) =>
+      subject.state
+        ? { ...subject, present: subject.state, upTo: this.cutOf(subject), eventsMax: firstPageEvents - 1 }
+        : [],
     );
-    const readable = subjects.slice(0, baseSnapshots.length).flatMap(({ entity, state: present }, at) => {
-      const baseSnapshot = attempt(() => this.decodeBaseSnapshot(entity, baseSnapshots[at]));
-      return baseSnapshot && present ? [{ entity, shard: this.shardOf(entity), present, baseSnapshot }] : [];
-    });
-    const histories = await readShortHistories(context, readable);
+    const results = await this.entityLog.histories(requests, eventPage.bytesMax);
     return new Map(
-      readable.map(({ entity: { id }, baseSnapshot }) => [id, { baseSnapshot, events: histories.get(id) }]),
+      requests.flatMap(({ entity }, at) =>
+        results[at]?.kind === 'events' ? [[entity.id, results[at]]] : [],
+      ),
     );
   }
 
-  /** Whether row and checkpoint are what the log gives. @param replay the digest of the entity at the cut */
-  private async isCorrect(subject: Subject, replay: string, source: Source): Promise<boolean> {
-    const { entity, row, state } = subject;
-    if (!row || !state) return !row && replay === '';
+  /** @param atCut the digest of the replay at the cut */
+  private async judge(subject: Subject, atCut: string, replays: Replays): Promise<Verdict> {
+    const { row, state } = subject;
+    if (!row || !state) return verdict(!row && atCut === '');
     // The owner of the shard computes it again (PROTOCOL §12).
     if (state.isOutdated)
-      return [...this.type.fields.values()].some(({ revision }) => revision !== undefined);
-    if (state.events === 0 || !this.hasColumnsOf(row, state)) return false;
-    // A row that is missing events of its base snapshot is wrong, and cannot be replayed.
-    if (!covers(state.seen, source.baseSnapshot.known)) return false;
-    const cut = this.cutOf(entity);
-    const ofRow = covers(cut, state.seen)
-      ? replay
-      : this.digestOf(await this.replay(subject, state.seen, source));
-    if (this.digestOf(state) !== ofRow) return false;
-    if (source.usesCheckpoint || source.events || state.events < this.context.limits.checkpointEvents)
-      return true;
-    try {
-      return replay === this.digestOf(await this.replay(subject, cut, { ...source, usesCheckpoint: true }));
-    } catch (error) {
-      if (isStorageError(error) || (error instanceof OperatingError && error.code !== 'internal'))
-        throw error;
-      return false;
-    }
+      return verdict([...this.type.fields.values()].some(({ revision }) => revision !== undefined));
+    if (state.events === 0 || !this.hasColumnsOf(subject, row, state)) return { kind: 'wrong' };
+    // A row that is missing events of its base snapshot cannot be replayed.
+    if (!covers(state.seen, replays.baseSnapshot.known)) return { kind: 'wrong' };
+    const digest = this.digestOf(state);
+    const ofRow = covers(this.cutOf(subject), state.seen)
+      ? verdict(digest === atCut)
+      : this.compare(await replays.replay(state.seen), digest);
+    const hasCheckpoint = replays.skipsCheckpoint && state.events >= this.context.limits.checkpointEvents;
+    if (ofRow.kind !== 'correct' || !hasCheckpoint) return ofRow;
+    // The row is correct, so the replay from the checkpoint must give it too.
+    const options = { usesCheckpoint: true, shouldStop: this.timeLimit() };
+    const result = await this.replay({ ...subject, present: state }, state.seen, options);
+    // The same events could be replayed without the checkpoint.
+    return result.kind === 'damaged' || result.kind === 'failed'
+      ? { kind: 'wrong' }
+      : this.compare(result, digest);
   }
 
-  private isWithinCut({ entity, state }: Subject): boolean {
-    return state !== undefined && !state.isOutdated && covers(this.cutOf(entity), state.seen);
+  private replay(
+    logged: LoggedEntity,
+    upTo: VersionVector,
+    options: ReplayOptions,
+  ): Promise<Replayed | ReadFailure> {
+    const replayed = this.entityLog.replay(logged, { kind: 'state', upTo }, options);
+    return orFailed(this.context.telemetry, logged.entity, replayed);
+  }
+
+  private compare(result: Replayed | ReadFailure, digest: string): Verdict {
+    return result.kind === 'replayed' ? verdict(this.digestOf(result.checkpoint.state) === digest) : result;
+  }
+
+  /** @returns whether the time for one entity is over */
+  private timeLimit(): () => boolean {
+    const { clock } = this.context;
+    const endMillis = clock.monotonicMillis() + entityMillisMax;
+    return () => clock.monotonicMillis() > endMillis;
+  }
+
+  private isWithinCut(subject: Subject): boolean {
+    const { state } = subject;
+    return state !== undefined && !state.isOutdated && covers(this.cutOf(subject), state.seen);
   }
 
   private isLong(state: EntityState, baseSnapshot: BaseSnapshot): boolean {
     return state.events - baseSnapshot.state.events > this.context.limits.replayEventsMax;
   }
 
-  private hasColumnsOf({ entity, shard, value }: EntityRow, state: EntityState): boolean {
-    const stored = storedValue(this.type, state);
-    if (shard !== this.shardOf(entity)) return false;
-    if (value === null || stored === undefined) return value === null && stored === undefined;
-    const wanted = canonicalText(stored);
-    return value === wanted || attempt(() => canonicalText(parseJson(value) as Json)) === wanted;
-  }
-
-  /** Takes the applied events, whatever the version of the row says. */
-  private replay(
-    { entity, state = emptyEntity }: Subject,
-    upTo: VersionVector,
-    source: Source,
-  ): Promise<EntityState> {
-    const { context, type } = this;
-    const { baseSnapshot, usesCheckpoint, deadlineMillis, events, history } = source;
-    const present = history ? outlineOf(history, upTo) : { ...state, seen: emptyVector };
-    const logged = { type, entity, shard: this.shardOf(entity), present, deadlineMillis };
-    // Each region may have an actor that the vector does not have.
-    const actorsMax = upTo.size + context.allRegions.length;
-    const read = events
-      ? async () => events
-      : inParts(eventsOf(context, logged), Math.floor(statementRowsMax / actorsMax) || 1);
-    return replayEntity(context, logged, upTo, { baseSnapshot, usesCheckpoint, read });
+  /** Whether the other columns of a row follow from its state. */
+  private hasColumnsOf({ type, entity, shard }: Subject, row: EntityRow, state: EntityState): boolean {
+    const wanted = entityRow(type, entity, shard, state);
+    return (
+      row.shard === shard &&
+      isSameJson(row.value, wanted.value) &&
+      isSameJson(row.conflicts, wanted.conflicts) &&
+      row.needsDecision === wanted.needsDecision
+    );
   }
 
   private async read(entity: EntityRef): Promise<Subject> {
@@ -393,7 +417,7 @@ export class EntityChecks {
       limit: 1,
       bytesMax: pageBytesMax,
     });
-    return row?.entity.id === entity.id ? this.subjectOf(row) : { entity, row: undefined, state: undefined };
+    return this.subjectOf(entity, row?.entity.id === entity.id ? row : undefined);
   }
 
   /** The rows of a range, in groups. */
@@ -411,65 +435,29 @@ export class EntityChecks {
       if (!last) return;
       const rows = page.filter(({ entity }) => isInRange(entity.id) && isWanted(entity.id));
       for (let at = 0; at < rows.length; at += entitiesAtOnce)
-        yield rows.slice(at, at + entitiesAtOnce).map((row) => this.subjectOf(row));
+        yield rows.slice(at, at + entitiesAtOnce).map((row) => this.subjectOf(row.entity, row));
       // The least text after an id, because no id contains U+0000.
       next = `${last.entity.id}\u0001`;
     }
   }
 
-  private subjectOf(row: EntityRow): Subject {
-    return {
-      entity: row.entity,
-      row,
-      state: attempt(() => decodeEntity(this.type, parseJson(row.state) as Json)),
-    };
+  private subjectOf(entity: EntityRef, row: EntityRow | undefined): Subject {
+    const { type, context } = this;
+    const shard = shardOfEntity(entity, { shards: context.identity.shards, types: context.types });
+    const state = row && decodeIfIntact(row.state, (json) => decodeEntity(type, json));
+    return { type, entity, shard, row, state };
   }
 
-  /** @throws OperatingError internal, entity_quarantined */
-  private decodeBaseSnapshot(entity: EntityRef, text: string | undefined): BaseSnapshot {
-    const baseSnapshot =
-      text === undefined
-        ? emptyBaseSnapshot
-        : decodeStored(entity, text, (json) => decodeBaseSnapshot(this.type, json));
-    checkReadableBaseSnapshot(entity, baseSnapshot);
-    return baseSnapshot;
-  }
-
-  /** Without the parts in which regions may differ (INV-4). Empty for an entity without events. */
+  /** Of the whole state with its heads, except the dependencies, in which regions may differ (INV-4). Empty without events. */
   private digestOf(state: EntityState): string {
     if (state.events === 0) return '';
-    const equal = { ...state, conflicts: undefined, finalResolvers: undefined, dependencies: undefined };
+    const equal = { ...state, dependencies: undefined };
     return this.context.hashing.sha256OfText(canonicalText(encodeEntity(this.type, equal))).slice(0, 22);
   }
 
-  private shardOf(entity: EntityRef): number {
-    return shardOfEntity(entity, { shards: this.context.identity.shards, types: this.context.types });
+  private cutOf({ shard }: Subject): VersionVector {
+    return this.cutOfShard(shard);
   }
-
-  private cutOf(entity: EntityRef): VersionVector {
-    return this.cutOfShard(this.shardOf(entity));
-  }
-}
-
-/** What a replay in steps needs to know in advance. */
-function outlineOf({ attempts, erasures, erasedBefore }: CheckedHistory, upTo: VersionVector): EntityState {
-  const counted = erasures.filter(({ dot, context }) => includes(upTo, dot) && covers(upTo, context));
-  const by = erasuresAfter(erasedBefore, counted);
-  return { ...emptyEntity, attempts, ...(by.size > 0 && { erased: { by, events: emptyVector } }) };
-}
-
-/** Reads at most `partEvents` of each actor with one statement. */
-function inParts(read: ReadEvents, partEvents: number): ReadEvents {
-  return async (above, limit) => {
-    const parts: (readonly Event[])[] = [];
-    for (let left = limit; left > 0; left -= partEvents) {
-      const part = await read(above, Math.min(left, partEvents));
-      parts.push(part);
-      if (part.length < partEvents) break;
-      above = part.reduce((vector, { dot }) => withDot(vector, dot), above);
-    }
-    return parts.flat();
-  };
 }
 
 function bucketOf(id: string, level: number): string {
@@ -477,21 +465,12 @@ function bucketOf(id: string, level: number): string {
   return buckets === undefined ? id : String(hashToShard({ type: '', id }, buckets));
 }
 
-/** @returns `undefined` if damaged data makes the action fail */
-function attempt<T>(action: () => T): T | undefined {
-  try {
-    return action();
-  } catch {
-    return undefined;
-  }
-}
-
-/** The same for an action that reads. @throws LogUnavailable */
-async function attemptRead<T>(action: () => Promise<T>): Promise<T | undefined> {
-  try {
-    return await action();
-  } catch (error) {
-    if (isStorageError(error)) throw error;
-    return undefined;
-  }
+/** The database may return JSON in another form than the canonical one. */
+function isSameJson(stored: string | null | undefined, canonical: string | null | undefined): boolean {
+  if (stored === canonical) return true;
+  return (
+    typeof stored === 'string' &&
+    typeof canonical === 'string' &&
+    decodeIfIntact(stored, canonicalText) === canonical
+  );
 }

@@ -1,10 +1,10 @@
-import { emptyVector, withoutDots, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { EntityConflicts, withConflicts } from '@atoll/core/conflicts/entity-conflicts.js';
-import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
-import { encodeEntity, storedValue } from '@atoll/core/entity/entity-state.js';
+import { withoutDots, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import { combineDependencies } from '@atoll/core/sessions/dependencies.js';
+import type { EntityLog } from '../entity-log/entity-log.js';
+import { errorOf } from '../entity-log/read-failures.js';
+import { entityRow } from '../ports/entity-row.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { EntityCheckpoints } from '../history/entity-checkpoints.js';
 import { isWaitingFor } from '../ports/pending-rows.js';
@@ -19,6 +19,7 @@ import { EntityChecks } from './entity-checks.js';
 type RebuildRequest = Extract<Request, { readonly kind: 'rebuild' }>;
 
 export interface EntityRebuildsParts {
+  readonly entityLog: EntityLog;
   readonly workQueue: Pick<WorkQueue, 'betweenBatches' | 'replay' | 'stateOf'>;
   readonly receiver: Pick<Receiver, 'resumeRejected'>;
   readonly cache: Pick<EntityCache, 'remove'>;
@@ -35,11 +36,12 @@ export class EntityRebuilds {
 
   /** @throws OperatingError; LogUnavailable */
   async rebuild(request: RebuildRequest, shard: ShardState): Promise<void> {
-    const { workQueue, receiver } = this.parts;
+    const { workQueue, receiver, entityLog } = this.parts;
     await workQueue.betweenBatches(shard.shard, () => this.replace(request, shard));
     // Events may wait for what the damaged row was missing, or could not be stored because it was unreadable.
     workQueue.replay(shard.shard, { type: request.type, id: request.id });
     if (workQueue.stateOf(shard.shard) === shard) receiver.resumeRejected(shard);
+    await entityLog.faulty.dropRepaired();
   }
 
   private async replace(
@@ -47,7 +49,7 @@ export class EntityRebuilds {
     shard: ShardState,
   ): Promise<void> {
     const { log, hashing, userTypes } = this.context;
-    const { cache, checkpoints, stable } = this.parts;
+    const { cache, checkpoints, entityLog, stable } = this.parts;
     const entity = { type: name, id };
     const key = entityKey(entity);
     const type = typeNamed(name, userTypes);
@@ -57,25 +59,18 @@ export class EntityRebuilds {
       storedVector(shard),
       unapplied.map(({ dot }) => dot),
     );
-    const checks = new EntityChecks(this.context, type, () => applied);
+    const checks = new EntityChecks(this.context, entityLog, type, () => applied);
     const storedBaseSnapshot = await checks.baseSnapshotOf(entity);
     const changed = new OperatingError(
       'unavailable',
       `the base snapshot or the owner of ${key} has changed; retry the repair`,
     );
     if (hashing.sha256OfText(storedBaseSnapshot ?? '') !== baseSnapshotBefore) throw changed;
-    const { state, history, baseSnapshot: newBaseSnapshot } = await checks.rebuilt(entity, baseSnapshot);
-    const conflicts = new EntityConflicts({ summary: undefined, conflicts: undefined });
-    conflicts.replace(type, state.attempts, await log.trackedConflicts(entity, emptyVector));
-    const whole = {
-      ...withConflicts(state, conflicts.known(stable(shard.shard))),
-      dependencies: combineDependencies(undefined, history.dependencies, stable),
-    };
-    const value = storedValue(type, state);
-    const row = {
-      state: canonicalText(encodeEntity(type, whole)),
-      value: value === undefined ? null : canonicalText(value),
-    };
+    const rebuilt = await checks.rebuilt(entity, baseSnapshot);
+    if (rebuilt.kind !== 'rebuilt') throw errorOf(rebuilt);
+    const { state, history, baseSnapshot: newBaseSnapshot } = rebuilt;
+    const dependencies = combineDependencies(undefined, history.dependencies, stable);
+    const row = entityRow(type, entity, shard.shard, { ...state, dependencies });
     // Before the statement, whose outcome may stay unknown. Only a commit fills the cache again.
     cache.remove(key);
     checkpoints.forget(key);

@@ -2,6 +2,7 @@ import { dotKey, formatDot, parseDot } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
+import type { EntityLog } from '../entity-log/entity-log.js';
 import type { RepairRequest, RepairResult } from '../ports/verification.js';
 import type { RequestRouter } from '../protocol/request-router.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -13,6 +14,7 @@ import { causeOf } from './comparison.js';
 import { EntityChecks, type Examined } from './entity-checks.js';
 
 export interface RepairParts extends AskedRegionsParts {
+  readonly entityLog: EntityLog;
   readonly router: Pick<RequestRouter, 'sendToOwner'>;
 }
 
@@ -68,6 +70,7 @@ export class Repair {
       for (const place of places) await repair.restore(place);
       const isRebuilt = hasRow && (await repair.repairEntity(entity));
       if (repair.unrestored !== undefined) throw new RepairRejected(repair.unrestored);
+      await parts.entityLog.faulty.dropRepaired();
       const { size } = repair.restored;
       const state = !isRebuilt && size === 0 ? 'sound' : dryRun ? 'repairable' : 'repaired';
       return { state, events: size, reason: undefined };
@@ -88,12 +91,12 @@ export class Repair {
     const shard = shardOfEntity(entity, { shards: context.identity.shards, types: context.types });
     await regions.takeCut();
     const about = regions.about(type);
-    const checks = await EntityChecks.at(context, about);
+    const checks = await EntityChecks.at(context, this.parts.entityLog, about);
     const isLogCorrect = (): boolean => !request.dryRun || this.restored.size === 0;
     for (let count = -1; count < this.restored.size && isLogCorrect();) {
       count = this.restored.size;
       const { damaged = [], unproven = [] } = (await checks.history(entity)) ?? {};
-      for (const dot of damaged) await this.restore({ shard, ...dot });
+      for (const { dot } of damaged) await this.restore({ shard, ...dot });
       for (const event of unproven) await this.restoreUnproven(event, entity);
     }
     // What else is wrong shows only when the events are restored.

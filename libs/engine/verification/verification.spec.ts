@@ -14,12 +14,13 @@ import { like, likesIn, removeIn } from '@atoll/simulation/world-steps.js';
 import {
   damages,
   faultyTypes,
+  lastEventOf,
   raiseCounter,
   type DamageKind,
 } from '@atoll/test/simulation/verification/damage.js';
 import { falseResponse } from '@atoll/test/simulation/verification/false-responses.js';
 import { verifyIn } from '@atoll/test/simulation/verification/verify-in.js';
-import type { EntityRow } from '../ports/entity-row.js';
+import { entityRow, type EntityRow } from '../ports/entity-row.js';
 import type { RepairRequest, VerificationRequest } from '../ports/verification.js';
 import { decodeResponse, encodeRequest, encodeResponse } from '../protocol/messages.js';
 
@@ -45,6 +46,15 @@ async function worldWith(
     );
     await world.converged();
   }
+  return world;
+}
+
+async function worldWithConflict(): Promise<MemoryWorld> {
+  const world = await worldWith(['a']);
+  world.links.isolate('us', ['eu', 'ap']);
+  for (const region of ['us', 'eu']) await like(world, region, 'a', title(region));
+  world.links.healAll();
+  await world.converged();
   return world;
 }
 
@@ -194,7 +204,7 @@ describe('a verification', () => {
     expect(await found(world, shallow)).toEqual({ 'eu a': 'row' });
   });
 
-  it('takes other defaults and the summary of conflicts for no difference', async () => {
+  it('takes other defaults and other unstable dependencies for no difference', async () => {
     const release = (fallback: string) => likesWith({ title: { policy: lastWriterWins(), fallback } });
     const world = await worldWith(['a'], {
       releases: new Map(regions.map((region) => [region, release(region)])),
@@ -203,7 +213,12 @@ describe('a verification', () => {
     for (const region of ['us', 'eu']) await like(world, region, 'b', title(region));
     world.links.healAll();
     await world.converged();
-    expect(rowOf(world, 'b').state).toContain('"conflicts"');
+    const row = rowOf(world, 'b');
+    const state = {
+      ...decodeEntity(type, JSON.parse(row.state) as Json),
+      dependencies: new Map([[0, new Map([['us~1', 1]])]]),
+    };
+    damage(world, 'b', 'earlier row', { earlier: entityRow(type, row.entity, row.shard, state) });
     expect(await verifyIn(world, 'us', deep)).toEqual({ found: {}, skipped: [], entities: 2 });
   });
 
@@ -288,14 +303,14 @@ describe('a verification', () => {
     const types = new Map([['likes', { ...type, consistency: 'strong' as const }]]);
     let read = 0;
     const observe: MemoryWorldOptions['observe'] = (_region, ports) => {
-      const entityEvents: typeof ports.log.entityEvents = async (...query) => {
-        const events = await ports.log.entityEvents(...query);
+      const entityEventRows: typeof ports.log.entityEventRows = async (...query) => {
+        const events = await ports.log.entityEventRows(...query);
         read += events.length;
         return events;
       };
       return {
         ...ports,
-        log: Object.create(ports.log, { entityEvents: { value: entityEvents } }) as typeof ports.log,
+        log: Object.create(ports.log, { entityEventRows: { value: entityEventRows } }) as typeof ports.log,
       };
     };
     const limits = { replayEventsMax: 30, checkpointEvents: 40 };
@@ -315,8 +330,7 @@ describe('a verification', () => {
     );
     read = 0;
     expect(await verifyIn(world, 'us', deep)).toEqual({ found: {}, skipped: [], entities: 1 });
-    // Each replay reads the first 64 events, to see whether the history is short.
-    expect(read / world.databases.size).toBeLessThanOrEqual(64 + 40);
+    expect(read / world.databases.size).toBeLessThanOrEqual(2 * 40);
   });
 
   it('runs deeply in the background without repairing, and a shallow run does not refute it', async () => {
@@ -399,20 +413,6 @@ describe('a repair', () => {
     },
   );
 
-  it('lets a stream continue that has stopped at a damaged event, although the row is correct', async () => {
-    const world = await worldWith(['a']);
-    world.links.isolate('ap', ['us', 'eu']);
-    for (const region of ['ap', 'us']) await like(world, region, 'a', title(region));
-    await world.clock.until(() => rowOf(world, 'a').value!.includes('"us"'), 'eu has the title of us');
-    damage(world, 'a', 'event unreadable');
-    await world.restart('eu');
-    world.links.healAll();
-    await world.clock.advance(3_000);
-    expect(await repair(world, 'a')).toBe('repaired');
-    await world.converged();
-    expect([world.databases.get('eu')!.conflicts.size, await found(world, deep)]).toEqual([1, {}]);
-  });
-
   it('restores a term start without which no process can own the shard', async () => {
     const types = new Map([['likes', { ...type, consistency: 'strong' as const }]]);
     const world = await worldWith(['a'], { types, shards: 1 });
@@ -425,7 +425,7 @@ describe('a repair', () => {
     }
     await world.restart('eu');
     const problems = async () => (await world.run(world.region('eu').status())).problems;
-    expect(await problems()).toMatchObject([{ subject: 'log', severity: 'error' }]);
+    expect(await problems()).toContainEqual(expect.objectContaining({ subject: 'log', severity: 'error' }));
     // The first step checks the log of ap.
     const { next } = await world.run(world.region('us').verify(deep));
     const { findings } = await world.run(world.region('us').verify({ ...deep, after: next }));
@@ -437,20 +437,34 @@ describe('a repair', () => {
     expect([await likesIn(world, 'eu'), await problems()]).toEqual([3, []]);
   });
 
-  it('keeps a conflict open, so that a later write resolves it', async () => {
-    const world = await worldWith(['a']);
-    world.links.isolate('us', ['eu', 'ap']);
-    for (const region of ['us', 'eu']) await like(world, region, 'a', title(region));
-    world.links.healAll();
-    await world.converged();
-    damage(world, 'a', 'row deleted');
+  const damagedConflicts: Readonly<Record<string, (row: EntityRow) => EntityRow>> = {
+    'no count of conflicts': ({ conflicts: _, ...row }) => row,
+    'another count of conflicts': (row) => ({ ...row, conflicts: '{"title":2}' }),
+    'a false need for a decision': (row) => ({ ...row, needsDecision: true }),
+    'other heads': ({ entity, shard, state }) => {
+      const decoded = decodeEntity(type, JSON.parse(state) as Json);
+      return entityRow(type, entity, shard, { ...decoded, heads: decoded.heads.slice(1) });
+    },
+  };
+
+  it.each(Object.entries(damagedConflicts))('finds and rebuilds a row with %s', async (_name, change) => {
+    const world = await worldWithConflict();
+    const correct = rowOf(world, 'a');
+    expect(correct.conflicts).toBe('{"title":1}');
+    world.databases.get('eu')!.entities.set('likes/a', change(correct));
+    expect(await found(world, shallow)).toEqual({ 'eu a': 'row' });
     expect(await repair(world, 'a')).toBe('repaired');
+    expect(rowOf(world, 'a')).toEqual(correct);
+  });
+
+  it('finds and restores an event whose row hides its past conflict', async () => {
+    const world = await worldWithConflict();
     await like(world, 'us', 'a', title('both'));
     await world.converged();
-    const [us, eu] = ['us', 'eu'].map((region) =>
-      [...world.databases.get(region)!.conflicts.values()].map(({ resolutions }) => resolutions),
-    );
-    expect([eu?.length, eu]).toEqual([1, us]);
+    const lastEvent = () => lastEventOf(world.databases.get('eu')!, { type: 'likes', id: 'a' });
+    Object.assign(lastEvent(), { hasMet: false });
+    expect(await found(world, deep)).toEqual({ 'eu a': 'log' });
+    expect([await repair(world, 'a'), lastEvent().hasMet]).toEqual(['repaired', true]);
   });
 
   it('takes the attempts of a retried command from the log, and replaces a damaged checkpoint', async () => {

@@ -131,8 +131,8 @@ it('a retried batch of commands reads their outcomes with two statements per sha
     regions: ['us'],
     shards: 2,
     observe(_region, ports) {
-      const range = ports.log.range.bind(ports.log);
-      ports.log.range = (query) => ((statements += 1), range(query));
+      const eventRows = ports.log.eventRows.bind(ports.log);
+      ports.log.eventRows = (query) => ((statements += 1), eventRows(query));
       return ports;
     },
   });

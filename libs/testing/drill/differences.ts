@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Conflict } from '@atoll/api/types.js';
 import { verify, type RegionClient } from '@atoll/client/admin';
 import { shownEverywhere } from '@atoll/client/internal';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
@@ -51,14 +52,25 @@ async function contentsOf(region: RegionClient): Promise<Contents> {
         );
         add(`${type} ${id}`, [version, Object.fromEntries(fields)]);
       }
-  for await (const { conflicts } of pagesOf((page) => region.conflicts(page)))
-    for (const { id, type, entityId, low, high, resolvedBy } of conflicts)
-      add(`conflict ${id} of ${type} ${entityId}`, [low.dot, low.kept, high.dot, high.kept, resolvedBy]);
+  for await (const { type, entityId, field, path, sides, metBy } of conflictsOf(region)) {
+    const name = `conflict at ${[field, ...path].join('/')} of ${type} ${entityId}`;
+    add(
+      metBy === null ? name : `${name}, met by ${metBy}`,
+      sides.map(({ dot, kept }) => [dot, kept]),
+    );
+  }
   return contents;
 }
 
+/** The open and past conflicts that a region lists. */
+export async function* conflictsOf(region: RegionClient): AsyncGenerator<Conflict> {
+  for (const state of ['open', 'past'] as const)
+    for await (const { conflicts } of pagesOf((page) => region.conflicts({ ...page, state })))
+      yield* conflicts;
+}
+
 /** Requests one page of a list after another. */
-export async function* pagesOf<Page extends { readonly next: string | null }>(
+async function* pagesOf<Page extends { readonly next: string | null }>(
   request: (page: { readonly limit: number; readonly after?: string }) => Promise<Page>,
 ): AsyncGenerator<Page> {
   let page = await request({ limit: perPage });

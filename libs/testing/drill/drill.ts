@@ -6,7 +6,7 @@ import { createRegionClient, findProblems, NotConverged, type RegionClient } fro
 import { awaitHealth } from '../await-health.js';
 import type { ConnectedAtoll } from '../connected-atoll.js';
 import { startAtoll, type StartOptions, type TestAtoll } from '../start-atoll.js';
-import { countForks, findDifferences, pagesOf } from './differences.js';
+import { conflictsOf, countForks, findDifferences } from './differences.js';
 import { monitorHealth, type HealthMonitor } from './health-monitor.js';
 import { findNonLinearizable } from './linearizability.js';
 import { Load, type Operation } from './load.js';
@@ -405,15 +405,13 @@ async function settle<S>(
   };
 }
 
-/** The conflicts that the region has detected since then. */
+/** The conflicts with a side that was written since then. A conflict that several writes have met counts once. */
 async function countConflicts(region: RegionClient, sinceMillis: number): Promise<number> {
-  let count = 0;
-  for await (const { conflicts } of pagesOf((page) => region.conflicts(page))) {
-    const recent = conflicts.filter(({ detectedMillis }) => detectedMillis >= sinceMillis);
-    count += recent.length;
-    if (recent.length < conflicts.length) break;
-  }
-  return count;
+  const found = new Set<string>();
+  for await (const { field, path, sides } of conflictsOf(region))
+    if (sides.some(({ time }) => time.wallMillis >= sinceMillis))
+      found.add(JSON.stringify([field, path, sides.map(({ dot }) => dot)]));
+  return found.size;
 }
 
 function messageOf(error: unknown): string {

@@ -22,7 +22,7 @@ export interface Expectations {
   readonly differences?: number;
   /** Streams in which a region has found two different events under one number. */
   readonly forks?: number;
-  /** Conflicts between concurrent writes. */
+  /** Open and past conflicts with a side that was written during the drill. */
   readonly conflicts?: number;
   /** Time from the last request until every region has everything. */
   readonly convergedMillis?: number;

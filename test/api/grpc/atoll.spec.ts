@@ -195,9 +195,37 @@ describe('gRPC', () => {
     });
   });
 
+  it('has the sides of a conflict, its place in a read, and the write that met it', async () => {
+    const cart = { type: 'cart', id: 'both' };
+    const eu = await apiServers.listen('eu');
+    const setCoupon = () =>
+      us.call('changeEntity', { ...cart, operations: [operation('coupon', 'set', { value: 'TEN' })] });
+    apiServers.cut();
+    await setCoupon();
+    const { body: deleted } = await sendRequest(eu.base, { method: 'DELETE', url: '/v1/entities/cart/both' });
+    apiServers.heal();
+    await expect
+      .poll(async () => (await us.call('getEntity', cart)).message, { timeout: apiServerStartMillisMax })
+      .toMatchObject({ conflicts: [{ field: '*', path: [] }] });
+    const changes = [{ field: 'coupon', changeJson: '{"value":"TEN"}' }];
+    const sides = [
+      { kept: true, changes, valueJson: expect.stringContaining('TEN') },
+      { kept: false, kind: 'delete' },
+    ];
+    expect((await us.call('listConflicts', cart)).message).toMatchObject({
+      conflicts: [{ decision: 'user', sides, removedJson: 'null' }],
+    });
+    await setCoupon();
+    expect((await us.call('listConflicts', { ...cart, state: 'past' })).message).toMatchObject({
+      conflicts: [{ metBy: expect.stringMatching(/^us/) }],
+    });
+    expect((await us.call('getHistory', { ...cart, limit: 1 })).message).toMatchObject({
+      entries: [{ met: [{ field: '*', lost: [deleted.dot] }] }],
+    });
+  });
+
   it.each([
     ['getEntity', { type: 'cart', id: 'none' }, 'not_found'],
-    ['getConflict', { id: 'none' }, 'conflict_not_found'],
     ['getWrite', { mutationId: 'none' }, 'write_not_found'],
     ['awaitBarrier', { token: 'none' }, 'barrier_not_found'],
   ] as const)('returns error details when %s finds nothing', async (method, request, code) => {

@@ -423,12 +423,14 @@ describe('an entity that is deleted in one region and edited in another', () => 
     await send('GET', `/v1/barriers/${after.body.token}`, { headers: { 'atoll-max-wait': '8000' } });
 
     const { body: remnant } = await send('GET', '/v1/entities/cart/d');
-    expect(remnant).toMatchObject({ value: { coupon: null, slot: 'noon' }, conflicts: [expect.any(String)] });
-    const [id] = remnant.conflicts;
-    const { body: conflict } = await send('GET', `/v1/conflicts/${id}`);
-    expect(conflict).toMatchObject({ field: '*', resolvedBy: null, removed: { coupon: 'TEN', slot: null } });
-    const restored = await send('POST', `/v1/conflicts/${id}/resolve`, {
-      body: { operations: [set('coupon', conflict.removed.coupon)] },
+    expect(remnant).toMatchObject({
+      value: { coupon: null, slot: 'noon' },
+      conflicts: [{ field: '*', path: [] }],
+    });
+    const [conflict] = (await send('GET', '/v1/conflicts?type=cart&id=d')).body.conflicts;
+    expect(conflict).toMatchObject({ field: '*', metBy: null, removed: { coupon: 'TEN', slot: null } });
+    const restored = await send('POST', '/v1/entities/cart/d/changes', {
+      body: { operations: [set('coupon', conflict.removed.coupon)], observed: conflict.version },
     });
     expect(restored.status).toBe(200);
     expect((await send('GET', '/v1/entities/cart/d')).body).toMatchObject({
@@ -458,11 +460,10 @@ describe('open conflicts', () => {
       decision: 'rule',
       conflicts: expect.any(Number),
       entities: expect.any(Number),
-      newestMillis: expect.any(Number),
     });
 
     const list = async (filter: string) => {
-      const { status, body } = await send('GET', `/v1/conflicts?unresolved=true&${filter}`);
+      const { status, body } = await send('GET', `/v1/conflicts?${filter}`);
       expect(status).toBe(200);
       return (body.conflicts as readonly { entityId: string; field: string }[])
         .filter(({ entityId }) => entityId.startsWith('open-'))
@@ -481,10 +482,9 @@ describe('open conflicts', () => {
   });
 
   it.each([
-    ['field=coupon&unresolved=true', '/query/field'],
-    ['type=cart&field=coupon', '/query/unresolved'],
-    ['decision=user', '/query/unresolved'],
-    ['decision=nobody&unresolved=true', '/query/decision'],
+    ['field=coupon', '/query/field'],
+    ['state=all', '/query/state'],
+    ['decision=nobody', '/query/decision'],
   ])('rejects the filters %s', async (filter, path) => {
     const { status, body } = await send('GET', `/v1/conflicts?${filter}`);
     expect(status).toBe(400);
@@ -492,7 +492,7 @@ describe('open conflicts', () => {
   });
 
   it('rejects a field that the type does not have', async () => {
-    const { status, body } = await send('GET', '/v1/conflicts?unresolved=true&type=cart&field=none');
+    const { status, body } = await send('GET', '/v1/conflicts?type=cart&field=none');
     expect([status, body.code]).toEqual([422, 'unknown_field']);
   });
 });
@@ -541,7 +541,11 @@ describe('a list that is read in pages while new entries are written', () => {
     const entities = await readPages('/v1/entities/cart?', ({ id }) => id, write);
     expect(new Set(entities).size).toBe(entities.length);
     expect(entities).toEqual(expect.arrayContaining(ids));
-    const conflicts = await readPages('/v1/conflicts?type=cart&', ({ id }) => id, write);
+    const conflicts = await readPages(
+      '/v1/conflicts?type=cart&',
+      ({ entityId, field }) => `${entityId} ${field}`,
+      write,
+    );
     expect(new Set(conflicts).size).toBe(conflicts.length);
     expect(conflicts.length).toBeGreaterThanOrEqual(ids.length);
   });
@@ -555,8 +559,11 @@ describe('a position in a list', () => {
       const region = (['us', 'eu'] as const)[at % 2]!;
       const { status, body } = await send('GET', `${url}limit=2${after}`, { region });
       if (status !== 200) return { status, body };
-      const entries = (body.entries ?? body.entities ?? body.conflicts) as readonly { id?: string }[];
-      names.push(...entries.map(({ id }) => id));
+      const entries = (body.entries ?? body.entities ?? body.conflicts) as readonly {
+        id?: string;
+        entityId?: string;
+      }[];
+      names.push(...entries.map(({ id, entityId }) => id ?? entityId));
       if (body.next === null) return names;
       after = `&after=${encodeURIComponent(body.next)}`;
     }
@@ -580,11 +587,11 @@ describe('a position in a list', () => {
     expect(await readEverywhere('/v1/entities/record?')).toEqual(
       expect.arrayContaining(['q-1', 'q-2', 'q-3']),
     );
-    for (const url of ['/v1/entities/record/q-1/history?', '/v1/conflicts?type=record&'])
-      expect(await readEverywhere(url)).toMatchObject({
-        status: 421,
-        body: { code: 'page_of_other_region', regions: ['us'], errors: [{ path: '/query/after' }] },
-      });
+    expect(await readEverywhere('/v1/conflicts?type=record&')).toEqual(['q-1', 'q-2', 'q-3']);
+    expect(await readEverywhere('/v1/entities/record/q-1/history?')).toMatchObject({
+      status: 421,
+      body: { code: 'page_of_other_region', regions: ['us'], errors: [{ path: '/query/after' }] },
+    });
     for (const url of ['/v1/entities/record/q-1/history', '/v1/conflicts'])
       for (const after of ['7', 'us.', 'us.x', '.7'])
         expect((await send('GET', `${url}?after=${after}`)).body).toMatchObject({
@@ -670,12 +677,13 @@ describe('a conflict over HTTP', () => {
       note: `because of ${value}`,
       kept: value === shown,
       time: { wallMillis: expect.any(Number), counter: expect.any(Number) },
-      change: { kind: 'update', changes: [{ value }] },
+      kind: 'update',
+      changes: [{ field: 'coupon', change: { value } }],
     });
-    expect(conflict).toMatchObject({ low: side('eu', 'second'), high: side('us', 'first') });
+    expect(conflict).toMatchObject({ sides: [side('eu', 'second'), side('us', 'first')] });
   });
 
-  it('is listed and read, requires an observed version, and can be resolved', async () => {
+  it('is listed, requires an observed version, and is past after the next write', async () => {
     apiServers.cut();
     await send('PATCH', '/v1/entities/cart/c', { body: { slot: 'noon' } });
     await send('PATCH', '/v1/entities/cart/c', { region: 'eu', body: { slot: 'one' } });
@@ -688,24 +696,26 @@ describe('a conflict over HTTP', () => {
 
     const read = await send('GET', '/v1/entities/cart/c');
     expect(read.body.value.slot).toEqual({ siblings: ['noon', 'one'] });
-    const { body: listed } = await send('GET', '/v1/conflicts?type=cart&id=c&unresolved=true');
+    const { body: listed } = await send('GET', '/v1/conflicts?type=cart&id=c');
     expect(listed.conflicts).toMatchObject([
-      { type: 'cart', entityId: 'c', field: 'slot', policy: 'multi-value', resolvedBy: null },
+      {
+        type: 'cart',
+        entityId: 'c',
+        field: 'slot',
+        policy: 'multi-value',
+        metBy: null,
+        version: read.body.version,
+      },
     ]);
-    const [{ id }] = listed.conflicts;
-    expect(read.body.conflicts).toEqual([id]);
+    expect(read.body.conflicts).toEqual([{ field: 'slot', path: [] }]);
 
     const blind = await send('PATCH', '/v1/entities/cart/c', { body: { slot: 'two' } });
-    expect((await send('GET', `/v1/conflicts?after=${id}`)).body).toMatchObject({
-      code: 'invalid_request',
-      errors: [{ path: '/query/after' }],
-    });
     expect(blind).toMatchObject({
       status: 428,
       body: { code: 'observed_required', errors: [{ path: '/slot' }] },
     });
 
-    const resolved = await send('POST', `/v1/conflicts/${id}/resolve`, {
+    const resolved = await send('POST', '/v1/entities/cart/c/changes', {
       body: { operations: [set('slot', 'one')], observed: String(read.headers.etag) },
     });
     expect(resolved.status).toBe(200);
@@ -713,8 +723,15 @@ describe('a conflict over HTTP', () => {
       value: { slot: 'one' },
       conflicts: [],
     });
-    expect((await send('GET', `/v1/conflicts/${id}`)).body.resolvedBy).toBe(resolved.body.dot);
-    expect((await send('GET', '/v1/conflicts/none')).body.code).toBe('conflict_not_found');
+    const [open] = listed.conflicts;
+    expect((await send('GET', '/v1/conflicts?type=cart&id=c&state=past')).body.conflicts).toEqual([
+      { ...open, metBy: resolved.body.dot, version: null },
+    ]);
+    expect((await send('GET', '/v1/entities/cart/c/history')).body.entries[0]).toMatchObject({
+      met: [{ field: 'slot', path: [], kept: [open.sides[0].dot, open.sides[1].dot], lost: [] }],
+      metOmitted: 0,
+      lost: false,
+    });
     expect((await send('GET', '/v1/barriers/none')).body.code).toBe('barrier_not_found');
   });
 });

@@ -99,8 +99,17 @@ const counted = (from: string, type: string, operation: object, headers: Record<
 const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
   not_found: () => get('/v1/entities/cart/none'),
   wrong_region: () => get('/v1/entities/cart/none', { 'atoll-expect-region': 'eu' }),
-  conflict_not_found: () => get('/v1/conflicts/none'),
   event_not_found: () => get('/v1/entities/cart/none/point-in-time?before=us~1:0:1'),
+  async entity_damaged() {
+    const { body } = await patch('damaged', { coupon: 'C' });
+    const entity = { type: 'cart', id: 'damaged' };
+    const { baseSnapshots, entities } = apiServers.databases.get('us')!;
+    const { shard } = entities.get('cart/damaged')!;
+    baseSnapshots.set('cart/damaged', { entity, shard, events: 1, state: 'damaged' });
+    return get(`/v1/entities/cart/damaged/point-in-time?before=${body.dot}`).finally(() =>
+      baseSnapshots.clear(),
+    );
+  },
   async history_compacted() {
     const { body } = await patch('reused', { coupon: 'C' });
     const entity = { type: 'cart', id: 'reused' };
@@ -110,7 +119,7 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
       entity,
       shard,
       events: 1,
-      state: `{"known":{},"state":${state},"untilMillis":1}`,
+      state: `{"known":${JSON.stringify(body.seen)},"state":${state},"untilMillis":1}`,
     });
     return get(`/v1/entities/cart/reused/point-in-time?before=${body.dot}`).finally(() =>
       baseSnapshots.clear(),
@@ -121,7 +130,7 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
     lastCompacted.set('', { shard: 0, type: 'cart', dot: { actor: 'us~1', seq: 1 }, untilMillis: 1 });
     return get('/v1/changes?after=beginning').finally(() => lastCompacted.clear());
   },
-  page_of_other_region: () => get('/v1/conflicts?after=eu.1.id'),
+  page_of_other_region: () => get('/v1/entities/cart/1/history?after=eu.1'),
   index_not_ready() {
     const database = apiServers.databases.get('us')!;
     database.indexBuildStep = 0;
@@ -433,7 +442,6 @@ const formatErrors: readonly InvalidRequest[] = [
   read('a quarantine that is too long', `/v1/admin/quarantine?limit=${pageSizeMax + 1}`, 'out_of_range'),
   read('an id that is too long', `/v1/entities/cart/${long}`, 'too_large'),
   read('a list position that is too long', `/v1/entities/cart?after=${long}`, 'too_large'),
-  read('a conflict id that is too long', `/v1/conflicts/${long}`, 'too_large'),
   read('a mutation id that is too long', `/v1/writes/${long}`, 'too_large'),
   read('a barrier token that is too long', `/v1/barriers/${'x'.repeat(49_153)}`, 'too_large'),
   {

@@ -1,8 +1,5 @@
-import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { pageBytesMax } from '@atoll/api/limits.js';
-import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { conflictRow } from '../../contracts/event-log/fixtures.js';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 
@@ -65,18 +62,23 @@ it('a history ends its pages at a number of bytes, and has every event once', as
 });
 
 it('a list of conflicts ends its pages at a number of bytes, and has every conflict once', async () => {
-  const database = new MemoryDatabase({ region: 'us', actor: 'us~1', shards: 1, nowMillis: () => 0 });
-  const sides = { lowChange: { changes: [large] }, highChange: { changes: [] } };
-  for (const [index, id] of ids.entries())
-    database.conflicts.set(id, conflictRow(id, { ...sides, detectedMillis: 100 - index }));
-  const log = new MemoryEventLog(database);
-  vi.spyOn(apiServers.at('us').process, 'conflicts').mockImplementation((query) => log.conflicts(query));
-  const pages = await readPages<{ readonly id: string }>(
+  const eu = await apiServers.listen('eu');
+  const some = ids.slice(0, 6).map((id) => `both-${id}`);
+  apiServers.cut();
+  for (const id of some) {
+    await write(id);
+    await sendRequest(eu.base, { method: 'PATCH', url: `/v1/entities/record/${id}`, body: '{"value":1}' });
+  }
+  apiServers.heal();
+  await expect
+    .poll(async () => (await get('/v1/conflicts/summary')).body.fields, { timeout: apiServerStartMillisMax })
+    .toMatchObject([{ conflicts: some.length }]);
+  const pages = await readPages<{ readonly entityId: string }>(
     (next) => `/v1/conflicts?limit=1000${next === undefined ? '' : `&after=${next}`}`,
     ({ conflicts }) => conflicts!,
   );
-  expect(pages.length).toBeGreaterThan(3);
-  expect(pages.flat().map(({ id }) => id)).toEqual(ids);
+  expect(pages.length).toBeGreaterThan(1);
+  expect(pages.flat().map(({ entityId }) => entityId)).toEqual(some);
 });
 
 it('a read of many entities is rejected if their values are too large together', async () => {

@@ -90,10 +90,10 @@ describe('the OpenAPI description', () => {
   });
 
   it('describes numbers and flags of the query as such, with their defaults', () => {
-    const { parameters } = document.paths['/v1/conflicts']!.get!;
+    const { parameters } = document.paths['/v1/entities/{type}']!.get!;
     const schemaOf = (wanted: string) => parameters?.find(({ name }) => name === wanted)?.schema;
     expect(schemaOf('limit')).toEqual({ type: 'integer', minimum: 1, maximum: 1000, default: 100 });
-    expect(schemaOf('unresolved')).toEqual({ type: 'boolean', default: false });
+    expect(schemaOf('deleted')).toEqual({ type: 'boolean', default: false });
   });
 
   it('requires a token for every operation except the public health checks', () => {
@@ -125,7 +125,6 @@ describe('the OpenAPI description', () => {
   it('contains the errors that depend on the format of a request', () => {
     const statuses = (method: string, path: string): readonly string[] =>
       Object.keys(document.paths[path]?.[method]?.responses ?? {});
-    expect(statuses('get', '/v1/conflicts/{conflictId}')).toContain('413');
     expect(statuses('get', '/v1/writes/{mutationId}')).toContain('413');
     expect(statuses('get', '/v1/entities/{type}')).toEqual(expect.arrayContaining(['413', '422']));
     expect(statuses('post', '/v1/admin/shards/{shard}/handover')).toEqual(

@@ -1,141 +1,184 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { measure, none, type Benchmark } from '../benchmark.js';
-import { errorCount } from '../load/generator.js';
+import pg from 'pg';
+import { alternate, atMost, none, type Benchmark, type TableRow } from '../benchmark.js';
+import { startContender } from '../contender.js';
+import { errorCount, type LoadResult } from '../load/generator.js';
 import { lateGenerators } from '../load/lateness.js';
-import { startLoad, writesAtRate } from '../load/start-load.js';
+import type { Mix, openMixedLoadProcess } from '../load/mixed-load-process.js';
 import { barsOf } from '../plot.js';
-import { linksOf, regionSettings, startRegion } from '../region/regions.js';
-import { latencyRow } from '../report.js';
-import { pairedRatios, ratioText, spreadOf, spreadText } from '../statistics.js';
-import { capacityOf } from './capacity.js';
+import type { RegionSettings } from '../region/region-settings.js';
+import { linksOf, regionSettings, startService, untilSameCursors } from '../region/regions.js';
+import { query } from '../servers.js';
+import { medianOf, pairedRatios } from '../statistics.js';
 
+/** `perSecond` counts the commands of each region. The load runs for `marginSeconds` before the partition, and after the healing. */
 const plans = {
-  full: { rounds: 2, partitionSeconds: 60, afterSecondsMax: 60, applyEvents: 60_000 },
-  smoke: { rounds: 1, partitionSeconds: 0.6, afterSecondsMax: 2, applyEvents: 500 },
+  full: { rounds: 1, regions: 2, perSecond: 250, entities: 10_000, partitionSeconds: 60, marginSeconds: 2 },
+  smoke: { rounds: 1, regions: 2, perSecond: 50, entities: 100, partitionSeconds: 1, marginSeconds: 0.2 },
 };
+export const mixDefault: Mix = { carts: 39, removals: 10, deletes: 1, retries: 1 };
 
-const targets = { ratio: 1.5, p99Millis: 10 };
-const shareOfCapacity = 0.4;
-/**
- * A region has caught up when it is missing fewer events than are written in this time. Under load, some
- * events are always in transit.
- */
-const behindMillis = 200;
-const withinMillis = 180_000;
+const ratioMax = 1.5;
+const heapMebibytes = 1024;
+const unrelatedPerSecond = 50;
+const warmUpPartitionSeconds = 5;
+/** The load ends when the healing takes this much longer than the partition. */
+const extraSecondsMax = 60;
+/** The regions have caught up when each has applied all events of this age. Under load, some events are always in transit. */
+const lagMillisMax = 1_000;
+const pollMillis = 100;
 
-/** The time a region needs to catch up after a network partition, while the load continues. */
+interface Healing {
+  /** From the end of the partition; `Infinity` if the regions have not caught up under load. */
+  readonly seconds: number;
+  /** Before, during and after the partition. */
+  readonly mixed: LoadResult;
+  /** While the regions catch up. */
+  readonly unrelated: LoadResult;
+}
+
+/** All regions write before, during and after a network partition: once the same keys, and once each region its own. */
 export const catchUpBenchmark: Benchmark = {
   name: 'catch-up',
   async run(context) {
-    const plan = plans[context.scale];
-    const { partitionSeconds, afterSecondsMax, applyEvents } = plan;
-    const { perSecond: capacity } = await capacityOf(context);
-    const perSecond = capacity * shareOfCapacity;
-    const links = linksOf(context);
-    const places = [context.servers.near, context.servers.far] as const;
-    const [nearSettings, farSettings] = await regionSettings(context, places, { throughLinks: true });
-    const [near, far] = await Promise.all([
-      startRegion(context, nearSettings),
-      startRegion(context, farSettings),
-    ]);
-    const load = await startLoad(context, nearSettings, { hasPriority: true });
-    context.progress('warming up');
-    await near.write({ inFlight: 256, requests: applyEvents / 4 });
-    await load.run(writesAtRate({ perSecond, seconds: partitionSeconds / 20 }));
+    const plan = { ...plans[context.scale], mix: mixDefault, ...context.catchUp };
+    const { perSecond, entities, marginSeconds, mix } = plan;
+    const { near, far, third } = context.servers;
+    const places = [near, far, third].slice(0, plan.regions);
+    const links = places.flatMap((one, at) =>
+      places.slice(at + 1).map((other) => linksOf(context, [one, other])),
+    );
+    const regions = await regionSettings(context, places, { throughLinks: true });
+    const services = await Promise.all(regions.map((region) => startService(context, region, heapMebibytes)));
+    const load = await startContender<typeof openMixedLoadProcess>(
+      context,
+      new URL('../load/mixed-load-process.js', import.meta.url),
+      { regions, entities, mix, hasPriority: context.scale === 'full' },
+    );
 
-    const receiveAll = async () => far.receive({ total: (await near.counts()).committed, withinMillis });
-    /** Events per second, from the first to the last one of a backlog, without other load. */
-    const measureApplyRate = async (): Promise<number> => {
-      await receiveAll();
-      const { committed } = await near.counts();
-      await links.cut();
-      await near.write({ inFlight: 256, requests: applyEvents });
-      await links.heal();
-      await far.receive({ total: committed + 1, withinMillis });
-      const { count, seconds } = await receiveAll();
-      return count / seconds;
-    };
-    const countMissing = async (): Promise<number> => {
-      const { committed } = await near.counts();
-      return committed - (await far.counts()).received;
-    };
-    const runRound = async () => {
-      const applyPerSecond = await measureApplyRate();
-      await links.cut();
-      let isLoaded = true;
-      const writing = measure(context, [near], () =>
-        load.run(writesAtRate({ perSecond, seconds: partitionSeconds + afterSecondsMax })),
-      ).finally(() => (isLoaded = false));
+    let partitions = 0;
+    async function partitionAndHeal(keys: 'shared' | 'disjoint', partitionSeconds: number): Promise<Healing> {
+      partitions += 1;
+      const prefixes = regions.map(({ region }) => `${partitions}-${keys === 'shared' ? 'all' : region}`);
+      const mixed = load.writeMixed({ prefixes, perSecond, seconds: Infinity });
+      await sleep(marginSeconds * 1000);
+      for (const link of links) await link.cut();
       await sleep(partitionSeconds * 1000);
-      const backlog = await countMissing();
-      await links.heal();
-      const healed = performance.now();
-      let seconds = Infinity;
-      while (isLoaded && seconds === Infinity) {
-        if ((await countMissing()) * 1000 <= perSecond * behindMillis)
-          seconds = (performance.now() - healed) / 1000;
-        else await sleep(100);
-      }
-      await load.stop();
-      const writes = await writing;
-      await receiveAll();
-      const theoreticalSeconds =
-        applyPerSecond > perSecond ? backlog / (applyPerSecond - perSecond) : Infinity;
-      return { applyPerSecond, backlog, seconds, theoreticalSeconds, writes };
-    };
-    const rounds: Awaited<ReturnType<typeof runRound>>[] = [];
-    while (rounds.length < plan.rounds) {
-      context.progress(`round ${rounds.length + 1} of ${plan.rounds}`, rounds.length / plan.rounds);
-      rounds.push(await runRound());
+      for (const link of links) await link.heal();
+      const unrelated = load.writeUnrelated({ perSecond: unrelatedPerSecond, seconds: Infinity });
+      const seconds = await secondsToCatchUp(regions, partitionSeconds + extraSecondsMax);
+      await load.stop('unrelated');
+      await sleep(marginSeconds * 1000);
+      await load.stop('mixed');
+      const healing = { seconds, mixed: await mixed, unrelated: await unrelated };
+      await untilSameCursors(regions);
+      return healing;
     }
+    async function measureRounds() {
+      context.progress('warming up');
+      if (context.scale === 'full') await partitionAndHeal('shared', warmUpPartitionSeconds);
+      return alternate(context, plan.rounds, {
+        shared: () => partitionAndHeal('shared', plan.partitionSeconds),
+        disjoint: () => partitionAndHeal('disjoint', plan.partitionSeconds),
+      });
+    }
+    const { shared, disjoint } = await Promise.race([
+      measureRounds(),
+      ...services.map(({ failed }) => failed),
+    ]);
+    const [digest, ...otherDigests] = await Promise.all(regions.map(digestOfEntities));
 
-    const values = (of: 'seconds' | 'theoreticalSeconds' | 'applyPerSecond' | 'backlog') =>
-      rounds.map((round) => round[of]);
-    const ratio = pairedRatios(values('seconds'), values('theoreticalSeconds'));
-    const writes = rounds.map((round) => round.writes);
-    const p99 = spreadOf(writes.map(({ latencyMillis }) => latencyMillis.p99));
-    const late = values('seconds').filter((seconds) => seconds === Infinity).length;
-    const text = (of: Parameters<typeof values>[0], digits = 1) =>
-      spreadText(spreadOf(values(of)), '', digits);
+    const ratioOf = (figure: (healing: Healing) => number) =>
+      pairedRatios(shared.map(figure), disjoint.map(figure));
+    const loads = [...shared, ...disjoint].flatMap(({ mixed, unrelated }) => [mixed, unrelated]);
+    const shares = Object.entries(mix).map(([name, percent]) => `${name} ${percent}%`);
     return {
-      title: `network partition of ${partitionSeconds} s at ${Math.round(perSecond)} writes/s, ${shareOfCapacity * 100}% of the capacity; ${plan.rounds} rounds`,
-      rows: [
-        { contender: 'catching up', cells: { seconds: text('seconds'), backlog: text('backlog', 0) } },
-        {
-          contender: 'theoretical minimum: backlog / (apply rate - write rate)',
-          cells: { seconds: text('theoreticalSeconds'), 'applied/s': text('applyPerSecond', 0) },
-        },
-        latencyRow(
-          'local writes meanwhile',
-          writes.map(({ latencyMillis }) => latencyMillis),
-          writes,
-        ),
-      ],
+      title: `network partition of ${plan.partitionSeconds} s between ${plan.regions} regions with ${perSecond} writes/s each`,
+      rows: [rowOf('shared keys', shared), rowOf('disjoint keys', disjoint)],
       targets: [
-        {
-          what: 'time to catch up / theoretical minimum',
-          target: `<= ${targets.ratio}`,
-          measured: `${ratioText(ratio)}, ${text('seconds')} s; not within ${afterSecondsMax} s: ${late}`,
-          reached: ratio.median <= targets.ratio,
-        },
-        {
-          what: 'p99 of local writes meanwhile',
-          target: `< ${targets.p99Millis} ms`,
-          measured: spreadText(p99, ' ms'),
-          reached: p99.median < targets.p99Millis,
-        },
-        none(
-          'writes rejected',
-          writes.reduce((sum, round) => sum + errorCount(round), 0),
-        ),
+        atMost('time to catch up, shared / disjoint keys', ratioOf(secondsOf), ratioMax),
+        atMost('p99 of unrelated writes meanwhile, shared / disjoint keys', ratioOf(p99Of), ratioMax),
+        none('writes rejected', failedWrites([...shared, ...disjoint])),
+        none('regions that differ at the end', otherDigests.filter((other) => other !== digest).length),
       ],
-      invalidBecause: lateGenerators({ Atoll: writes }),
+      invalidBecause: lateGenerators({ Atoll: loads }),
+      notes: [
+        `${entities} Zipf keys per type; ${shares.join(', ')}; the other commands overwrite a register`,
+        ...loads
+          .filter((one) => errorCount(one) > 0)
+          .map(({ errors }) => `failed: ${JSON.stringify(errors)}`),
+      ],
       plot: {
-        title: `Seconds to catch up after a network partition of ${partitionSeconds} s`,
+        title: `Seconds to catch up after a network partition of ${plan.partitionSeconds} s`,
         unit: 's',
-        bars: barsOf({ Atoll: values('seconds'), 'theoretical minimum': values('theoreticalSeconds') }),
+        bars: barsOf({ 'shared keys': shared.map(secondsOf), 'disjoint keys': disjoint.map(secondsOf) }),
       },
-      figures: { plan, perSecond, rounds },
+      figures: { plan, shared, disjoint },
     };
   },
 };
+
+const secondsOf = ({ seconds }: Healing): number => seconds;
+const p99Of = ({ unrelated }: Healing): number => unrelated.latencyMillis.p99;
+
+function failedWrites(rounds: readonly Healing[]): number {
+  return rounds.reduce((sum, { mixed, unrelated }) => sum + errorCount(mixed) + errorCount(unrelated), 0);
+}
+
+function rowOf(contender: string, rounds: readonly Healing[]): TableRow {
+  const slowest = (of: 'mixed' | 'unrelated'): string =>
+    Math.max(...rounds.map((round) => round[of].latencyMillis.max)).toFixed(0);
+  return {
+    contender,
+    cells: {
+      'caught up s': medianOf(rounds.map(secondsOf)).toFixed(1),
+      'unrelated writes': medianOf(rounds.map(({ unrelated }) => unrelated.count)).toFixed(0),
+      'p99 ms': medianOf(rounds.map(p99Of)).toFixed(0),
+      'max ms': slowest('unrelated'),
+      'other writes: max ms': slowest('mixed'),
+      failed: String(failedWrites(rounds)),
+    },
+  };
+}
+
+/** Compares each stream by itself, so that one entity whose events still wait delays the result. */
+async function secondsToCatchUp(regions: readonly RegionSettings[], secondsMax: number): Promise<number> {
+  const began = performance.now();
+  const pools = regions.map(({ postgresUrl }) => new pg.Pool({ connectionString: postgresUrl, max: 1 }));
+  const sample = async () => ({
+    cursors: await Promise.all(pools.map(appliedCursors)),
+    millis: performance.now() - began,
+  });
+  try {
+    const first = await sample();
+    for (const samples = [first]; performance.now() - began < secondsMax * 1000; await sleep(pollMillis)) {
+      const now = await sample();
+      const earlier = samples.findLast(({ millis }) => millis <= now.millis - lagMillisMax) ?? first;
+      const wanted = earlier.cursors.flatMap((cursors) => [...cursors]);
+      if (now.cursors.every((cursors) => wanted.every(([stream, seq]) => (cursors.get(stream) ?? 0) >= seq)))
+        return now.millis / 1000;
+      samples.push(now);
+    }
+    return Infinity;
+  } finally {
+    await Promise.all(pools.map((pool) => pool.end()));
+  }
+}
+
+/** By actor and shard. */
+async function appliedCursors(pool: pg.Pool): Promise<ReadonlyMap<string, number>> {
+  const { rows } = await pool.query<{ stream: string; applied: string }>(
+    `select a.name || ':' || c.shard as stream, c.applied from atoll.cursor c join atoll.actor a on a.id = c.actor`,
+  );
+  return new Map(rows.map(({ stream, applied }) => [stream, Number(applied)]));
+}
+
+/** Equal states have equal values and equal open conflicts. */
+async function digestOfEntities({ postgresUrl }: RegionSettings): Promise<string> {
+  const [row] = await query(
+    postgresUrl,
+    `select md5(string_agg(id || md5(state), '' order by type, id)) as digest
+       from atoll.entity where type in ('cart', 'document')`,
+  );
+  return String(row?.['digest']);
+}

@@ -70,8 +70,6 @@ export const soakBenchmark: Benchmark = {
       await whileAllRun(
         until('the feed has all changes', () => Promise.resolve(feed.notifications >= written)),
       );
-      for (const region of all)
-        await whileAllRun(until('all events are stable', () => keepsNoEvents(region)));
       const memory = await Promise.all(services.map((service) => service.liveMemory()));
       context.progress(`live heaps: ${memory.map(({ heapBytes }) => inMebibytes(heapBytes)).join(', ')} MiB`);
       return { written, memory };
@@ -148,11 +146,6 @@ function inMebibytes(bytes: number | undefined): string {
 
 async function residentText(service: Service): Promise<string> {
   return `${inMebibytes((await service.usage()).residentBytes)} MiB resident`;
-}
-
-async function keepsNoEvents({ http }: RegionSettings): Promise<boolean> {
-  const metrics = await (await fetch(`http://${http}/metrics`)).text();
-  return /^atoll_cache_unstable_bytes(\{.*\})? 0$/m.test(metrics);
 }
 
 async function totalOfCarts({ postgresUrl }: RegionSettings): Promise<number> {

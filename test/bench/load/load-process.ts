@@ -29,7 +29,6 @@ export function openLoadProcess(settings: LoadProcessSettings) {
   const { nextRank, nextBody } = documentLoad(documents);
   const { requests, close } = openRequests(settings, nextBody);
   let turn = 0;
-  let stop = new AbortController();
 
   const ranksOf = (keys: NonNullable<RequestLoad['keys']>, length: number): readonly number[] => {
     if (keys === 'zipf') return Array.from({ length }, nextRank);
@@ -47,15 +46,11 @@ export function openLoadProcess(settings: LoadProcessSettings) {
         const ids = ranksOf(keys, length).map(documentId) as [string, ...string[]];
         return requests[request]({ ids, url });
       };
-      stop = new AbortController();
-      const result = await generateLoad(load, send, stop.signal);
+      const result = await generateLoad(load, send);
       if (!allowsErrors && errorCount(result) > 0)
         throw new Error(`"${request}" failed: ${JSON.stringify(result.errors)}`);
       return result;
     },
-
-    /** Ends `run` early. */
-    stop: () => Promise.resolve(stop.abort()),
 
     close: () => Promise.resolve(close()),
   });

@@ -1,9 +1,10 @@
-import { Agent, request as sendHttp } from 'node:http';
+import { Agent } from 'node:http';
 import { AtollError, connectAtoll } from '@atoll/client';
 import { GrpcTestClient } from '../../api/grpc-client.js';
 import type schema from '../region/entity-types.js';
 import { openBatchRpc } from './batch-rpc.js';
 import type { Outcome } from './generator.js';
+import { sendHttp } from './http-request.js';
 import { customerOf, pageOrders } from './orders.js';
 
 export interface RequestSettings {
@@ -48,21 +49,10 @@ export function openRequests({ region, http, grpc, documents }: RequestSettings,
   });
   const anyCustomer = () => ({ customer: customerOf(Math.floor(Math.random() * documents), documents) });
 
-  /** Reads only the status: parsing the responses would take CPU time from the contenders. */
-  const call = (url: string, body?: object, operations = 1): Promise<Outcome> =>
-    new Promise((resolve, reject) => {
-      const text = body === undefined ? undefined : JSON.stringify(body);
-      const method = text === undefined ? 'GET' : 'POST';
-      const headers =
-        text === undefined
-          ? {}
-          : { 'content-type': 'application/json', 'content-length': Buffer.byteLength(text) };
-      const request = sendHttp(url, { method, agent, headers }, (response) => {
-        const error = response.statusCode === 200 ? undefined : `HTTP status ${response.statusCode}`;
-        response.resume().once('end', () => resolve(outcomeOfAll(operations, error)));
-      });
-      request.once('error', reject).end(text);
-    });
+  const call = async (url: string, body?: object, operations = 1): Promise<Outcome> => {
+    const status = await sendHttp(agent, url, { method: body === undefined ? 'GET' : 'POST', body });
+    return outcomeOfAll(operations, status === 200 ? undefined : `HTTP status ${status}`);
+  };
 
   // The client library gets a new session for each request, as in a service.
   const requests = {

@@ -10,7 +10,7 @@ const orderFields = {
   placedAt: lastWriterWins(z.number()),
 };
 
-/** `document` is what most benchmarks write to. The orders are for `indexes`, and the carts for `soak`. */
+/** `document` is what most benchmarks write to. The orders are for `indexes`, and the carts for `soak` and `catch-up`. */
 const schema = defineAtoll({
   entities: {
     document: entity({ fields: { body: lastWriterWins(bodies) } }),

@@ -6,8 +6,9 @@ import {
   type ShardCommit,
 } from '@atoll/engine/ports/event-log.js';
 import {
+  allCarts,
   cart,
-  conflictRow,
+  conflictedRow,
   cursorRow,
   entityRow,
   longLeaseMillis,
@@ -30,11 +31,10 @@ function rowsOfEachKind(log: EventLog, seq = 1): Partial<ShardCommit> {
     lastSeq: seq,
     hybridFloorMillis: 1_000 * seq,
     events: [storedEvent({ dot, entity: cart('1') }), storedEvent({ dot: remoteDot, entity: cart('2') })],
-    entities: [entityRow(cart('1'))],
+    entities: [conflictedRow(cart('1'))],
     cursors: [cursorRow(dot.actor, seq), cursorRow(otherActor, seq, seq - 1)],
     mutations: [mutationRow(dot)],
     unapplied: [{ dot: remoteDot, entity: cart('2'), state: 'pending', waitsFor: { actor: 'ap~x', seq: 9 } }],
-    conflicts: [conflictRow(`conflict-${seq}`)],
   };
 }
 
@@ -51,7 +51,7 @@ async function countRows(log: EventLog): Promise<Record<string, number>> {
     cursors: image.cursors.length,
     mutations: prepared.mutations.length,
     unapplied: image.unapplied.length,
-    conflicts: (await log.conflicts({ limit: 10 })).length,
+    conflicts: (await log.entitiesWithConflicts(allCarts)).length,
     floor: image.hybridFloorMillis,
   };
 }

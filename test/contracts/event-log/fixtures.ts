@@ -1,17 +1,10 @@
 import { createHash } from 'node:crypto';
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
-import type { Resolutions } from '@atoll/core/conflicts/resolutions.js';
 import { encodeEvent } from '@atoll/core/events/event-codec.js';
 import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js';
+import type { OpenRange } from '@atoll/engine/ports/conflicts.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
-import type {
-  ConflictRow,
-  CursorRow,
-  EventLog,
-  Fence,
-  MutationRow,
-  ShardCommit,
-} from '@atoll/engine/ports/event-log.js';
+import type { CursorRow, EventLog, Fence, MutationRow, ShardCommit } from '@atoll/engine/ports/event-log.js';
 
 /** A region of the implementation under test. */
 export interface EventLogRegion {
@@ -37,7 +30,11 @@ export function cart(id: string): EntityRef {
 
 /** A valid encoded event. `padding` sets its size. */
 export function storedEvent(
-  given: Pick<Event, 'dot' | 'entity'> & { readonly shard?: number; readonly padding?: string },
+  given: Pick<Event, 'dot' | 'entity'> & {
+    readonly shard?: number;
+    readonly padding?: string;
+    readonly hasMet?: boolean;
+  },
 ): StoredEvent {
   const { dot, entity, shard = 0, padding = '' } = given;
   const event: Event = {
@@ -51,6 +48,9 @@ export function storedEvent(
     context: new Map(),
     time: { wallMillis: 1_700_000_000_000, counter: dot.seq, actor: dot.actor },
     mutation: { id: `m-${dot.actor}-${shard}-${dot.seq}`, digest: 'digest' },
+    ...(given.hasMet && {
+      met: [{ field: 'note', path: [], kept: [], lost: [{ actor: otherActor, seq: 1 }] }],
+    }),
   };
   const bytes = new TextEncoder().encode(encodeEvent(event));
   return { event, bytes, hash: hashOf(bytes) };
@@ -82,27 +82,14 @@ export function mutationRow(dot: Dot, changes: Partial<MutationRow> = {}): Mutat
   };
 }
 
-/** The resolutions of a conflict about a whole field. */
-export function resolutionBy(dot: Dot | null): Resolutions {
-  return new Map([['', dot && { dot, contextSize: dot.seq }]]);
+export function conflictedRow(
+  entity: EntityRef,
+  counts: Readonly<Record<string, number>> = { note: 1 },
+): EntityRow {
+  return { ...entityRow(entity), conflicts: JSON.stringify(counts) };
 }
 
-export function conflictRow(id: string, changes: Partial<ConflictRow> = {}): ConflictRow {
-  return {
-    id,
-    shard: 0,
-    entity: cart('1'),
-    field: 'note',
-    policy: 'last-writer-wins',
-    low: { actor: 'eu~a', seq: 1 },
-    high: { actor: otherActor, seq: 2 },
-    lowChange: { value: 'low', counter: 1.5 },
-    highChange: ['high', null, true],
-    resolutions: resolutionBy(null),
-    detectedMillis: 1_700_000_000_123,
-    ...changes,
-  };
-}
+export const allCarts: OpenRange = { type: 'cart', from: '', limit: 100, needsDecision: false };
 
 /** A commit to shard 0 without rows, except for `changes`. */
 export function part(fence: Fence, changes: Partial<ShardCommit> = {}): ShardCommit {
@@ -117,9 +104,6 @@ export function part(fence: Fence, changes: Partial<ShardCommit> = {}): ShardCom
     mutations: [],
     unapplied: [],
     newlyApplied: [],
-    conflicts: [],
-    withdrawnConflicts: [],
-    resolvedConflicts: [],
     discarded: [],
     discardedMutations: [],
     receivedKeys: [],

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import type { StoredEvent } from '@atoll/core/events/event.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import { undecidedReason, type EventLog, type StateRow } from '@atoll/engine/ports/event-log.js';
+import type { EventRow } from '@atoll/engine/ports/verification.js';
 import {
   cart,
   cursorRow,
@@ -69,7 +69,7 @@ export function readsContract(opened: Opened): void {
     );
   });
 
-  test('returns the events of an entity above a version vector, by actor and sequence number', async () => {
+  test('returns the events of entities in the order of their ranges, up to the limits', async () => {
     const { log } = opened();
     const writer = await Writer.of(log);
     const dots = ['us~b', 'eu~a', 'us~b', 'us~B', 'eu~a', 'us~b'].map((actor, index) => ({
@@ -79,24 +79,24 @@ export function readsContract(opened: Opened): void {
     const mine = dots.map((dot) => storedEvent({ dot, entity: cart('1') }));
     const others = dots.map((dot) => storedEvent({ dot: { ...dot, seq: dot.seq + 10 }, entity: cart('11') }));
     await writer.write({ events: [...mine, ...others] });
-    const eventsAbove = async (above: readonly (readonly [string, number])[]): Promise<readonly string[]> =>
-      (await log.entityEvents(cart('1'), 0, new Map(above))).map(
-        ({ event: { dot } }) => `${dot.actor}:${dot.seq}`,
+    const all = { entity: cart('1'), shard: 0, actor: 'us~b', from: 1, to: 99, limit: Infinity };
+    const ranges = [
+      { ...all, from: 2 },
+      { ...all, entity: cart('11'), actor: 'eu~a', limit: 1 },
+      { ...all, to: 3 },
+      { ...all, actor: 'ap~unknown' },
+      { ...all, entity: { type: 'other', id: '1' } },
+      { ...all, shard: 1 },
+      { ...all, actor: 'us~B' },
+    ];
+    const read = async (limit: number, bytesMax: number): Promise<readonly string[]> =>
+      (await log.entityEventRows(ranges, { limit, bytesMax })).map(
+        ({ range, dot }) => `${range} ${dot.actor}:${dot.seq}`,
       );
-    expect(await eventsAbove([])).toEqual(['eu~a:2', 'eu~a:5', 'us~B:4', 'us~b:1', 'us~b:3', 'us~b:6']);
-    expect(
-      await eventsAbove([
-        ['eu~a', 5],
-        ['us~b', 1],
-        ['ap~c', 7],
-      ]),
-    ).toEqual(['us~B:4', 'us~b:3', 'us~b:6']);
-    const firstOfEach = await log.entityEvents(cart('1'), 0, new Map([['us~b', 1]]), 1);
-    expect(firstOfEach.map(({ event: { dot } }) => `${dot.actor}:${dot.seq}`)).toEqual([
-      ...['eu~a:2', 'us~B:4', 'us~b:3'],
-    ]);
-    expect(await log.entityEvents({ type: 'other', id: '1' }, 0, new Map())).toEqual([]);
-    expect(await log.entityEvents(cart('1'), 1, new Map())).toEqual([]);
+    const expected = ['0 us~b:3', '0 us~b:6', '1 eu~a:12', '2 us~b:1', '2 us~b:3', '6 us~B:4'];
+    expect(await read(99, 1e6)).toEqual(expected);
+    expect(await read(4, 1e6)).toEqual(expected.slice(0, 4));
+    expect(await read(99, 1)).toEqual(expected.slice(0, 1));
   });
 
   test('leaves discarded and undecided events out of the events of an entity, but not out of its history', async () => {
@@ -116,8 +116,10 @@ export function readsContract(opened: Opened): void {
       ],
     });
     await (await Writer.of(log, 1)).write({ discarded: [discardedAt(3)] });
-    const seqs = async (limit?: number): Promise<readonly number[]> =>
-      (await log.entityEvents(entity, 0, new Map(), limit)).map(({ event }) => event.dot.seq);
+    const seqs = async (limit = 9): Promise<readonly number[]> => {
+      const range = { entity, shard: 0, actor: otherActor, from: 1, to: 9, limit };
+      return (await log.entityEventRows([range], { limit, bytesMax: 1e6 })).map(({ dot }) => dot.seq);
+    };
     expect([await seqs(), await seqs(2)]).toEqual([
       [3, 4, 5],
       [3, 4],
@@ -154,8 +156,8 @@ export function readsContract(opened: Opened): void {
     await writer.write({ events: events.slice(0, 3) });
     await writer.write({ events: [storedEvent({ dot: { actor: 'us~b', seq: 9 }, entity: cart('2') })] });
     await writer.write({ events: events.slice(3) });
-    const namesOf = (page: readonly StoredEvent[]): readonly string[] =>
-      page.map(({ event: { dot } }) => `${dot.actor}:${dot.seq}`);
+    const namesOf = (page: readonly EventRow[]): readonly string[] =>
+      page.map(({ dot }) => `${dot.actor}:${dot.seq}`);
     expect(namesOf(await log.entityHistory(cart('1'), 0, { limit: 100 }))).toEqual([
       ...['eu~a:3', 'eu~a:2', 'us~b:8', 'eu~a:1', 'us~b:7'],
     ]);

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { dotKey } from '@atoll/core/clocks/dot.js';
-import { undecidedReason, type EventLog } from '@atoll/engine/ports/event-log.js';
+import type { EventLog } from '@atoll/engine/ports/event-log.js';
+import { storedEventsOf } from '@atoll/simulation/stored-events.js';
 import { cart, cursorRow, entityRow, otherActor, storedEvent, Writer } from './fixtures.js';
 
 type Opened = () => { readonly log: EventLog; readonly other: EventLog };
@@ -19,7 +19,7 @@ export function verificationContract(opened: Opened): void {
   test('reads events after a gap, and restores a missing and a damaged one', async () => {
     const { log } = opened();
     const eventAt = (seq: number, id = '1') =>
-      storedEvent({ dot: { actor: otherActor, seq }, entity: cart(id) });
+      storedEvent({ dot: { actor: otherActor, seq }, entity: cart(id), hasMet: seq === 2 });
     const events = [eventAt(1, 'wrong'), eventAt(3)];
     await (await Writer.of(log)).write({ events, cursors: [cursorRow(otherActor, 3)] });
     const range = { shard: 0, actor: otherActor, from: 1, limit: 10, bytesMax: 100_000 };
@@ -27,8 +27,9 @@ export function verificationContract(opened: Opened): void {
     for (const seq of [2, 1]) await log.restoreEvent(eventAt(seq));
     const hashes = [1, 2, 3].map((seq) => eventAt(seq).hash);
     expect((await log.eventRows(range)).map(({ hash }) => hash)).toEqual(hashes);
-    expect((await log.entityEvents(cart('1'), 0, new Map())).map(({ hash }) => hash)).toEqual(hashes);
-    expect(await log.entityEvents(cart('wrong'), 0, new Map())).toEqual([]);
+    expect((await log.eventRows(range)).map(({ hasMet }) => hasMet)).toEqual([false, true, false]);
+    expect(await storedEventsOf(log, cart('1'), 0)).toHaveLength(3);
+    expect(await storedEventsOf(log, cart('wrong'), 0)).toEqual([]);
   });
 
   test('returns bytes that are no event only as a row, and fails other reads with a code', async () => {
@@ -39,34 +40,6 @@ export function verificationContract(opened: Opened): void {
     const range = { shard: 0, actor: otherActor, from: 1, limit: 1, bytesMax: 1 };
     expect(await log.eventRows(range)).toMatchObject([{ bytes: Buffer.from('damaged') }]);
     await expect(log.range(range)).rejects.toMatchObject({ code: 'internal' });
-  });
-
-  test('reads the events of several entities above their vectors, without undecided and discarded ones', async () => {
-    const { log } = opened();
-    const ids = ['1', '2', '1', '2', '1', '2', '3'];
-    const dotAt = (seq: number) => ({ actor: otherActor, seq });
-    await (
-      await Writer.of(log)
-    ).write({
-      events: [
-        ...ids.map((id, at) => storedEvent({ dot: dotAt(at + 1), entity: cart(id) })),
-        storedEvent({ dot: { actor: 'ap~c', seq: 1 }, entity: cart('1') }),
-      ],
-      discarded: [{ dot: dotAt(4), entity: cart('2'), epoch: '1.1', mutationId: 'm' }],
-      unapplied: [{ dot: dotAt(6), entity: cart('2'), state: 'pending', reason: undecidedReason }],
-    });
-    const wanted = [
-      { entity: cart('2'), shard: 0, above: new Map([['ap~c', 9]]) },
-      { entity: cart('1'), shard: 0, above: new Map([[otherActor, 1]]) },
-      { entity: cart('3'), shard: 1, above: new Map() },
-    ];
-    const read = async (limit: number, bytesMax: number) =>
-      (await log.entityEventRows(wanted, { limit, bytesMax }))
-        .map(({ entity, dot }) => `${entity.id} ${dotKey(dot)}`)
-        .sort();
-    expect(await read(10, 100_000)).toEqual(['1 ap~c:1', '1 us~other:3', '1 us~other:5', '2 us~other:2']);
-    expect(await read(3, 100_000)).toHaveLength(3);
-    expect(await read(10, 1)).toHaveLength(1);
   });
 
   test('replaces row and base snapshot only at the expected fence and base snapshot, and deletes the checkpoint', async () => {

@@ -99,7 +99,7 @@ it(
       expect(found['atoll.entity']).toEqual(
         wordsOf(['us', 'eu']).filter((word) => !/note|own_eu/.test(word)),
       );
-      expect(Object.keys(found)).toEqual(expect.arrayContaining(['atoll.conflict', 'atoll.event_view']));
+      expect(Object.keys(found)).toContain('atoll.event_view');
     }
 
     await harness.cut('ap');

@@ -1,5 +1,5 @@
 import { assert } from '@atoll/core/encoding/assert.js';
-import { dotKey, formatDot, regionOf, type Dot } from '@atoll/core/clocks/dot.js';
+import { dotKey, formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import {
   covers,
   decodeVector,
@@ -9,22 +9,23 @@ import {
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
-import type { Json } from '@atoll/core/encoding/json.js';
-import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
-import { conflictKeyText } from '@atoll/core/conflicts/conflicts.js';
+import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
+import { everyField, openConflicts } from '@atoll/core/conflicts/conflicts.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { decodeEntity, type EntityState, entityValue } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { withDescriptions } from '@atoll/core/entity/known-types.js';
+import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import { balanceOf, regionsWithEscrow, type Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
 import { lastCompactedVector } from '@atoll/engine/ports/retention-log.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { conflictsByDefinition } from '@atoll/test/properties/entity-definition.js';
 import { findSeq, type MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { typesOfRelease, type Release } from '../world/entity-types.js';
 
@@ -41,6 +42,7 @@ export function check(condition: boolean, sentence: string): asserts condition {
 export class CommitChecks {
   private readonly hashes = new Map<string, string>();
   private readonly valuesBySeen = new Map<string, string>();
+  private readonly conflictsBySeen = new Map<string, string>();
 
   check(database: MemoryDatabase, part: ShardCommit): void {
     const { region } = database.identity;
@@ -75,6 +77,7 @@ export class CommitChecks {
       if (!type) continue;
       const state = decodeEntity(type, parseJson(row.state) as Json);
       checkBounds(`${name} in ${region}`, type, state);
+      checkConflictCounts(`${name} in ${region}`, row, type, state);
       // The fields that all releases declare alike.
       const value = canonicalText(
         [...type.fields].map(([field, { policy }]) =>
@@ -85,7 +88,28 @@ export class CommitChecks {
       const known = this.valuesBySeen.get(key) ?? value;
       check(known === value, `INV-4: equal seen, different values: ${key}: ${known} and ${value}`);
       this.valuesBySeen.set(key, value);
+      // Not at `*`: whether an update adds something there also depends on the field that releases dispute.
+      const conflicts = JSON.stringify(openConflicts(type, state, [...type.fields.keys()]));
+      const first = getOrPut(this.conflictsBySeen, key, () => conflicts);
+      check(first === conflicts, `INV-7: equal seen, different conflicts: ${key}: ${first} and ${conflicts}`);
     }
+  }
+}
+
+/** The row counts the open conflicts of its state, in each field of this type. */
+export function checkConflictCounts(
+  name: string,
+  row: EntityRow,
+  type: EntityType,
+  state: EntityState,
+): void {
+  const counts = parseJson(row.conflicts ?? '{}') as JsonObject;
+  for (const field of [everyField, ...type.fields.keys()]) {
+    const { length } = openConflicts(type, state, [field]);
+    check(
+      length === (counts[field] ?? 0),
+      `§4: ${name} has ${length} conflicts in ${field}, and its row says ${row.conflicts}`,
+    );
   }
 }
 
@@ -127,11 +151,22 @@ function cursorsOf({ shards }: MemoryDatabase): string {
   return streams.sort().join(', ');
 }
 
-/** The entities of clients, as the last release reads them. */
-export function storedEntities(database: MemoryDatabase) {
-  const types = withDescriptions(typesOfRelease.second, [...database.types.values()]);
-  return [...database.entities.values()].flatMap(({ entity, shard, state }) => {
-    const type = types.get(entity.type);
+/** Combining the descriptions again for each compaction would take 8% of the run time. */
+const combinedTypes = new WeakMap<TypeDescription, EntityType | undefined>();
+
+function typeOf(database: MemoryDatabase, name: string): EntityType | undefined {
+  const description = database.types.get(name);
+  if (!description) return typesOfRelease.second.get(name);
+  if (!combinedTypes.has(description))
+    combinedTypes.set(description, withDescriptions(typesOfRelease.second, [description]).get(name));
+  return combinedTypes.get(description);
+}
+
+/** The entities of clients, as the last release reads them. @param entities default: all */
+export function storedEntities(database: MemoryDatabase, entities?: readonly EntityRef[]) {
+  const rows = entities?.flatMap((entity) => database.entities.get(entityKey(entity)) ?? []);
+  return (rows ?? [...database.entities.values()]).flatMap(({ entity, shard, state }) => {
+    const type = typeOf(database, entity.type);
     return type ? [{ entity, shard, type, state: decodeEntity(type, parseJson(state) as Json) }] : [];
   });
 }
@@ -144,12 +179,8 @@ export function whyOutdated(databases: readonly MemoryDatabase[]): string | unde
   return undefined;
 }
 
-/**
- * Checks that the states and conflicts of each region are those of a fresh replay of the log (INV-1, INV-4, INV-6, INV-7).
- *
- * @param mayMissConflicts an event may have returned after the compaction of concurrent ones (PROTOCOL §16)
- */
-export function checkConverged(databases: readonly MemoryDatabase[], mayMissConflicts = false): void {
+/** Checks that the states of each region are those of a fresh replay of the log (INV-1, INV-4, INV-6). */
+export function checkConverged(databases: readonly MemoryDatabase[]): void {
   const [first] = databases;
   check(first !== undefined && whyNotQuiet(databases) === undefined, 'the regions store the same events');
   const replayed = replay(first);
@@ -160,25 +191,15 @@ export function checkConverged(databases: readonly MemoryDatabase[], mayMissConf
       `INV-11: ${region} has discarded other events than ${first.identity.region}`,
     );
     const stored = new Map(storedEntities(database).map((one) => [entityKey(one.entity), one]));
-    for (const [key, { events, value }] of replayed.entities) {
+    for (const [key, { events, value }] of replayed) {
       const found = stored.get(key);
       check(found !== undefined, `INV-1: ${key} has no state in ${region}`);
       checkClosed(`${key} in ${region}`, found.state.seen, events);
       const shown = canonicalText(entityValue(found.type, found.state) ?? null);
       check(shown === value, `INV-4: ${key} is ${shown} in ${region}, and its log gives ${value}`);
     }
-    const conflicts = [...database.conflicts.values()].map(({ id, resolutions }) =>
-      conflictText(id, resolvedBy(resolutions)),
-    );
-    const required = mayMissConflicts ? [] : [...replayed.conflicts];
-    const other =
-      conflicts.find((one) => !replayed.conflicts.has(one)) ??
-      required.find(([one]) => !conflicts.includes(one))?.join(' of ');
-    check(other === undefined, `INV-7: the conflicts of ${region} differ from those of its log: ${other}`);
   }
 }
-
-const conflictText = (id: string, by: Dot | null | undefined): string => `${id} ${by ? dotKey(by) : 'open'}`;
 
 function discardedIn({ shards }: MemoryDatabase): string {
   return JSON.stringify(shards.map(({ discarded }) => [...discarded.keys()].sort()));
@@ -215,29 +236,21 @@ export function withoutErased(events: readonly Event[]): readonly Event[] {
 }
 
 function replay(database: MemoryDatabase) {
-  const types = withDescriptions(typesOfRelease.second, [...database.types.values()]);
   const entities = new Map<string, { readonly events: readonly Event[]; readonly value: string }>();
-  /** By `conflictText`: where the conflict is. */
-  const conflicts = new Map<string, string>();
-  for (const [shard, { histories, discarded }] of database.shards.entries())
+  for (const { histories, discarded } of database.shards)
     for (const [key, records] of histories) {
       const events = records
         .filter((record) => !discarded.has(dotKey(record)))
         .map(({ bytes }) => readEvent(bytes));
       const entity = events[0]?.entity;
-      const type = entity && types.get(entity.type);
+      const type = entity && typeOf(database, entity.type);
       if (!entity || !type) continue;
       entities.set(key, {
         events,
         value: canonicalText(entityValue(type, rebuildFromLog(type, withoutErased(events))) ?? null),
       });
-      for (const { field, low, high, resolvedBy: by } of conflictsByDefinition(type, withoutErased(events))) {
-        const text = conflictKeyText({ entity, field, low, high }, shard);
-        const id = testHashing.sha256Hex(testHashing.utf8(text)).slice(0, 32);
-        conflicts.set(conflictText(id, by), `${key} ${field} ${dotKey(low)} ${dotKey(high)}`);
-      }
     }
-  return { entities, conflicts };
+  return entities;
 }
 
 export function seenOf(state: string): VersionVector {

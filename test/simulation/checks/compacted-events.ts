@@ -1,18 +1,16 @@
 import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
-import { resolvedBy } from '@atoll/core/conflicts/resolutions.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { entityKey } from '@atoll/core/events/event.js';
-import type { ConflictRow, DiscardedRow } from '@atoll/engine/ports/event-log.js';
+import type { DiscardedRow } from '@atoll/engine/ports/event-log.js';
 import { lastCompactedVector } from '@atoll/engine/ports/retention-log.js';
 import { findSeq, type EventRecord, type MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { check, storedEntities } from './commit-checks.js';
+import { check } from './commit-checks.js';
 
 /** What retention has compacted from a database. The checks need the whole log. */
 interface Compacted {
   /** By `formatDot`. */
   readonly events: Map<string, CompactedEvent>;
-  readonly conflicts: Map<string, ConflictRow>;
 }
 
 interface CompactedEvent {
@@ -23,7 +21,7 @@ interface CompactedEvent {
 
 /** It is a further table, which no region reads. So snapshots and copies of the database have it too. */
 export function compactedFrom(database: MemoryDatabase & { compacted?: Compacted }): Compacted {
-  return (database.compacted ??= { events: new Map(), conflicts: new Map() });
+  return (database.compacted ??= { events: new Map() });
 }
 
 /** Runs a compaction, which takes effect before it returns, and remembers what it removes. */
@@ -35,7 +33,6 @@ export function recordCompaction<T>(
   const table = database.shard(shard);
   const records = [...table.events.values()].flat();
   const discarded = new Map(table.discarded);
-  const conflicts = [...database.conflicts.values()];
   const result = compaction();
   const compacted = compactedFrom(database);
   const events = records.filter(({ actor, seq }) => !findSeq(table.events.get(actor) ?? [], seq).found);
@@ -45,14 +42,12 @@ export function recordCompaction<T>(
       record,
       discarded: discarded.get(dotKey(record)),
     });
-  for (const conflict of conflicts)
-    if (!database.conflicts.has(conflict.id)) compacted.conflicts.set(conflict.id, conflict);
   return { result, events };
 }
 
 /** The database as it would be without compactions. */
 export function withCompacted(database: MemoryDatabase): MemoryDatabase {
-  const { events, conflicts } = compactedFrom(database);
+  const { events } = compactedFrom(database);
   if (events.size === 0) return database;
   const whole = database.copy();
   for (const [name, { shard, record, discarded }] of events) {
@@ -65,14 +60,6 @@ export function withCompacted(database: MemoryDatabase): MemoryDatabase {
     stream.splice(at, 0, record);
     getOrPut(table.histories, entityKey(record.entity), () => []).push(record);
     if (discarded) table.discarded.set(dotKey(record), discarded);
-  }
-  const states = new Map(storedEntities(whole).map(({ entity, state }) => [entityKey(entity), state]));
-  for (const [id, conflict] of conflicts) {
-    check(resolvedBy(conflict.resolutions) !== null, `§16: the open conflict ${id} was deleted`);
-    // A later erasure would have withdrawn it.
-    const erased = states.get(entityKey(conflict.entity))?.erased;
-    if (erased && includes(erased.events, conflict.low)) continue;
-    if (!whole.conflicts.has(id)) whole.conflicts.set(id, conflict);
   }
   return whole;
 }

@@ -27,7 +27,7 @@ export function whyNotErased(databases: readonly MemoryDatabase[]): string | und
 }
 
 /** What clients and browsers write into registers, maps and sets: each is written by one command. */
-const uniqueValue = /"(\d+\.\d+\/\d+|(?:ada|bob)\d+)"/g;
+const uniqueValue = /"(\d+\.\d+\/\d+|(?:ada|bob|raced)\d+)"/g;
 
 /**
  * PROTOCOL §17: after all erasures of an entity are completed, each has its audit entry, and no table has an erased event or value.
@@ -54,9 +54,8 @@ export function checkErased(database: MemoryDatabase, entity: EntityRef): boolea
     JSON.stringify(rows).replaceAll('\\"', '"').match(uniqueValue) ?? [];
   const left = withoutErased(events);
   const allowed = new Set(valuesIn(left));
-  const conflicts = [...database.conflicts.values()].filter((one) => entityKey(one.entity) === key);
   const { entities, baseSnapshots, checkpoints } = database;
-  for (const value of valuesIn([entities.get(key), baseSnapshots.get(key), checkpoints.get(key), conflicts]))
+  for (const value of valuesIn([entities.get(key), baseSnapshots.get(key), checkpoints.get(key)]))
     check(allowed.has(value), `${name} still has the erased value ${value} of ${key}`);
   return events.some(
     (event) =>

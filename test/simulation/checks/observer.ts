@@ -16,6 +16,7 @@ import type { ObservedWorld } from './observed-world.js';
 import { CausalOracle } from './causal-oracle.js';
 import { BrokenInvariant, CommitChecks, readEvent, seenOf } from './commit-checks.js';
 import { compactedFrom, withCompacted } from './compacted-events.js';
+import { checkSidesStored } from './conflict-checks.js';
 import { checkGroups } from './group-checks.js';
 import { GuaranteeChecks, type CheckedRead } from './guarantee-checks.js';
 import { checkLoss, RetentionChecks, type Compaction } from './retention-checks.js';
@@ -99,6 +100,7 @@ export class Observer {
 
   eventsCompacted(memory: MemoryDatabase, compaction: Compaction): void {
     this.check(() => this.retention.checkCompaction(memory, compaction));
+    this.check(() => checkSidesStored(this.world, memory, compaction.entities));
   }
 
   lossRecorded(memory: MemoryDatabase, reason: string): void {

@@ -10,14 +10,7 @@ const entities = sized({ short: 10_000, full: 100_000 });
 const wait = { maxWaitMillis: 30_000 };
 /** Allowed for the headers and the signature of each request and response. */
 const frameBytes = 200;
-const reads = [
-  'entityRows',
-  'hasRows',
-  'baseSnapshots',
-  'eventRows',
-  'entityEventRows',
-  'entityEvents',
-] as const;
+const reads = ['entityRows', 'hasRows', 'baseSnapshots', 'eventRows', 'entityEventRows'] as const;
 
 /** What regions send to each other and read from their databases. */
 class Meter {

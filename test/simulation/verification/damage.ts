@@ -67,6 +67,10 @@ export const damages = {
     plant: (victim) =>
       changeRow(victim, ({ value }) => ({ value: value!.replace(`"${victim.field}":`, '$&9') })),
   },
+  'conflict counts changed': {
+    cause: 'row',
+    plant: (victim) => changeRow(victim, () => ({ conflicts: '{"*":9}' })),
+  },
   'row unreadable': {
     cause: 'row',
     plant: (victim) => changeRow(victim, ({ state }) => ({ state: state.slice(1) })),

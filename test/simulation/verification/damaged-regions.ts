@@ -39,6 +39,7 @@ const anyDamage: readonly Omit<Planned, 'entity'>[] = [
   { kind: 'state changed' },
   { kind: 'version raised' },
   { kind: 'value changed' },
+  { kind: 'conflict counts changed' },
   { kind: 'row unreadable' },
   { kind: 'row deleted' },
   { kind: 'earlier row' },
@@ -329,7 +330,10 @@ function partsOf(
   const row = entities.get(key);
   const events = shards.flatMap(({ histories }) => histories.get(key) ?? []);
   return new Map([
-    [`the row of ${key}`, row ? `${row.value} ${equalPartOf(row.state)}` : 'none'],
+    [
+      `the row of ${key}`,
+      row ? `${row.value} ${row.conflicts} ${row.needsDecision} ${equalPartOf(row.state)}` : 'none',
+    ],
     [`the base snapshot of ${key} of ${identity.region}`, baseSnapshots.get(key)?.state ?? 'none'],
     [
       `the log of ${key} of ${identity.region}`,
@@ -344,11 +348,6 @@ function partsOf(
 /** INV-4. */
 function equalPartOf(state: string): string {
   if (!state.startsWith('{')) return state;
-  const {
-    conflicts: _conflicts,
-    finalResolvers: _finalResolvers,
-    dependencies: _dependencies,
-    ...equal
-  } = parseJson(state) as JsonObject;
+  const { dependencies: _dependencies, ...equal } = parseJson(state) as JsonObject;
   return canonicalText(equal);
 }

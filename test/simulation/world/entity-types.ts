@@ -44,6 +44,17 @@ const element: Draw = (random) => ({
   element: random.pick(elements),
 });
 const increment: Draw = (random) => ({ op: 'increment', by: random.between(1, 9) });
+const toggle: Draw = (random) => ({ op: random.chance(0.5) ? 'enable' : 'disable' });
+
+/** Changes the value at a key of a map, or removes the key. */
+const atKey =
+  (inner: Draw): Draw =>
+  (random, unique) => {
+    const key = random.pick(['left', 'left', 'right']);
+    return random.chance(0.8)
+      ? { op: 'at', key, then: inner(random, unique) as Json }
+      : { op: 'remove', key };
+  };
 
 const simRegions = ['eu', 'us', 'ap'];
 
@@ -109,6 +120,8 @@ const fieldsByType: Readonly<
             : { op: 'remove', key: random.pick(elements) },
       },
       coupon: { policy: lastWriterWins(), draw: set },
+      labels: { policy: addWinsMap(lastWriterWins()), draw: atKey(set) },
+      gifts: { policy: addWinsMap(flag({ concurrent: 'disable-wins' })), draw: atKey(toggle) },
     },
   },
   profile: {
@@ -118,20 +131,18 @@ const fieldsByType: Readonly<
       name: { policy: lastWriterWins(), draw: set },
       tags: { policy: addWinsSet(), draw: element },
       blocked: { policy: removeWinsSet(), draw: element },
+      links: { policy: addWinsMap(lastWriterWins()), draw: atKey(set) },
+      listed: { policy: flag({ concurrent: 'disable-wins' }), draw: toggle },
     },
   },
   slot: {
     onDelete: 'update-wins',
     fields: {
       owner: { policy: multiValue(), draw: set },
-      open: {
-        policy: flag({ concurrent: 'enable-wins' }),
-        draw: (random) => ({ op: random.chance(0.5) ? 'enable' : 'disable' }),
-      },
-      muted: {
-        policy: flag({ concurrent: 'disable-wins' }),
-        draw: (random) => ({ op: random.chance(0.5) ? 'enable' : 'disable' }),
-      },
+      shifts: { policy: addWinsMap(multiValue()), draw: atKey(set) },
+      guests: { policy: removeWinsSet(), draw: element },
+      open: { policy: flag({ concurrent: 'enable-wins' }), draw: toggle },
+      muted: { policy: flag({ concurrent: 'disable-wins' }), draw: toggle },
     },
   },
   viewing: {
@@ -221,7 +232,7 @@ export const addedField = 'extra';
 export const releases = ['first', 'second', 'rival'] as const;
 export type Release = (typeof releases)[number];
 
-/** The policy of `second` can read the changes of a remove-wins set. Events of a multi-value register name unread values. */
+/** The policy of `second` can read the changes of a remove-wins set. It has no conflicts, unlike these policies. */
 const rivalFields = new Map<string, SimField>([
   ['cart', { policy: removeWinsSet(), draw: element }],
   ['viewing', { policy: removeWinsSet(), draw: element }],
@@ -318,11 +329,11 @@ export function drawOperations(
   });
 }
 
-/** Draws an operation on the field that a later release adds. */
-export function drawAddedOperation(
-  { type, release }: { readonly type: string; readonly release: Release },
+/** Draws an operation on one field. */
+export function drawFieldOperation(
+  { type, release, field }: { readonly type: string; readonly release: Release; readonly field: string },
   random: SeededRandom,
   unique: string,
 ): FieldOperation {
-  return { ...fieldsOf(type, release)[addedField]!.draw!(random, unique), field: addedField };
+  return { ...fieldsOf(type, release)[field]!.draw!(random, unique), field };
 }

@@ -58,7 +58,8 @@ export class LyingRegion {
     const last = events.at(-1);
     if (!last || regionOf(actor) === this.region || this.random.chance(0.5)) return { events, proof };
     this.world.tally('forged event');
-    if (this.random.chance(0.5)) return { events: [...events.slice(0, -1), deletion(last)], proof };
+    const forge = this.random.pick([deletion, withFalseMet]);
+    if (this.random.chance(0.5)) return { events: [...events.slice(0, -1), forge(last)], proof };
     const invented = successor(last);
     return { events: [...events, invented], proof: this.random.chance(0.5) ? proof : this.proofOf(invented) };
   }
@@ -125,6 +126,16 @@ export function writeAsTwin(world: ObservedWorld, random: SeededRandom): void {
 function deletion(bytes: Uint8Array): Uint8Array {
   const event = decodeEvent(Buffer.from(bytes).toString());
   return event ? Buffer.from(encodeEvent({ ...event, kind: 'delete', changes: [] })) : bytes;
+}
+
+/** The same event without the conflicts that it met, or with an invented one. */
+function withFalseMet(bytes: Uint8Array): Uint8Array {
+  const decoded = decodeEvent(Buffer.from(bytes).toString());
+  if (!decoded) return bytes;
+  const { met, ...event } = decoded;
+  const seen = [...event.context].map(([actor, seq]) => ({ actor, seq }));
+  const invented = { field: '*', path: [], kept: [], lost: seen.length > 0 ? seen : [event.dot] };
+  return Buffer.from(encodeEvent(met ? event : { ...event, met: [invented] }));
 }
 
 /** An event that continues the stream. */

@@ -3,7 +3,7 @@ import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Command, FieldOperation } from '@atoll/engine/ports/service.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import type { Client } from './clients.js';
-import { drawAddedOperation, visitsField } from './entity-types.js';
+import { addedField, drawFieldOperation, visitsField } from './entity-types.js';
 import type { SimWorld } from './sim-world.js';
 
 /** Each with a field in which concurrent writes have a conflict. */
@@ -76,7 +76,11 @@ export class QuietEntities {
     await world.pause(random.between(0, 800));
     const release = world.releaseOf(region);
     const fill = ({ entity }: (typeof quiet)[number]): Promise<void> => {
-      const operation = drawAddedOperation({ type: entity.type, release }, random, this.unique());
+      const operation = drawFieldOperation(
+        { type: entity.type, release, field: addedField },
+        random,
+        this.unique(),
+      );
       return this.client.sendAtOnce(update(entity, operation), [region]);
     };
     if (release !== 'first') await Promise.all(quiet.map(fill));

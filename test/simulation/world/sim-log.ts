@@ -137,8 +137,8 @@ export class SimLog implements EventLog {
   readonly loadShard: EventLog['loadShard'] = (...args) => this.call(() => this.inner.loadShard(...args));
   readonly prepare: EventLog['prepare'] = (...args) => this.call(() => this.inner.prepare(...args));
   readonly states: EventLog['states'] = (...args) => this.call(() => this.inner.states(...args));
-  readonly entityEvents: EventLog['entityEvents'] = (...args) =>
-    this.call(() => this.inner.entityEvents(...args));
+  readonly entityEventRows: EventLog['entityEventRows'] = (...args) =>
+    this.call(() => this.inner.entityEventRows(...args));
   readonly learnTypes: EventLog['learnTypes'] = (types) => this.call(() => this.inner.learnTypes(types));
   readonly checkpoint: EventLog['checkpoint'] = (entity) => this.call(() => this.inner.checkpoint(entity));
   readonly saveCheckpoint: EventLog['saveCheckpoint'] = (row) =>
@@ -160,8 +160,6 @@ export class SimLog implements EventLog {
   readonly replaceEntity: EventLog['replaceEntity'] = (...args) =>
     this.call(() => this.inner.replaceEntity(...args));
   readonly hasRows: EventLog['hasRows'] = (...args) => this.call(() => this.inner.hasRows(...args));
-  readonly entityEventRows: EventLog['entityEventRows'] = (...args) =>
-    this.call(() => this.inner.entityEventRows(...args));
   readonly replaceVerificationRecord: EventLog['replaceVerificationRecord'] = (...args) =>
     this.call(() => this.inner.replaceVerificationRecord(...args));
   /** Draws no latency: each process reads it once a minute, which must not change the other random numbers of a run. */
@@ -173,17 +171,18 @@ export class SimLog implements EventLog {
   readonly removeUnusedIndexes: EventLog['removeUnusedIndexes'] = (...args) =>
     this.call(() => this.inner.removeUnusedIndexes(...args));
   readonly queryIndex: EventLog['queryIndex'] = (...args) => this.call(() => this.inner.queryIndex(...args));
-  readonly conflicts: EventLog['conflicts'] = (...args) => this.call(() => this.inner.conflicts(...args));
+  readonly entitiesWithConflicts: EventLog['entitiesWithConflicts'] = (...args) =>
+    this.call(() => this.inner.entitiesWithConflicts(...args));
   readonly countConflicts: EventLog['countConflicts'] = (...args) =>
     this.call(() => this.inner.countConflicts(...args));
+  readonly entitiesWithMet: EventLog['entitiesWithMet'] = (...args) =>
+    this.call(() => this.inner.entitiesWithMet(...args));
+  readonly hasMet: EventLog['hasMet'] = (...args) => this.call(() => this.inner.hasMet(...args));
+  readonly dotsWithMet: EventLog['dotsWithMet'] = (...args) =>
+    this.call(() => this.inner.dotsWithMet(...args));
   readonly discarded: EventLog['discarded'] = (...args) => this.call(() => this.inner.discarded(...args));
-  readonly openConflicts: EventLog['openConflicts'] = (...args) =>
-    this.call(() => this.inner.openConflicts(...args));
-  readonly trackedConflicts: EventLog['trackedConflicts'] = (...args) =>
-    this.call(() => this.inner.trackedConflicts(...args));
   readonly newestMutationMillis: EventLog['newestMutationMillis'] = (...args) =>
     this.call(() => this.inner.newestMutationMillis(...args));
-  readonly conflict: EventLog['conflict'] = (...args) => this.call(() => this.inner.conflict(...args));
   readonly savePublishedOffsets: EventLog['savePublishedOffsets'] = (...args) =>
     this.call(() => this.inner.savePublishedOffsets(...args));
   readonly dropMutations: EventLog['dropMutations'] = (...args) =>

@@ -62,11 +62,12 @@ class SimTransport implements Transport {
  * from checkpoints.
  */
 const tightLimits: Partial<Limits> = {
-  tailEventsMax: 16,
   cacheBytesMax: 128 * 1024,
   publishWindowEventsMax: 12,
   checkpointEvents: 3,
   rebuildEventsMax: 6,
+  backlogEventsMin: 4,
+  backlogRebuildEventsMax: 3,
   bootstrapPageBytesMax: 256 * 1024,
 };
 

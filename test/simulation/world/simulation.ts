@@ -29,6 +29,8 @@ import { FeedFollower } from './feed-follower.js';
 import { LyingRegion, twinOf, writeAsTwin } from './lying-region.js';
 import { Operator } from './operator.js';
 import { QuietEntities } from './quiet-entities.js';
+import { Races } from './races.js';
+import { reviewConflicts } from './review-conflicts.js';
 import { SimWorld } from './sim-world.js';
 import { drawSwarm, type Swarm } from './swarm.js';
 
@@ -165,6 +167,7 @@ async function causeTrouble({ world, swarm, operator, history, browsers, random 
   await Promise.all([
     ...Array.from({ length: quiet ? count - 1 : count }, (_, id) => client(id).run(untilMillis)),
     quiet?.run(),
+    swarm.has('races') && new Races(world, swarm, client(count), random.branch('races')).run(untilMillis),
     browsers?.run(untilMillis),
     operator.doPlannedWork(),
     causeFaults(world, random.branch('faults'), swarm.spanMillis),
@@ -295,13 +298,14 @@ async function checkEnd(run: Run): Promise<void> {
     !world.telemetry.counts.has('log_gaps_total') || observer.lostDatabases > 0,
     '§16: a region has met a gap in its log',
   );
-  checkConverged(databases, observer.isForked && swarm.has('retention'));
+  checkConverged(databases);
   const hasTwin = (region: string): boolean =>
     databases[0]!.shards.some(({ cursors }) => cursors.has(twinOf(region)));
   check(!world.regions.some(hasTwin), 'the regions store events of another deployment');
   check(!world.telemetry.counts.has('unexpected_errors_total'), 'a region has met an unexpected error');
   const checks = new HistoryChecks(history, databases[0]!, observer);
   checks.checkCommands();
+  await reviewConflicts(world, run.random.branch('conflicts'));
   if (swarm.has('erasures')) await checkErasures(run);
   if (swarm.has('queries')) await checkPointInTimeReads(run);
   await run.browsers?.checkEnd((whyNot) => eventually(world, whyNot));

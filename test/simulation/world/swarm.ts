@@ -11,6 +11,8 @@ const featureShares = {
   causal: 0.5,
   levels: 0.6,
   deletes: 0.5,
+  // Two regions write, remove and delete the same things at the same moment.
+  races: 0.5,
   // A client sends its recent commands again in another region.
   outboxes: 0.6,
   feeds: 0.4,

@@ -59,6 +59,7 @@ export const writeErrors: readonly ErrorCode[] = [
   'mutation_expired',
   'not_caught_up',
   'entity_quarantined',
+  'entity_damaged',
   'acks_incomplete',
   'owner_moved',
   'not_leader',

@@ -19,7 +19,7 @@ interface CommitForm {
 }
 
 /**
- * Most commits have no unapplied events, conflicts or discarded events. The short form leaves their tables out, because
+ * Most commits have no unapplied or discarded events. The short form leaves their tables out, because
  * Postgres initializes each table expression, and reads each parameter, even when it has no rows.
  */
 const short = commitForm('atoll_commit_short', [fence, ...tableWrites.filter((write) => !write.isRare)]);
@@ -44,9 +44,6 @@ function hasRareRows(commit: ShardCommit): boolean {
     commit.receivedKeys.length > 0 ||
     commit.unapplied.length > 0 ||
     commit.newlyApplied.length > 0 ||
-    commit.conflicts.length > 0 ||
-    commit.withdrawnConflicts.length > 0 ||
-    commit.resolvedConflicts.length > 0 ||
     commit.promised !== undefined ||
     commit.erasures !== undefined ||
     commit.discarded.length > 0 ||

@@ -1,7 +1,6 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import { encodeEvent } from '@atoll/core/events/event-codec.js';
 import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
-import { encodeResolutions, resolvedBy, type Resolutions } from '@atoll/core/conflicts/resolutions.js';
 import {
   writeByteaArray,
   writeHexArray,
@@ -126,17 +125,19 @@ const events: TableWrite = {
     ['hash', 'hex'],
     ['bytes', 'bytea'],
     ['proof', 'bytea'],
+    ['has_met', 'int2'],
   ],
   // `arrival` orders the events of a shard by batch, then by position in the batch. Wall time could repeat or go back.
   sql: (rows) => `
-    insert into atoll.event (seq, arrival, shard, actor, entity_type, entity_id, hash, bytes, proof)
-    select new.seq, new.arrival, new.shard, new.actor, new.entity_type, new.entity_id, new.hash, new.bytes, new.proof
+    insert into atoll.event (seq, arrival, shard, actor, entity_type, entity_id, hash, bytes, proof, has_met)
+    select new.seq, new.arrival, new.shard, new.actor, new.entity_type, new.entity_id, new.hash, new.bytes, new.proof,
+      new.has_met = 1
     from ${rows} where ${isFenceHeld}`,
   addRows: (commit, idOf, push) => {
     let arrival = (commit.fence.batch + 1) * arrivalsPerBatch;
     for (const { event, bytes, hash, proof = noProof } of commit.events) {
-      const { shard, dot, entity } = event;
-      push(shard, idOf(dot.actor), dot.seq, arrival, entity.type, entity.id, hash, bytes, proof);
+      const { shard, dot, entity, met } = event;
+      push(shard, idOf(dot.actor), dot.seq, arrival, entity.type, entity.id, hash, bytes, proof, met ? 1 : 0);
       arrival += 1;
     }
   },
@@ -151,15 +152,19 @@ const entities: TableWrite = {
     ['id', 'text'],
     ['state', 'utf8'],
     ['value', 'utf8'],
+    ['conflicts', 'text'],
+    ['needs_decision', 'int2'],
   ],
   sql: (rows) => `
-    insert into atoll.entity (shard, type, id, state, value)
-    select new.shard, new.type, new.id, new.state, new.value
+    insert into atoll.entity (shard, type, id, state, value, conflicts, needs_decision)
+    select new.shard, new.type, new.id, new.state, new.value, new.conflicts::json, new.needs_decision = 1
     from ${rows} where ${isFenceHeld}
-    on conflict (type, id) do update set state = excluded.state, value = excluded.value`,
+    on conflict (type, id) do update
+    set state = excluded.state, value = excluded.value, conflicts = excluded.conflicts,
+        needs_decision = excluded.needs_decision`,
   addRows: (commit, _idOf, push) => {
-    for (const { shard, entity, state, value } of commit.entities)
-      push(shard, entity.type, entity.id, state, value);
+    for (const { shard, entity, state, value, conflicts = null, needsDecision } of commit.entities)
+      push(shard, entity.type, entity.id, state, value, conflicts, needsDecision ? 1 : 0);
   },
 };
 
@@ -294,90 +299,6 @@ const appliedEvents: TableWrite = {
   },
 };
 
-const resolutionColumns: TableWrite['columns'] = [
-  ['resolved_actor', 'int2'],
-  ['resolved_seq', 'int8'],
-  ['resolutions', 'text'],
-];
-
-function resolutionCells(resolutions: Resolutions, idOf: ActorIds): readonly Cell[] {
-  return [...dotCells(resolvedBy(resolutions), idOf), JSON.stringify(encodeResolutions(resolutions))];
-}
-
-const conflicts: TableWrite = {
-  name: 'conflicts',
-  isRare: true,
-  columns: [
-    ['shard', 'int2'],
-    ['id', 'text'],
-    ['entity_type', 'text'],
-    ['entity_id', 'text'],
-    ['field', 'text'],
-    ['policy', 'text'],
-    ['low_actor', 'int2'],
-    ['low_seq', 'int8'],
-    ['high_actor', 'int2'],
-    ['high_seq', 'int8'],
-    ['low_change', 'text'],
-    ['high_change', 'text'],
-    ...resolutionColumns,
-    ['detected_millis', 'int8'],
-  ],
-  sql: (rows) => `
-    insert into atoll.conflict (shard, id, entity_type, entity_id, field, policy, low_actor, low_seq,
-      high_actor, high_seq, low_change, high_change, resolved_actor, resolved_seq, resolutions, detected_millis)
-    select new.shard, new.id, new.entity_type, new.entity_id, new.field, new.policy, new.low_actor, new.low_seq,
-      new.high_actor, new.high_seq, new.low_change::json, new.high_change::json, new.resolved_actor, new.resolved_seq,
-      new.resolutions::json, new.detected_millis
-    from ${rows} where ${isFenceHeld}
-    on conflict (id) do update
-    set policy = excluded.policy, low_change = excluded.low_change, high_change = excluded.high_change,
-        resolved_actor = excluded.resolved_actor, resolved_seq = excluded.resolved_seq,
-        resolutions = excluded.resolutions`,
-  addRows: (commit, idOf, push) => {
-    for (const row of commit.conflicts) {
-      const { shard, id, entity, field, policy, low, high } = row;
-      push(
-        ...[shard, id, entity.type, entity.id, field, policy],
-        ...[idOf(low.actor), low.seq, idOf(high.actor), high.seq],
-        ...[JSON.stringify(row.lowChange), JSON.stringify(row.highChange)],
-        ...resolutionCells(row.resolutions, idOf),
-        row.detectedMillis,
-      );
-    }
-  },
-};
-
-const withdrawnConflicts: TableWrite = {
-  name: 'withdrawn_conflicts',
-  isRare: true,
-  columns: [
-    ['shard', 'int2'],
-    ['id', 'text'],
-  ],
-  sql: (rows) => `
-    delete from atoll.conflict using ${rows}
-    where ${isFenceHeld} and conflict.shard = new.shard and conflict.id = new.id`,
-  addRows: (commit, _idOf, push) => {
-    for (const id of commit.withdrawnConflicts) push(commit.shard, id);
-  },
-};
-
-const resolvedConflicts: TableWrite = {
-  name: 'resolved_conflicts',
-  isRare: true,
-  columns: [['shard', 'int2'], ['id', 'text'], ...resolutionColumns],
-  sql: (rows) => `
-    update atoll.conflict as recorded
-    set resolved_actor = new.resolved_actor, resolved_seq = new.resolved_seq, resolutions = new.resolutions::json
-    from ${rows}
-    where ${isFenceHeld} and recorded.shard = new.shard and recorded.id = new.id`,
-  addRows: (commit, idOf, push) => {
-    for (const { id, resolutions } of commit.resolvedConflicts)
-      push(commit.shard, id, ...resolutionCells(resolutions, idOf));
-  },
-};
-
 const discardedEvents: TableWrite = {
   name: 'discarded_events',
   isRare: true,
@@ -452,9 +373,6 @@ export const tableWrites: readonly TableWrite[] = [
   receivedKeys,
   unappliedEvents,
   appliedEvents,
-  conflicts,
-  withdrawnConflicts,
-  resolvedConflicts,
   discardedEvents,
   discardedMutations,
   erasures,
@@ -476,11 +394,6 @@ export function actorsOf(shards: readonly ShardCommit[]): ReadonlySet<Actor> {
       if (waitsFor) actors.add(waitsFor.actor);
     }
     for (const { actor } of commit.newlyApplied) actors.add(actor);
-    for (const { low, high } of commit.conflicts) actors.add(low.actor).add(high.actor);
-    for (const { resolutions } of [...commit.conflicts, ...commit.resolvedConflicts]) {
-      const by = resolvedBy(resolutions);
-      if (by) actors.add(by.actor);
-    }
     for (const { dot } of commit.discarded) actors.add(dot.actor);
     for (const { dot } of commit.discardedMutations) actors.add(dot.actor);
   }

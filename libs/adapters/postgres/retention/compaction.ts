@@ -96,13 +96,6 @@ const replaceEvents: Statement = {
           select ctid from atoll.checkpoint
           where entity_type = saved.type and entity_id = saved.id and events <= saved.events offset 0
         ) as old))
-    ), conflicts as (
-      delete from atoll.conflict where ctid = any (array(
-        select old.ctid from stream cross join lateral (
-          select ctid from atoll.conflict
-          where entity_type = stream.type and entity_id = stream.id
-            and resolved_actor = stream.actor and resolved_seq <= stream.seq offset 0
-        ) as old))
     ), raised as (${raiseLastCompacted('select actor, type as entity_type, seq, until_millis from stream')}
     )
     select count(*) from deleted`,

@@ -9,16 +9,17 @@ import type { Statement } from '../protocol/binary-query.js';
 const upsertEvent: Statement = {
   name: 'atoll_restore_event',
   text: `
-    insert into atoll.event (seq, arrival, shard, actor, entity_type, entity_id, hash, bytes, proof)
+    insert into atoll.event (seq, arrival, shard, actor, entity_type, entity_id, hash, bytes, proof, has_met)
     select $3::int8,
       coalesce((
         select earlier.arrival + 1 from atoll.event as earlier
         where earlier.shard = $1::int2 and earlier.actor = actor.id and earlier.seq < $3::int8 order by earlier.seq desc limit 1
       ), 0),
-      $1::int2, actor.id, $4::text, $5::text, decode($6::text, 'hex'), $7::bytea, ''::bytea
+      $1::int2, actor.id, $4::text, $5::text, decode($6::text, 'hex'), $7::bytea, ''::bytea, $8::int2 = 1
     from atoll.actor where actor.name = $2::text
     on conflict (shard, actor, seq) do update
-    set entity_type = excluded.entity_type, entity_id = excluded.entity_id, hash = excluded.hash, bytes = excluded.bytes`,
+    set entity_type = excluded.entity_type, entity_id = excluded.entity_id, hash = excluded.hash, bytes = excluded.bytes,
+        has_met = excluded.has_met`,
 };
 
 export async function restoreEvent(
@@ -34,6 +35,7 @@ export async function restoreEvent(
     entity.id,
     hash,
     Buffer.from(bytes),
+    event.met ? 1 : 0,
   ]);
 }
 
@@ -64,9 +66,17 @@ export function replaceEntity(
     await deleteUnparsableRow(client, key);
     if (row)
       await client.query(
-        `insert into atoll.entity (type, id, shard, state, value) values ($1, $2, $3, $4, $5)
-         on conflict (type, id) do update set shard = excluded.shard, state = excluded.state, value = excluded.value`,
-        [...key, shard, Buffer.from(row.state), row.value === null ? null : Buffer.from(row.value)],
+        `insert into atoll.entity (type, id, shard, state, value, conflicts, needs_decision) values ($1, $2, $3, $4, $5, $6, $7)
+         on conflict (type, id) do update set shard = excluded.shard, state = excluded.state, value = excluded.value,
+           conflicts = excluded.conflicts, needs_decision = excluded.needs_decision`,
+        [
+          ...key,
+          shard,
+          Buffer.from(row.state),
+          row.value === null ? null : Buffer.from(row.value),
+          row.conflicts ?? null,
+          row.needsDecision ?? false,
+        ],
       );
     else await client.query('delete from atoll.entity where type = $1 and id = $2', key);
     return true;

@@ -1,35 +1,34 @@
-import { seqOf } from '@atoll/core/clocks/version-vector.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type { EventRange } from '@atoll/engine/ports/event-log.js';
-import type { EventRow, EventsOfEntity, PageSize } from '@atoll/engine/ports/verification.js';
-import { readDot } from '../actors.js';
+import type { StreamRow, PageSize } from '@atoll/engine/ports/verification.js';
 import type { Connections } from '../connections.js';
-import { isNotDiscarded, isNotUndecided, parametersOfRange, rangeStatement } from '../event-reads.js';
-import { writeInt8Array, writeTextArray } from '../protocol/binary-array.js';
-import type { ParameterWriter, Row, Statement } from '../protocol/binary-query.js';
+import { parametersOfRange, rangeStatement, readEventRow } from '../event-reads.js';
+import { writeTextArray } from '../protocol/binary-array.js';
+import type { ParameterWriter, Statement } from '../protocol/binary-query.js';
 
 /** The first ids of both tables, so that neither is read further than a page. */
 const readEntityRows: Statement = {
   name: 'atoll_entity_rows',
   text: `
-    select id, shard, state, value
+    select id, shard, state, value, conflicts::text, needs_decision::int4
     from (
       select page.*, sum(octet_length(state)) over (order by id rows unbounded preceding) - octet_length(state) as before
       from (
-        select wanted.id, coalesce(entity.shard, 0) as shard, coalesce(entity.state, ''::bytea) as state, entity.value
+        select wanted.id, coalesce(entity.shard, 0) as shard, coalesce(entity.state, ''::bytea) as state, entity.value,
+          entity.conflicts, entity.needs_decision
         from (
           (select id from atoll.entity where type = $1::text and id >= $2::text order by id limit $3::int8)
           union
           (select entity_id from atoll.base_snapshot where entity_type = $1::text and entity_id >= $2::text order by entity_id limit $3::int8)
           order by id limit $3::int8
         ) as wanted
-        left join lateral (select shard, state, value from atoll.entity where type = $1::text and id = wanted.id offset 0) as entity on true
+        left join lateral (select * from atoll.entity where type = $1::text and id = wanted.id offset 0) as entity on true
       ) as page
     ) as entity
     where before = 0 or before < $4::int8
     order by id`,
-  binaryColumns: [false, false, true, true],
+  binaryColumns: [false, false, true, true, false, false],
 };
 
 export async function entityRows(
@@ -44,11 +43,13 @@ export async function entityRows(
     (to) => to.int64(limit),
     (to) => to.int64(bytesMax),
   ]);
-  return rows.map(([id, shard, state, value]) => ({
+  return rows.map(([id, shard, state, value, conflicts, needsDecision]) => ({
     entity: { type, id: id as string },
     shard: Number(shard),
     state: state as string,
     value: value as string | null,
+    ...(conflicts !== null && { conflicts: conflicts as string }),
+    ...(Number(needsDecision) === 1 && { needsDecision: true }),
   }));
 }
 
@@ -84,73 +85,19 @@ function parametersOfEntities(entities: readonly EntityRef[]): readonly Paramete
   ];
 }
 
-/** Bytes that are not UTF-8 arrive changed, and so do not have their hash either. */
-const eventRowColumns = `event.seq, event.entity_type, event.entity_id, event.bytes, encode(event.hash, 'hex')`;
-const eventRowBinaryColumns = [false, false, false, true, false];
+const readEventRows = rangeStatement(
+  'atoll_event_rows',
+  `event.bytes, encode(event.hash, 'hex'), event.seq, event.entity_type, event.entity_id, event.has_met::int4`,
+  [true, false, false, false, false, false],
+);
 
-function readEventRow(actor: unknown, [seq, type, id, text, hash]: Row): EventRow {
-  const entity = { type: type as string, id: id as string };
-  return { dot: readDot(actor, seq), entity, bytes: Buffer.from(text as string), hash: hash as string };
-}
-
-const readEventRows = rangeStatement('atoll_event_rows', eventRowColumns, eventRowBinaryColumns);
-
-export async function eventRows(connections: Connections, range: EventRange): Promise<readonly EventRow[]> {
+export async function eventRows(connections: Connections, range: EventRange): Promise<readonly StreamRow[]> {
   const rows = await connections.runBinary(readEventRows, parametersOfRange(range));
-  return rows.map((row) => readEventRow(range.actor, row));
-}
-
-/**
- * One range of the index for each entity and actor, as in `atoll_entity_events`. The outer limit ends the loops, because nothing is
- * sorted before it. `$4` has the actors that any vector names, and `$5` the sequence numbers of each entity for these.
- */
-const readEntityEventRows: Statement = {
-  name: 'atoll_entity_event_rows',
-  text: `
-    select ${eventRowColumns}, event.name
-    from (
-      select page.*, sum(octet_length(bytes)) over (rows unbounded preceding) - octet_length(bytes) as before
-      from (
-        select event.*, actor.name
-        from unnest($1::text[], $2::text[], $3::int8[]) with ordinality as wanted (type, id, shard, at)
-        cross join atoll.actor
-        cross join lateral (
-          select event.seq, event.entity_type, event.entity_id, event.bytes, event.hash from atoll.event
-          where hashtextextended(event.entity_type || E'\\n' || event.entity_id, 0)
-              = hashtextextended(wanted.type || E'\\n' || wanted.id, 0)
-            and event.entity_type = wanted.type and event.entity_id = wanted.id and event.shard + 0 = wanted.shard
-            and event.actor = actor.id
-            and event.seq > coalesce(($5::int8[])[(wanted.at - 1) * cardinality($4::text[]) + array_position($4::text[], actor.name)], 0)
-            and ${isNotDiscarded} and ${isNotUndecided}
-          order by event.seq limit $6::int8
-        ) as event
-        limit $6::int8
-      ) as page
-    ) as event
-    where before = 0 or before < $7::int8`,
-  binaryColumns: [...eventRowBinaryColumns, false],
-};
-
-export async function entityEventRows(
-  connections: Connections,
-  wanted: readonly EventsOfEntity[],
-  { limit, bytesMax }: PageSize,
-): Promise<readonly EventRow[]> {
-  const actors = [...new Set(wanted.flatMap(({ above }) => [...above.keys()]))];
-  const seqs = wanted.flatMap(({ above }) => actors.map((actor) => seqOf(above, actor)));
-  const rows = await connections.runBinary(readEntityEventRows, [
-    ...parametersOfEntities(wanted.map(({ entity }) => entity)),
-    (to) =>
-      writeInt8Array(
-        to,
-        wanted.map(({ shard }) => shard),
-      ),
-    (to) => writeTextArray(to, actors),
-    (to) => writeInt8Array(to, seqs),
-    (to) => to.int64(limit),
-    (to) => to.int64(bytesMax),
-  ]);
-  return rows.map((row) => readEventRow(row.at(-1), row));
+  return rows.map((row) => {
+    const [type, id, hasMet] = row.slice(3);
+    const entity = { type: type as string, id: id as string };
+    return { ...readEventRow(entity, range.actor, row), hasMet: Number(hasMet) === 1 };
+  });
 }
 
 const readRecord: Statement = {

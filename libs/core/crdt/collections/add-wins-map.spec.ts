@@ -24,7 +24,7 @@ describe('add-wins map of counters', () => {
       .thenConflicts();
   });
 
-  it('keeps the increments that a removal of the key had not seen, and reports the conflict', () => {
+  it('keeps the increments that a removal of the key had not seen, without a conflict', () => {
     scenario(addWinsMap(counter()))
       .write('eu', at('tea', by(5)))
       .heal()
@@ -32,7 +32,7 @@ describe('add-wins map of counters', () => {
       .write('eu', at('tea', by(2)))
       .heal()
       .thenEverywhere({ tea: 2 })
-      .thenConflicts('eu~1:0:2 | us~1:0:1');
+      .thenConflicts();
   });
 
   it('drops a key when the removal had seen all of its changes', () => {
@@ -119,7 +119,7 @@ describe('add-wins map of other policies', () => {
       .write('us', at('other', { op: 'set', value: 'c' }))
       .heal()
       .thenEverywhere({ name: 'b', other: 'c' })
-      .thenConflicts('eu~1:0:1 | us~1:0:1');
+      .thenConflicts('it/name: kept us:1, lost eu:1');
   });
 
   it('can be nested', () => {

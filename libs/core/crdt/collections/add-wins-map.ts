@@ -25,6 +25,7 @@ import {
 import { findRemoved, withoutRemoved } from '../rebuild.js';
 import { storedArray, storedObject } from '../state-codec.js';
 import { hasExactly, invalidValue, isStorable, unknownOperation, wrongArguments } from '../validation.js';
+import { conflictsOfEntries } from './conflicts-of-entries.js';
 
 export type MapChange<Inner> =
   | { readonly kind: 'at'; readonly key: string; readonly then: Inner }
@@ -60,7 +61,7 @@ export function addWinsMap<Inner, InnerChange>(
 ): MergePolicy<AddWinsMap<Inner>, MapChange<InnerChange>> {
   type State = AddWinsMap<Inner>;
   const entries = entryPolicy(inner);
-  const { siblings } = inner;
+  const { conflictsAt, siblings } = inner;
   return {
     name: 'add-wins-map',
     version: inner.version,
@@ -102,19 +103,10 @@ export function addWinsMap<Inner, InnerChange>(
       if (!isPresent) return onlyRemoves(inner, change.then);
       return isNoop(inner, entry.inner, { ...stamped, change: change.then });
     },
-    conflicts(a, b) {
-      if (a.key !== b.key) return false;
-      if (a.kind === 'at' && b.kind === 'at') {
-        const key = inner.conflictKey(a.then);
-        return key !== undefined && key === inner.conflictKey(b.then) && inner.conflicts(a.then, b.then);
-      }
-      return a.kind !== b.kind;
-    },
-    withValues: (change, replace) =>
-      change.kind === 'at' && inner.withValues
-        ? { ...change, then: inner.withValues(change.then, replace) }
-        : change,
-    conflictKey: ({ key }) => key,
+    ...(conflictsAt && {
+      conflictsAt: (state: State, path: readonly string[]) =>
+        conflictsOfEntries(state, path, (entry, below) => conflictsAt.call(inner, entry.inner, below)),
+    }),
 
     value(state) {
       const shown = [...state].filter(([, { liveChanges }]) => liveChanges.size > 0);

@@ -62,8 +62,6 @@ function counterOf(name: string, incrementMin: number): MergePolicy<Counter, Cou
     scopeOf: () => ({ path: [], removes: 'nothing' }),
 
     isNoop: (_state, { change: { by } }) => by === 0,
-    conflicts: () => false,
-    conflictKey: () => undefined,
 
     value: (state) => toSafeNumber(sumOf(state)),
     encode: (state) => encodeTotals(state, encodeSum),

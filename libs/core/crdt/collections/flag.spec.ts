@@ -22,7 +22,7 @@ describe('flag', () => {
     ['enable-wins', true],
     ['disable-wins', false],
   ] as const)(
-    'resolves a concurrent enable and disable by %s, and reports the conflict',
+    'resolves a concurrent enable and disable by %s, with a conflict if the enable loses',
     (concurrent, on) => {
       scenario(flag({ concurrent }))
         .write('eu', enable)
@@ -31,7 +31,7 @@ describe('flag', () => {
         .write('us', enable)
         .heal()
         .thenEverywhere(on)
-        .thenConflicts('eu~1:0:2 | us~1:0:1');
+        .thenConflicts(...(on ? [] : ['it: kept eu:2, lost us:1']));
     },
   );
 

@@ -55,8 +55,7 @@ function flagOf<Presence>(
     scopeOf: (change) => ({ path: [], removes: change === 'disable' ? presence.removes : 'nothing' }),
 
     isNoop: (state, { change }) => presence.isPresent(state) === (change === 'enable'),
-    conflicts: (a, b) => a !== b,
-    conflictKey: () => '',
+    ...(presence.conflictsOf && { conflictsAt: presence.conflictsOf }),
 
     value: (state) => presence.isPresent(state),
     isVisible: (state, change) => presence.isPresent(state) === (change === 'enable'),

@@ -8,7 +8,7 @@ const add = (element: Json): Operation => ({ op: 'add', element });
 const remove = (element: Json): Operation => ({ op: 'remove', element });
 
 describe('add-wins set', () => {
-  it('keeps an add that the removal had not seen, and reports the conflict', () => {
+  it('keeps an add that the removal had not seen, without a conflict', () => {
     scenario(addWinsSet())
       .write('eu', add('tea'))
       .heal()
@@ -16,7 +16,7 @@ describe('add-wins set', () => {
       .write('us', add('tea'))
       .heal()
       .thenEverywhere(['tea'])
-      .thenConflicts('eu~1:0:2 | us~1:0:1');
+      .thenConflicts();
   });
 
   it('removes all adds that the removal had seen', () => {
@@ -140,7 +140,7 @@ describe('remove-wins set', () => {
       .write('us', add('tea'))
       .heal()
       .thenEverywhere([])
-      .thenConflicts('eu~1:0:2 | us~1:0:1');
+      .thenConflicts('it/"tea": kept eu:2, lost us:1');
   });
 
   it('has an element again after an add that had seen every removal', () => {

@@ -5,6 +5,7 @@ import { parseJson } from '../../encoding/parse-json.js';
 import type { Decision, MergePolicy, Operation, StampedChange, ValueSchema } from '../policy.js';
 import { storedObject } from '../state-codec.js';
 import { hasExactly, invalidValue, isStorable, unknownOperation, wrongArguments } from '../validation.js';
+import { conflictsOfEntries } from './conflicts-of-entries.js';
 import {
   addWins,
   removeWins,
@@ -56,6 +57,7 @@ function observedRemoveSet<Presence>(
   schema?: ValueSchema,
 ): MergePolicy<ObservedRemoveSet<Presence>, SetChange> {
   type State = ObservedRemoveSet<Presence>;
+  const { conflictsOf } = presencePolicy;
   return {
     name,
     version: 1,
@@ -106,8 +108,9 @@ function observedRemoveSet<Presence>(
       const presence = state.get(canonicalText(element));
       return (presence !== undefined && presencePolicy.isPresent(presence)) === (op === 'add');
     },
-    conflicts: (a, b) => a.op !== b.op && canonicalText(a.element) === canonicalText(b.element),
-    conflictKey: ({ element }) => canonicalText(element),
+    ...(conflictsOf && {
+      conflictsAt: (state: State, path: readonly string[]) => conflictsOfEntries(state, path, conflictsOf),
+    }),
 
     value(state) {
       const present = [...state]

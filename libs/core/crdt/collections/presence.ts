@@ -1,6 +1,16 @@
 import { compareDots, sameDot, type Dot } from '../../clocks/dot.js';
 import type { Json } from '../../encoding/json.js';
-import type { ChangeScope, StampedChange } from '../policy.js';
+import {
+  decodeHeads,
+  encodeHeads,
+  headsAfterRemoval,
+  headsAfterUpdate,
+  headsThatMissedRemoval,
+  rebuildHeads,
+  sidesWhereRemovalsWin,
+  type Heads,
+} from '../heads.js';
+import type { ChangeScope, FieldConflict, StampedChange } from '../policy.js';
 import { findRemoved } from '../rebuild.js';
 import { decodeDot, encodeDot, storedArray } from '../state-codec.js';
 
@@ -18,6 +28,8 @@ export interface PresencePolicy<Presence> {
   removeWhere(presence: Presence, isRemoved: (dot: Dot) => boolean): Presence;
   rebuild(log: readonly StampedChange<SetOperation>[], start?: Presence): Presence;
   isPresent(presence: Presence): boolean;
+  /** The conflict of the element, if it has one. Absent if no add can lose. */
+  readonly conflictsOf?: (presence: Presence) => readonly FieldConflict[];
   /** True for a state that is equivalent to the initial one. */
   isEmpty(presence: Presence): boolean;
   encode(presence: Presence): Json;
@@ -60,20 +72,25 @@ export interface RemoveWins {
   readonly adds: readonly Dot[];
   /** The removals that no later removal had seen. They are kept, because concurrent adds may still arrive. */
   readonly removals: readonly Dot[];
+  /** The latest adds, also those that missed a removal. Usually the same object as `adds`, and then not stored. */
+  readonly heads: Heads;
 }
 
 /** An element is present while there is an add that had seen every removal. A delete of the entity keeps the removals. */
 export const removeWins: PresencePolicy<RemoveWins> = {
-  initial: { adds: [], removals: [] },
+  initial: presenceOf([], [], []),
   removes: 'unaware',
-  apply(presence, stamped) {
+  apply({ adds, removals, heads }, stamped) {
     const { change, dot, covers, isEffective } = stamped;
     // No add that was applied before can have seen the new removal.
-    if (change === 'remove') return { adds: [], removals: withRemoval(presence.removals, stamped) };
-    if (!isEffective || !presence.removals.every(covers)) return presence;
-    return { adds: withDotOf(without(presence.adds, covers), dot), removals: presence.removals };
+    if (change === 'remove')
+      return presenceOf([], withRemoval(removals, stamped), headsAfterRemoval(heads, stamped));
+    if (!isEffective) return presenceOf(adds, removals, heads);
+    const counted = removals.every(covers) ? withDotOf(without(adds, covers), dot) : adds;
+    return presenceOf(counted, removals, headsAfterUpdate(heads, stamped, removals));
   },
-  removeWhere: (presence, isRemoved) => ({ ...presence, adds: without(presence.adds, isRemoved) }),
+  removeWhere: ({ adds, removals, heads }, isRemoved) =>
+    presenceOf(without(adds, isRemoved), removals, without(heads, isRemoved)),
   rebuild(log, start = removeWins.initial) {
     const logged = log.filter(({ change }) => change === 'remove');
     const removals = logged.reduce(withRemoval, start.removals);
@@ -86,16 +103,44 @@ export const removeWins: PresencePolicy<RemoveWins> = {
       if (isRemovedByItsOwnEvent(log, at)) return;
       adds = withDotOf(without(adds, covers), dot);
     });
-    return { adds, removals };
+    const isRemoved = findRemoved(log, (operation) => operation === 'remove');
+    const heads = rebuildHeads(start.heads, {
+      updates: log.filter(({ change }) => change === 'add'),
+      removals: logged,
+      latestRemovals: removals,
+      isRemoved: (add) => !add.isEffective || isRemoved[log.lastIndexOf(add)] === true,
+    });
+    return presenceOf(adds, removals, heads);
+  },
+  conflictsOf({ adds, removals, heads }) {
+    const missed = headsThatMissedRemoval(heads);
+    if (missed.length === 0) return [];
+    const isLive = (head: Dot): boolean => adds.some((add) => sameDot(add, head));
+    return [{ path: [], ...sidesWhereRemovalsWin(missed, removals, isLive) }];
   },
   isPresent: ({ adds }) => adds.length > 0,
-  isEmpty: ({ adds, removals }) => adds.length === 0 && removals.length === 0,
-  encode: ({ adds, removals }) => [adds.map(encodeDot), removals.map(encodeDot)],
+  isEmpty: ({ adds, removals, heads }) => adds.length + removals.length + heads.length === 0,
+  encode({ adds, removals, heads }) {
+    const stored = [adds.map(encodeDot), removals.map(encodeDot)];
+    return heads === adds ? stored : [...stored, encodeHeads(heads)];
+  },
   decode(json) {
-    const [adds, removals] = storedArray(json);
-    return { adds: storedArray(adds).map(decodeDot), removals: storedArray(removals).map(decodeDot) };
+    const [storedAdds, removals, heads] = storedArray(json);
+    const adds = storedArray(storedAdds).map(decodeDot);
+    return presenceOf(
+      adds,
+      storedArray(removals).map(decodeDot),
+      heads === undefined ? adds : decodeHeads(heads),
+    );
   },
 };
+
+function presenceOf(adds: readonly Dot[], removals: readonly Dot[], heads: Heads): RemoveWins {
+  const areAdds =
+    heads.length === adds.length &&
+    heads.every((head, at) => !head.missedRemoval && sameDot(head, adds[at] as Dot));
+  return { adds, removals, heads: areAdds ? adds : heads };
+}
 
 /** Replaces the removals that the new one has seen: an add that has seen the new one has seen them too. */
 function withRemoval(
@@ -116,7 +161,7 @@ function isRemovedByItsOwnEvent(log: readonly StampedChange<SetOperation>[], at:
   return false;
 }
 
-function without(dots: readonly Dot[], isRemoved: (dot: Dot) => boolean): readonly Dot[] {
+function without<One extends Dot>(dots: readonly One[], isRemoved: (dot: Dot) => boolean): readonly One[] {
   return dots.filter((dot) => !isRemoved(dot));
 }
 

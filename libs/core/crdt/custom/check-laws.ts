@@ -11,10 +11,9 @@ import { needsRebuild, type AnyPolicy, type Operation, type StampedChange } from
  * - `pure`: a function changed its arguments.
  * - `convergent`: two orders of concurrent changes led to two states.
  * - `codec`: a state or a change differs after it was encoded and decoded.
- * - `symmetric`: `conflicts(a, b)` and `conflicts(b, a)` differ.
  * - `total`: a function threw, or peers would reject a change that `decide` returned.
  */
-export type Law = 'samples' | 'deterministic' | 'pure' | 'convergent' | 'codec' | 'symmetric' | 'total';
+export type Law = 'samples' | 'deterministic' | 'pure' | 'convergent' | 'codec' | 'total';
 
 export interface LawViolation {
   readonly law: Law;
@@ -88,11 +87,6 @@ function checkHistory(policy: AnyPolicy, history: History): HistoryResult {
       return execute(policy, prefix.state, branch);
     });
     checkOrders(policy, { start: prefix.state, branches: branches.map(({ steps }) => steps), report });
-    checkSymmetry(
-      policy,
-      branches.flatMap(({ steps }) => steps),
-      report,
-    );
     for (const { state } of [prefix, ...branches]) checkCodec(policy, state, report);
     const accepted = [prefix, ...branches].reduce((sum, { steps }) => sum + steps.length, 0);
     return { accepted, violations };
@@ -227,16 +221,6 @@ function permutations<T>(items: readonly T[]): readonly (readonly T[])[] {
 function interleave<T>(lists: readonly (readonly T[])[]): readonly T[] {
   const longest = Math.max(0, ...lists.map((list) => list.length));
   return Array.from({ length: longest }, (_, at) => lists.flatMap((list) => list.slice(at, at + 1))).flat();
-}
-
-function checkSymmetry(policy: AnyPolicy, steps: readonly Step[], report: Report): void {
-  for (const { stamped: a } of steps) {
-    for (const { stamped: b } of steps) {
-      if (policy.conflicts(a.change, b.change) === policy.conflicts(b.change, a.change)) continue;
-      const pair = [policy.writeChange(a.change), policy.writeChange(b.change)];
-      report('symmetric', 'Two changes conflict in one direction only.', { pair });
-    }
-  }
 }
 
 function checkCodec(policy: AnyPolicy, state: unknown, report: Report): void {

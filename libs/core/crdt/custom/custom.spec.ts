@@ -68,14 +68,6 @@ describe('custom', () => {
       .thenEverywhere({ k: { bob: 1 } });
   });
 
-  it('reports the conflicts that the user declares', () => {
-    scenario(custom({ ...votes, conflicts: (a, b) => a.for !== b.for }))
-      .write('eu', vote('ann'))
-      .write('us', vote('bob'))
-      .heal()
-      .thenConflicts('eu~1:0:1 | us~1:0:1');
-  });
-
   it('rejects rejected and undeclared operations, and those on which decide throws', () => {
     const throwing: CustomPolicy<Votes, Vote> = {
       ...votes,
@@ -277,7 +269,6 @@ describe('checkLaws', () => {
         },
       },
     ],
-    ['conflicts in one direction', 'symmetric', { conflicts: (a, b) => a.for < b.for }],
     [
       'a value that is not JSON',
       'codec',

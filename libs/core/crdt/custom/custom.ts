@@ -49,8 +49,6 @@ export interface CustomPolicy<Value extends Json, Change extends Json> {
   readonly apply: (value: Value, change: Change, stamp: CustomStamp) => Value;
   /** True if `decide` could have returned this change. Checks the changes of peers (INV-14). Default: accepts any JSON. */
   readonly isChange?: (json: Json) => boolean;
-  /** True if two concurrent changes belong into the conflict feed. Must be symmetric. Default: never. */
-  readonly conflicts?: (a: Change, b: Change) => boolean;
   /** What a read returns. Default: the value itself. */
   readonly value?: (value: Value) => Json;
 }
@@ -95,9 +93,6 @@ export function custom<Value extends Json, Change extends Json>(
     },
     rebuild: (log, start) => applyInOrder(policy, log, start),
     scopeOf: () => ({ path: [], removes: 'nothing' }),
-
-    conflicts: (a, b) => own.conflicts?.(a, b) === true,
-    conflictKey: () => (own.conflicts ? '' : undefined),
 
     value: (state) => (own.value ? own.value(state.value) : state.value),
     encode: (state) => [state.value, encodeTotals(state.spans, () => null)],

@@ -119,8 +119,6 @@ export function boundedCounter(
 
     // Every operation moves units.
     isNoop: () => false,
-    conflicts: () => false,
-    conflictKey: () => undefined,
 
     value(escrow) {
       const balances = [...balancesByRegion(escrow, initial, 'spend')].map(

@@ -28,7 +28,7 @@ describe('last-writer-wins', () => {
       .write('us', set('blue'))
       .heal()
       .thenEverywhere('blue')
-      .thenConflicts('eu~1:0:1 | us~1:0:1');
+      .thenConflicts('it: kept us:1, lost eu:1');
   });
 
   it('reports no conflict between concurrent writes of equal values', () => {

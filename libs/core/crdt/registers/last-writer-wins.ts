@@ -50,9 +50,14 @@ export function lastWriterWins(schema?: ValueSchema): MergePolicy<LastWriterWins
     scopeOf: () => ({ path: [], removes: 'nothing' }),
 
     isNoop: (state, { change: { value } }) => sameValue(policy.value(state), value),
-    conflicts: (a, b) => !sameValue(a.value, b.value),
-    withValues: ({ value }, replace) => ({ value: replace(value) }),
-    conflictKey: () => '',
+    conflictsAt(state) {
+      if (state.length < 2) return [];
+      const shown = policy.value(state);
+      const kept: Dot[] = [];
+      const lost: Dot[] = [];
+      for (const { dot, value } of state) (sameValue(value, shown) ? kept : lost).push(dot);
+      return lost.length === 0 ? [] : [{ path: [], kept, lost }];
+    },
 
     value: (state) => latestOf(state)?.value ?? null,
     isVisible(state, { value }) {

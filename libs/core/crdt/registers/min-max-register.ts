@@ -72,8 +72,6 @@ function extremumRegister({ name, op, combine }: ExtremumOptions): MergePolicy<E
       const extreme = policy.value(state) as number | null;
       return extreme !== null && combine(extreme, value) === extreme;
     },
-    conflicts: () => false,
-    conflictKey: () => undefined,
 
     value(state) {
       let extreme: number | null = null;

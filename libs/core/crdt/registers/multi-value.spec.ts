@@ -44,7 +44,7 @@ describe('multi-value', () => {
       .write('eu', set('blue'), { observed: 'nothing' })
       .heal()
       .thenEverywhere({ siblings: ['blue', 'red'] })
-      .thenConflicts('eu~1:0:1 | eu~1:0:2');
+      .thenConflicts('it: kept eu:1 eu:2');
   });
 
   it('keeps the siblings that a delete had not seen', () => {

@@ -46,9 +46,8 @@ export function multiValue(schema?: ValueSchema): MergePolicy<MultiValue, Regist
     rebuild: (log, start) => applyInOrder(policy, log, start),
     scopeOf: () => ({ path: [], removes: 'nothing' }),
 
-    conflicts: (a, b) => !sameValue(a.value, b.value),
-    withValues: ({ value }, replace) => ({ value: replace(value) }),
-    conflictKey: () => '',
+    conflictsAt: (state) =>
+      valuesOf(state).length < 2 ? [] : [{ path: [], kept: state.map(({ dot }) => dot), lost: [] }],
 
     value(state) {
       const values = valuesOf(state);

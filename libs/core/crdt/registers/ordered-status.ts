@@ -64,8 +64,6 @@ export function orderedStatus(statuses: readonly string[]): MergePolicy<OrderedS
       const status = policy.value(state) as string;
       return further(status, to) === status;
     },
-    conflicts: () => false,
-    conflictKey: () => undefined,
 
     value(state) {
       let furthest = start;

@@ -202,7 +202,7 @@ describe('text', () => {
       .write('eu', splice(6, 0, '!'))
       .heal()
       .thenEverywhere('-kept-!')
-      .thenConflicts('eu~1:0:2 | us~1:0:1');
+      .thenMet('eu', '*: kept us:1, lost eu:2');
   });
 
   it('drops concurrent insertions under the rule delete-wins', () => {

@@ -74,9 +74,6 @@ export function text(): MergePolicy<TextState, TextChange> {
     scopeOf: () => ({ path: [], removes: 'nothing' }),
     onlyRemoves: ({ update: { items, deleted } }) => items.length === 0 && deleted.size > 0,
 
-    conflicts: () => false,
-    conflictKey: () => undefined,
-
     value: ({ content }) => content.text,
     encode: encodeText,
     decode: decodeText,

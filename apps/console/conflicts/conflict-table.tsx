@@ -1,0 +1,221 @@
+import { useSignal } from '@preact/signals';
+import type { Conflict, ConflictSide, EntityTypeDescription } from '@atoll/api/types.js';
+import { restoreSide } from '@atoll/client/admin';
+import { readEntity, RequestFailed, type EntityHere } from '../console-client.js';
+import { callerName, formatCount, formatMoment, shorten } from '../format.js';
+import { LongText } from '../long-text.js';
+import { Link, pathTo } from '../navigation.js';
+import { Scrolling } from '../scrolling.js';
+import {
+  addressOf,
+  describePlace,
+  describeReason,
+  describeSide,
+  keyOf,
+  sidesOf,
+} from './describe-conflict.js';
+import { readOpen, sendRestoration } from './restore.js';
+
+interface ConflictTableProps {
+  readonly conflicts: readonly Conflict[];
+  readonly regions: readonly string[];
+  /** The region that is read and written. */
+  readonly source: string;
+  /** The type of all conflicts. Without it, the table offers no write. */
+  readonly writable: EntityTypeDescription | undefined;
+  /** Only on the screen of one entity: the value that the user sees. */
+  readonly present?: EntityHere;
+  readonly onRestored?: () => void;
+}
+
+/** What each merge kept and lost, with a button that restores a lost side. */
+export function ConflictTable({
+  conflicts,
+  regions,
+  source,
+  writable,
+  present,
+  onRestored,
+}: ConflictTableProps) {
+  const results = useSignal<ReadonlyMap<string, Result>>(new Map());
+  const selected = useSignal<ReadonlySet<string>>(new Set());
+  const isWorking = useSignal(false);
+
+  const restorable = (conflict: Conflict): readonly ConflictSide[] => {
+    if (writable === undefined || results.value.get(keyOf(conflict))?.isRestored) return [];
+    const hadSiblings = conflict.metBy !== null && conflict.decision === 'user' && conflict.field !== '*';
+    return conflict.sides.filter(({ kind, kept }) => kind === 'update' && (!kept || hadSiblings));
+  };
+  const hasSelection = writable !== undefined && present === undefined && conflicts.length > 1;
+  const selectable = conflicts.filter((conflict) => restorable(conflict).length === 1);
+  const chosen = selectable.filter((conflict) => selected.value.has(keyOf(conflict)));
+  const select = (wanted: readonly Conflict[]): void => void (selected.value = new Set(wanted.map(keyOf)));
+
+  /** One after another, so that a click cannot flood a region. */
+  const restoreAll = async (wanted: readonly (readonly [Conflict, ConflictSide])[]): Promise<void> => {
+    if (writable === undefined || isWorking.value) return;
+    isWorking.value = true;
+    for (const [conflict, side] of wanted) {
+      const result = await restore(source, writable, conflict, side, present);
+      results.value = new Map(results.value).set(keyOf(conflict), result);
+    }
+    isWorking.value = false;
+    onRestored?.();
+  };
+
+  return (
+    <>
+      {hasSelection && (
+        <button
+          type="button"
+          aria-disabled={chosen.length === 0 || isWorking.value}
+          onClick={() =>
+            void restoreAll(chosen.flatMap((one) => restorable(one).map((side) => [one, side] as const)))
+          }
+        >
+          Restore {chosen.length > 0 && formatCount(chosen.length)} selected
+        </button>
+      )}
+      <Scrolling name="Conflicts">
+        <table class="stacked sides">
+          <thead>
+            <tr>
+              {hasSelection && (
+                <th class="check">
+                  <input
+                    type="checkbox"
+                    aria-label="Select all that are shown"
+                    checked={chosen.length > 0 && chosen.length === selectable.length}
+                    onChange={({ currentTarget }) => select(currentTarget.checked ? selectable : [])}
+                  />
+                </th>
+              )}
+              {[present ? 'Field' : 'Entity', 'Kept', 'Lost', 'Why'].map((name) => (
+                <th key={name}>{name}</th>
+              ))}
+            </tr>
+          </thead>
+          <tbody>
+            {conflicts.map((conflict) => {
+              const { type, entityId, decision, metBy } = conflict;
+              const place = shorten(describePlace(conflict));
+              const result = results.value.get(keyOf(conflict));
+              return (
+                <tr key={keyOf(conflict)}>
+                  {hasSelection && (
+                    <td class="check">
+                      <input
+                        type="checkbox"
+                        aria-label={`${type}/${entityId} ${place}`}
+                        disabled={!selectable.includes(conflict)}
+                        checked={chosen.includes(conflict)}
+                        onChange={({ currentTarget }) =>
+                          select(
+                            currentTarget.checked
+                              ? [...chosen, conflict]
+                              : chosen.filter((one) => one !== conflict),
+                          )
+                        }
+                      />
+                    </td>
+                  )}
+                  <th scope="row">
+                    {present ? place : <Link href={pathTo(type, entityId)}>{`${type}/${entityId}`}</Link>}
+                    <small>{!present ? place : metBy === null ? 'open' : 'past'}</small>
+                  </th>
+                  {[true, false].map((isKept) => (
+                    <td key={isKept} data-label={isKept ? 'Kept' : 'Lost'}>
+                      <div>
+                        {sidesOf(conflict, regions)
+                          .filter(({ kept }) => kept === isKept)
+                          .map((side) => (
+                            <Side
+                              key={side.dot}
+                              side={side}
+                              text={describeSide(side, conflict)}
+                              regions={regions}
+                              onRestore={
+                                restorable(conflict).includes(side)
+                                  ? () => void restoreAll([[conflict, side]])
+                                  : undefined
+                              }
+                            />
+                          ))}
+                        {!isKept && result && (
+                          <p role={result.isRestored ? 'status' : 'alert'}>{result.text}</p>
+                        )}
+                      </div>
+                    </td>
+                  ))}
+                  <td data-label="Why">
+                    <div>
+                      {describeReason(conflict)}.{' '}
+                      {decision === 'user' && metBy === null && (
+                        <Link href={addressOf(conflict)}>Decide</Link>
+                      )}
+                    </div>
+                  </td>
+                </tr>
+              );
+            })}
+          </tbody>
+        </table>
+      </Scrolling>
+    </>
+  );
+}
+
+interface SideProps {
+  readonly side: ConflictSide;
+  readonly text: string;
+  readonly regions: readonly string[];
+  readonly onRestore: (() => void) | undefined;
+}
+
+function Side({ side: { region, caller, note, time }, text, regions, onRestore }: SideProps) {
+  return (
+    <div class={`side region-${regions.indexOf(region)}`}>
+      <div>
+        <LongText text={text} />
+        <small>
+          by {callerName(caller) || 'a client'} in <b>{region}</b>,{' '}
+          <time>{formatMoment(time.wallMillis)}</time>
+        </small>
+        {note !== null && <small>Note: {shorten(note)}</small>}
+      </div>
+      {onRestore && (
+        <button type="button" aria-label={`Restore ${shorten(text)}`} onClick={onRestore}>
+          Restore
+        </button>
+      )}
+    </div>
+  );
+}
+
+interface Result {
+  readonly isRestored: boolean;
+  readonly text: string;
+}
+
+/** @param shown the entity that the user sees. Without it, the conflict must still be open with the same sides */
+async function restore(
+  region: string,
+  type: EntityTypeDescription,
+  listed: Conflict,
+  { dot }: ConflictSide,
+  shown: EntityHere | undefined,
+): Promise<Result> {
+  try {
+    const conflict = shown ? listed : await readOpen(region, listed);
+    const side = conflict?.sides.find((one) => one.dot === dot);
+    if (conflict === undefined || side === undefined || keyOf(conflict) !== keyOf(listed))
+      return { isRestored: false, text: 'It has changed meanwhile. Open the entity to see its value.' };
+    const present = shown ?? (await readEntity(region, { type: type.name, id: listed.entityId }));
+    const restoration = restoreSide(type, conflict, side, present);
+    const { warning } = await sendRestoration(region, conflict, restoration, present.version);
+    return { isRestored: true, text: `Restored: ${shorten(describeSide(side, conflict))}. ${warning}` };
+  } catch (error) {
+    if (!(error instanceof RequestFailed)) throw error;
+    return { isRestored: false, text: error.message };
+  }
+}

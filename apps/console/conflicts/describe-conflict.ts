@@ -1,0 +1,60 @@
+import type { Conflict, ConflictPlace, ConflictSide, Json } from '@atoll/api/types.js';
+import { describeChange, isObject } from '../entities/describe-change.js';
+import { formatAge } from '../format.js';
+
+/** A place of an entity. It has at most one open conflict. */
+export type EntityPlace = Pick<Conflict, 'type' | 'entityId' | 'field' | 'path'>;
+
+/** The address of the screen that decides the open conflict of a place. */
+export function addressOf({ type, entityId, field, path }: EntityPlace): string {
+  const query = new URLSearchParams({ type, id: entityId, field });
+  for (const key of path) query.append('path', key);
+  return `/conflicts?${query.toString()}`;
+}
+
+/** The place that the query of an address names. */
+export function placeIn(search: string): EntityPlace | undefined {
+  const query = new URLSearchParams(search);
+  const [type, entityId, field] = [query.get('type'), query.get('id'), query.get('field')];
+  return type && entityId && field ? { type, entityId, field, path: query.getAll('path') } : undefined;
+}
+
+/** It stays the same when the conflict becomes a past one, and for each write that has met it. */
+export const keyOf = (conflict: Conflict): string =>
+  [addressOf(conflict), ...conflict.sides.map(({ dot }) => dot)].join(' ');
+
+export const describePlace = ({ field, path }: ConflictPlace): string =>
+  field === '*' ? 'whole entity' : [field, ...path].join(' › ');
+
+/** What a side wrote at the place, such as `10:00`. For the whole entity, the text names the fields. */
+export function describeSide(side: ConflictSide, place: ConflictPlace): string {
+  if (side.kind === 'delete') return 'deleted';
+  if (place.field === '*')
+    return side.changes.map(({ field, change }) => describeChange(field, change)).join(', ');
+  return describeChange('', innerChange(side)).trimStart();
+}
+
+/** @param regions in the order in which every screen shows them */
+export const sidesOf = ({ sides }: Conflict, regions: readonly string[]): readonly ConflictSide[] =>
+  sides.toSorted((a, b) => regions.indexOf(a.region) - regions.indexOf(b.region));
+
+/** Why the merge kept these sides. */
+export function describeReason({ field, decision, sides }: Conflict): string {
+  if (field === '*') return decision === 'user' ? 'An edit wins over a delete' : 'A delete wins over an edit';
+  if (decision === 'user') return 'The field keeps all values';
+  const change = innerChange(sides[0]);
+  if (!isObject(change)) return 'Off wins over on';
+  if (change['value'] === undefined) return 'A removal wins over an add';
+  const latest = (isKept: boolean): number =>
+    Math.max(...sides.filter(({ kept }) => kept === isKept).map(({ time }) => time.wallMillis));
+  const millis = latest(true) - latest(false);
+  // A past conflict can have only lost sides.
+  return `The last write wins${Number.isFinite(millis) ? `, by ${formatAge(millis)}` : ''}`;
+}
+
+/** The last change of a side, without the keys of the maps around it. */
+function innerChange(side: ConflictSide | undefined): Json {
+  let change = side?.changes.at(-1)?.change ?? null;
+  while (isObject(change) && change['then'] !== undefined) change = change['then'];
+  return change;
+}

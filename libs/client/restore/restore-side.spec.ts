@@ -1,0 +1,113 @@
+import { expect, it } from 'vitest';
+import type { Conflict, ConflictSide, EntityTypeDescription, JsonObject } from '@atoll/api/types.js';
+import { keepPresent, restoreSide } from './restore-side.js';
+
+const field = (name: string, options: JsonObject = {}) => ({ policy: { name, ...options }, fallback: null });
+const type: EntityTypeDescription = {
+  name: 'doc',
+  schemaVersion: 1,
+  consistency: 'eventual',
+  indexes: {},
+  fields: {
+    title: field('last-writer-wins'),
+    owner: { ...field('last-writer-wins'), fallback: 'none' },
+    slot: field('multi-value'),
+    lines: field('add-wins-map', { of: { name: 'counter' } }),
+    best: field('max-register'),
+    state: field('ordered-status', { statuses: ['open', 'paid'] }),
+    body: field('text'),
+  },
+};
+
+function side(region: string, own: Partial<ConflictSide> = {}): ConflictSide {
+  const time = { wallMillis: 0, counter: 0 };
+  return {
+    dot: `${region}~1:0:1`,
+    region,
+    kept: true,
+    time,
+    caller: null,
+    note: null,
+    kind: 'update',
+    changes: [],
+    ...own,
+  };
+}
+
+/** Restores the first of the edits that were concurrent with a delete. */
+function restore(edits: readonly ConflictSide[], removed: Conflict['removed'], value: JsonObject | null) {
+  const { kept } = edits[0]!;
+  const conflict: Conflict = {
+    type: 'doc',
+    entityId: '1',
+    field: '*',
+    path: [],
+    policy: kept ? 'update-wins' : 'delete-wins',
+    decision: kept ? 'user' : 'rule',
+    sides: [...edits, side('us', { kind: 'delete', kept: !kept })],
+    metBy: null,
+    version: 'v',
+    removed,
+  };
+  return restoreSide(type, conflict, edits[0]!, { value, version: 'v' });
+}
+
+const tea = (by: number) => ({ field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by } });
+
+it('adds what a delete removed to the edits of several regions, and replaces none of them', () => {
+  const removed = { title: 'old', owner: 'Ada', lines: { tea: 5 }, body: 'old', slot: { siblings: [1, 2] } };
+  const edits = [side('eu', { value: { ...removed, lines: { tea: 6 } } }), side('ap')];
+  expect(
+    restore(edits, removed, { title: 'ap', owner: 'none', lines: { tea: 3 }, body: 'ap' }),
+  ).toMatchObject({
+    operations: [{ field: 'owner', op: 'set', value: 'Ada' }, tea(5)],
+    left: [{ field: 'body' }, { field: 'slot' }],
+  });
+});
+
+it('writes the changes of a lost edit again if its earlier events are compacted', () => {
+  const changes: ConflictSide['changes'] = [
+    { field: 'lines', change: { at: 'tea', then: { by: 2 } } },
+    { field: 'lines', change: { remove: 'milk' } },
+    { field: 'best', change: { value: 3 } },
+    { field: 'state', change: { to: 'paid' } },
+  ];
+  expect(restore([side('eu', { kept: false, changes, value: null })], null, null)).toMatchObject({
+    operations: [
+      tea(2),
+      { op: 'remove', key: 'milk' },
+      { op: 'raise', value: 3 },
+      { op: 'advance', to: 'paid' },
+    ],
+  });
+});
+
+it('says why a side cannot be written again', () => {
+  const edit = side('eu', { kept: false, changes: [{ field: 'body', change: { update: '' } }] });
+  expect(restore([edit], null, null)).toEqual({
+    kind: 'impossible',
+    reason: 'field "body": a change of the policy text cannot be written again',
+  });
+});
+
+it('keeps the present value without choosing a sibling or counting again', () => {
+  const value = { slot: { siblings: [1, 2] }, lines: { tea: 3 } };
+  expect(keepPresent(type, { value, version: 'v' })).toMatchObject({ operations: [tea(0)] });
+});
+
+it('keeps the present value without writing a register that has no value', () => {
+  const value = { owner: 'none', slot: null, title: 'Plan' };
+  expect(keepPresent(type, { value, version: 'v' })).toMatchObject({ operations: [{ field: 'title' }] });
+});
+
+it('rejects a conflict with a delete from a query without the id', () => {
+  expect(restore([side('eu')], undefined, { title: 'eu' })).toMatchObject({ kind: 'impossible' });
+});
+
+it.each([true, false])('says so if only the edit comes back (kept: %s)', (kept) => {
+  const edit = side('eu', { kept, value: null, changes: [{ field: 'title', change: { value: 'eu' } }] });
+  expect(restore([edit], null, kept ? { title: 'eu' } : null)).toMatchObject({
+    kind: 'update',
+    left: [{ field: '*' }],
+  });
+});

@@ -1,0 +1,253 @@
+import { describe, expect, it } from 'vitest';
+import { z } from 'zod';
+import type { ConflictSide, EntityApi } from '@atoll/client';
+import {
+  addWinsMap,
+  boundedCounter,
+  counter,
+  defineAtoll,
+  entity,
+  flag,
+  lastWriterWins,
+  multiValue,
+  removeWinsSet,
+  text,
+  type EntityOperation,
+} from '@atoll/schema';
+import { useTwoRegions } from '@atoll/test/api/two-regions.js';
+
+const fields = {
+  title: lastWriterWins(z.string()),
+  slot: multiValue(z.string()),
+  cells: addWinsMap(addWinsMap(lastWriterWins(z.string()))),
+  tags: removeWinsSet(z.string()),
+  shared: flag({ concurrent: 'disable-wins' }),
+  views: counter(),
+  body: text(),
+  units: boundedCounter({ min: 0 }),
+};
+const draft = entity({ fields });
+const schema = defineAtoll({ entities: { draft, record: entity({ fields, onDelete: 'delete-wins' }) } });
+type Operation = EntityOperation<typeof draft>;
+type Write = readonly Operation[] | 'delete';
+type Region = 'us' | 'eu';
+
+const { servers, client, everywhere } = useTwoRegions(schema);
+
+const title = (value: string): Operation => ({ field: 'title', op: 'set', value });
+const slot = (value: string): Operation => ({ field: 'slot', op: 'set', value });
+const cell = (key: string, value: string): Operation => ({
+  field: 'cells',
+  op: 'at',
+  key: 'row',
+  then: { op: 'at', key, then: { op: 'set', value } },
+});
+const tag = (op: 'add' | 'remove', element: string): Operation => ({ field: 'tags', op, element });
+const views = (by: number): Operation => ({ field: 'views', op: 'increment', by });
+const insert = (index: number, added: string): Operation => ({
+  field: 'body',
+  op: 'splice',
+  index,
+  delete: 0,
+  insert: added,
+});
+const isLost = ({ kept }: ConflictSide): boolean => !kept;
+const isEdit = ({ kind }: ConflictSide): boolean => kind === 'update';
+const isDelete = ({ kind }: ConflictSide): boolean => kind === 'delete';
+
+let ids = 0;
+
+/** An entity that both regions have written during a network partition, which has healed. */
+async function conflicting(
+  type: 'draft' | 'record',
+  writes: Readonly<Record<Region, readonly Write[]>>,
+  start: Write = [title('Plan'), views(5)],
+) {
+  const id = String((ids += 1));
+  const at = (region: Region): EntityApi<typeof draft> =>
+    client(region, { connectMillis: 60_000 }).session()[type];
+  const write = (region: Region, one: Write) =>
+    one === 'delete' ? at(region).delete(id) : at(region).change(id, one);
+  const heal = () => {
+    servers.heal();
+    return everywhere(async (session) => ({
+      value: (await session[type].read(id)).value,
+      open: (await session[type].conflicts({ id })).conflicts,
+    }));
+  };
+  await write('us', start);
+  await heal();
+  servers.cut();
+  for (const region of ['us', 'eu'] as const) for (const one of writes[region]) await write(region, one);
+  await heal();
+
+  /** Reads what a user sees, and returns the action that restores the chosen side. */
+  async function choose(isChosen: typeof isLost, state: 'open' | 'past' = 'open', region: Region = 'us') {
+    const basedOn = await at(region).read(id);
+    const conflict = (await at(region).conflicts({ id, state })).conflicts[0]!;
+    const side = conflict.sides.find(isChosen)!;
+    return { conflict, side, restore: () => at(region).restore(conflict, side, { basedOn }) };
+  }
+
+  return {
+    id,
+    at,
+    write,
+    heal,
+    choose,
+    restore: async (...choice: Parameters<typeof choose>) => (await choose(...choice)).restore(),
+    async expectResolved(value: object | null) {
+      expect(await heal()).toMatchObject([
+        { value, open: [] },
+        { value, open: [] },
+      ]);
+    },
+  };
+}
+
+describe('restoring a side of a conflict in a field', () => {
+  it('brings back a lost value, without the other changes of its write', async () => {
+    const doc = await conflicting('draft', { us: [[title('us'), views(1)]], eu: [[title('eu'), views(1)]] });
+    const { side, restore } = await doc.choose(isLost);
+    await restore();
+    await doc.expectResolved({ title: side.region, views: 7 });
+  });
+
+  it('brings back a value in nested maps, and leaves the other keys', async () => {
+    const clear: Operation = { field: 'cells', op: 'remove', key: 'row' };
+    const writesOf = (region: Region) => [
+      [clear, cell('a', region), cell(region, 'old')],
+      [cell(region, 'new')],
+    ];
+    const doc = await conflicting('draft', { us: writesOf('us'), eu: writesOf('eu') });
+    const { conflict, side, restore } = await doc.choose(isLost);
+    expect(conflict).toMatchObject({ field: 'cells', path: ['row', 'a'] });
+    await restore();
+    await doc.expectResolved({ cells: { row: { a: side.region, us: 'new', eu: 'new' } } });
+  });
+
+  it.each<[string, Operation, Operation, Region, object]>([
+    ['chooses a sibling', slot('us'), slot('eu'), 'eu', { slot: 'eu' }],
+    ['adds a lost element again', tag('remove', 'a'), tag('add', 'a'), 'eu', { tags: ['a'] }],
+    ['accepts the removal of an element', tag('remove', 'a'), tag('add', 'a'), 'us', { tags: [] }],
+    [
+      'enables a flag again',
+      { field: 'shared', op: 'disable' },
+      { field: 'shared', op: 'enable' },
+      'eu',
+      { shared: true },
+    ],
+  ])('%s', async (_name, inUs, inEu, chosen, value) => {
+    const doc = await conflicting('draft', { us: [[inUs]], eu: [[inEu]] });
+    await doc.restore(({ region }) => region === chosen);
+    await doc.expectResolved(value);
+  });
+
+  it('replaces a newer value only from the past conflict, with a read that has the value', async () => {
+    const doc = await conflicting('draft', { us: [[title('us')]], eu: [[title('eu')]] });
+    const { conflict, side, restore } = await doc.choose(isLost);
+    await doc.write('us', [title('newer')]);
+    const rejected = { code: 'precondition_failed' };
+    await expect(restore()).rejects.toMatchObject(rejected);
+    const basedOn = await doc.at('us').read(doc.id);
+    await expect(doc.at('us').restore(conflict, side, { basedOn })).rejects.toMatchObject(rejected);
+    await doc.restore(isLost, 'past');
+    await doc.expectResolved({ title: side.region });
+  });
+});
+
+describe.each([
+  ['update-wins', 'draft'],
+  ['delete-wins', 'record'],
+] as const)('restoring a side of a conflict with a delete, under %s,', (_rule, type) => {
+  const edited = () => conflicting(type, { us: ['delete'], eu: [[views(2), slot('noon')]] });
+
+  it('brings back the entity with all edits, and names what it leaves out', async () => {
+    const doc = await conflicting(
+      type,
+      {
+        us: ['delete'],
+        eu: [
+          [views(1), tag('remove', 'a'), slot('noon')],
+          [views(2), insert(5, ' you')],
+        ],
+      },
+      [
+        title('Plan'),
+        views(5),
+        tag('add', 'a'),
+        tag('add', 'b'),
+        cell('a', 'x'),
+        insert(0, 'Hello'),
+        { field: 'units', op: 'increment', by: 1 },
+      ],
+    );
+    expect((await doc.restore(isEdit)).left).toEqual([{ field: 'units', reason: 'it is a bounded counter' }]);
+    await doc.expectResolved({
+      title: 'Plan',
+      views: 8,
+      tags: ['b'],
+      slot: 'noon',
+      cells: { row: { a: 'x' } },
+      body: 'Hello you',
+    });
+  });
+
+  it('accepts the delete, after which the past conflict still has the edit', async () => {
+    const doc = await edited();
+    await doc.restore(isDelete);
+    await doc.expectResolved(null);
+    await doc.restore(isEdit, 'past');
+    await doc.expectResolved({ views: 2, slot: 'noon' });
+  });
+
+  it('does not bring back what the author removed after the edit', async () => {
+    const shared = (op: 'enable' | 'disable'): Operation => ({ field: 'shared', op });
+    const eu = [[tag('add', 'a')], [tag('remove', 'a')], [shared('disable')]];
+    const doc = await conflicting(type, { us: ['delete'], eu }, [title('Plan'), shared('enable')]);
+    await doc.write('eu', [tag('remove', 'b')]); // This removal has seen the delete.
+    await doc.heal();
+    await doc.restore(isEdit);
+    await doc.expectResolved({ title: 'Plan', tags: [], shared: false });
+  });
+
+  it('brings back an entity that was deleted twice', async () => {
+    const doc = await conflicting(type, { us: ['delete', 'delete'], eu: [[views(2)]] });
+    await doc.restore(isEdit);
+    await doc.expectResolved({ title: 'Plan', views: 7 });
+  });
+
+  it('counts once if both regions do it', async () => {
+    const doc = await edited();
+    servers.cut();
+    for (const region of ['us', 'eu'] as const) await doc.restore(isEdit, 'open', region);
+    await doc.expectResolved({ title: 'Plan', views: 7 });
+  });
+
+  it('leaves out the increment of a past conflict', async () => {
+    const doc = await edited();
+    await doc.restore(isEdit);
+    expect((await doc.restore(isEdit, 'past')).left).toMatchObject([{ field: 'views' }]);
+    await doc.expectResolved({ views: 7 });
+  });
+
+  it('adds only the edit to an entity that was written again after the delete', async () => {
+    const doc = await conflicting(type, { us: ['delete', [title('Newer'), views(5)]], eu: [[views(2)]] });
+    await doc.restore(isEdit);
+    await doc.expectResolved({ title: 'Newer', views: 7 });
+  });
+});
+
+it('accepting a delete that has won keeps an entity that was created after it', async () => {
+  const doc = await conflicting('record', { us: ['delete', [title('Newer')]], eu: [[views(2)]] });
+  const { entries } = await doc.at('us').history(doc.id);
+  expect(entries.filter(({ lost }) => lost)).toMatchObject([{ origin: 'eu' }]);
+  await doc.restore(isDelete);
+  await doc.expectResolved({ title: 'Newer', views: 0 });
+});
+
+it('does not bring back again what one region has restored while the other deleted the entity', async () => {
+  const doc = await conflicting('draft', { us: ['delete', [views(5)]], eu: ['delete', [slot('noon')]] });
+  await doc.restore(isEdit);
+  await doc.expectResolved({ views: 5, slot: 'noon' });
+});

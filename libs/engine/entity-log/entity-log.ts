@@ -1,0 +1,572 @@
+/**
+ * The only file that reads the events of an entity. `npm run check` enforces that.
+ *
+ *     choose the start ──► read rows ──► check them ──► events, or a replay of them
+ *     base snapshot or     in bounded        ├─ wrong hash, or a gap ──► damaged ─────┬─► the status names the entity
+ *     checkpoint           statements        ├─ of a later release ────► unreadable ──┘
+ *                                            └─ a gap in the base snapshot ──► compacted
+ *
+ * The check of a hash covers one row. Only a verification finds an event that was altered together with its hash.
+ */
+import { dotKey, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
+import {
+  covers,
+  emptyVector,
+  includes,
+  seqOf,
+  union,
+  withDot,
+  type VersionVector,
+} from '@atoll/core/clocks/version-vector.js';
+import { openConflicts, sidesOf } from '@atoll/core/conflicts/conflicts.js';
+import { assert } from '@atoll/core/encoding/assert.js';
+import { decodeCheckpoint, type Checkpoint } from '@atoll/core/entity/checkpoint.js';
+import { decodeEntity, emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { isErased } from '@atoll/core/entity/erasure.js';
+import { entityKey, type EntityRef, type Event, type StoredEvent } from '@atoll/core/events/event.js';
+import type { BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
+import {
+  firstPageEvents,
+  outlineOf,
+  pageOf,
+  replay,
+  type LogOutline,
+  type PageRequest,
+  type ReplayGoal,
+} from '@atoll/core/retention/replay.js';
+import { sleep } from '../ports/clock.js';
+import type { ArrivalPage, EntityEventRange } from '../ports/event-log.js';
+import type { EventRow, PageSize } from '../ports/verification.js';
+import { memoryOfEvents } from '../runtime/memory-size.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { eventsAtOnce } from './events-at-once.js';
+import { FaultyEntities } from './faulty-entities.js';
+import {
+  compacted,
+  damaged,
+  damagedEvent,
+  stopped,
+  tooLong,
+  unreadable,
+  type Compacted,
+  type LogFault,
+  type ReadFailure,
+  type Unfinished,
+} from './read-failures.js';
+import {
+  baseSnapshotOfRow,
+  bytesOfRows,
+  decodeIfIntact,
+  eventOfRow,
+  eventPage,
+  isFullPage,
+  type FoundBaseSnapshot,
+} from './stored-rows.js';
+
+export interface EntityInShard {
+  readonly entity: EntityRef;
+  readonly shard: number;
+}
+
+export interface TypedEntity extends EntityInShard {
+  readonly type: EntityType;
+}
+
+export interface LoggedEntity extends TypedEntity {
+  /** A committed state, read before the events. The log must have all events of its version. */
+  readonly present: EntityState;
+}
+
+type FoundEntity = (LoggedEntity & { readonly kind: 'logged' }) | LogFault;
+
+export interface OutlinedEntity extends TypedEntity {
+  readonly outline: LogOutline;
+}
+
+export interface Events<One = Event> {
+  readonly kind: 'events';
+  readonly events: readonly One[];
+}
+
+export interface StartChoice {
+  /** Starts from the checkpoint, unless the base snapshot is ahead of it. Default: from the base snapshot. */
+  readonly usesCheckpoint?: boolean;
+  /** In place of the stored checkpoint. */
+  readonly prepared?: Checkpoint | undefined;
+}
+
+export interface Start {
+  /** The base snapshot or a later checkpoint. */
+  readonly start: Checkpoint;
+  readonly baseSnapshot: BaseSnapshot;
+}
+
+export interface HistoryRequest extends LoggedEntity, StartChoice {
+  /** With more events above the start, the result is `too-long`. */
+  readonly eventsMax: number;
+  /** Applied events that are read also if `present` does not have them. */
+  readonly upTo?: VersionVector;
+}
+
+/** All applied events above the start. Those of each actor are in order. */
+export interface History extends Events, Start {}
+
+export type HistoryResult = History | LogFault | Unfinished<'too-long'>;
+
+export interface PageOptions {
+  /** Receives each page that is read. A replay can read an event several times. */
+  readonly visit?: (events: readonly Event[]) => void;
+  /** Is called between two pages, so a short history is always read. */
+  readonly shouldStop?: () => boolean;
+}
+
+export interface ReplayOptions extends PageOptions, StartChoice {
+  /** A result of `histories`. Nothing is read then. */
+  readonly history?: History | undefined;
+  /** Events of each actor in a page. Default: fewer if they are probably large. */
+  readonly pageSize?: number;
+}
+
+export interface Replayed {
+  readonly kind: 'replayed';
+  readonly checkpoint: Checkpoint;
+  readonly baseSnapshot: BaseSnapshot;
+}
+
+type ArrivedEvent = StoredEvent & { readonly arrival: number };
+
+/** `event` is `undefined` if the row is altered. */
+export interface InspectedRow {
+  readonly dot: Dot;
+  readonly event: Event | undefined;
+}
+
+/** The rows that a range has returned. */
+interface Run {
+  readonly range: EntityEventRange;
+  readonly rows: readonly EventRow[];
+}
+
+/** The histories of so many entities fit into one statement, if each is shorter than a first page. */
+export const entitiesAtOnce = 64;
+const statementSize: PageSize = { ...eventPage, limit: entitiesAtOnce * firstPageEvents };
+const oneRow: PageSize = { limit: 1, bytesMax: 1 };
+
+/** Unapplied events of an entity among which a damaged one is searched again. */
+const unappliedRowsMax = 1_000;
+
+/** Methods throw `LogUnavailable`. They report each `LogFault` to `faulty`, unless they state otherwise. */
+export class EntityLog {
+  readonly faulty: FaultyEntities;
+
+  /** @param onRepaired is called when a reported fault has ended. Pending events may have waited for that */
+  constructor(
+    private readonly context: RegionContext,
+    onRepaired?: (subject: EntityInShard) => void,
+  ) {
+    this.faulty = new FaultyEntities(context, (subject, fault) => this.hasFault(subject, fault), onRepaired);
+  }
+
+  /**
+   * The histories of different entities. Usually one statement reads their base snapshots, and another reads their events.
+   *
+   * @param bytesMax of the stored events together. The histories beyond it are `too-long`
+   * @returns in the order of the requests
+   */
+  async histories(
+    requests: readonly HistoryRequest[],
+    bytesMax = Infinity,
+  ): Promise<readonly HistoryResult[]> {
+    const results = new Map<HistoryRequest, HistoryResult>();
+    const wanted: { request: HistoryRequest; from: Start; ranges: readonly EntityEventRange[] }[] = [];
+    for await (const [request, found] of this.baseSnapshots(requests)) {
+      const { present, eventsMax, upTo = emptyVector } = request;
+      const from =
+        found.kind === 'found' ? await this.chooseStart(request, found.baseSnapshot, request) : found;
+      if (from.kind !== 'start') results.set(request, this.faulty.report(request, from));
+      else if (present.events - from.start.state.events <= eventsMax) {
+        const page = { above: from.start.state.seen, limit: eventsMax + 1 };
+        wanted.push({ request, from, ranges: rangesOf(request, page, union(present.seen, upTo)) });
+      }
+    }
+    const runs = await this.read(
+      wanted.flatMap(({ ranges }) => ranges),
+      bytesMax,
+    );
+    for (const { request, from, ranges } of wanted) {
+      const own = runs.splice(0, ranges.length);
+      if (own.length < ranges.length || own.some(({ rows }) => rows.length > request.eventsMax)) continue;
+      const checked = this.checkForReplay(outlined(request), own);
+      const result =
+        checked.kind === 'events' ? { ...from, ...checked } : await this.explain(request, checked);
+      const [final] = result.kind === 'compacted' ? await this.histories([request], bytesMax) : [result];
+      if (final) results.set(request, final);
+    }
+    return requests.map((request) => results.get(request) ?? tooLong(request.entity));
+  }
+
+  /** Computes a state or a checkpoint, one page at a time. It starts again if events are compacted meanwhile. */
+  async replay(
+    logged: LoggedEntity,
+    goal: ReplayGoal,
+    options: ReplayOptions = {},
+  ): Promise<Replayed | ReadFailure> {
+    const { entity, present } = logged;
+    if (goal.kind === 'state' && present.erased && !covers(goal.upTo, present.erased.events))
+      return { kind: 'compacted', detail: `The history of ${entityKey(entity)} begins with an erasure` };
+    if (options.history) return this.replayFrom(outlined(logged), options.history, goal, options);
+    for (;;) {
+      const found = await this.baseSnapshot(logged);
+      if (found.kind !== 'found') return found;
+      const from = await this.chooseStart(logged, found.baseSnapshot, options);
+      if (from.kind !== 'start') return this.faulty.report(logged, from);
+      const result = await this.replayFrom(outlined(logged), from, goal, options);
+      if (result.kind !== 'damaged' && result.kind !== 'unreadable') return result;
+      if ((await this.explain(logged, result)).kind !== 'compacted') return result;
+    }
+  }
+
+  /** As `replay`, for a caller that trusts neither the row nor the stored base snapshot. It reports no fault. */
+  async replayFrom(
+    subject: OutlinedEntity & { readonly present?: EntityState },
+    { start, baseSnapshot }: Start,
+    goal: ReplayGoal,
+    { history, pageSize, visit, shouldStop }: ReplayOptions = {},
+  ): Promise<Replayed | ReadFailure> {
+    const { clock, limits } = this.context;
+    const { type, entity, outline, present: state = start.state } = subject;
+    // A base snapshot does not have what the events that it considered have removed.
+    if (goal.kind === 'state' && !covers(goal.upTo, baseSnapshot.known))
+      return compacted(entity, baseSnapshot);
+    // Events after the goal are read too: only the next event of an actor shows that one is missing.
+    const upTo = goal.kind === 'state' ? union(outline.seen, goal.upTo) : outline.seen;
+    const pageSizeFor = (events: readonly Event[]): number =>
+      pageSize ?? eventsAtOnce(type, { state, events }, 2 * limits.checkpointEvents);
+    const steps = replay({ type, outline, start, baseSnapshot, pageSizeFor }, goal);
+    let retainedBytes = 0;
+    let step = steps.next();
+    while (!step.done) {
+      const page: Events | LogFault = history
+        ? { kind: 'events', events: pageOf(history.events, step.value) }
+        : this.checkForReplay(subject, await this.read(rangesOf(subject, step.value, upTo)));
+      if (page.kind !== 'events') return page;
+      if (step.value.isRetained) retainedBytes += memoryOfEvents(page.events);
+      if (retainedBytes > limits.historyBytesMax / 2) return tooLong(entity);
+      visit?.(page.events);
+      step = steps.next(page.events);
+      if (step.done || (history && history.events.length <= limits.rebuildEventsMax)) continue;
+      await sleep(clock, 0);
+      if (shouldStop?.()) return stopped(entity);
+    }
+    return { kind: 'replayed', checkpoint: step.value, baseSnapshot };
+  }
+
+  /**
+   * Passes the events between two vectors to `visit`, in pages with the next ones of each actor.
+   *
+   * @param upTo default: the applied events. It can include pending and quarantined ones
+   */
+  async scan(
+    logged: LoggedEntity,
+    { above, upTo = logged.present.seen }: { readonly above: VersionVector; readonly upTo?: VersionVector },
+    { visit, shouldStop }: PageOptions,
+  ): Promise<{ readonly kind: 'scanned' } | ReadFailure> {
+    const { clock, limits } = this.context;
+    const { type, entity, present } = logged;
+    const eventsMax = 2 * limits.checkpointEvents;
+    for (let limit = Math.min(firstPageEvents, eventsMax); ;) {
+      const runs = await this.read(rangesOf(logged, { above, limit }, union(present.seen, upTo)));
+      const page = this.check(present.seen, runs);
+      if (page.kind !== 'events') return this.explain(logged, page);
+      const events = page.events.filter(({ dot }) => includes(upTo, dot));
+      if (events.length > 0) visit?.(events);
+      if (events.length < limit) return { kind: 'scanned' };
+      above = events.reduce((end, { dot }) => withDot(end, dot), above);
+      limit = Math.min(2 * limit, eventsAtOnce(type, { state: present, events }, eventsMax));
+      await sleep(clock, 0);
+      if (shouldStop?.()) return stopped(entity);
+    }
+  }
+
+  /**
+   * Single events of an entity, also those that stay below its base snapshot, usually with one statement. A dot is left out if its event
+   * was compacted or discarded, or if it is no event of the entity.
+   */
+  async eventsOf(logged: LoggedEntity, dots: readonly Dot[]): Promise<Events | LogFault> {
+    const events: Event[] = [];
+    let found: FoundBaseSnapshot | undefined;
+    let openSides: ReadonlySet<string> | undefined;
+    for (const run of await this.read(dots.map((dot) => rangeAt(logged, dot)))) {
+      const checked = this.check(logged.present.seen, [run]);
+      const isStored = run.rows[0]?.dot.seq === run.range.from;
+      if (checked.kind === 'events') {
+        if (isStored) events.push(...checked.events);
+        continue;
+      }
+      found ??= await this.baseSnapshot(logged);
+      if (found.kind !== 'found') return found;
+      if (isStored || run.range.from > seqOf(found.baseSnapshot.state.seen, run.range.actor))
+        return this.faulty.report(logged, checked);
+      // Compaction keeps these (PROTOCOL §4).
+      openSides ??= new Set(openConflicts(logged.type, logged.present).flatMap(sidesOf).map(dotKey));
+      const dot = { actor: run.range.actor, seq: run.range.from };
+      if (openSides.has(dotKey(dot))) return this.faulty.report(logged, damagedEvent(logged, dot, 'missing'));
+    }
+    return { kind: 'events', events };
+  }
+
+  /** An unapplied event of the entity, and after it the next intact events of its stream, which are of any entity. */
+  async streamFrom(
+    subject: EntityInShard,
+    dot: Dot,
+    size: PageSize,
+  ): Promise<Events<StoredEvent> | LogFault> {
+    const { shard } = subject;
+    const rows = await this.context.log.eventRows({ shard, actor: dot.actor, from: dot.seq, ...size });
+    const events = rows.flatMap((row) => {
+      const event = eventOfRow(this.context, row, shard);
+      return event ? [{ event, bytes: row.bytes, hash: row.hash }] : [];
+    });
+    if (events[0]?.event.dot.seq === dot.seq) return { kind: 'events', events };
+    const how = rows[0]?.dot.seq === dot.seq ? 'altered' : 'missing';
+    return this.faulty.report(subject, damagedEvent(subject, dot, how));
+  }
+
+  /** One event, which may be discarded or undecided. None if the log does not have it. */
+  async storedAt(subject: EntityInShard, dot: Dot): Promise<Events | LogFault> {
+    const { shard } = subject;
+    const [row] = await this.context.log.eventRows({ shard, actor: dot.actor, from: dot.seq, ...oneRow });
+    if (row?.dot.seq !== dot.seq) return { kind: 'events', events: [] };
+    const event = eventOfRow(this.context, row, shard);
+    if (!event) return this.faulty.report(subject, damagedEvent(subject, dot, 'altered'));
+    return { kind: 'events', events: [event] };
+  }
+
+  /** For users: the stored events that `above` does not include, also discarded ones, the latest arrival first. */
+  async arrivals(
+    logged: LoggedEntity,
+    page: ArrivalPage,
+    above: VersionVector,
+  ): Promise<Events<ArrivedEvent> | LogFault> {
+    const { entity, shard, present } = logged;
+    const events: ArrivedEvent[] = [];
+    const named = page.before === undefined ? [...present.seen].map(([actor, seq]) => ({ actor, seq })) : [];
+    for (const row of await this.context.log.entityHistory(entity, shard, page, above)) {
+      const { dot, bytes, hash, arrival } = row;
+      const event = eventOfRow(this.context, row, shard);
+      if (!event) return this.faulty.report(logged, damagedEvent(logged, dot, 'altered'));
+      events.push({ event, bytes, hash, arrival });
+      if (includes(present.seen, dot)) named.push(event.isUnreadable ? dot : predecessorOf(event));
+    }
+    // The page does not show whether the other named events are on another page, discarded, compacted or damaged.
+    const shown = new Set(events.flatMap(({ event }) => (event.isUnreadable ? [] : dotKey(event.dot))));
+    const others = await this.eventsOf(
+      logged,
+      named.filter((dot) => !shown.has(dotKey(dot)) && !includes(above, dot)),
+    );
+    return others.kind === 'events' ? { kind: 'events', events } : others;
+  }
+
+  /**
+   * The term starts or the type moves of a shard, which are few. They have no state and do not name each other, so only a verification
+   * finds a missing one.
+   *
+   * @param stored the cursors of the shard
+   */
+  async records(subject: EntityInShard, stored: VersionVector): Promise<Events | LogFault> {
+    const runs = await this.read(rangesOf(subject, { above: emptyVector, limit: Infinity }, stored));
+    const checked = this.check(emptyVector, runs);
+    return checked.kind === 'events' ? checked : this.faulty.report(subject, checked);
+  }
+
+  /** The rows between two vectors, in pages. It continues after damage, and neither finds gaps nor reports a fault. */
+  async *inspect(
+    subject: EntityInShard,
+    above: VersionVector,
+    upTo: VersionVector,
+  ): AsyncGenerator<readonly InspectedRow[], void> {
+    for (;;) {
+      const ranges = rangesOf(subject, { above, limit: eventPage.limit }, upTo);
+      const rows = await this.context.log.entityEventRows(ranges, eventPage);
+      yield rows.map((row) => ({ dot: row.dot, event: eventOfRow(this.context, row, subject.shard) }));
+      if (!isFullPage(rows, eventPage)) return;
+      above = rows.reduce((end, { dot }) => withDot(end, dot), above);
+    }
+  }
+
+  /** Whether the entity has this event, and it is neither discarded nor undecided. */
+  async has({ entity, shard }: EntityInShard, { actor, seq }: Dot): Promise<boolean> {
+    const range = { entity, shard, actor, from: seq, to: seq, limit: 1 };
+    return (await this.context.log.entityEventRows([range], oneRow)).length > 0;
+  }
+
+  /** @param erasures see `baseSnapshotOfRow` */
+  async baseSnapshot(subject: TypedEntity, erasures?: VersionVector): Promise<FoundBaseSnapshot> {
+    const [text] = await this.context.log.baseSnapshots([subject.entity], Infinity);
+    const found = baseSnapshotOfRow(subject, text, erasures);
+    return found.kind === 'found' ? found : this.faulty.report(subject, found);
+  }
+
+  /** Reports no fault. */
+  async chooseStart(
+    { type, entity }: TypedEntity,
+    baseSnapshot: BaseSnapshot,
+    { usesCheckpoint = false, prepared }: StartChoice,
+  ): Promise<(Start & { readonly kind: 'start' }) | LogFault> {
+    if (!usesCheckpoint) return { kind: 'start', start: baseSnapshot, baseSnapshot };
+    const row = prepared ? undefined : await this.context.log.checkpoint(entity);
+    const checkpoint = row
+      ? decodeIfIntact(row.state, (json) => decodeCheckpoint(type, json))
+      : (prepared ?? baseSnapshot);
+    if (!checkpoint) return damaged(entity, 'its checkpoint cannot be decoded');
+    const start = covers(checkpoint.state.seen, baseSnapshot.state.seen) ? checkpoint : baseSnapshot;
+    return { kind: 'start', start, baseSnapshot };
+  }
+
+  /** Reads the committed state of an entity of a known type. */
+  async withPresent(subject: EntityInShard): Promise<FoundEntity> {
+    const { entity, shard } = subject;
+    const type = this.context.types.get(entity.type);
+    assert(type !== undefined, 'the type of the entity is known');
+    const [row] = await this.context.log.states([entity], Infinity);
+    return this.withState({ type, entity, shard }, row?.state);
+  }
+
+  /** @param text the stored state; `undefined` if the entity has none */
+  withState(subject: TypedEntity, text: string | undefined): FoundEntity {
+    const present =
+      text === undefined ? emptyEntity : decodeIfIntact(text, (json) => decodeEntity(subject.type, json));
+    if (!present) return this.faulty.report(subject, damaged(subject.entity, 'its state cannot be decoded'));
+    return { ...subject, kind: 'logged', present };
+  }
+
+  private async *baseSnapshots<Subject extends TypedEntity>(
+    subjects: readonly Subject[],
+  ): AsyncGenerator<[Subject, FoundBaseSnapshot], void> {
+    for (const left = [...subjects]; left.length > 0;) {
+      const entities = left.map(({ entity }) => entity);
+      const texts = await this.context.log.baseSnapshots(entities, statementSize.bytesMax);
+      for (const [at, subject] of left.splice(0, texts.length).entries())
+        yield [subject, baseSnapshotOfRow(subject, texts[at])];
+    }
+  }
+
+  /** Reads ranges with as many statements as they need. @returns the first ones, if all have more than `bytesMax` */
+  private async read(ranges: readonly EntityEventRange[], bytesMax = Infinity): Promise<Run[]> {
+    const runs = ranges.map((range) => ({ range, rows: [] as EventRow[] }));
+    let complete = 0;
+    for (let bytesLeft = bytesMax; complete < runs.length && bytesLeft > 0;) {
+      const open = runs.slice(complete, complete + statementSize.limit);
+      const size = { ...statementSize, bytesMax: Math.ceil(Math.min(statementSize.bytesMax, bytesLeft)) };
+      const rows = await this.context.log.entityEventRows(open.map(restOf), size);
+      for (const row of rows) open[row.range]?.rows.push(row);
+      complete += isFullPage(rows, size) ? (rows.at(-1)?.range ?? 0) : open.length;
+      bytesLeft -= bytesOfRows(rows);
+    }
+    return runs.slice(0, complete);
+  }
+
+  /**
+   * Decodes rows, and checks their hashes. The applied events have no gap: each names the previous one of its actor, and `seen` names
+   * the last one.
+   */
+  private check(seen: VersionVector, runs: readonly Run[]): Events | LogFault {
+    const events: Event[] = [];
+    for (const { range, rows } of runs) {
+      const last = { actor: range.actor, seq: seqOf(seen, range.actor) };
+      let reached = range.from - 1;
+      for (const row of rows) {
+        const event = eventOfRow(this.context, row, range.shard);
+        if (!event) return damagedEvent(range, row.dot, 'altered');
+        const isApplied = row.dot.seq <= last.seq;
+        const before = isApplied ? predecessorOf(event) : last;
+        if (before.seq > reached) return damagedEvent(range, before, 'missing');
+        if (isApplied && event.isUnreadable) return unreadable(range.entity, row.dot);
+        reached = row.dot.seq;
+        events.push(event);
+      }
+      if (reached < last.seq && rows.length < range.limit) return damagedEvent(range, last, 'missing');
+    }
+    return { kind: 'events', events };
+  }
+
+  /** A replay also needs the policy of each change. @param runs of applied events */
+  private checkForReplay({ type, entity, outline }: OutlinedEntity, runs: readonly Run[]): Events | LogFault {
+    const checked = this.check(outline.seen, runs);
+    if (checked.kind !== 'events') return checked;
+    const unknown = checked.events.find((event) => !canReplay(type, event, outline.erasures));
+    return unknown ? unreadable(entity, unknown.dot) : checked;
+  }
+
+  /** Compaction can run during a read. So the base snapshot is read again before a fault is reported. */
+  private async explain(subject: TypedEntity, fault: LogFault): Promise<LogFault | Compacted> {
+    const found = await this.baseSnapshot(subject);
+    if (found.kind !== 'found') return found;
+    const isCompacted = fault.dot !== undefined && includes(found.baseSnapshot.state.seen, fault.dot);
+    return isCompacted ? compacted(subject.entity, found.baseSnapshot) : this.faulty.report(subject, fault);
+  }
+
+  /** Whether a reported fault remains. It reads only the place of the fault. */
+  private async hasFault(subject: EntityInShard, { dot }: LogFault): Promise<boolean> {
+    const { log, types } = this.context;
+    const unapplied = await log.unapplied({ entity: subject.entity, limit: unappliedRowsMax });
+    if (dot && (!types.has(subject.entity.type) || unapplied.some((row) => sameDot(row.dot, dot))))
+      return (await this.streamFrom(subject, dot, oneRow)).kind !== 'events';
+    const logged = await this.withPresent(subject);
+    if (logged.kind !== 'logged') return true;
+    if (dot) {
+      const read = await this.eventsOf(logged, [dot]);
+      return (
+        read.kind !== 'events' ||
+        !read.events.every((event) => canReplay(logged.type, event, logged.present.erased?.by))
+      );
+    }
+    const found = await this.baseSnapshot(logged);
+    if (found.kind !== 'found') return true;
+    return (await this.chooseStart(logged, found.baseSnapshot, { usesCheckpoint: true })).kind !== 'start';
+  }
+}
+
+function outlined(logged: LoggedEntity): OutlinedEntity & LoggedEntity {
+  return { ...logged, outline: outlineOf(logged.type, logged.present) };
+}
+
+/** One range for each actor that has events between the vectors. */
+function rangesOf(
+  { entity, shard }: EntityInShard,
+  { above, limit }: PageRequest,
+  upTo: VersionVector,
+): readonly EntityEventRange[] {
+  return [...upTo]
+    .map(([actor, to]) => ({ entity, shard, actor, from: seqOf(above, actor) + 1, to, limit }))
+    .filter(({ from, to }) => from <= to)
+    .sort((a, b) => (a.actor < b.actor ? -1 : 1));
+}
+
+/** If the log does not have the event, the range returns the next one, which shows whether the event is missing. */
+function rangeAt({ entity, shard, present }: LoggedEntity, { actor, seq }: Dot): EntityEventRange {
+  return { entity, shard, actor, from: seq, to: Math.max(seq, seqOf(present.seen, actor)), limit: 1 };
+}
+
+/** The part of a range that is not read yet. */
+function restOf({ range, rows }: Run): EntityEventRange {
+  const last = rows.at(-1);
+  return last ? { ...range, from: last.dot.seq + 1, limit: range.limit - rows.length } : range;
+}
+
+/** The previous event of the same actor and entity. Its sequence number is 0 if there is none. */
+function predecessorOf({ dot: { actor }, context }: Event): Dot {
+  return { actor, seq: seqOf(context, actor) };
+}
+
+/** A field is unknown after a custom policy, which this release does not have, has replaced its policy. No policy reads an erased event. */
+function canReplay(type: EntityType, event: Event, erasures: VersionVector | undefined): boolean {
+  if (event.isUnreadable) return false;
+  return (
+    isErased(event, erasures) ||
+    event.changes.every(
+      ({ field, change }) => type.fields.get(field)?.policy.readChange(change) !== undefined,
+    )
+  );
+}

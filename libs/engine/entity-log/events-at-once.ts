@@ -1,0 +1,44 @@
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { encodeEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import type { Event } from '@atoll/core/events/event.js';
+import type { Json } from '@atoll/core/encoding/json.js';
+
+/** Of events that are as large as their entity. Those of counters are smaller, those of deleted entities may be larger. */
+const bytesMax = 4 * 1024 * 1024;
+const eventsMin = 64;
+
+export interface KnownOfEntity {
+  readonly state: EntityState;
+  /** Some of its events, if any are in memory. */
+  readonly events?: readonly Event[];
+}
+
+/** The number of events of each actor that can be read at once, at most `eventsMax`: fewer if they are probably large. */
+export function eventsAtOnce(
+  type: EntityType,
+  { state, events = [] }: KnownOfEntity,
+  eventsMax: number,
+): number {
+  const { length } = canonicalText(encodeEntity(type, state));
+  const bytesEach = Math.max(length, bytesOf(events) / Math.max(1, events.length));
+  return Math.min(eventsMax, Math.max(eventsMin, Math.floor(bytesMax / bytesEach)));
+}
+
+/** The length of all strings in the changes and descriptions of events. The rest of an event is small. */
+function bytesOf(events: readonly Event[]): number {
+  let bytes = 0;
+  for (const { changes, description = null } of events) {
+    bytes += textLengthOf(description);
+    for (const { change } of changes) bytes += textLengthOf(change);
+  }
+  return bytes;
+}
+
+function textLengthOf(json: Json): number {
+  if (typeof json === 'string') return json.length;
+  if (typeof json !== 'object' || json === null) return 0;
+  let length = 0;
+  for (const value of Object.values(json)) length += textLengthOf(value as Json);
+  return length;
+}

@@ -1,0 +1,71 @@
+import { sameDot } from '@atoll/core/clocks/dot.js';
+import { covers, emptyVector } from '@atoll/core/clocks/version-vector.js';
+import type { Json } from '@atoll/core/encoding/json.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { decodeStoredEvent, unreadableType } from '@atoll/core/events/event-codec.js';
+import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import {
+  decodeBaseSnapshot,
+  emptyBaseSnapshot,
+  type BaseSnapshot,
+} from '@atoll/core/retention/base-snapshot.js';
+import type { EventRow, PageSize } from '../ports/verification.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { damaged, unreadable, type LogFault } from './read-failures.js';
+
+/** Events of one statement. At least three of the largest ones fit. */
+export const eventPage: PageSize = { limit: 1_024, bytesMax: 8 * 1024 * 1024 };
+
+export function bytesOfRows(rows: readonly EventRow[]): number {
+  return rows.reduce((sum, { bytes }) => sum + bytes.length, 0);
+}
+
+/** Whether a statement has ended at one of its limits. */
+export function isFullPage(rows: readonly EventRow[], { limit, bytesMax }: PageSize): boolean {
+  return rows.length === limit || bytesOfRows(rows) >= bytesMax;
+}
+
+/** @returns `undefined` if the bytes do not fit the other columns of the row */
+export function eventOfRow({ hashing }: RegionContext, row: EventRow, shard: number): Event | undefined {
+  if (hashing.sha256Hex(row.bytes) !== row.hash) return undefined;
+  const event = decodeStoredEvent(hashing.fromUtf8(row.bytes) ?? '');
+  if (event?.shard !== shard || !sameDot(event.dot, row.dot)) return undefined;
+  // An earlier release may have stored an event that only this release can read.
+  return row.entity.type === unreadableType || entityKey(row.entity) === entityKey(event.entity)
+    ? event
+    : undefined;
+}
+
+/**
+ * Stored states have no hash, so only their decoder shows that they are malformed: it throws.
+ *
+ * @param decode must do nothing but decode, or its bugs count as damage
+ */
+export function decodeIfIntact<Stored>(text: string, decode: (json: Json) => Stored): Stored | undefined {
+  try {
+    return decode(parseJson(text) as Json);
+  } catch {
+    return undefined;
+  }
+}
+
+export type FoundBaseSnapshot = { readonly kind: 'found'; readonly baseSnapshot: BaseSnapshot } | LogFault;
+
+/**
+ * @param text `undefined` for an entity that has all its events
+ * @param erasures that the caller applies first. A new one empties the state, so its fields need not be readable
+ */
+export function baseSnapshotOfRow(
+  { type, entity }: { readonly type: EntityType; readonly entity: EntityRef },
+  text: string | undefined,
+  erasures = emptyVector,
+): FoundBaseSnapshot {
+  const baseSnapshot =
+    text === undefined ? emptyBaseSnapshot : decodeIfIntact(text, (json) => decodeBaseSnapshot(type, json));
+  if (!baseSnapshot) return damaged(entity, 'its base snapshot cannot be decoded');
+  const { isOutdated, erased } = baseSnapshot.state;
+  return isOutdated && covers(erased?.by ?? emptyVector, erasures)
+    ? unreadable(entity)
+    : { kind: 'found', baseSnapshot };
+}

@@ -1,0 +1,62 @@
+import { expect, it } from 'vitest';
+import { counter } from '@atoll/core/crdt/policies.js';
+import { removeEvents } from '@atoll/simulation/memory-retention.js';
+import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { like, likesIn } from '@atoll/simulation/world-steps.js';
+
+const entity = { type: 'likes', id: 'a' };
+
+/** us has postponed a delete of eu, which removes five of six likes. It reads the history after `resume`. */
+async function withPostponedDelete(options: Partial<MemoryWorldOptions> = {}) {
+  const world = await MemoryWorld.started({
+    regions: ['us', 'eu'],
+    shards: 1,
+    limits: { rebuildEventsMax: 2 },
+    ...options,
+  });
+  for (let count = 0; count < 5; count += 1) await like(world, 'us');
+  await world.converged();
+  world.links.isolate('us', ['eu']);
+  await like(world, 'us');
+  await like(world, 'eu', 'a', { kind: 'delete', operations: [] });
+  const resume = world.pauseHistories('us', entity.id);
+  world.links.healAll();
+  await world.clock.advance(5_000);
+  const table = world.databases.get('us')!.shard(0);
+  expect([...table.unapplied.values()]).toMatchObject([{ reason: 'rebuilding' }]);
+  return { world, table, resume };
+}
+
+it.each([
+  ['a pending event', 'eu~1'],
+  ['an event of the history', 'us~1'],
+])('reports %s that is missing, and continues when only that event is restored', async (_name, actor) => {
+  const { world, table, resume } = await withPostponedDelete();
+  const dot = `${actor}:0:1`;
+  removeEvents(table, entity, (record) => record.actor === actor && record.seq === 1);
+  resume();
+  await world.clock.advance(1_000);
+  const { problems } = await world.run(world.region('us').status());
+  expect(problems.map(({ problem }) => problem)).toEqual([expect.stringContaining(`${dot} is missing`)]);
+  await world.run(
+    world.region('us').repair({ entity: undefined, events: [dot], from: undefined, dryRun: false }),
+  );
+  await world.clock.advance(1_000);
+  expect(await likesIn(world, 'us')).toBe(1);
+});
+
+it('serves other entities if a policy throws during the replay for a rebuild or a checkpoint', async () => {
+  const rebuild = (): never => {
+    throw new TypeError('a bug');
+  };
+  const fields = new Map([['count', { policy: { ...counter(), rebuild } }]]);
+  const { world, table, resume } = await withPostponedDelete({
+    types: new Map([['likes', { ...likes.get('likes')!, fields }]]),
+    limits: { rebuildEventsMax: 2, checkpointEvents: 4 },
+  });
+  resume();
+  await world.clock.advance(5_000);
+  await like(world, 'us', 'b');
+  expect(table.unapplied.size).toBe(1);
+  expect(world.count('unexpected_errors_total')).toBeGreaterThan(0);
+});

@@ -1,0 +1,293 @@
+import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
+import {
+  causalSize,
+  covers,
+  emptyVector,
+  includes,
+  withDot,
+  withoutDots,
+  type VersionVector,
+} from '@atoll/core/clocks/version-vector.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
+import { lastOf } from '@atoll/core/entity/checkpoint.js';
+import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import type { PreparedRebuild, RebuiltEntity } from '../batch/batch-data.js';
+import type { EntityLog, Events, History, LoggedEntity } from '../entity-log/entity-log.js';
+import { orFailed, type LogFault, type ReadFailure } from '../entity-log/read-failures.js';
+import type { HistoryLoader, Rebuilds } from '../executor/history-loader.js';
+import type { WorkQueue } from '../executor/work-queue.js';
+import { sleep } from '../ports/clock.js';
+import type { UnappliedRow } from '../ports/event-log.js';
+import { causeOf } from '../ports/pending-rows.js';
+import type { PeerTracker } from '../replication/peer-tracker.js';
+import { isTransient } from '../runtime/errors.js';
+import { memoryOfEvents } from '../runtime/memory-size.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
+import { storedVector, type ShardState } from '../shard/shard-state.js';
+import { isAwaited } from '../shard/unapplied-seqs.js';
+import type { EntityCheckpoints } from './entity-checkpoints.js';
+
+export interface PostponedRebuildsParts {
+  readonly workQueue: Pick<WorkQueue, 'task' | 'stateOf'>;
+  readonly entities: Pick<CommittedEntities, 'stateOf'>;
+  readonly entityLog: Pick<EntityLog, 'scan' | 'streamFrom'>;
+  readonly histories: Pick<HistoryLoader, 'fitting'>;
+  readonly checkpoints: Pick<EntityCheckpoints, 'advanceFor' | 'repairs'>;
+  readonly peerTracker: Pick<PeerTracker, 'backlogOf'>;
+}
+
+interface Postponed {
+  readonly state: ShardState;
+  readonly entity: EntityRef;
+}
+
+interface Running {
+  readonly pendingEvents: number;
+  /** `EntityCheckpoints.repairs` when it began. */
+  readonly repairs: number;
+  readonly reading: Promise<PreparedRebuild | ReadFailure>;
+  prepared?: PreparedRebuild;
+}
+
+const backlogCheckMillis = 50;
+/** The wait ends if a backlog does not shrink for so long. Its stream may be paused because too many of its events are pending. */
+const stalledMillis = 3_000;
+const retryMillis = 1_000;
+
+/** Rebuilds that may always run together, so that a long one does not delay all others. */
+const runningMin = 2;
+/** Further ones run while all their pending events fit into a batch. */
+const runningMax = 8;
+
+/**
+ * Prepares the rebuilds that batches have postponed (PROTOCOL §4). Other entities, and the commands of this entity, do not wait.
+ *
+ *     postponed ──► waits until the backlog ──► queued ──► its pending events and ──► a batch applies them
+ *                   of its shard is stored                 its history are read       with one rebuild
+ */
+export class PostponedRebuilds implements Rebuilds {
+  private readonly behindBacklog = new Map<ShardState, Map<string, EntityRef>>();
+  private readonly queued = new Map<string, Postponed>();
+  private readonly running = new Map<string, Running>();
+  private isStopping = false;
+
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: PostponedRebuildsParts,
+  ) {}
+
+  async stop(): Promise<void> {
+    this.isStopping = true;
+    await Promise.allSettled([...this.running.values()].map(({ reading }) => reading));
+  }
+
+  hasBacklog(state: ShardState): boolean {
+    return (
+      eventsUntil(state, this.parts.peerTracker.backlogOf(state)) >= this.context.limits.backlogEventsMin
+    );
+  }
+
+  /** Applies the pending events of an entity later. */
+  prepare(shard: number, entity: EntityRef): void {
+    const state = this.parts.workQueue.stateOf(shard);
+    if (!state) return;
+    const isWaiting = this.behindBacklog.has(state);
+    getOrPut(this.behindBacklog, state, () => new Map()).set(entityKey(entity), entity);
+    if (!isWaiting) void this.queueAfterBacklog(state);
+  }
+
+  /** `undefined` also after a repair or a change of the type. The batch then postpones the entity again. */
+  prepared(key: string): PreparedRebuild | undefined {
+    const { prepared, repairs } = this.running.get(key) ?? {};
+    if (!prepared || repairs !== this.parts.checkpoints.repairs) return undefined;
+    return prepared.type === this.context.types.get(prepared.entity.type) ? prepared : undefined;
+  }
+
+  /** Waits only for the events that exist now, so the wait ends also in a region that never catches up. */
+  private async queueAfterBacklog(state: ShardState): Promise<void> {
+    const backlog = this.hasBacklog(state) ? this.parts.peerTracker.backlogOf(state) : [];
+    for (let idleMillis = 0; idleMillis < stalledMillis && this.owns(state);) {
+      const left = eventsUntil(state, backlog);
+      if (left === 0) break;
+      await sleep(this.context.clock, backlogCheckMillis);
+      idleMillis = eventsUntil(state, backlog) < left ? 0 : idleMillis + backlogCheckMillis;
+    }
+    for (const [key, entity] of this.behindBacklog.get(state) ?? [])
+      if (this.owns(state)) this.queued.set(key, { state, entity });
+    this.behindBacklog.delete(state);
+    this.startQueued();
+  }
+
+  private owns(state: ShardState): boolean {
+    return !this.isStopping && this.parts.workQueue.stateOf(state.shard) === state;
+  }
+
+  private startQueued(): void {
+    for (const [key, postponed] of this.queued) {
+      if (this.running.has(key)) continue;
+      const pendingEvents = postponed.state.unapplied.byDot(key).size;
+      if (!this.hasRoom(pendingEvents)) return;
+      this.queued.delete(key);
+      if (pendingEvents === 0 || !this.owns(postponed.state)) continue;
+      const running = {
+        pendingEvents,
+        repairs: this.parts.checkpoints.repairs,
+        reading: this.read(postponed),
+      };
+      this.running.set(key, running);
+      void this.run(postponed, running).finally(() => {
+        this.running.delete(key);
+        this.startQueued();
+      });
+    }
+  }
+
+  private hasRoom(pendingEvents: number): boolean {
+    const { size } = this.running;
+    const together = [...this.running.values()].reduce((sum, one) => sum + one.pendingEvents, pendingEvents);
+    return size < runningMin || (size < runningMax && together <= this.context.limits.batchItemsMax);
+  }
+
+  /** After a fault of the log or a bug in the replay, the events stay pending. A repair or a restart tries them again. */
+  private async run({ state, entity }: Postponed, running: Running): Promise<void> {
+    try {
+      const result = await orFailed(this.context.telemetry, entity, running.reading);
+      if (!this.owns(state)) return;
+      if ('history' in result) {
+        running.prepared = result;
+        return await this.parts.workQueue.task(
+          state.shard,
+          (batch) => batch.applier.retryUnapplied(entity),
+          () => [{ entity, mutationId: undefined }],
+        );
+      }
+      if (result.kind === 'failed' || isFault(result)) return;
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+    }
+    this.context.clock.after(retryMillis, () => this.prepare(state.shard, entity));
+  }
+
+  /** @throws OperatingError; LogUnavailable */
+  private async read({ state, entity }: Postponed): Promise<PreparedRebuild | ReadFailure> {
+    const { entities, histories } = this.parts;
+    const type = typeNamed(entity.type, this.context.types);
+    const logged = { type, entity, shard: state.shard, present: await entities.stateOf(entity) };
+    const unapplied = await this.unappliedEvents(logged, state);
+    if (unapplied.kind !== 'events') return unapplied;
+    const rows = state.unapplied.byDot(entityKey(entity));
+    const { added, upTo, isCertain } = nextEvents(logged.present.seen, unapplied.events, rows);
+    const rebuilt = { ...logged, added };
+    const short = (await histories.fitting([rebuilt], 'short')).get(rebuilt);
+    const isLong = !short || short.kind === 'too-long';
+    const history = isLong ? await this.longHistory(rebuilt, isCertain) : short;
+    if (history.kind !== 'events' && !isFault(history)) return history;
+    return { ...logged, unapplied: unapplied.events, upTo, isCertain, history, isLong };
+  }
+
+  /** The first unapplied events of each actor. A scan finds gaps only among applied events, so the rows show a missing one. */
+  private async unappliedEvents(logged: LoggedEntity, state: ShardState): Promise<Events | ReadFailure> {
+    // The other half is for the histories that batches read.
+    const bytesMax = this.context.limits.historyBytesMax / 2 / runningMin;
+    const upTo = storedVector(state);
+    const found = await this.scan(logged, { above: logged.present.seen, upTo }, bytesMax);
+    if (found.kind !== 'events') return found;
+    const dots = new Set(found.events.map(({ dot }) => dotKey(dot)));
+    const scanned = new Map([...upTo, ...lastOf(found.events, emptyVector)]);
+    for (const [key, row] of state.unapplied.byDot(entityKey(logged.entity))) {
+      if (dots.has(key) || !isAwaited(row) || !includes(scanned, row.dot)) continue;
+      // A strong event may have been decided after the scan.
+      const stored = await this.parts.entityLog.streamFrom(logged, row.dot, { limit: 1, bytesMax: 1 });
+      if (stored.kind !== 'events') return stored;
+    }
+    return found;
+  }
+
+  /**
+   * Moves a checkpoint as far as the added events allow, and reads the events above it.
+   *
+   * @param isCertain whether the batch will apply all added events. A checkpoint that considers them is useless otherwise
+   */
+  private async longHistory(rebuilt: RebuiltEntity, isCertain: boolean): Promise<History | ReadFailure> {
+    const goal = isCertain
+      ? {
+          upTo: withoutDots(rebuilt.present.seen, await this.appliedAttempts(rebuilt)),
+          pending: rebuilt.added,
+        }
+      : { upTo: emptyVector, pending: [] };
+    const advanced = await this.parts.checkpoints.advanceFor(rebuilt, goal);
+    if (advanced.kind !== 'replayed') return advanced;
+    const { checkpoint: start, baseSnapshot } = advanced;
+    const above = await this.scan(rebuilt, { above: start.state.seen, upTo: rebuilt.present.seen }, Infinity);
+    return above.kind === 'events' ? { ...above, start, baseSnapshot } : above;
+  }
+
+  /** Applied attempts of added commands that had seen other added events. No checkpoint of applied events can contain them. */
+  private async appliedAttempts({ entity, present, added }: RebuiltEntity): Promise<readonly Dot[]> {
+    const { log, limits } = this.context;
+    const ids = added
+      .filter(({ context }) => !covers(present.seen, context))
+      .map(({ mutation }) => mutation.id);
+    const dots: Dot[] = [];
+    while (ids.length > 0) {
+      const { mutations } = await log.prepare({
+        entities: [],
+        mutations: ids.splice(0, limits.batchItemsMax),
+      });
+      for (const row of mutations)
+        if (includes(present.seen, row.dot) && entityKey(row.entity) === entityKey(entity))
+          dots.push(row.dot);
+    }
+    return dots;
+  }
+
+  /** The events of a range, or its first pages that reach `bytesMax` of memory. */
+  private async scan(
+    logged: LoggedEntity,
+    range: Record<'above' | 'upTo', VersionVector>,
+    bytesMax: number,
+  ): Promise<Events | ReadFailure> {
+    const events: Event[] = [];
+    let bytes = 0;
+    const result = await this.parts.entityLog.scan(logged, range, {
+      visit: (page) => {
+        events.push(...page);
+        if (bytesMax < Infinity) bytes += memoryOfEvents(page);
+      },
+      shouldStop: () => bytes >= bytesMax || this.isStopping,
+    });
+    this.context.telemetry.count('rebuild_events_read_total', { type: logged.type.name }, events.length);
+    return result.kind === 'scanned' || bytes >= bytesMax ? { kind: 'events', events } : result;
+  }
+}
+
+/** The unapplied events that wait only for the rebuild and for each other, and the version after them. */
+function nextEvents(
+  seen: VersionVector,
+  unapplied: readonly Event[],
+  rows: ReadonlyMap<string, UnappliedRow>,
+): { readonly added: readonly Event[]; readonly upTo: VersionVector; readonly isCertain: boolean } {
+  const added: Event[] = [];
+  let upTo = seen;
+  let isCertain = true;
+  for (const event of unapplied.toSorted((a, b) => causalSize(a.context) - causalSize(b.context))) {
+    const row = rows.get(dotKey(event.dot));
+    const cause = row && causeOf(row)?.kind;
+    if ((cause !== 'rebuilding' && cause !== 'predecessor') || !covers(upTo, event.context)) continue;
+    // Dependencies are checked after predecessors.
+    if (cause === 'predecessor' && event.dependencies !== undefined) isCertain = false;
+    added.push(event);
+    upTo = withDot(upTo, event.dot);
+  }
+  return { added, upTo, isCertain };
+}
+
+/** The number of events that a shard has to store until it has these. */
+function eventsUntil({ cursors }: ShardState, last: readonly Dot[]): number {
+  return last.reduce((sum, { actor, seq }) => sum + Math.max(0, seq - (cursors.get(actor)?.stored ?? 0)), 0);
+}
+
+function isFault(failure: ReadFailure): failure is LogFault {
+  return failure.kind === 'damaged' || failure.kind === 'unreadable';
+}

@@ -1,0 +1,110 @@
+import type { Dot } from '@atoll/core/clocks/dot.js';
+import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { JsonObject } from '@atoll/core/encoding/json.js';
+import type { EntityRef, Event, Place } from '@atoll/core/events/event.js';
+
+/** Places of open conflicts that the read of an entity names. The list of conflicts has the others. */
+export const placesPerReadMax = 100;
+
+/** Who decides the conflicts of a field: see `fieldsLeftToUsers`. */
+export type ConflictDecision = 'user' | 'rule';
+
+/** Removed types and removed fields never match. */
+export interface ConflictQuery {
+  /** `open`: in the present states. `past`: in the `met` of the events of the history. */
+  readonly state: 'open' | 'past';
+  readonly type?: string | undefined;
+  /** Only with `type`. */
+  readonly id?: string | undefined;
+  /** A field, or `*` for deletes. */
+  readonly field?: string | undefined;
+  readonly decision?: ConflictDecision | undefined;
+  /** `next` of the previous page, from any region. */
+  readonly after?: string | undefined;
+  readonly limit: number;
+  /** The page ends with the conflict that reaches so many bytes together with those before it. */
+  readonly bytesMax?: number | undefined;
+}
+
+/** A command in a conflict, as its latest attempt made it. `changes` has only those at the place, or all for `*`. */
+export interface ConflictSide extends Pick<Event, 'time' | 'kind' | 'changes'> {
+  /** As the conflict names the command. */
+  readonly dot: Dot;
+  readonly kept: boolean;
+  readonly caller: string | undefined;
+  readonly note: string | undefined;
+  /** Only of an update, where `removed` is computed: the entity before the delete reached its region. */
+  readonly value?: JsonObject | undefined;
+}
+
+export interface ListedConflict extends Place {
+  readonly entity: EntityRef;
+  readonly shard: number;
+  /** The name of the field's policy, or the delete rule for `*`. */
+  readonly policy: string;
+  readonly decision: ConflictDecision;
+  /** The kept ones first. */
+  readonly sides: readonly ConflictSide[];
+  /** Only of a past conflict: the event that names it. */
+  readonly metBy?: Dot;
+  /** Only of an open conflict: the version of the state that has it. */
+  readonly version?: VersionVector;
+  /**
+   * Only of an open conflict at `*`, if the query names the entity: the value that the delete removed, if it can be computed and no
+   * update has seen the delete.
+   */
+  readonly removed?: JsonObject | undefined;
+}
+
+/** Ordered by type and id, and within an entity in the same way in all regions. */
+export interface ConflictPage {
+  readonly conflicts: readonly ListedConflict[];
+  /** Entities whose conflicts were skipped, because their stored data cannot be read. */
+  readonly skipped: readonly EntityRef[];
+  /** `undefined` after the last page. The work for a page is bounded, so an earlier page can be short or empty. */
+  readonly next: string | undefined;
+}
+
+/** The open conflicts of a field, or of `*`. */
+export interface ConflictCount {
+  readonly field: string;
+  readonly conflicts: number;
+  readonly entities: number;
+}
+
+export interface FieldConflicts extends ConflictCount {
+  readonly type: string;
+  readonly decision: ConflictDecision;
+}
+
+/** The first entities of a type in id order, from the id `from` on. */
+export interface IdRange {
+  readonly type: string;
+  readonly from: string;
+  readonly limit: number;
+}
+
+/** A range of the entities that have open conflicts. */
+export interface OpenRange extends IdRange {
+  /** Only entities with `needsDecision`. They have an index of their own, because they are few among many. */
+  readonly needsDecision: boolean;
+}
+
+export interface ConflictedEntity {
+  readonly id: string;
+  /** The fields with open conflicts. */
+  readonly fields: readonly string[];
+}
+
+/** The part of `EventLog` that finds conflicts. It reads neither states nor events. Methods throw `LogUnavailable`. */
+export interface ConflictIndexes {
+  entitiesWithConflicts(range: OpenRange): Promise<readonly ConflictedEntity[]>;
+  /** Of each field that has open conflicts in the range, in any order. */
+  countConflicts(range: OpenRange): Promise<readonly ConflictCount[]>;
+  /** The ids of the entities of which a stored event has `met`. */
+  entitiesWithMet(range: IdRange): Promise<readonly string[]>;
+  /** For each entity, in their order: whether one of its stored events has `met`. */
+  hasMet(entities: readonly EntityRef[]): Promise<readonly boolean[]>;
+  /** The first applied events of an entity that have `met` and are not in `above`, ordered by actor and sequence number. */
+  dotsWithMet(entity: EntityRef, above: VersionVector, limit: number): Promise<readonly Dot[]>;
+}

@@ -1,0 +1,210 @@
+import { everyField, fieldsLeftToUsers } from '@atoll/core/conflicts/conflicts.js';
+import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
+import { count, list, object, optional, text } from '@atoll/core/encoding/codec.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { isRemovedType } from '@atoll/core/entity/removed-fields.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { fieldNameLengthMax, type EntityRef } from '@atoll/core/events/event.js';
+import type { EntityLog } from '../entity-log/entity-log.js';
+import { errorOf, type LogFault } from '../entity-log/read-failures.js';
+import { decodeIfIntact } from '../entity-log/stored-rows.js';
+import type { ConflictPage, ConflictQuery, FieldConflicts, ListedConflict } from '../ports/conflicts.js';
+import { actor, entityFields } from '../protocol/command-codec.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
+import {
+  EntityConflicts,
+  positionPathLengthMax,
+  type ChosenFields,
+  type PositionInEntity,
+} from './entity-conflicts.js';
+
+export interface ConflictListsParts {
+  readonly entities: Pick<CommittedEntities, 'shardOf'>;
+  readonly entityLog: EntityLog;
+}
+
+/** Without `place` and `entry`, it is after the whole entity. It has nothing of the region, so each region can continue from it. */
+interface Position extends PositionInEntity {
+  readonly entity: EntityRef;
+}
+
+const positionCodec = object({
+  entity: object(entityFields),
+  place: optional(
+    object({
+      field: text(fieldNameLengthMax),
+      path: list(text(positionPathLengthMax), positionPathLengthMax),
+    }),
+  ),
+  entry: optional(object({ actor, seq: count(), index: count() })),
+});
+
+/** The list has reached a position, and found a conflict, a fault, or nothing. */
+interface Step {
+  readonly position: Position;
+  readonly conflict?: ListedConflict | undefined;
+  readonly fault?: LogFault;
+}
+
+/** A page ends after so many steps, also if its filter has matched nothing. */
+export const stepsPerPageMax = 20_000;
+/** It also ends after this time, because a step in a large entity takes long. */
+const pageMillisMax = 2_000;
+/** Rows of an index in one statement. */
+const idsAtOnce = 500;
+
+/** Lists and counts the conflicts of the region. Indexes name the entities. Their states and events have the conflicts (PROTOCOL §4). */
+export class ConflictLists {
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: ConflictListsParts,
+  ) {}
+
+  /** @see RegionService.conflicts */
+  async page(query: ConflictQuery): Promise<ConflictPage> {
+    const { clock, hashing } = this.context;
+    const endMillis = clock.monotonicMillis() + pageMillisMax;
+    const conflicts: ListedConflict[] = [];
+    const skipped: EntityRef[] = [];
+    let bytesLeft = query.bytesMax ?? Infinity;
+    let stepsLeft = stepsPerPageMax;
+    let reached: Position | undefined;
+    for await (const { position, conflict, fault } of this.steps(query)) {
+      const isFull = conflict !== undefined && (conflicts.length >= query.limit || bytesLeft <= 0);
+      if (reached && (isFull || stepsLeft === 0 || clock.monotonicMillis() > endMillis))
+        return { conflicts, skipped, next: this.formatPosition(reached) };
+      if (fault && query.id !== undefined) throw errorOf(fault);
+      if (fault) skipped.push(position.entity);
+      if (conflict) {
+        conflicts.push(conflict);
+        bytesLeft -= hashing.utf8(JSON.stringify(conflict)).length;
+      }
+      stepsLeft -= 1;
+      reached = position;
+    }
+    return { conflicts, skipped, next: undefined };
+  }
+
+  /** @see RegionService.conflictSummary */
+  async summary(limit: number): Promise<readonly FieldConflicts[]> {
+    const found: FieldConflicts[] = [];
+    for (const type of this.typesOf({})) {
+      for (const decision of ['user', 'rule'] as const) {
+        const fields = chooseFields(type, { decision });
+        if (fields.size === 0) continue;
+        const range = { type: type.name, from: '', limit, needsDecision: decision === 'user' };
+        const counts = (await this.context.log.countConflicts(range)).filter(({ field }) =>
+          fields.has(field),
+        );
+        found.push(...counts.map((one) => ({ ...one, type: type.name, decision })));
+      }
+    }
+    return found.sort(
+      (a, b) => b.entities - a.entities || compareUtf8(a.type, b.type) || compareUtf8(a.field, b.field),
+    );
+  }
+
+  private async *steps(query: ConflictQuery): AsyncGenerator<Step, void> {
+    const after = query.after === undefined ? undefined : this.parsePosition(query.after);
+    for (const type of this.typesOf(query)) {
+      const fields = chooseFields(type, query);
+      if (fields.size === 0 || (after && compareUtf8(type.name, after.entity.type) < 0)) continue;
+      yield* this.stepsInType(
+        { ...query, type: type.name },
+        fields,
+        after?.entity.type === type.name ? after : undefined,
+      );
+    }
+  }
+
+  private async *stepsInType(
+    query: ConflictQuery & { readonly type: string },
+    fields: ChosenFields,
+    after: Position | undefined,
+  ): AsyncGenerator<Step, void> {
+    for (let start = after; ;) {
+      const candidates = await this.candidates(query, fields, start?.entity.id ?? '');
+      for (const { id, mayMatch } of candidates) {
+        const entity = { type: query.type, id };
+        const begun = start?.entity.id === id ? start : undefined;
+        if (begun && !begun.place && !begun.entry) continue;
+        const fault = mayMatch ? yield* this.stepsInEntity(query, fields, begun ?? { entity }) : undefined;
+        start = { entity };
+        yield { position: start, ...(fault && { fault }) };
+      }
+      if (candidates.length < idsAtOnce) return;
+    }
+  }
+
+  /** The next entities of the index that serves the query. */
+  private async candidates(
+    { state, type, id: named }: ConflictQuery & { readonly type: string },
+    fields: ChosenFields,
+    from: string,
+  ): Promise<readonly { readonly id: string; readonly mayMatch: boolean }[]> {
+    const { log } = this.context;
+    if (named !== undefined) return [{ id: named, mayMatch: true }];
+    const range = { type, from, limit: idsAtOnce };
+    if (state === 'past') return (await log.entitiesWithMet(range)).map((id) => ({ id, mayMatch: true }));
+    const needsDecision = [...fields.values()].every((decision) => decision === 'user');
+    const rows = await log.entitiesWithConflicts({ ...range, needsDecision });
+    return rows.map((row) => ({ id: row.id, mayMatch: row.fields.some((field) => fields.has(field)) }));
+  }
+
+  /** @returns the fault that has ended the list of the entity */
+  private async *stepsInEntity(
+    { state, id }: ConflictQuery,
+    fields: ChosenFields,
+    after: Position,
+  ): AsyncGenerator<Step, LogFault | undefined> {
+    const { entities, entityLog } = this.parts;
+    const { entity } = after;
+    const logged = await entityLog.withPresent({ entity, shard: entities.shardOf(entity) });
+    if (logged.kind !== 'logged') return logged;
+    const conflicts = new EntityConflicts(this.context, entityLog, logged, fields);
+    for await (const step of state === 'open'
+      ? conflicts.open(after, id !== undefined)
+      : conflicts.past(after)) {
+      if (step.kind !== 'step') return step;
+      yield { position: { entity, ...step.position }, conflict: step.conflict };
+    }
+    return undefined;
+  }
+
+  /** By name. @throws OperatingError unknown_type */
+  private typesOf({ type }: Pick<ConflictQuery, 'type'>): readonly EntityType[] {
+    const { userTypes } = this.context;
+    const types = type === undefined ? [...userTypes.values()] : [typeNamed(type, userTypes)];
+    return types.filter((one) => !isRemovedType(one)).sort((a, b) => compareUtf8(a.name, b.name));
+  }
+
+  private formatPosition(position: Position): string {
+    const { hashing } = this.context;
+    return hashing.base64Url(hashing.utf8(canonicalText(positionCodec.encode(position))));
+  }
+
+  /** @throws OperatingError invalid_request */
+  private parsePosition(token: string): Position {
+    const { hashing } = this.context;
+    const bytes = hashing.fromBase64Url(token);
+    const position = decodeIfIntact((bytes && hashing.fromUtf8(bytes)) ?? '', (json) =>
+      positionCodec.decode(json),
+    );
+    if (position) return position;
+    const detail = '`after` must be the `next` of a page of conflicts.';
+    throw new OperatingError('invalid_request', detail, {
+      fields: [{ path: '/query/after', code: 'invalid_request', detail }],
+    });
+  }
+}
+
+function chooseFields(type: EntityType, query: Pick<ConflictQuery, 'field' | 'decision'>): ChosenFields {
+  const leftToUsers = fieldsLeftToUsers(type);
+  return new Map(
+    [everyField, ...type.fields.keys()]
+      .filter((field) => !type.fields.get(field)?.isRemoved && field === (query.field ?? field))
+      .map((field) => [field, leftToUsers.includes(field) ? 'user' : 'rule'] as const)
+      .filter(([, decision]) => decision === (query.decision ?? decision)),
+  );
+}

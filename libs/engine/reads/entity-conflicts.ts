@@ -1,0 +1,200 @@
+import { dotKey, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
+import { includes, union, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import {
+  comparePlaces,
+  everyField,
+  isWithin,
+  openConflicts,
+  sidesOf,
+} from '@atoll/core/conflicts/conflicts.js';
+import { attemptsOf, compareEvents } from '@atoll/core/crdt/duplicates.js';
+import type { ChangeScope } from '@atoll/core/crdt/policy.js';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { fieldOf } from '@atoll/core/entity/entity-type.js';
+import { withoutErased } from '@atoll/core/entity/erasure.js';
+import type { Conflict, Event, FieldChange, Place } from '@atoll/core/events/event.js';
+import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
+import { eventsWithMet } from '../entity-log/events-with-met.js';
+import type { LogFault } from '../entity-log/read-failures.js';
+import type { ConflictDecision, ConflictSide, ListedConflict } from '../ports/conflicts.js';
+import type { RegionContext } from '../runtime/region-context.js';
+import { valueAtVersion, valueWithoutDelete } from './value-at-version.js';
+
+/** How far the conflicts of an entity are listed: open ones up to a place, past ones up to an entry of an event's `met`. */
+export interface PositionInEntity {
+  readonly place?: Place;
+  readonly entry?: Dot & { readonly index: number };
+}
+
+/** Progress in an entity. Without `conflict`, nothing up to the position has matched. */
+interface Step {
+  readonly kind: 'step';
+  readonly position: PositionInEntity;
+  readonly conflict?: ListedConflict;
+}
+
+/** The fields of a type that a query matches, with `*`. */
+export type ChosenFields = ReadonlyMap<string, ConflictDecision>;
+
+/** A position is part of a URL, and an element of a set can be as long as a request. */
+export const positionPathLengthMax = 128;
+
+/** One event is often a side at many places. So many stay in memory for the next conflicts. */
+const cachedEventsMax = 16;
+
+/** Lists the conflicts of one state of an entity, and reads their sides. A list ends with the first fault. */
+export class EntityConflicts {
+  /** By dot. */
+  private readonly events = new Map<string, Event>();
+  private readonly scopes = new WeakMap<FieldChange, ChangeScope>();
+
+  constructor(
+    private readonly context: RegionContext,
+    private readonly entityLog: EntityLog,
+    private readonly logged: LoggedEntity,
+    private readonly fields: ChosenFields,
+  ) {}
+
+  /** @param withValues whether to replay the entity for the values of a conflict with a delete */
+  async *open(
+    { place: after }: PositionInEntity,
+    withValues: boolean,
+  ): AsyncGenerator<Step | LogFault, void> {
+    const { type, present } = this.logged;
+    const remaining = openConflicts(type, present, [...this.fields.keys()])
+      .map((conflict) => ({ conflict, place: this.shortened(conflict) }))
+      .filter(({ place }) => !after || comparePlaces(place, after) > 0)
+      .sort((a, b) => comparePlaces(a.place, b.place));
+    for (const { conflict, place } of remaining) {
+      const fault = await this.readSides(conflict);
+      if (fault) return yield fault;
+      const values = withValues && conflict.field === everyField ? await this.valuesOf(conflict) : {};
+      yield {
+        kind: 'step',
+        position: { place },
+        conflict: { ...this.listed(conflict), ...values, version: present.seen },
+      };
+    }
+  }
+
+  /** An event that stays below the base snapshot is only a side: the sides of its own `met` may be compacted. */
+  async *past({ entry: after }: PositionInEntity): AsyncGenerator<Step | LogFault, void> {
+    const { entityLog, logged } = this;
+    const found = await entityLog.baseSnapshot(logged);
+    if (found.kind !== 'found') return yield found;
+    const compacted = found.baseSnapshot.state.seen;
+    const above = after ? union(compacted, dotsBefore(after, logged.present.seen)) : compacted;
+    for await (const page of eventsWithMet({ log: this.context.log, entityLog }, logged, above)) {
+      if (page.kind !== 'events') return yield page;
+      for (const event of page.events)
+        yield* this.metBy(event, after && sameDot(after, event.dot) ? after.index + 1 : 0);
+    }
+  }
+
+  private async *metBy({ dot, met = [] }: Event, from: number): AsyncGenerator<Step | LogFault, void> {
+    for (const [index, named] of [...met.entries()].slice(from)) {
+      const step = { kind: 'step', position: { entry: { ...dot, index } } } as const;
+      if (!this.fields.has(named.field)) {
+        yield step;
+        continue;
+      }
+      const fault = await this.readSides(named);
+      if (fault) return yield fault;
+      const conflict = { ...this.listed(named), metBy: dot };
+      yield conflict.sides.length > 0 ? { ...step, conflict } : step;
+    }
+  }
+
+  /** A faulty region can name any dot. The reader returns only events of this entity, and erased ones are dropped here. */
+  private async readSides(conflict: Conflict): Promise<LogFault | undefined> {
+    const { attempts, erased } = this.logged.present;
+    if (this.events.size > cachedEventsMax) this.events.clear();
+    const dots = sidesOf(conflict).flatMap((dot) => attemptsOf(dot, attempts));
+    const read = await this.entityLog.eventsOf(
+      this.logged,
+      dots.filter((dot) => !this.events.has(dotKey(dot))),
+    );
+    if (read.kind !== 'events') return read;
+    for (const event of withoutErased(read.events, erased?.by)) this.events.set(dotKey(event.dot), event);
+    return undefined;
+  }
+
+  private listed(conflict: Conflict): ListedConflict {
+    const { type, entity, shard } = this.logged;
+    const { field, path } = conflict;
+    const sides = sidesOf(conflict).flatMap((dot, at): readonly ConflictSide[] => {
+      const event = this.latestAttempt(dot);
+      if (!event) return [];
+      const { time, kind, caller, note } = event;
+      const changes = event.changes.filter((change) => this.isAt(conflict, change));
+      return [{ dot, kept: at < conflict.kept.length, time, kind, caller, note, changes }];
+    });
+    const policy = field === everyField ? type.onDelete : fieldOf(type, field).policy.name;
+    return { entity, shard, field, path, policy, decision: this.fields.get(field) ?? 'rule', sides };
+  }
+
+  /** What a user needs to bring back an entity after a delete. */
+  private async valuesOf(conflict: Conflict): Promise<Pick<ListedConflict, 'sides' | 'removed'>> {
+    const { entityLog, logged } = this;
+    const events = sidesOf(conflict).flatMap((dot) => this.latestAttempt(dot) ?? []);
+    const isWrittenAgain = this.isWrittenAfterDelete(events);
+    const sides: ConflictSide[] = [];
+    for (const side of this.listed(conflict).sides) {
+      const hasValue = side.kind === 'update' && !(side.kept && isWrittenAgain);
+      const update = hasValue ? this.latestAttempt(side.dot) : undefined;
+      sides.push(update ? { ...side, value: await valueWithoutDelete(entityLog, logged, update) } : side);
+    }
+    const deletion = events.sort(compareEvents).findLast(({ kind }) => kind === 'delete');
+    if (!deletion || isWrittenAgain) return { sides };
+    return { sides, removed: await valueAtVersion(entityLog, logged, deletion.context) };
+  }
+
+  /** Such a write may have brought back the removed value. A second restore would count its increments twice. */
+  private isWrittenAfterDelete(sides: readonly Event[]): boolean {
+    const { heads, deletes, attempts } = this.logged.present;
+    const dots = deletes.flatMap((dot) => attemptsOf(dot, attempts));
+    return (
+      heads.some(({ missedRemoval }) => !missedRemoval) ||
+      sides.some(({ kind, context }) => kind === 'update' && dots.some((dot) => includes(context, dot)))
+    );
+  }
+
+  /** Its changes and its timestamp count for the command. */
+  private latestAttempt(dot: Dot): Event | undefined {
+    return attemptsOf(dot, this.logged.present.attempts)
+      .flatMap((attempt) => this.events.get(dotKey(attempt)) ?? [])
+      .sort(compareEvents)
+      .at(-1);
+  }
+
+  /** The removal of a key above the place is left out: a restore of the side must not repeat it. */
+  private isAt(place: Place, change: FieldChange): boolean {
+    const { field } = change;
+    if (place.field !== field) return place.field === everyField;
+    const { path, removes } = this.scopes.get(change) ?? this.readScope(change);
+    return isWithin(place, { field, path }) && (removes === 'nothing' || path.length === place.path.length);
+  }
+
+  /** A change that the present policy cannot read is at every place of its field. */
+  private readScope(change: FieldChange): ChangeScope {
+    const { policy } = fieldOf(this.logged.type, change.field);
+    const read: unknown = policy.readChange(change.change);
+    const scope: ChangeScope = read === undefined ? { path: [], removes: 'nothing' } : policy.scopeOf(read);
+    this.scopes.set(change, scope);
+    return scope;
+  }
+
+  /** A long path is represented by its hash, also in the order of the list. */
+  private shortened({ field, path }: Place): Place {
+    const text = canonicalText(path);
+    return {
+      field,
+      path: text.length > positionPathLengthMax ? [this.context.hashing.sha256OfText(text)] : path,
+    };
+  }
+}
+
+/** The part of a version that comes before a dot in the order of `compareDots`. */
+function dotsBefore({ actor, seq }: Dot, seen: VersionVector): VersionVector {
+  return withDot(new Map([...seen].filter(([other]) => other < actor)), { actor, seq: seq - 1 });
+}

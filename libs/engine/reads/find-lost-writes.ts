@@ -1,0 +1,81 @@
+import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
+import { covers, emptyVector, intersection, union, withDot } from '@atoll/core/clocks/version-vector.js';
+import { countConflicts } from '@atoll/core/conflicts/conflicts.js';
+import { LostWrites } from '@atoll/core/conflicts/lost-writes.js';
+import { attemptsOf } from '@atoll/core/crdt/duplicates.js';
+import { withoutErased } from '@atoll/core/entity/erasure.js';
+import type { Event } from '@atoll/core/events/event.js';
+import { firstPageEvents } from '@atoll/core/retention/replay.js';
+import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
+import { errorOf } from '../entity-log/read-failures.js';
+import type { ConflictIndexes } from '../ports/conflicts.js';
+
+/** Concurrent events that one page of the history searches for removals. More would delay the other requests of the process. */
+const scannedEventsMax = 20_000;
+
+/**
+ * The events of a page of the history that lost against a concurrent delete or removal.
+ *
+ * @param page applied events
+ * @throws OperatingError entity_damaged, entity_quarantined; LogUnavailable
+ */
+export async function findLostWrites(
+  { log, entityLog }: { readonly log: ConflictIndexes; readonly entityLog: EntityLog },
+  logged: LoggedEntity,
+  page: readonly Event[],
+): Promise<ReadonlySet<Event>> {
+  const { type, entity, present } = logged;
+  // Each loss causes a conflict, and most entities never had one.
+  if (page.length === 0 || (!countConflicts(type, present) && !(await log.hasMet([entity]))[0]))
+    return new Set();
+  const lost = new LostWrites(type, present.attempts);
+  const add = (events: readonly Event[]): void => {
+    for (const event of withoutErased(events, present.erased?.by)) lost.add(event);
+  };
+  add(page);
+  await scanConcurrent(entityLog, logged, page, add);
+  const commands = [...page.map(({ dot }) => dot), ...present.deletes, ...lost.removalDots];
+  const attempts = commands.flatMap((dot) => attemptsOf(dot, present.attempts));
+  const missing = withoutRepeats(attempts.filter((dot) => !lost.has(dot)));
+  for (let from = 0; from < missing.length; from += firstPageEvents) {
+    const read = await entityLog.eventsOf(logged, missing.slice(from, from + firstPageEvents));
+    if (read.kind !== 'events') throw errorOf(read);
+    add(read.events);
+  }
+  return new Set(page.filter((event) => lost.isLost(event)));
+}
+
+/** Begins above the events that the whole page had seen, and ends with events that have seen the whole page. */
+async function scanConcurrent(
+  entityLog: EntityLog,
+  logged: LoggedEntity,
+  page: readonly Event[],
+  add: (events: readonly Event[]) => void,
+): Promise<void> {
+  const found = await entityLog.baseSnapshot(logged);
+  if (found.kind !== 'found') throw errorOf(found);
+  const compacted = found.baseSnapshot.state.seen;
+  const seenByAll = page.map(({ context }) => context).reduce(intersection);
+  const whole = page.map(({ dot }) => dot).reduce(withDot, emptyVector);
+  let eventsLeft = scannedEventsMax;
+  const visit = (events: readonly Event[]): void => {
+    add(events);
+    eventsLeft = events.every(({ context }) => covers(context, whole)) ? 0 : eventsLeft - events.length;
+  };
+  // Below the base snapshot, only the sides of conflicts are left.
+  for await (const rows of entityLog.inspect(logged, seenByAll, compacted)) {
+    add(rows.flatMap(({ event }) => event ?? []));
+    eventsLeft -= rows.length;
+    if (eventsLeft <= 0) return;
+  }
+  const result = await entityLog.scan(
+    logged,
+    { above: union(seenByAll, compacted) },
+    { visit, shouldStop: () => eventsLeft <= 0 },
+  );
+  if (result.kind === 'damaged' || result.kind === 'unreadable') throw errorOf(result);
+}
+
+function withoutRepeats(dots: readonly Dot[]): readonly Dot[] {
+  return [...new Map(dots.map((dot) => [dotKey(dot), dot])).values()];
+}

@@ -1,0 +1,65 @@
+import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
+import { includes, union, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { JsonObject } from '@atoll/core/encoding/json.js';
+import { entityValue } from '@atoll/core/entity/entity-state.js';
+import type { Event } from '@atoll/core/events/event.js';
+import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
+import { errorOf } from '../entity-log/read-failures.js';
+
+/** Events that one read computes a value from. More would delay the response. */
+const eventsMax = 5_000;
+
+/**
+ * The value of the entity at an earlier version, such as the context of a delete. Computed from the log, so all regions return the same.
+ *
+ * @returns `undefined` if the entity did not exist, the value needs more than `eventsMax` events, or the base snapshot is later than
+ *   the version
+ * @throws OperatingError entity_damaged, entity_quarantined; LogUnavailable
+ */
+export async function valueAtVersion(
+  entityLog: EntityLog,
+  logged: LoggedEntity,
+  version: VersionVector,
+): Promise<JsonObject | undefined> {
+  let count = 0;
+  const result = await entityLog.replay(
+    logged,
+    { kind: 'state', upTo: version },
+    {
+      visit: (events) => (count += events.length),
+      shouldStop: () => count > eventsMax,
+    },
+  );
+  if (result.kind === 'damaged' || result.kind === 'unreadable') throw errorOf(result);
+  return result.kind === 'replayed' ? entityValue(logged.type, result.checkpoint.state) : undefined;
+}
+
+/**
+ * The value after an update that missed a delete, and after the later updates that missed it too. Those that only remove are no
+ * sides of the conflict, but a restore must not undo them. Results and errors are those of `valueAtVersion`.
+ */
+export async function valueWithoutDelete(
+  entityLog: EntityLog,
+  logged: LoggedEntity,
+  update: Event,
+): Promise<JsonObject | undefined> {
+  const above = withDot(update.context, update.dot);
+  const firstDeletes = new Map<Actor, Dot>();
+  const laterVersions: VersionVector[] = [];
+  let count = 0;
+  const visit = (events: readonly Event[]): void => {
+    count += events.length;
+    for (const { kind, dot, context } of events) {
+      if (kind === 'delete' && !firstDeletes.has(dot.actor)) firstDeletes.set(dot.actor, dot);
+      if (includes(context, update.dot)) laterVersions.push(withDot(context, dot));
+    }
+  };
+  const result = await entityLog.scan(logged, { above }, { visit, shouldStop: () => count > eventsMax });
+  if (result.kind === 'damaged' || result.kind === 'unreadable') throw errorOf(result);
+  if (result.kind !== 'scanned') return undefined;
+  const deletes = [...firstDeletes.values()];
+  const version = laterVersions
+    .filter((later) => !deletes.some((dot) => includes(later, dot)))
+    .reduce((all, later) => union(all, later), above);
+  return valueAtVersion(entityLog, logged, version);
+}

@@ -1,0 +1,3 @@
+export function readUnchecked(log: { range(): readonly string[] }): readonly string[] {
+  return log.range();
+}

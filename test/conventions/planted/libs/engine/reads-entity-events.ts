@@ -1,0 +1,3 @@
+export function readUnchecked(log: { entityEventRows(): readonly string[] }): readonly string[] {
+  return log.entityEventRows();
+}

@@ -1,0 +1,206 @@
+import { dotKey, formatDot, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
+import {
+  covers,
+  decodeVector,
+  emptyVector,
+  includes,
+  type VersionVector,
+} from '@atoll/core/clocks/version-vector.js';
+import { everyField, fieldsLeftToUsers, openConflicts, sidesOf } from '@atoll/core/conflicts/conflicts.js';
+import type { Json } from '@atoll/core/encoding/json.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { isErased } from '@atoll/core/entity/erasure.js';
+import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
+import { entityKey, type Conflict, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import type { ConflictQuery, ListedConflict } from '@atoll/engine/ports/conflicts.js';
+import type { HistoryEntry } from '@atoll/engine/ports/service.js';
+import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import { judgeConflicts, type JudgedWrite } from '@atoll/test/properties/conflict-promise.js';
+import {
+  check,
+  checkConflictCounts,
+  readEvent,
+  seenOf,
+  storedEntities,
+  withoutErased,
+} from './commit-checks.js';
+import { compactedFrom } from './compacted-events.js';
+import { logOf } from './erasure-checks.js';
+import type { ObservedWorld } from './observed-world.js';
+
+/** An open conflict, or with `metBy` a past one. */
+interface LoggedConflict extends Conflict {
+  readonly metBy?: Dot | undefined;
+}
+
+/** An entity as a replay of its whole log gives it. */
+interface Replayed {
+  readonly entity: EntityRef;
+  readonly type: EntityType;
+  readonly events: readonly Event[];
+  readonly seen: VersionVector;
+  readonly open: readonly LoggedConflict[];
+  readonly past: readonly LoggedConflict[];
+}
+
+/**
+ * Checks the promise of PROTOCOL §4 after all databases have become equal, in two steps. The conflicts of the whole log must keep the
+ * promise. Each region must list exactly these, except past ones whose events it has compacted (INV-7).
+ */
+export class ConflictChecks {
+  private readonly replayed: readonly Replayed[];
+
+  constructor(private readonly world: ObservedWorld) {
+    const database = world.databases[0]!;
+    this.replayed = storedEntities(database).map(({ entity, type }) => {
+      const events = logOf(database, entity);
+      const state = rebuildFromLog(type, events);
+      const past = withoutErased(events).flatMap(({ dot, met = [] }) =>
+        met.map((one) => ({ ...one, metBy: dot })),
+      );
+      return { entity, type, events, seen: state.seen, open: openConflicts(type, state), past };
+    });
+  }
+
+  /** @returns by entity, the writes that only the history shows as lost */
+  checkPromise(): ReadonlyMap<EntityRef, readonly JudgedWrite[]> {
+    const unnamed = new Map<EntityRef, readonly JudgedWrite[]>();
+    for (const replayed of this.replayed) {
+      const { entity, type, events } = replayed;
+      const { writes, violations } = judgeConflicts(type, events, replayed);
+      check(violations.length === 0, `§4: in ${entityKey(entity)}, ${violations.join('; ')}`);
+      for (const { fate } of writes) this.world.tally(`write ${fate}`);
+      for (const situation of situationsOf(replayed)) this.world.tally(situation);
+      const behind = writes.filter(({ fate }) => fate === 'behind a named write');
+      if (behind.length > 0) unnamed.set(entity, behind);
+    }
+    return unnamed;
+  }
+
+  /** The columns that the lists use follow from the states and events. */
+  checkColumns(database: MemoryDatabase): void {
+    const { region } = database.identity;
+    for (const { entity, shard, type, state } of storedEntities(database)) {
+      const row = database.entities.get(entityKey(entity))!;
+      const name = `${entityKey(entity)} in ${region}`;
+      checkConflictCounts(name, row, type, state);
+      const needsDecision = openConflicts(type, state, fieldsLeftToUsers(type)).length > 0;
+      check(
+        needsDecision === (row.needsDecision ?? false),
+        `§4: needsDecision of ${name} is ${row.needsDecision}`,
+      );
+      for (const record of database.shard(shard).histories.get(entityKey(entity)) ?? [])
+        check(
+          record.hasMet === (readEvent(record.bytes).met !== undefined),
+          `§4: hasMet of ${dotKey(record)} of ${name} is ${record.hasMet}`,
+        );
+    }
+  }
+
+  /** @param sources the databases that have answered the pages */
+  checkListed(
+    state: ConflictQuery['state'],
+    all: readonly ListedConflict[],
+    sources: readonly MemoryDatabase[],
+  ): void {
+    const name = `INV-7: the ${state} conflicts of ${sources.map(({ identity }) => identity.region).join()}`;
+    for (const { entity, seen, [state]: logged } of this.replayed) {
+      const key = entityKey(entity);
+      // Regions write to entities with leases by themselves.
+      if (sources.some(({ entities }) => !covers(seen, seenOf(entities.get(key)!.state)))) continue;
+      const compacted = sources.map((database) => baseSnapshotVersion(database, entity));
+      const isInHistory = ({ metBy }: LoggedConflict): boolean =>
+        !metBy || !compacted.some((version) => includes(version, metBy));
+      const listed = all.filter((one) => entityKey(one.entity) === key).map((one) => textOf(withDots(one)));
+      const allowed = new Set(logged.map(textOf));
+      for (const text of listed) check(allowed.delete(text), `${name} have ${key} ${text} too often`);
+      for (const text of logged.filter(isInHistory).map(textOf))
+        check(!allowed.has(text), `${name} are missing ${key} ${text}`);
+      if (listed.length > 0) this.world.tally(`${state} conflict listed`);
+    }
+  }
+
+  /** The history marks an attempt of each of these writes as lost, unless it has compacted the write. */
+  checkMarkedLost(
+    database: MemoryDatabase,
+    entity: EntityRef,
+    writes: readonly JudgedWrite[],
+    history: readonly HistoryEntry[],
+  ): void {
+    const compacted = baseSnapshotVersion(database, entity);
+    for (const { dot } of writes.filter((write) => !includes(compacted, write.dot))) {
+      check(
+        history.some(({ event, lost }) => lost && sameDot(event.dot, dot)),
+        `§4: ${database.identity.region} does not mark ${dotKey(dot)} of ${entityKey(entity)} as lost`,
+      );
+      this.world.tally('write marked as lost');
+    }
+  }
+}
+
+/**
+ * An event stays, with its duplicates, while an open conflict or an event above the base snapshot names it (PROTOCOL §16).
+ *
+ * @param entities default: all
+ */
+export function checkSidesStored(
+  { tally }: ObservedWorld,
+  database: MemoryDatabase,
+  entities?: readonly EntityRef[],
+): void {
+  for (const { entity, shard, type, state } of storedEntities(database, entities)) {
+    const { histories, discarded, unapplied } = database.shard(shard);
+    const compacted = baseSnapshotVersion(database, entity);
+    const past = (histories.get(entityKey(entity)) ?? [])
+      .filter((record) => record.hasMet && !includes(compacted, record))
+      .filter((record) => !discarded.has(dotKey(record)) && !unapplied.has(dotKey(record)))
+      .map(({ bytes }) => readEvent(bytes))
+      .flatMap((event) => (isErased(event, state.erased?.by) ? [] : (event.met ?? [])));
+    for (const [kind, conflicts] of Object.entries({ open: openConflicts(type, state), past }))
+      for (const dot of conflicts
+        .flatMap(sidesOf)
+        .flatMap((side) => state.attempts.get(dotKey(side)) ?? side)) {
+        check(
+          !compactedFrom(database).events.has(formatDot(dot, shard)),
+          `§16: ${database.identity.region} has compacted ${dotKey(dot)}, which ${kind} conflicts of ${entityKey(entity)} name`,
+        );
+        if (includes(compacted, dot)) tally(`${kind} conflict with a side below the base snapshot`);
+      }
+  }
+}
+
+function baseSnapshotVersion({ baseSnapshots }: MemoryDatabase, entity: EntityRef): VersionVector {
+  const row = baseSnapshots.get(entityKey(entity));
+  return row ? decodeVector((JSON.parse(row.state) as { state: { seen: Json } }).state.seen)! : emptyVector;
+}
+
+function withDots({ field, path, sides, metBy }: ListedConflict): LoggedConflict {
+  const dotsOf = (isKept: boolean): readonly Dot[] =>
+    sides.filter(({ kept }) => kept === isKept).map(({ dot }) => dot);
+  return { field, path, kept: dotsOf(true), lost: dotsOf(false), metBy };
+}
+
+function textOf({ field, path, kept, lost, metBy }: LoggedConflict): string {
+  const sides = `kept ${kept.map(dotKey).join()}, lost ${lost.map(dotKey).join()}`;
+  return `${[field, ...path].join('/')} (${sides}${metBy ? `, met by ${dotKey(metBy)}` : ''})`;
+}
+
+/** The policies and features that the conflicts of an entity involve. */
+function* situationsOf({ type, events, open, past }: Replayed): Iterable<string> {
+  for (const { field } of [...open, ...past]) {
+    const declared = type.fields.get(field);
+    yield `conflict of ${field === everyField ? type.onDelete : declared?.policy.name}`;
+    if (declared?.revision !== undefined) yield 'conflict of a revised field';
+  }
+  const left = withoutErased(events);
+  for (const event of events.filter(({ met }) => met)) {
+    if (!left.includes(event)) yield 'conflict erased';
+    if (event.epoch !== undefined) yield 'conflict met by a strong write';
+    if (events.some((other) => other !== event && other.mutation.id === event.mutation.id))
+      yield 'conflict met by a retried command';
+  }
+  const withDeletes = [...open, ...past].filter(({ field }) => field === everyField);
+  const sides = new Set(withDeletes.flatMap(sidesOf).map(dotKey));
+  for (const { field } of events.flatMap(({ dot, changes }) => (sides.has(dotKey(dot)) ? changes : [])))
+    yield `delete concurrent with ${type.fields.get(field)?.policy.name}`;
+}

@@ -1,0 +1,59 @@
+import type { EntityRef } from '@atoll/core/events/event.js';
+import type { Command } from '@atoll/engine/ports/service.js';
+import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { Client } from './clients.js';
+import { drawFieldOperation, drawOperations } from './entity-types.js';
+import type { SimWorld } from './sim-world.js';
+import type { Swarm } from './swarm.js';
+
+const commandsPerRace = 4;
+
+/**
+ * Sends commands for one field, and deletes, to two regions at the same moment. The other clients spread over many fields, so few
+ * of their writes lose against a removal.
+ */
+export class Races {
+  private writes = 0;
+
+  constructor(
+    private readonly world: SimWorld,
+    private readonly swarm: Swarm,
+    private readonly client: Client,
+    private readonly random: SeededRandom,
+  ) {}
+
+  async run(untilMillis: number): Promise<void> {
+    const { world, swarm, random } = this;
+    // One type for each delete rule.
+    const types = [
+      'profile',
+      random.pick(['cart', 'slot', 'note', ...(swarm.has('escrow') ? ['stock'] : [])]),
+    ];
+    while (world.now < untilMillis) {
+      await Promise.all(types.map((type) => this.race({ type, id: 'raced' })));
+      // After a long pause, the sides of the open conflicts are below the base snapshot.
+      const pauseMillis = random.chance(0.6) ? random.between(5, 200) : random.between(1_000, 2_500);
+      await world.pause(Math.min(pauseMillis, Math.max(0, untilMillis - world.now)));
+    }
+  }
+
+  private async race(entity: EntityRef): Promise<void> {
+    const { world, swarm, client, random } = this;
+    const first = random.pick(world.regions);
+    const regions = [first, random.pick(world.others(first))];
+    const written = { type: entity.type, release: world.releaseOf(first) };
+    const { field } = drawOperations(written, random, '')[0]!;
+    const drawCommand = (): Command => {
+      if (swarm.has('erasures') && random.chance(0.02)) return { entity, kind: 'erase', operations: [] };
+      if (random.chance(0.12)) return { entity, kind: 'delete', operations: [] };
+      this.writes += 1;
+      const operation = drawFieldOperation({ ...written, field }, random, `raced${this.writes}`);
+      return { entity, kind: 'update', operations: [operation] };
+    };
+    await Promise.all(
+      Array.from({ length: commandsPerRace }, (_, at) =>
+        client.sendAtOnce(drawCommand(), random.chance(swarm.retryChance) ? regions : [regions[at % 2]!]),
+      ),
+    );
+  }
+}
