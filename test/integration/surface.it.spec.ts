@@ -316,7 +316,10 @@ describe('a region', () => {
     await catchUp(us, eu);
     const text = await get(us, '/metrics');
     expect(text).toMatch(/^atoll_lag_millis_bucket\{le="\d+",from="eu",to="us"\} \d+$/m);
-    expect(text).toMatch(/^atoll_conflicts_total\{type="cart",policy="multi-value"\} 1$/m);
+    // One event became a side at two places. It counts once.
+    expect(text.match(/^atoll_conflicts_total.*$/gm)).toEqual([
+      'atoll_conflicts_total{type="cart",policy="last-writer-wins"} 1',
+    ]);
     expect(text).toMatch(/^atoll_owned_shards 16$/m);
     const { lagMillis } = await get(us, '/v1/admin/slo');
     expect(lagMillis).toMatchObject([

@@ -332,7 +332,7 @@ describe('long reads', () => {
     expect(await log.commit([part(fence)])).toEqual({ fenced: [] });
     await holder.query('rollback');
     await holder.end();
-    expect(await Promise.all(reads)).toEqual([[], [], [], []]);
+    expect(await Promise.all(reads)).toEqual(reads.map(() => [undefined]));
   });
 });
 
