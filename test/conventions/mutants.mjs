@@ -1427,7 +1427,7 @@ export const mutants = [
     find: 'heads.some(({ missedRemoval }) => !missedRemoval)',
     replace: 'false',
     spec: 'libs/client/restore/restore.spec.ts',
-    test: 'under update-wins, adds only the edit',
+    test: 'adds only the edit to an entity that was written again',
   },
   {
     rule: '§4',
