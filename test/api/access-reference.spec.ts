@@ -150,7 +150,7 @@ describe('each operation of the client API', () => {
   });
 
   it('has the same rule over gRPC', async () => {
-    expect(grpcMethods.length).toBeGreaterThan(25);
+    expect(grpcMethods.length).toBeGreaterThan(15);
     for (const method of grpcMethods) {
       const operation = operations.find(({ name }) => name === method.name);
       expect(operation, `${method.name} is also an HTTP operation`).toBeDefined();

@@ -101,7 +101,7 @@ a CA and certificates, and [renews them](../operating/deployment.md#renew-the-ce
 
 ## The log and the audit
 
-The log has one JSON object per line, on standard error. Every \`POST\` under \`/v1/admin\` except \`verify\`, and the corresponding gRPC call, is a dry run
+The log has one JSON object per line, on standard error. Every \`POST\` under \`/v1/admin\` except \`verify\` is a dry run
 unless the request contains \`dryRun: false\`. These operations are logged at level \`audit\`, whatever \`ATOLL_LOG_LEVEL\` is: one line with
 the outcome \`requested\` before the operation, and one with \`done\`, \`rejected\` or \`unknown\` after it. After \`unknown\` the operation may
 still take effect. A dry run writes only the second line. A region that executes a part of the operation for another region logs the same

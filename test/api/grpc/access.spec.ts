@@ -23,7 +23,6 @@ describe('access over gRPC', () => {
   it.each([
     ['listEntities', { type: 'cart' }, ['read', 'observe', 'write', 'admin']],
     ['deleteEntity', { type: 'cart', id: '1' }, ['write', 'admin']],
-    ['getTopology', {}, ['observe', 'admin']],
   ] as const)('%s is allowed only for %2$j', async (method, request, allowed) => {
     for (const role of roles) {
       if ((allowed as readonly string[]).includes(role)) await us.call(method, request, headersOf(role));

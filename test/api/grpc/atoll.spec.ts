@@ -156,39 +156,6 @@ describe('gRPC', () => {
       reached: true,
       missing: [],
     });
-    for (const [method, path] of Object.entries({
-      getTopology: 'topology',
-      getLinks: 'links',
-      getShards: 'shards',
-      getQuarantine: 'quarantine',
-      getSlo: 'slo',
-      getVoters: 'voters',
-      getTypes: 'types',
-      getDiscarded: 'discarded',
-    })) {
-      const { message } = await us.call(method, {});
-      expect(Object.keys(JSON.parse(message.json))).toEqual(Object.keys(await get(`/v1/admin/${path}`)));
-    }
-    const change = { change: 'add', region: 'mars', witness: true };
-    expect((await us.errorOf('changeVoters', change)).detail).toMatch(/not a configured region/);
-    const report = async (method: string, request: object): Promise<object> =>
-      JSON.parse((await us.call(method, request)).message.json);
-    const move = { type: 'cart', to: 'strong' };
-    expect(await report('moveType', move)).toMatchObject({ goal: 'strong', applied: false, done: false });
-    expect((await us.errorOf('moveType', { type: 'stock', to: 'strong' })).code).toBe('level_not_available');
-    const dry = { region: 'us', applied: false, found: 0, counters: [] };
-    expect(await report('drainEscrow', { to: 'eu' })).toEqual(dry);
-    expect(await report('revokeEscrow', { from: 'eu', databaseIsDestroyed: true })).toEqual(dry);
-    expect((await us.errorOf('revokeEscrow', { from: 'eu' })).code).toBe('invalid_request');
-    expect((await us.errorOf('handOver', { shard: 0, to: 'mars' })).code).toBe('invalid_request');
-    expect(apiServers.at('us').audited).toMatchObject([
-      { action: 'ChangeVoters', dryRun: true, outcome: 'rejected', code: 'invalid_request' },
-      { action: 'MoveType', target: { type: 'cart', to: 'strong', abort: false }, outcome: 'done' },
-      { action: 'MoveType', outcome: 'rejected', code: 'level_not_available' },
-      { action: 'DrainEscrow', dryRun: true, outcome: 'done' },
-      { action: 'RevokeEscrow', target: { from: 'eu' }, outcome: 'done' },
-      { action: 'HandOver', target: { shard: 0, to: 'mars', force: false }, outcome: 'rejected' },
-    ]);
     expect((await us.call('listConflicts', { type: 'cart' })).message).toMatchObject({
       conflicts: [],
       region: 'us',
@@ -350,7 +317,6 @@ describe('an overloaded region', () => {
       '1',
     ]);
     expect((await overHttp('/v1/admin/shards')).status).toBe(200);
-    expect((await us.call('getShards', {})).message.json).toContain('shards');
     expect(await overHttp('/metrics')).toMatchObject({
       body: expect.stringContaining(`atoll_requests_in_flight ${limitsDefault.requestsMax}`),
     });
