@@ -68,7 +68,7 @@ interface CallRules {
 /** Sends calls to the nearest region that serves. The first region is the nearest. */
 export class Failover {
   private readonly targets: readonly Target[];
-  private readonly names: readonly string[];
+  readonly names: readonly string[];
   private readonly retryBudget = new RetryBudget();
 
   constructor(

@@ -5,6 +5,7 @@ import type { AtollClient, Session } from '@atoll/client';
 import { createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { combineRegions } from '@atoll/client/internal';
 import type { Writable } from '@atoll/core/encoding/collections.js';
+import type { AccessToken } from '@atoll/region/config/settings.js';
 import type { Atoll } from '@atoll/schema';
 import { MemoryApiServers, apiServerStartMillisMax } from './memory-api-servers.js';
 
@@ -62,12 +63,12 @@ const names = ['us', 'eu'] as const;
 type Region = (typeof names)[number];
 
 /** Regions in memory for the tests of one file, each behind a door. After each test, the doors are open and the link is healed. */
-export function useTwoRegions<S extends Atoll>(schema: S) {
+export function useTwoRegions<S extends Atoll>(schema: S, tokens: readonly AccessToken[] = []) {
   let servers: MemoryApiServers;
   const doors = {} as Record<Region, Door>;
   const clients = new Map<AtollClient<S>, readonly RegionClient[]>();
   beforeAll(async () => {
-    servers = await MemoryApiServers.started([], { us: schema, eu: schema });
+    servers = await MemoryApiServers.started(tokens, { us: schema, eu: schema });
     for (const region of names) {
       doors[region] = new Door(Number(new URL((await servers.listen(region)).base).port));
       await doors[region].open();
@@ -87,8 +88,11 @@ export function useTwoRegions<S extends Atoll>(schema: S) {
   function client(
     nearest: Region,
     options: Omit<Parameters<typeof combineRegions>[1], 'nearest'> = {},
+    token = tokens[0]?.token,
   ): AtollClient<S> {
-    const regions = names.map((region) => createRegionClient({ region, url: doors[region].url }));
+    const regions = names.map((region) =>
+      createRegionClient({ region, url: doors[region].url, ...(token && { token }) }),
+    );
     const atoll = combineRegions<S>(regions, { nearest, ...options });
     clients.set(atoll, regions);
     return atoll;

@@ -1397,10 +1397,10 @@ export const mutants = [
     rule: '§4',
     name: 'a restored side counts in each region',
     file: 'libs/client/restore/restore-side.ts',
-    find: '...(mutationId &&',
+    find: '...(region &&',
     replace: '...(false &&',
     spec: 'libs/client/restore/restore.spec.ts',
-    test: 'counts once if both regions do it',
+    test: 'counts once if two regions restore different sides',
   },
   {
     rule: '§4',

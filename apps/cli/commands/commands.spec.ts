@@ -398,6 +398,21 @@ describe('atoll conflicts resolve', () => {
     expect((await atoll(['history', ...cart])).out).toContain('applied; met a conflict at coupon');
     expect((await atoll(['conflicts', 'list', '--past'])).out).toMatch(/met by\n.*cart\/restored +coupon/s);
   }, 60_000);
+
+  it('brings back a counter in the region of the delete', async () => {
+    const order = ['order', 'restored'];
+    await atoll(['change', ...order, '--increment', 'cents=5']);
+    await atoll(['wait', '--converged']);
+    apiServers.cut();
+    await atoll(['delete', ...order, '--region', 'eu']);
+    const { dot } = await json('change', ...order, '--increment', 'cents=2');
+    apiServers.heal();
+    await atoll(['wait', '--converged']);
+    const { version } = await json('get', ...order);
+    const resolve = ['conflicts', 'resolve', ...order, '--keep', dot, '--observed', version];
+    expect((await atoll(resolve, endpoints.slice(0, 1))).err).toContain('must go to the region eu');
+    expect((await json(...resolve)).dot).toMatch(/^eu/);
+  }, 60_000);
 });
 
 describe('a command that changes the cluster', () => {

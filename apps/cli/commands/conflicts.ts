@@ -6,7 +6,13 @@ import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 import { describeLeft } from '../transfer/difference.js';
 import { bareVersion, describeType, placeText, showWrite } from './entities.js';
-import { addEndpointOptions, connectRegion, type EndpointFlags } from './endpoints.js';
+import {
+  addEndpointOptions,
+  chooseRegion,
+  connectRegion,
+  connectRegions,
+  type EndpointFlags,
+} from './endpoints.js';
 import { readCount, type Invocation } from './invocation.js';
 
 interface StateFlags extends EndpointFlags {
@@ -25,6 +31,7 @@ interface ListFlags extends StateFlags {
 interface ResolveFlags extends StateFlags {
   readonly keep: string;
   readonly observed: string;
+  readonly writeIn?: string;
   readonly field?: string;
 }
 
@@ -114,10 +121,14 @@ export function addConflictCommands(cli: Command, invocation: Invocation): void 
       'the version that `conflicts show` printed; fails if the entity has changed since',
     )
     .option('--field <place>', 'the field, or field/key, if the side is in several conflicts')
+    .option(
+      '--write-in <region>',
+      'the region that brings back counters and texts, if the region of the delete is lost',
+    )
     .option('--past', pastHelp)
     .action((type: string, id: string, flags: ResolveFlags) =>
       invocation.run(async (output) => {
-        const written = await resolve(await connectRegion(flags), { type, id }, flags);
+        const written = await resolve(await connectRegions(flags), { type, id }, flags);
         output.answer(written, () => {
           showWrite(written, output);
           for (const field of written.left) output.say(`not restored: ${describeLeft(field)}`);
@@ -150,7 +161,8 @@ async function readConflicts(
   return { entity, conflicts };
 }
 
-async function resolve(region: RegionClient, ref: EntityRef, flags: ResolveFlags) {
+async function resolve(regions: readonly RegionClient[], ref: EntityRef, flags: ResolveFlags) {
+  const region = chooseRegion(regions, flags.region);
   const type = await describeType(region, ref.type);
   if (type === undefined) throw usage(`there is no entity type ${ref.type}`);
   const { entity, conflicts } = await readConflicts(region, ref, flags);
@@ -163,10 +175,16 @@ async function resolve(region: RegionClient, ref: EntityRef, flags: ResolveFlags
   const { conflict, side } = chooseSide(conflicts, flags);
   const plan = restoreSide(type, conflict, side, entity);
   if ('reason' in plan) throw new CommandFailed(exitCodes.rejected, plan.reason);
-  const options = { ifMatch: observed, mutationId: plan.mutationId ?? newMutationId(region.region) };
+  const name = flags.writeIn ?? plan.region ?? region.region;
+  const writer = regions.find((one) => one.region === name);
+  if (writer === undefined)
+    throw usage(
+      `this restore must go to the region ${name}; add its endpoint, or name another one in --write-in`,
+    );
+  const options = { ifMatch: observed, mutationId: plan.mutationId ?? newMutationId(name) };
   const written = await (plan.kind === 'delete'
-    ? region.remove(ref, options)
-    : region.change(ref, { operations: plan.operations, observed }, options));
+    ? writer.remove(ref, options)
+    : writer.change(ref, { operations: plan.operations, observed }, options));
   return { ...written, left: plan.left };
 }
 

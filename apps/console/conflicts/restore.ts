@@ -33,7 +33,7 @@ export async function sendRestoration(
   const write = await (kind === 'delete'
     ? deleteEntity(region, { type, id }, version)
     : changeEntity(
-        region,
+        restoration.region ?? region,
         { type, id },
         { operations, observed: version },
         { ifMatch: version, mutationId },

@@ -22,8 +22,13 @@ interface Plan {
 
 interface Write extends Plan {
   readonly kind: 'update' | 'delete';
-  /** If present, use it instead of a new id. The same restore in two regions then counts once, like a retry. */
+  /** If present, use it instead of a new id. The same restore by the same caller is then a retry. */
   readonly mutationId?: string;
+  /**
+   * If present, send the write only to this region. It has increments or text, which would add up with those of a concurrent
+   * restore. `If-Match` prevents that only within one region.
+   */
+  readonly region?: string;
 }
 
 /** `outdated`: read the conflict and the entity again. */
@@ -52,7 +57,7 @@ export function restoreSide(
   }
   if (isOpen && conflict.field === '*') return restoreEntity(type, conflict, side, present);
   // The write that met a past conflict may have brought the increment back.
-  return updateOf(writeAgain(type, side, present.value === null));
+  return updateOf(conflict, writeAgain(type, side, present.value === null));
 }
 
 /** For an edit in an open conflict with a delete. */
@@ -72,19 +77,33 @@ function restoreEntity(
   const mutationId = `restore:${dot}`;
   const whole = planEntity(type, conflict, edit, present);
   if (whole === undefined) {
-    const write = edit.kept ? keepPresent(type, present) : updateOf(writeAgain(type, edit, true), mutationId);
+    const write = edit.kept
+      ? keepPresent(type, present)
+      : updateOf(conflict, writeAgain(type, edit, true), mutationId);
     const reason = 'the rest of the entity is unknown or was written again; a point-in-time read may have it';
     return 'reason' in write ? write : { ...write, left: [...write.left, { field: '*', reason }] };
   }
   const isComplete = whole.operations.length === 0 && whole.left.length === 0;
   if (isComplete) return keepPresent(type, { ...present, value: present.value ?? edit.value ?? null });
-  return updateOf(whole, mutationId);
+  return updateOf(conflict, whole, mutationId);
 }
 
-function updateOf(plan: Plan, mutationId?: string): Restoration {
-  if (plan.operations.length > 0) return { kind: 'update', ...plan, ...(mutationId && { mutationId }) };
-  const reasons = plan.left.map(({ field, reason }) => `field "${field}": ${reason}`);
-  return { kind: 'impossible', reason: reasons.join('; ') || 'the side has no change that can be written' };
+function updateOf(conflict: Conflict, plan: Plan, mutationId?: string): Restoration {
+  if (plan.operations.length === 0) {
+    const reasons = plan.left.map(({ field, reason }) => `field "${field}": ${reason}`);
+    return { kind: 'impossible', reason: reasons.join('; ') || 'the side has no change that can be written' };
+  }
+  const region = plan.operations.some(addsUp) ? regionOfDelete(conflict) : undefined;
+  return { kind: 'update', ...plan, ...(mutationId && { mutationId }), ...(region && { region }) };
+}
+
+function addsUp({ op, then }: Operation): boolean {
+  return op === 'at' ? addsUp(then as Operation) : op === 'increment' || op === 'splice';
+}
+
+/** The same for all users, whichever edits their regions have received, and whichever side they choose. */
+function regionOfDelete({ sides }: Conflict): string | undefined {
+  return sides.flatMap(({ kind, region }) => (kind === 'delete' ? [region] : [])).sort()[0];
 }
 
 /** A write that changes no value. It ends a conflict with a delete. Send it like the result of `restoreSide`. */

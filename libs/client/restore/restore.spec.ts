@@ -32,7 +32,11 @@ type Operation = EntityOperation<typeof draft>;
 type Write = readonly Operation[] | 'delete';
 type Region = 'us' | 'eu';
 
-const { servers, client, everywhere } = useTwoRegions(schema);
+const tokenOf = (user: string): string => `the-access-token-of-${user}`;
+const { servers, doors, client, everywhere } = useTwoRegions(
+  schema,
+  ['ada', 'ben'].map((name) => ({ role: 'admin', name, token: tokenOf(name) })),
+);
 
 const title = (value: string): Operation => ({ field: 'title', op: 'set', value });
 const slot = (value: string): Operation => ({ field: 'slot', op: 'set', value });
@@ -64,8 +68,8 @@ async function conflicting(
   start: Write = [title('Plan'), views(5)],
 ) {
   const id = String((ids += 1));
-  const at = (region: Region): EntityApi<typeof draft> =>
-    client(region, { connectMillis: 60_000 }).session()[type];
+  const at = (region: Region, user = 'ada'): EntityApi<typeof draft> =>
+    client(region, { connectMillis: 60_000 }, tokenOf(user)).session()[type];
   const write = (region: Region, one: Write) =>
     one === 'delete' ? at(region).delete(id) : at(region).change(id, one);
   const heal = () => {
@@ -86,7 +90,12 @@ async function conflicting(
     const basedOn = await at(region).read(id);
     const conflict = (await at(region).conflicts({ id, state })).conflicts[0]!;
     const side = conflict.sides.find(isChosen)!;
-    return { conflict, side, restore: () => at(region).restore(conflict, side, { basedOn }) };
+    return {
+      conflict,
+      side,
+      basedOn,
+      restore: (user?: string) => at(region, user).restore(conflict, side, { basedOn }),
+    };
   }
 
   return {
@@ -222,6 +231,65 @@ describe.each([
     servers.cut();
     for (const region of ['us', 'eu'] as const) await doc.restore(isEdit, 'open', region);
     await doc.expectResolved({ title: 'Plan', views: 7 });
+  });
+
+  it.each([
+    ['a counter', views(5), { views: 5 }],
+    ['a text', insert(0, 'Hello'), { body: 'Hello' }],
+  ])('brings back %s once if two users do it in two regions', async (_name, start, value) => {
+    const doc = await conflicting(type, { us: ['delete'], eu: [[slot('noon')]] }, [start]);
+    servers.cut();
+    const [inUs, inEu] = [await doc.choose(isEdit), await doc.choose(isEdit, 'open', 'eu')];
+    await inEu.restore('ben');
+    await expect(inUs.restore('ada')).rejects.toMatchObject({ code: 'precondition_failed' });
+    await doc.expectResolved(value);
+  });
+
+  it('counts once if two regions restore different sides', async () => {
+    const doc = await conflicting(type, { us: [], eu: [] });
+    servers.cut();
+    await doc.write('us', 'delete');
+    await doc.write('eu', [views(1)]);
+    const versionIn = async (region: Region) => (await doc.at(region).read(doc.id)).version;
+    async function deliverTo(region: Region) {
+      const before = await versionIn(region);
+      servers.healTowards(region);
+      await expect.poll(() => versionIn(region), { timeout: 20_000 }).not.toBe(before);
+      servers.cut();
+    }
+    await deliverTo('us');
+    await doc.write('eu', [views(2)]);
+    await deliverTo('eu');
+    const [inUs, inEu] = [await doc.choose(isEdit), await doc.choose(isEdit, 'open', 'eu')];
+    expect(inUs.side.dot).not.toBe(inEu.side.dot);
+    await inUs.restore();
+    await expect(inEu.restore()).rejects.toMatchObject({ code: 'precondition_failed' });
+    const value = { views: type === 'draft' ? 8 : 6 };
+    expect(await doc.heal()).toMatchObject([{ value }, { value }]);
+  });
+
+  it('counts the edit of a past conflict once if both regions restore it', async () => {
+    const doc = await edited();
+    await doc.restore(isDelete);
+    await doc.heal();
+    servers.cut();
+    await doc.restore(isEdit, 'past');
+    await expect(doc.restore(isEdit, 'past', 'eu')).rejects.toMatchObject({ code: 'precondition_failed' });
+    await doc.expectResolved({ views: 2 });
+  });
+
+  it('needs no other region for registers', async () => {
+    const doc = await conflicting(type, { us: ['delete'], eu: [[slot('noon')]] }, [title('Plan')]);
+    await doors.us.close();
+    expect((await doc.restore(isEdit, 'open', 'eu')).dot).toMatch(/^eu/);
+  });
+
+  it('writes in a named region, which the client must have', async () => {
+    const doc = await edited();
+    const { conflict, side, basedOn } = await doc.choose(isEdit);
+    const restoreIn = (region: string) => doc.at('us').restore(conflict, side, { basedOn, region });
+    await expect(restoreIn('ap')).rejects.toThrow('must go to the region ap');
+    expect((await restoreIn('eu')).dot).toMatch(/^eu/);
   });
 
   it('leaves out the increment of a past conflict', async () => {

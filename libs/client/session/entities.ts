@@ -45,6 +45,11 @@ type StrongReadOptions = ReadOptions & { readonly consistency: 'strong' };
 interface RestoreOptions<E> extends WaitOptions, Note {
   /** The read of the entity that the user saw. */
   readonly basedOn: Pick<Read<E>, 'value' | 'version'>;
+  /**
+   * The region that gets the write. By default, only the region of the delete brings back counters and texts, so that they count
+   * once. Name another region if that region is lost, and the same one for all users.
+   */
+  readonly region?: string;
 }
 
 export interface Restored extends Written {
@@ -284,21 +289,30 @@ export class Entities<E> implements EntityApi<E> {
       const code = plan.kind === 'outdated' ? 'precondition_failed' : 'invalid_request';
       throw new AtollError(code, plan.reason, { retryable: false });
     }
+    const region = options.region ?? plan.region;
+    if (region !== undefined && !context.failover.names.includes(region)) {
+      const detail = `this restore must go to the region ${region}; add it to the client, or name another one in the option 'region'`;
+      throw new AtollError('invalid_request', detail, { retryable: false });
+    }
     const change = plan.kind === 'delete' ? { delete: true } : { change: plan.operations };
     const written = await this.write(
       { ...options, ...change, type, id: conflict.entityId, ifUnchanged: present },
-      plan.mutationId,
+      { mutationId: plan.mutationId, region },
     );
     return { ...written, left: plan.left };
   }
 
-  private async write(change: AnyChange & WaitOptions, givenId?: string): Promise<Written> {
+  private async write(
+    change: AnyChange & WaitOptions,
+    given: { readonly mutationId?: string | undefined; readonly region?: string | undefined } = {},
+  ): Promise<Written> {
     const { context } = this;
     const { note, acks, maxWaitMillis } = change;
     const encoded = encodeChange(change);
     const { type, id, kind, operations, observed, ifMatch, ifNoneMatch } = encoded;
-    const onlyRegion = regionOfReservation(operations);
-    const mutationId = givenId ?? context.mutationId(context.nextStep(...subjectOf(encoded)), onlyRegion);
+    const onlyRegion = given.region ?? regionOfReservation(operations);
+    const mutationId =
+      given.mutationId ?? context.mutationId(context.nextStep(...subjectOf(encoded)), onlyRegion);
     const result = await context.write(type, { acks, maxWaitMillis, onlyRegion }, (region, call) => {
       const options = { ...call, mutationId, ifMatch, ifNoneMatch };
       return kind === 'delete'
