@@ -4,6 +4,7 @@ import {
   noAsync,
   noCasts,
   noEntityEventReads,
+  noHashMembers,
   noIgnoredRejections,
   noJsonParse,
   noSkippedTests,
@@ -15,7 +16,7 @@ import {
 const specs = ['**/*.spec.ts'];
 /** A later entry replaces the options of an earlier one, so each lists the forms that are forbidden everywhere. */
 const forbid = (...forms) => ({
-  'no-restricted-syntax': ['error', ...noSpreadLiterals, ...noVagueNames, ...noIgnoredRejections, ...forms],
+  'no-restricted-syntax': ['error', ...noSpreadLiterals, ...noVagueNames, ...noHashMembers, ...noIgnoredRejections, ...forms],
 });
 const scriptFiles = ['**/*.js', '**/*.mjs', '**/*.cjs'];
 

@@ -68,6 +68,13 @@ export const noSpreadLiterals = [
   },
 ];
 
+export const noHashMembers = [
+  {
+    selector: 'ClassBody > * > PrivateIdentifier',
+    message: 'Declare the member with `private`. That also works for constructor parameters and behind a proxy.',
+  },
+];
+
 export const noIgnoredRejections = [
   {
     selector: 'CallExpression[callee.property.name="catch"] > :function > BlockStatement[body.length=0]',

@@ -16,31 +16,31 @@ export interface Links {
 
 /** Links with fixed delays, which a test can cut and heal in each direction. */
 export class FixedLinks implements Links {
-  readonly #cut = new Set<string>();
-  readonly #delays = new Map<string, number>();
-  readonly #delayMillis: number;
+  private readonly cutLinks = new Set<string>();
+  private readonly delays = new Map<string, number>();
+  private readonly delayMillis: number;
 
   constructor(delayMillis = 0) {
-    this.#delayMillis = delayMillis;
+    this.delayMillis = delayMillis;
   }
 
   delivery(from: string, to: string): Delivery {
-    if (this.#cut.has(`${from}>${to}`)) return { kind: 'lost' };
-    const own = from === to ? 0 : this.#delayMillis;
-    return { kind: 'arrives', afterMillis: this.#delays.get(`${from}>${to}`) ?? own };
+    if (this.cutLinks.has(`${from}>${to}`)) return { kind: 'lost' };
+    const own = from === to ? 0 : this.delayMillis;
+    return { kind: 'arrives', afterMillis: this.delays.get(`${from}>${to}`) ?? own };
   }
 
   delay(from: string, to: string, millis: number): void {
-    this.#delays.set(`${from}>${to}`, millis);
+    this.delays.set(`${from}>${to}`, millis);
   }
 
   /** Drops messages in one direction. To partition two regions, cut both. */
   cut(from: string, to: string): void {
-    this.#cut.add(`${from}>${to}`);
+    this.cutLinks.add(`${from}>${to}`);
   }
 
   heal(from: string, to: string): void {
-    this.#cut.delete(`${from}>${to}`);
+    this.cutLinks.delete(`${from}>${to}`);
   }
 
   /** Partitions a region from others, in both directions. */
@@ -60,6 +60,6 @@ export class FixedLinks implements Links {
   }
 
   healAll(): void {
-    this.#cut.clear();
+    this.cutLinks.clear();
   }
 }

@@ -44,8 +44,8 @@ export class MemoryClusters {
   readonly clock: Clock;
   readonly links: Links;
   readonly requestTimeoutMillis: number;
-  readonly #copies: (cluster: string, origin: string, record: OutgoingRecord) => number;
-  readonly #clusters = new Map<string, MemoryCluster>();
+  private readonly copies: (cluster: string, origin: string, record: OutgoingRecord) => number;
+  private readonly clusters = new Map<string, MemoryCluster>();
 
   constructor(options: MemoryClustersOptions) {
     this.regions = options.regions;
@@ -53,12 +53,12 @@ export class MemoryClusters {
     this.clock = options.clock;
     this.links = options.links ?? new FixedLinks();
     this.requestTimeoutMillis = options.requestTimeoutMillis ?? 3000;
-    this.#copies = options.copies ?? (() => 1);
-    for (const region of options.regions) this.#clusters.set(region, new MemoryCluster(region, options));
+    this.copies = options.copies ?? (() => 1);
+    for (const region of options.regions) this.clusters.set(region, new MemoryCluster(region, options));
   }
 
   cluster(region: string): MemoryCluster {
-    const cluster = this.#clusters.get(region);
+    const cluster = this.clusters.get(region);
     assert(cluster !== undefined, `${region} has no cluster`);
     return cluster;
   }
@@ -68,7 +68,7 @@ export class MemoryClusters {
     if (records.some((record) => record.value.byteLength > recordBytesMax)) return 'too_large';
     for (const record of records) {
       const kept = { key: record.key, value: record.value.slice(), proof: record.proof.slice() };
-      for (let copy = this.#copies(cluster, origin, record); copy > 0; copy -= 1) {
+      for (let copy = this.copies(cluster, origin, record); copy > 0; copy -= 1) {
         this.cluster(cluster).partition(origin, record.shard).records.push(kept);
       }
     }
@@ -80,10 +80,10 @@ export class MemoryClusters {
 /** One region's cluster, with methods to inject faults. */
 export class MemoryCluster {
   readonly region: string;
-  #up = true;
-  #life = 0;
-  readonly #partitions = new Map<string, readonly MemoryPartition[]>();
-  readonly #readers = new Set<() => void>();
+  private up = true;
+  private life = 0;
+  private readonly partitions = new Map<string, readonly MemoryPartition[]>();
+  private readonly readers = new Set<() => void>();
   /** Latest record per key on the control topic, oldest first. */
   readonly controlRecords = new Map<string, ClusterRecord>();
   controlRecordsWritten = 0;
@@ -95,21 +95,21 @@ export class MemoryCluster {
       for (let shard = 0; shard < shape.shards; shard += 1) {
         partitions.push({ topic: topicOf(origin), origin, shard, start: 0, records: [] });
       }
-      this.#partitions.set(origin, partitions);
+      this.partitions.set(origin, partitions);
     }
   }
 
   get isUp(): boolean {
-    return this.#up;
+    return this.up;
   }
 
   /** Changes with every crash. Responses from an earlier incarnation are dropped. */
   get incarnation(): number {
-    return this.#life;
+    return this.life;
   }
 
   partition(origin: string, shard: number): MemoryPartition {
-    const partition = this.#partitions.get(origin)?.[shard];
+    const partition = this.partitions.get(origin)?.[shard];
     assert(partition !== undefined, `the cluster of ${this.region} has no partition ${shard} for ${origin}`);
     return partition;
   }
@@ -121,17 +121,17 @@ export class MemoryCluster {
   }
 
   partitionsOf(origin: string): readonly MemoryPartition[] {
-    return this.#partitions.get(origin) ?? [];
+    return this.partitions.get(origin) ?? [];
   }
 
   /** Like `kill -9`: connections break; acknowledged records survive. */
   crash(): void {
-    this.#up = false;
-    this.#life += 1;
+    this.up = false;
+    this.life += 1;
   }
 
   restart(): void {
-    this.#up = true;
+    this.up = true;
     this.wakeReaders();
   }
 
@@ -151,13 +151,13 @@ export class MemoryCluster {
 
   /** Loses all data. */
   empty(): void {
-    for (const origin of this.#partitions.keys()) this.recreate(origin);
+    for (const origin of this.partitions.keys()) this.recreate(origin);
     this.controlRecords.clear();
   }
 
   /** Takes a snapshot of the volume. @returns a function that crashes the cluster and returns it to the snapshot */
   snapshot(): () => void {
-    const partitions = [...this.#partitions.values()].flat();
+    const partitions = [...this.partitions.values()].flat();
     const copies = partitions.map((of) => ({ of, start: of.start, records: [...of.records] }));
     const control = [...this.controlRecords];
     return () => {
@@ -176,11 +176,11 @@ export class MemoryCluster {
 
   /** Calls `wake` when there may be new records, until the returned function is called. */
   onRecords(wake: () => void): () => void {
-    this.#readers.add(wake);
-    return () => void this.#readers.delete(wake);
+    this.readers.add(wake);
+    return () => void this.readers.delete(wake);
   }
 
   wakeReaders(): void {
-    for (const wake of [...this.#readers]) wake();
+    for (const wake of [...this.readers]) wake();
   }
 }

@@ -55,7 +55,7 @@ export class MemoryNetwork {
   readonly callTimeoutMillis: number;
   /** How much later than requested a timeout fires, as in a busy process. */
   timeoutDelayMillis = 0;
-  readonly #processes = new Map<string, MemoryPeers>();
+  private readonly processes = new Map<string, MemoryPeers>();
 
   constructor(options: MemoryNetworkOptions) {
     this.regions = options.regions;
@@ -65,66 +65,60 @@ export class MemoryNetwork {
   }
 
   join(process: NetworkProcess): MemoryPeers {
-    assert(!this.#processes.has(process.address), `${process.address} is in the network already`);
-    const peers = new MemoryPeers(this, process, () => this.#processes.delete(process.address));
-    this.#processes.set(process.address, peers);
+    assert(!this.processes.has(process.address), `${process.address} is in the network already`);
+    const peers = new MemoryPeers(this, process, () => this.processes.delete(process.address));
+    this.processes.set(process.address, peers);
     return peers;
   }
 
   at(address: string): MemoryPeers | undefined {
-    return this.#processes.get(address);
+    return this.processes.get(address);
   }
 
   /** Processes of a region that are not hidden. */
   of(region: string): readonly MemoryPeers[] {
-    return [...this.#processes.values()].filter((peers) => peers.region === region && !peers.isHidden);
+    return [...this.processes.values()].filter((peers) => peers.region === region && !peers.isHidden);
   }
 }
 
 /** One process in the network, both as client (`Peers`, `LocalProcesses`) and as server. */
 export class MemoryPeers implements Peers, LocalProcesses {
   readonly region: string;
-  readonly #network: MemoryNetwork;
-  readonly #process: NetworkProcess;
-  readonly #leave: () => void;
-  readonly #listeners: ((heartbeat: Heartbeat) => void)[] = [];
-  readonly #ackListeners: ((region: string, ack: Ack) => void)[] = [];
-  readonly #notificationListeners: ((region: string, payload: Uint8Array) => void)[] = [];
-  readonly #openCalls = new Set<() => void>();
-  #alive = true;
+  private readonly listeners: ((heartbeat: Heartbeat) => void)[] = [];
+  private readonly ackListeners: ((region: string, ack: Ack) => void)[] = [];
+  private readonly notificationListeners: ((region: string, payload: Uint8Array) => void)[] = [];
+  private readonly openCalls = new Set<() => void>();
+  private alive = true;
 
-  constructor(network: MemoryNetwork, process: NetworkProcess, leave: () => void) {
+  constructor(private readonly network: MemoryNetwork, private readonly process: NetworkProcess, private readonly leave: () => void) {
     this.region = process.region;
-    this.#network = network;
-    this.#process = process;
-    this.#leave = leave;
   }
 
   get isHidden(): boolean {
-    return this.#process.isHidden ?? false;
+    return this.process.isHidden ?? false;
   }
 
   get regions(): readonly string[] {
-    return this.#network.regions.filter((region) => region !== this.region);
+    return this.network.regions.filter((region) => region !== this.region);
   }
 
   fetch(region: string, range: EventRange): Promise<ProvenEvents> {
-    return this.#callAny(region, (handlers) => handlers.fetch(range));
+    return this.callAny(region, (handlers) => handlers.fetch(range));
   }
 
   requestEscrow(region: string, request: EscrowRequest): Promise<EscrowResponse> {
-    return this.#callAny(region, (handlers) => handlers.grantEscrow(request));
+    return this.callAny(region, (handlers) => handlers.grantEscrow(request));
   }
 
-  async #callAny<T>(
+  private async callAny<T>(
     region: string,
     call: (handlers: PeerHandlers) => Promise<T>,
     millisMax?: number,
   ): Promise<T> {
     let failure: PeerUnavailable | undefined;
-    for (const target of this.#network.of(region)) {
+    for (const target of this.network.of(region)) {
       try {
-        return await this.#call(target, call, millisMax);
+        return await this.call(target, call, millisMax);
       } catch (error) {
         if (!(error instanceof PeerUnavailable)) throw error;
         failure = error;
@@ -134,9 +128,9 @@ export class MemoryPeers implements Peers, LocalProcesses {
   }
 
   forward(address: string, payload: Uint8Array): Promise<Uint8Array> {
-    const target = this.#network.at(address);
+    const target = this.network.at(address);
     if (target === undefined) return Promise.reject(new PeerUnavailable(`no process at ${address}`));
-    return this.#call(target, (handlers) => handlers.forward(payload));
+    return this.call(target, (handlers) => handlers.forward(payload));
   }
 
   relay(address: string, payload: Uint8Array): void {
@@ -144,35 +138,35 @@ export class MemoryPeers implements Peers, LocalProcesses {
   }
 
   request(region: string, payload: Uint8Array, millisMax: number): Promise<Uint8Array> {
-    return this.#callAny(region, (handlers) => handlers.request(this.region, payload), millisMax);
+    return this.callAny(region, (handlers) => handlers.request(this.region, payload), millisMax);
   }
 
   notify(region: string, payload: Uint8Array): void {
-    for (const target of this.#network.of(region)) {
-      this.#send(target, () =>
-        target.#notificationListeners.forEach((listener) => listener(this.region, payload)),
+    for (const target of this.network.of(region)) {
+      this.send(target, () =>
+        target.notificationListeners.forEach((listener) => listener(this.region, payload)),
       );
     }
   }
 
   onNotification(handler: (region: string, payload: Uint8Array) => void): void {
-    this.#notificationListeners.push(handler);
+    this.notificationListeners.push(handler);
   }
 
   sendHeartbeat(region: string, heartbeat: Heartbeat): void {
-    for (const target of this.#network.of(region)) {
-      this.#send(target, () => target.#listeners.forEach((listener) => listener(heartbeat)));
+    for (const target of this.network.of(region)) {
+      this.send(target, () => target.listeners.forEach((listener) => listener(heartbeat)));
     }
   }
 
   onHeartbeat(handler: (heartbeat: Heartbeat) => void): void {
-    this.#listeners.push(handler);
+    this.listeners.push(handler);
   }
 
   async cursors(region: string, shard: number, millisMax: number): Promise<ShardCursors> {
-    const calls = this.#network
+    const calls = this.network
       .of(region)
-      .map((target) => this.#call(target, (handlers) => handlers.cursors(shard), millisMax));
+      .map((target) => this.call(target, (handlers) => handlers.cursors(shard), millisMax));
     try {
       return await Promise.any(calls);
     } catch {
@@ -181,68 +175,68 @@ export class MemoryPeers implements Peers, LocalProcesses {
   }
 
   sendAck(region: string, ack: Ack): void {
-    for (const target of this.#network.of(region)) {
-      this.#send(target, () => target.#ackListeners.forEach((listener) => listener(this.region, ack)));
+    for (const target of this.network.of(region)) {
+      this.send(target, () => target.ackListeners.forEach((listener) => listener(this.region, ack)));
     }
   }
 
   onAck(handler: (region: string, ack: Ack) => void): void {
-    this.#ackListeners.push(handler);
+    this.ackListeners.push(handler);
   }
 
   relayHeartbeat(address: string, heartbeat: Heartbeat): void {
     // The gRPC service rejects such a heartbeat.
     assert(heartbeat.process !== '', 'a heartbeat names its process');
-    const target = this.#network.at(address);
-    if (target !== undefined) this.#send(target, () => target.#process.handlers.relayHeartbeat(heartbeat));
+    const target = this.network.at(address);
+    if (target !== undefined) this.send(target, () => target.process.handlers.relayHeartbeat(heartbeat));
   }
 
   /** The process dies: it no longer responds or receives, and its own calls never settle. */
   crash(): void {
-    this.#alive = false;
-    this.#leave();
-    for (const disconnect of this.#openCalls) disconnect();
-    this.#openCalls.clear();
+    this.alive = false;
+    this.leave();
+    for (const disconnect of this.openCalls) disconnect();
+    this.openCalls.clear();
   }
 
-  #send(target: MemoryPeers, deliver: () => void): void {
-    const delivery = this.#network.links.delivery(this.region, target.region);
-    if (!this.#alive || delivery.kind !== 'arrives') return;
-    this.#network.clock.after(delivery.afterMillis, () => {
-      if (target.#alive) receiveMessage(deliver);
+  private send(target: MemoryPeers, deliver: () => void): void {
+    const delivery = this.network.links.delivery(this.region, target.region);
+    if (!this.alive || delivery.kind !== 'arrives') return;
+    this.network.clock.after(delivery.afterMillis, () => {
+      if (target.alive) receiveMessage(deliver);
     });
   }
 
-  #call<T>(
+  private call<T>(
     target: MemoryPeers,
     call: (handlers: PeerHandlers) => Promise<T>,
-    millisMax = this.#network.callTimeoutMillis,
+    millisMax = this.network.callTimeoutMillis,
   ): Promise<T> {
-    const { clock, links, timeoutDelayMillis } = this.#network;
+    const { clock, links, timeoutDelayMillis } = this.network;
     return new Promise((resolve, reject) => {
-      if (!this.#alive) return;
+      if (!this.alive) return;
       const fail = (why: string): void =>
         settle(() => reject(new PeerUnavailable(`${target.region}: ${why}`)));
       const disconnect = (): void => void clock.after(0, () => fail('connection lost'));
       const cancel = clock.after(millisMax + timeoutDelayMillis, () => fail('no response in time'));
-      target.#openCalls.add(disconnect);
+      target.openCalls.add(disconnect);
       const settle = (outcome: () => void): void => {
-        if (!this.#alive) return;
+        if (!this.alive) return;
         cancel();
-        target.#openCalls.delete(disconnect);
+        target.openCalls.delete(disconnect);
         outcome(); // later calls have no effect, because a promise settles once
       };
       const respond = (outcome: () => void): void => {
         const response = links.delivery(target.region, this.region);
-        if (response.kind === 'arrives' && target.#alive)
+        if (response.kind === 'arrives' && target.alive)
           clock.after(response.afterMillis, () => settle(outcome));
       };
 
       const request = links.delivery(this.region, target.region);
       if (request.kind === 'lost') return;
       clock.after(request.afterMillis, () => {
-        if (request.kind === 'refused' || !target.#alive) return fail('connection refused');
-        call(target.#process.handlers).then(
+        if (request.kind === 'refused' || !target.alive) return fail('connection refused');
+        call(target.process.handlers).then(
           (value) => respond(() => resolve(value)),
           (error: unknown) => {
             if (error instanceof OperatingError) respond(() => reject(error));

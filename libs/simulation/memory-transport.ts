@@ -18,47 +18,43 @@ const retryMillis = 200;
 
 /** Transport of one process, on clusters in memory. */
 export class MemoryTransport implements Transport {
-  readonly #clusters: MemoryClusters;
-  readonly #region: string;
-  readonly #busy = new Set<string>();
-  readonly #subscriptions = new Set<MemorySubscription>();
-  #crashed = false;
+  private readonly busy = new Set<string>();
+  private readonly subscriptions = new Set<MemorySubscription>();
+  private crashed = false;
 
-  constructor(clusters: MemoryClusters, region: string) {
-    this.#clusters = clusters;
-    this.#region = region;
+  constructor(private readonly clusters: MemoryClusters, private readonly region: string) {
   }
 
   publish(cluster: string, connection: number, records: readonly OutgoingRecord[]): Promise<void> {
-    if (this.#crashed) return new Promise(() => undefined);
+    if (this.crashed) return new Promise(() => undefined);
     const key = `${cluster}/${connection}`;
-    assert(!this.#busy.has(key), `a connection has at most one request in flight: ${key}`);
-    this.#busy.add(key);
+    assert(!this.busy.has(key), `a connection has at most one request in flight: ${key}`);
+    this.busy.add(key);
     return new Promise((resolve, reject) => {
-      const cancel = this.#clusters.clock.after(this.#clusters.requestTimeoutMillis, () => settle('timeout'));
+      const cancel = this.clusters.clock.after(this.clusters.requestTimeoutMillis, () => settle('timeout'));
       let settled = false;
       const settle = (outcome: string): void => {
         // The promises of a crashed process never settle.
-        if (settled || this.#crashed) return;
+        if (settled || this.crashed) return;
         settled = true;
         cancel();
-        this.#busy.delete(key);
+        this.busy.delete(key);
         if (outcome === 'appended') resolve();
         else reject(new TransportUnavailable(`cluster ${cluster}: ${outcome}`));
       };
-      this.#send(cluster, records, settle);
+      this.send(cluster, records, settle);
     });
   }
 
-  #send(cluster: string, records: readonly OutgoingRecord[], settle: (outcome: string) => void): void {
-    const { clock, links } = this.#clusters;
-    const target = this.#clusters.cluster(cluster);
-    const request = links.delivery(this.#region, cluster);
+  private send(cluster: string, records: readonly OutgoingRecord[], settle: (outcome: string) => void): void {
+    const { clock, links } = this.clusters;
+    const target = this.clusters.cluster(cluster);
+    const request = links.delivery(this.region, cluster);
     if (request.kind === 'lost') return;
     clock.after(request.afterMillis, () => {
       const served = request.kind === 'arrives' && target.isUp;
-      const outcome = served ? this.#clusters.append(cluster, this.#region, records) : 'refused';
-      const response = links.delivery(cluster, this.#region);
+      const outcome = served ? this.clusters.append(cluster, this.region, records) : 'refused';
+      const response = links.delivery(cluster, this.region);
       if (response.kind === 'lost') return;
       const { incarnation } = target;
       clock.after(response.afterMillis, () => {
@@ -69,24 +65,24 @@ export class MemoryTransport implements Transport {
 
   subscribe(subscriber: Subscriber): Subscription {
     const subscription = new MemorySubscription({
-      clusters: this.#clusters,
-      cluster: this.#clusters.cluster(this.#region),
+      clusters: this.clusters,
+      cluster: this.clusters.cluster(this.region),
       subscriber,
-      ended: () => this.#subscriptions.delete(subscription),
+      ended: () => this.subscriptions.delete(subscription),
     });
-    this.#subscriptions.add(subscription);
+    this.subscriptions.add(subscription);
     return subscription;
   }
 
   writeControlRecord(key: string, value: Uint8Array, signature: Uint8Array): Promise<void> {
-    return this.#inCluster(this.#region, (cluster) =>
+    return this.inCluster(this.region, (cluster) =>
       cluster.writeControlRecord(key, { key, value: value.slice(), proof: signature.slice() }),
     );
   }
 
   lastOwnRecords(region: string): Promise<readonly IncomingRecord[]> {
-    return this.#inCluster(region, (cluster) =>
-      cluster.partitionsOf(this.#region).flatMap(({ origin, shard, start, records }) => {
+    return this.inCluster(region, (cluster) =>
+      cluster.partitionsOf(this.region).flatMap(({ origin, shard, start, records }) => {
         const last = records.at(-1);
         const offset = String(start + records.length - 1);
         return last ? [{ origin, shard, value: last.value, proof: last.proof, offset }] : [];
@@ -95,21 +91,21 @@ export class MemoryTransport implements Transport {
   }
 
   lastControlRecord(): Promise<IncomingRecord | undefined> {
-    return this.#inCluster(this.#region, ({ controlRecords, controlRecordsWritten }) => {
+    return this.inCluster(this.region, ({ controlRecords, controlRecordsWritten }) => {
       const last = [...controlRecords.values()].at(-1);
       const offset = String(controlRecordsWritten - 1);
-      return last && { origin: this.#region, shard: 0, value: last.value, proof: last.proof, offset };
+      return last && { origin: this.region, shard: 0, value: last.value, proof: last.proof, offset };
     });
   }
 
-  #inCluster<T>(region: string, action: (cluster: MemoryCluster) => T): Promise<T> {
-    const { clock, links } = this.#clusters;
-    const cluster = this.#clusters.cluster(region);
-    const request = links.delivery(this.#region, region);
+  private inCluster<T>(region: string, action: (cluster: MemoryCluster) => T): Promise<T> {
+    const { clock, links } = this.clusters;
+    const cluster = this.clusters.cluster(region);
+    const request = links.delivery(this.region, region);
     return new Promise((resolve, reject) => {
       const arrives = request.kind === 'arrives';
-      clock.after(arrives ? request.afterMillis : this.#clusters.requestTimeoutMillis, () => {
-        if (this.#crashed) return;
+      clock.after(arrives ? request.afterMillis : this.clusters.requestTimeoutMillis, () => {
+        if (this.crashed) return;
         if (arrives && cluster.isUp) resolve(action(cluster));
         else reject(new TransportUnavailable('the cluster does not respond'));
       });
@@ -117,15 +113,15 @@ export class MemoryTransport implements Transport {
   }
 
   isConnected(): boolean {
-    const { links } = this.#clusters;
+    const { links } = this.clusters;
     return (
-      this.#clusters.cluster(this.#region).isUp &&
-      links.delivery(this.#region, this.#region).kind === 'arrives'
+      this.clusters.cluster(this.region).isUp &&
+      links.delivery(this.region, this.region).kind === 'arrives'
     );
   }
 
   isBehind(origin: string, shard: number): boolean {
-    const subscriptions = [...this.#subscriptions];
+    const subscriptions = [...this.subscriptions];
     return subscriptions.length === 0 || subscriptions.some((one) => one.isBehind(origin, shard));
   }
 
@@ -134,9 +130,9 @@ export class MemoryTransport implements Transport {
    * still arrive.
    */
   crash(): void {
-    this.#crashed = true;
-    for (const subscription of this.#subscriptions) subscription.crash();
-    this.#subscriptions.clear();
+    this.crashed = true;
+    for (const subscription of this.subscriptions) subscription.crash();
+    this.subscriptions.clear();
   }
 }
 
@@ -154,74 +150,72 @@ interface Reading {
 }
 
 class MemorySubscription implements Subscription {
-  readonly #options: SubscriptionOptions;
-  readonly #readings = new Map<MemoryPartition, Reading>();
-  readonly #stopListening: () => void;
+  private readonly readings = new Map<MemoryPartition, Reading>();
+  private readonly stopListening: () => void;
   /** Records that are being delivered, or whose delivery has failed. */
-  #batch: readonly IncomingRecord[] = [];
-  #turn = 0;
-  #cancelFetch: (() => void) | undefined;
-  #delivery: Promise<void> | undefined;
-  #stopped = false;
+  private batch: readonly IncomingRecord[] = [];
+  private turn = 0;
+  private cancelFetch: (() => void) | undefined;
+  private delivery: Promise<void> | undefined;
+  private stopped = false;
 
-  constructor(options: SubscriptionOptions) {
-    this.#options = options;
-    this.#stopListening = options.cluster.onRecords(() => this.wake());
+  constructor(private readonly options: SubscriptionOptions) {
+    this.stopListening = options.cluster.onRecords(() => this.wake());
   }
 
   add(origin: string, shard: number, overlapRecords: number): void {
-    const { cluster, subscriber } = this.#options;
+    const { cluster, subscriber } = this.options;
     const rule = { isMissing: subscriber.isMissing, overlapRecords };
-    this.#readings.set(cluster.partition(origin, shard), { rule });
+    this.readings.set(cluster.partition(origin, shard), { rule });
     this.wake();
   }
 
   remove(origin: string, shard: number): void {
-    this.#readings.delete(this.#options.cluster.partition(origin, shard));
+    this.readings.delete(this.options.cluster.partition(origin, shard));
   }
 
   /** Schedules a fetch, unless one is scheduled or in progress. */
   wake(): void {
-    if (this.#stopped || this.#cancelFetch !== undefined || this.#delivery !== undefined) return;
-    const { clusters, cluster } = this.#options;
+    if (this.stopped || this.cancelFetch !== undefined || this.delivery !== undefined) return;
+    const { clusters, cluster } = this.options;
     if (!cluster.isUp) return; // its restart wakes all readers
     const response = clusters.links.delivery(cluster.region, cluster.region);
     const reached = response.kind === 'arrives';
-    this.#cancelFetch = clusters.clock.after(reached ? response.afterMillis : retryMillis, () => {
-      this.#cancelFetch = undefined;
+    this.cancelFetch = clusters.clock.after(reached ? response.afterMillis : retryMillis, () => {
+      this.cancelFetch = undefined;
       if (!reached) this.wake();
-      else this.#fetch();
+      else this.fetch();
     });
   }
 
-  #fetch(): void {
-    if (!this.#options.cluster.isUp) return;
-    if (this.#batch.length === 0) this.#batch = this.#take();
-    if (this.#batch.length === 0) return;
-    this.#delivery = this.#options.subscriber.deliver(this.#batch).then(
+  private fetch(): void {
+    if (!this.options.cluster.isUp) return;
+    if (this.batch.length === 0) this.batch = this.take();
+    if (this.batch.length === 0) return;
+    this.delivery = this.options.subscriber.deliver(this.batch).then(
       () => {
-        this.#batch = [];
-        this.#delivered(0);
+        this.batch = [];
+        this.delivered(0);
       },
-      () => this.#delivered(retryMillis),
+      () => this.delivered(retryMillis),
     );
   }
 
-  #delivered(pauseMillis: number): void {
-    this.#delivery = undefined;
-    if (pauseMillis === 0 || this.#stopped) return this.wake();
-    this.#cancelFetch = this.#options.clusters.clock.after(pauseMillis, () => {
-      this.#cancelFetch = undefined;
+  private delivered(pauseMillis: number): void {
+    this.delivery = undefined;
+    if (pauseMillis === 0 || this.stopped) return this.wake();
+    this.cancelFetch = this.options.clusters.clock.after(pauseMillis, () => {
+      this.cancelFetch = undefined;
       this.wake();
     });
   }
 
   /** Takes records from the partitions in turn, starting with another partition each time, so that none starves. */
-  #take(): readonly IncomingRecord[] {
+  private take(): readonly IncomingRecord[] {
     const batch: IncomingRecord[] = [];
-    const readings = [...this.#readings];
-    this.#turn += 1;
-    const first = this.#turn % readings.length;
+    const readings = [...this.readings];
+    this.turn += 1;
+    const first = this.turn % readings.length;
     let bytes = 0;
     for (const [partition, reading] of [...readings.slice(first), ...readings.slice(0, first)]) {
       const { origin, shard, start, records } = partition;
@@ -240,21 +234,21 @@ class MemorySubscription implements Subscription {
   }
 
   isBehind(origin: string, shard: number): boolean {
-    const partition = this.#options.cluster.partitionsOf(origin)[shard];
-    const reading = partition && this.#readings.get(partition);
+    const partition = this.options.cluster.partitionsOf(origin)[shard];
+    const reading = partition && this.readings.get(partition);
     if (!reading) return false;
-    const isInBatch = this.#batch.some((record) => record.origin === origin && record.shard === shard);
+    const isInBatch = this.batch.some((record) => record.origin === origin && record.shard === shard);
     return isInBatch || !reading.position || positionIn(partition, reading).next < offsetsOf(partition).end;
   }
 
   async stop(): Promise<void> {
     this.crash();
-    this.#options.ended();
-    await this.#delivery;
+    this.options.ended();
+    await this.delivery;
   }
 
   rewind(): Promise<void> {
-    for (const [partition, reading] of this.#readings)
+    for (const [partition, reading] of this.readings)
       reading.position = new ReadPosition(offsetsOf(partition));
     this.wake();
     return Promise.resolve();
@@ -262,10 +256,10 @@ class MemorySubscription implements Subscription {
 
   /** Stops at once, without waiting for a delivery in progress. */
   crash(): void {
-    this.#stopped = true;
-    this.#stopListening();
-    this.#cancelFetch?.();
-    this.#cancelFetch = undefined;
+    this.stopped = true;
+    this.stopListening();
+    this.cancelFetch?.();
+    this.cancelFetch = undefined;
   }
 }
 

@@ -101,14 +101,14 @@ async function loadDocker(): Promise<typeof Docker> {
 
 /** Everything that was created in Docker. What a killed process leaves behind is removed by Testcontainers. */
 class Containers {
-  readonly #started: StartedTestContainer[] = [];
-  readonly #networks: { remove(): Promise<unknown> }[] = [];
+  private readonly started: StartedTestContainer[] = [];
+  private readonly networks: { remove(): Promise<unknown> }[] = [];
 
   constructor(readonly docker: typeof Docker) {}
 
   async start(container: GenericContainer): Promise<StartedTestContainer> {
     const started = await container.withStartupTimeout(startMillisMax).start();
-    this.#started.push(started);
+    this.started.push(started);
     return started;
   }
 
@@ -122,19 +122,19 @@ class Containers {
       Internal: true,
       Labels: { [LABEL_TESTCONTAINERS_SESSION_ID]: sessionId },
     });
-    this.#networks.push(network);
+    this.networks.push(network);
     return network;
   }
 
   async createNetwork() {
     const network = await new this.docker.Network().start();
-    this.#networks.push({ remove: () => network.stop() });
+    this.networks.push({ remove: () => network.stop() });
     return network;
   }
 
   async remove(): Promise<void> {
-    await Promise.all(this.#started.splice(0).map((container) => container.stop()));
-    await Promise.all(this.#networks.splice(0).map((network) => network.remove()));
+    await Promise.all(this.started.splice(0).map((container) => container.stop()));
+    await Promise.all(this.networks.splice(0).map((network) => network.remove()));
   }
 }
 
@@ -149,8 +149,8 @@ interface Pair {
 /** The networks between regions. */
 class RegionLinks {
   /** By region: the containers that others reach, with their names. */
-  readonly #byRegion = new Map<string, readonly (readonly [string, StartedTestContainer])[]>();
-  readonly #cut = new Set<Pair>();
+  private readonly byRegion = new Map<string, readonly (readonly [string, StartedTestContainer])[]>();
+  private readonly cutPairs = new Set<Pair>();
 
   private constructor(private readonly pairs: readonly Pair[]) {}
 
@@ -166,27 +166,27 @@ class RegionLinks {
 
   /** Makes a container reachable for the other regions, under this name. */
   async join(region: string, name: string, container: StartedTestContainer): Promise<void> {
-    this.#byRegion.set(region, [...(this.#byRegion.get(region) ?? []), [name, container]]);
-    for (const { link } of this.#of(region)) await connect(link, name, container);
+    this.byRegion.set(region, [...(this.byRegion.get(region) ?? []), [name, container]]);
+    for (const { link } of this.of(region)) await connect(link, name, container);
   }
 
   async cut(region: string, from?: string): Promise<void> {
-    for (const pair of this.#of(region, from)) {
-      if (this.#cut.has(pair)) continue;
-      this.#cut.add(pair);
-      for (const [, container] of this.#byRegion.get(pair.regions[0]) ?? [])
+    for (const pair of this.of(region, from)) {
+      if (this.cutPairs.has(pair)) continue;
+      this.cutPairs.add(pair);
+      for (const [, container] of this.byRegion.get(pair.regions[0]) ?? [])
         await pair.link.disconnect({ Container: container.getId(), Force: true });
     }
   }
 
   async heal(region?: string): Promise<void> {
-    for (const pair of this.#of(region)) {
-      if (!this.#cut.delete(pair)) continue;
-      for (const entry of this.#byRegion.get(pair.regions[0]) ?? []) await connect(pair.link, ...entry);
+    for (const pair of this.of(region)) {
+      if (!this.cutPairs.delete(pair)) continue;
+      for (const entry of this.byRegion.get(pair.regions[0]) ?? []) await connect(pair.link, ...entry);
     }
   }
 
-  #of(region?: string, other?: string): readonly Pair[] {
+  private of(region?: string, other?: string): readonly Pair[] {
     const has = (pair: Pair, name?: string): boolean => name === undefined || pair.regions.includes(name);
     return this.pairs.filter((pair) => has(pair, region) && has(pair, other));
   }

@@ -65,13 +65,13 @@ export class StartFailed extends Error {
 
 /** The last lines of a log, for an error message. */
 export class RecentLines {
-  readonly #lines: string[] = [];
+  private readonly lines: string[] = [];
 
   add(line: string): void {
-    if (this.#lines.push(line) > 20) this.#lines.shift();
+    if (this.lines.push(line) > 20) this.lines.shift();
   }
 
   toString(): string {
-    return this.#lines.join('\n');
+    return this.lines.join('\n');
   }
 }

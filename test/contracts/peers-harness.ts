@@ -26,24 +26,22 @@ export interface JoinedProcess {
 
 /** The harness of the current test. */
 export class PeersTest {
-  readonly #open: () => Promise<PeersHarness>;
-  #harness: PeersHarness | undefined;
+  private opened: PeersHarness | undefined;
 
-  constructor(open: () => Promise<PeersHarness>) {
-    this.#open = open;
+  constructor(private readonly open: () => Promise<PeersHarness>) {
   }
 
   async start(): Promise<void> {
-    this.#harness = await this.#open();
+    this.opened = await this.open();
   }
 
   async end(): Promise<void> {
-    await this.#harness?.close();
+    await this.opened?.close();
   }
 
   get harness(): PeersHarness {
-    if (this.#harness === undefined) throw new Error('no test is running');
-    return this.#harness;
+    if (this.opened === undefined) throw new Error('no test is running');
+    return this.opened;
   }
 
   /** Starts a process that fails every call for which `changes` has no handler. */

@@ -49,100 +49,98 @@ export function subscribeTo(
 
 /** Publishes numbered records, so that a test can check their order and detect lost ones. */
 export class Writer {
-  readonly #harness: TransportHarness;
   readonly region: string;
   readonly transport: Transport;
-  readonly #written = new Map<number, string[]>();
-  #count = 0;
+  private readonly byPartition = new Map<number, string[]>();
+  private count = 0;
 
-  constructor(harness: TransportHarness, region: string) {
-    this.#harness = harness;
+  constructor(private readonly harness: TransportHarness, region: string) {
     this.region = region;
     this.transport = harness.transport(region);
   }
 
   /** Creates records for the shards in turn. */
   createRecords(count: number): OutgoingRecord[] {
-    return Array.from({ length: count }, () => this.createRecord(this.#count % this.#harness.shards));
+    return Array.from({ length: count }, () => this.createRecord(this.count % this.harness.shards));
   }
 
   createRecord(shard: number, bytes = 0): OutgoingRecord {
-    const name = `${this.region}/${shard}/${this.#count++}`;
+    const name = `${this.region}/${shard}/${this.count++}`;
     const value = new Uint8Array(Math.max(bytes, name.length));
     value.set(new TextEncoder().encode(name));
     return { shard, key: `entity/${shard}`, value, proof: new TextEncoder().encode(`proof of ${name}`) };
   }
 
   async publish(records: readonly OutgoingRecord[], connection = 0): Promise<void> {
-    await this.#harness.run(this.transport.publish(this.#harness.reader, connection, records));
+    await this.harness.run(this.transport.publish(this.harness.reader, connection, records));
     this.noteAcknowledged(records);
   }
 
   noteAcknowledged(records: readonly OutgoingRecord[]): void {
     for (const record of records) {
-      const list = this.#written.get(record.shard) ?? [];
-      this.#written.set(record.shard, list);
+      const list = this.byPartition.get(record.shard) ?? [];
+      this.byPartition.set(record.shard, list);
       list.push(nameOf(record.value));
     }
   }
 
   /** Acknowledged values per shard, in the order of publishing. */
   get written(): ReadonlyMap<number, readonly string[]> {
-    return this.#written;
+    return this.byPartition;
   }
 
   get writtenCount(): number {
-    return [...this.#written.values()].reduce((sum, list) => sum + list.length, 0);
+    return [...this.byPartition.values()].reduce((sum, list) => sum + list.length, 0);
   }
 }
 
 /** Records what a subscription delivers, and checks that deliveries do not overlap. */
 export class Receiver {
   readonly batches: (readonly IncomingRecord[])[] = [];
-  #resumed: Promise<void> = Promise.resolve();
-  #resume: () => void = () => undefined;
-  #deliveries = 0;
-  #failures = 0;
-  readonly #stored: ReadonlySet<string>;
+  private resumed: Promise<void> = Promise.resolve();
+  private resolveResumed: () => void = () => undefined;
+  private deliveries = 0;
+  private failures = 0;
+  private readonly stored: ReadonlySet<string>;
   /** How often the subscription has asked whether a record is missing. */
   questions = 0;
 
   /** @param stored what it has from the start */
   constructor(stored: readonly OutgoingRecord[] = []) {
-    this.#stored = new Set(stored.map(({ value }) => nameOf(value)));
+    this.stored = new Set(stored.map(({ value }) => nameOf(value)));
   }
 
   readonly isMissing = ({ value }: IncomingRecord): boolean => {
     this.questions += 1;
-    return !this.#stored.has(nameOf(value));
+    return !this.stored.has(nameOf(value));
   };
 
   readonly deliver = async (records: readonly IncomingRecord[]): Promise<void> => {
-    this.#deliveries += 1;
-    expect(this.#deliveries, 'concurrent deliveries').toBe(1);
+    this.deliveries += 1;
+    expect(this.deliveries, 'concurrent deliveries').toBe(1);
     expect(records.length).toBeGreaterThan(0);
     this.batches.push(records);
-    await this.#resumed;
-    this.#deliveries -= 1;
-    if (this.#failures > 0) {
-      this.#failures -= 1;
+    await this.resumed;
+    this.deliveries -= 1;
+    if (this.failures > 0) {
+      this.failures -= 1;
       throw new Error('delivery failed');
     }
   };
 
   /** Deliveries do not return until `resume`. */
   pause(): void {
-    this.#resumed = new Promise((resolve) => (this.#resume = resolve));
+    this.resumed = new Promise((resolve) => (this.resolveResumed = resolve));
   }
 
   resume(): void {
-    this.#resumed = Promise.resolve();
-    this.#resume();
+    this.resumed = Promise.resolve();
+    this.resolveResumed();
   }
 
   /** Makes the next deliveries fail. */
   failNext(times: number): void {
-    this.#failures = times;
+    this.failures = times;
   }
 
   get records(): readonly IncomingRecord[] {

@@ -28,24 +28,22 @@ export function transportContract(name: string, open: () => Promise<TransportHar
 
 /** The harness of the current test. */
 class TransportTest {
-  readonly #open: () => Promise<TransportHarness>;
-  #harness: TransportHarness | undefined;
+  private opened: TransportHarness | undefined;
 
-  constructor(open: () => Promise<TransportHarness>) {
-    this.#open = open;
+  constructor(private readonly open: () => Promise<TransportHarness>) {
   }
 
   async start(): Promise<void> {
-    this.#harness = await this.#open();
+    this.opened = await this.open();
   }
 
   async end(): Promise<void> {
-    await this.#harness?.close();
+    await this.opened?.close();
   }
 
   get harness(): TransportHarness {
-    if (this.#harness === undefined) throw new Error('no test is running');
-    return this.#harness;
+    if (this.opened === undefined) throw new Error('no test is running');
+    return this.opened;
   }
 
   writers(): readonly [Writer, Writer] {

@@ -101,6 +101,7 @@ describe('lint', () => {
     ['libs/engine/hides-a-test.spec.ts', 'no-restricted-syntax'],
     ['libs/engine/exits.ts', 'no-process-exit'],
     ['libs/engine/names-nothing.ts', 'no-restricted-syntax'],
+    ['libs/engine/has-a-hash-member.ts', 'no-restricted-syntax'],
     ['libs/engine/hides-properties.ts', 'no-restricted-syntax'],
     ['libs/engine/protocol/casts-a-message.ts', 'no-restricted-syntax'],
     ['libs/engine/reads-entity-events.ts', 'no-restricted-syntax'],

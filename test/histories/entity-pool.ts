@@ -37,48 +37,48 @@ export interface PoolOptions {
  * for a limited number of operations, because the time to check an entity's history grows faster than its length.
  */
 export class EntityPool {
-  readonly #live: PooledEntity[];
-  #created = 0;
+  private readonly live: PooledEntity[];
+  private created = 0;
 
   constructor(private readonly options: PoolOptions) {
     const { kinds, limits } = options;
-    this.#live = kinds.flatMap((kind) => Array.from({ length: limits.liveMin }, () => this.#create(kind)));
+    this.live = kinds.flatMap((kind) => Array.from({ length: limits.liveMin }, () => this.create(kind)));
   }
 
   /** Picks an entity for one operation. The caller must release it. */
   acquire(): PooledEntity {
     const { draw, kinds, limits } = this.options;
-    const start = Math.floor(draw() * this.#live.length);
-    const candidates = [...this.#live.slice(start), ...this.#live.slice(0, start)];
+    const start = Math.floor(draw() * this.live.length);
+    const candidates = [...this.live.slice(start), ...this.live.slice(0, start)];
     let picked = candidates.find(({ inFlight, isRetired }) => !isRetired && inFlight < limits.inFlightMax);
     if (picked === undefined) {
-      picked = this.#create(kinds[Math.floor(draw() * kinds.length)] ?? 'note');
-      this.#live.push(picked);
+      picked = this.create(kinds[Math.floor(draw() * kinds.length)] ?? 'note');
+      this.live.push(picked);
     }
     picked.operations += 1;
     picked.inFlight += 1;
-    if (picked.operations >= limits.operationsMax) this.#retire(picked);
+    if (picked.operations >= limits.operationsMax) this.retire(picked);
     return picked;
   }
 
   release(entity: PooledEntity, isUnknown: boolean): void {
     entity.inFlight -= 1;
-    if (isUnknown) this.#retire(entity);
+    if (isUnknown) this.retire(entity);
   }
 
-  #retire(entity: PooledEntity): void {
+  private retire(entity: PooledEntity): void {
     if (entity.isRetired) return;
     entity.isRetired = true;
-    const index = this.#live.indexOf(entity);
-    const sameKind = this.#live.filter(({ kind }) => kind === entity.kind).length;
-    if (sameKind > this.options.limits.liveMin) this.#live.splice(index, 1);
-    else this.#live[index] = this.#create(entity.kind);
+    const index = this.live.indexOf(entity);
+    const sameKind = this.live.filter(({ kind }) => kind === entity.kind).length;
+    if (sameKind > this.options.limits.liveMin) this.live.splice(index, 1);
+    else this.live[index] = this.create(entity.kind);
   }
 
-  #create(kind: EntityKind): PooledEntity {
+  private create(kind: EntityKind): PooledEntity {
     const { typePrefix, run } = this.options;
-    this.#created += 1;
-    const entity = { type: `${typePrefix}${kind}`, id: `${run}-${this.#created}` };
+    this.created += 1;
+    const entity = { type: `${typePrefix}${kind}`, id: `${run}-${this.created}` };
     return { kind, entity, operations: 0, inFlight: 0, isRetired: false };
   }
 }

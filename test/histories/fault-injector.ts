@@ -16,12 +16,12 @@ export class FaultInjector {
 
   async cut(from: string, to: string, oneWay = false): Promise<void> {
     await cutBetween(this.harness.stack, from, to, oneWay);
-    this.#record('cut', `${from}${oneWay ? '->' : '<->'}${to}`, oneWay ? 'one way' : 'both ways');
+    this.record('cut', `${from}${oneWay ? '->' : '<->'}${to}`, oneWay ? 'one way' : 'both ways');
   }
 
   async heal(from: string, to: string): Promise<void> {
     await healBetween(this.harness.stack, from, to);
-    this.#record('heal', `${from}<->${to}`, '');
+    this.record('heal', `${from}<->${to}`, '');
   }
 
   /** Sets the delay in both directions. */
@@ -29,44 +29,44 @@ export class FaultInjector {
     await this.harness.stack.link(from, to).setDelay(delay);
     await this.harness.stack.link(to, from).setDelay(delay);
     const { oneWayMillis, jitterMillis } = delay;
-    this.#record('delay', `${from}<->${to}`, `${oneWayMillis} ms one way, up to ${jitterMillis} ms more`);
+    this.record('delay', `${from}<->${to}`, `${oneWayMillis} ms one way, up to ${jitterMillis} ms more`);
   }
 
   async killService(region: string): Promise<void> {
     await this.harness.kill(region);
-    this.#record('kill', `${region} service`, 'SIGKILL');
+    this.record('kill', `${region} service`, 'SIGKILL');
   }
 
   async startService(region: string): Promise<void> {
     await this.harness.start(region);
-    this.#record('start', `${region} service`, '');
+    this.record('start', `${region} service`, '');
   }
 
   async kill(region: string, part: StackPart): Promise<void> {
     await this.harness.stack.kill(region, part);
-    this.#record('kill', `${region} ${part}`, 'SIGKILL');
+    this.record('kill', `${region} ${part}`, 'SIGKILL');
   }
 
   async start(region: string, part: StackPart): Promise<void> {
     await this.harness.stack.start(region, part);
-    this.#record('start', `${region} ${part}`, '');
+    this.record('start', `${region} ${part}`, '');
   }
 
   pauseService(region: string): void {
     this.harness.service(region).signal('SIGSTOP');
-    this.#record('pause', `${region} service`, 'SIGSTOP');
+    this.record('pause', `${region} service`, 'SIGSTOP');
   }
 
   resumeService(region: string): void {
     this.harness.service(region).signal('SIGCONT');
-    this.#record('resume', `${region} service`, 'SIGCONT');
+    this.record('resume', `${region} service`, 'SIGCONT');
   }
 
   /** Sets every link to one delay. */
   async delayAll(delay: Delay): Promise<void> {
     for (const [from, to] of pairsOf(this.harness.stack))
       await this.harness.stack.link(from, to).setDelay(delay);
-    this.#record('delay', 'all', `${delay.oneWayMillis} ms one way, up to ${delay.jitterMillis} ms more`);
+    this.record('delay', 'all', `${delay.oneWayMillis} ms one way, up to ${delay.jitterMillis} ms more`);
   }
 
   /**
@@ -78,12 +78,12 @@ export class FaultInjector {
     const { shards } = await retryRead(() => readTopology(region));
     const handOverShard = async (shard: number): Promise<void> => {
       const { epoch } = await retryRead(() => handOver(region, { shard, to, force: how === 'forced' }));
-      this.#record('handover', `shard ${shard} to ${to}`, `${how}, epoch ${epoch}`);
+      this.record('handover', `shard ${shard} to ${to}`, `${how}, epoch ${epoch}`);
     };
     await Promise.all(Array.from({ length: shards }, (_, shard) => handOverShard(shard)));
   }
 
-  #record(fault: FaultKind, target: string, detail: string): void {
+  private record(fault: FaultKind, target: string, detail: string): void {
     for (const recorder of this.recorders) recorder.fault(fault, target, detail);
   }
 }

@@ -22,12 +22,12 @@ const convergeMillisMax = 90_000;
 export class Load {
   /** Every read and change that has failed, also if its retry succeeded. */
   readonly failures: { readonly region: string; readonly error: string }[] = [];
-  readonly #regions = new Map<string, RegionClient>();
-  readonly #clients: SequentialClient[] = [];
-  readonly #running: Promise<void>[] = [];
-  #processes = 0;
-  #turns = 0;
-  #isStopped = false;
+  private readonly clientsByRegion = new Map<string, RegionClient>();
+  private readonly clients: SequentialClient[] = [];
+  private readonly running: Promise<void>[] = [];
+  private processes = 0;
+  private turns = 0;
+  private isStopped = false;
 
   private constructor(readonly recorder: HistoryRecorder) {}
 
@@ -38,16 +38,16 @@ export class Load {
 
   /** The regions that the clients use. */
   get regions(): readonly RegionClient[] {
-    return [...this.#regions.values()];
+    return [...this.clientsByRegion.values()];
   }
 
   /** Creates a client that can use these regions by their names. */
   client(regions: readonly RegionClient[], options: ClientOptions = {}): SequentialClient {
-    for (const region of regions) this.#regions.set(region.region, region);
-    const watched = regions.map((region) => this.#withFailuresNoted(region));
-    const workload = { ...createWorkload(this.recorder, watched), nextProcess: () => (this.#processes += 1) };
+    for (const region of regions) this.clientsByRegion.set(region.region, region);
+    const watched = regions.map((region) => this.withFailuresNoted(region));
+    const workload = { ...createWorkload(this.recorder, watched), nextProcess: () => (this.processes += 1) };
     const client = startClient(workload, options);
-    this.#clients.push(client);
+    this.clients.push(client);
     return client;
   }
 
@@ -55,9 +55,9 @@ export class Load {
   repeat(turns: readonly Turn[], perSecond = Infinity): void {
     const pace = paceOf(perSecond);
     const run = async (turn: Turn): Promise<void> => {
-      for (await pace.take(1); !this.#isStopped; await pace.take(1)) await turn((this.#turns += 1));
+      for (await pace.take(1); !this.isStopped; await pace.take(1)) await turn((this.turns += 1));
     };
-    this.#running.push(...turns.map(run));
+    this.running.push(...turns.map(run));
   }
 
   /** Waits until `count` further operations have succeeded. */
@@ -72,14 +72,14 @@ export class Load {
   /** Waits until each client has succeeded a few more times. */
   async untilAllSucceed(): Promise<void> {
     await Promise.all(
-      this.#clients.map((client) => this.untilSucceeded(4, ({ process }) => process === client.process())),
+      this.clients.map((client) => this.untilSucceeded(4, ({ process }) => process === client.process())),
     );
   }
 
   /** Starts no further turn, and waits for those in progress. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    await Promise.all(this.#running);
+    this.isStopped = true;
+    await Promise.all(this.running);
   }
 
   /**
@@ -100,7 +100,7 @@ export class Load {
     return this.recorder.history();
   }
 
-  #withFailuresNoted(client: RegionClient): RegionClient {
+  private withFailuresNoted(client: RegionClient): RegionClient {
     const note = (error: unknown): never => {
       this.failures.push({ region: client.region, error: String(error) });
       throw error;

@@ -237,7 +237,7 @@ class HistoryRun {
   /** The events that at least one region stores. */
   events: readonly Event[] = [];
   readonly rejected = new Map<string, number>();
-  readonly #commands: Command[] = [];
+  private readonly commands: Command[] = [];
 
   constructor(
     readonly type: EntityType,
@@ -246,73 +246,73 @@ class HistoryRun {
   ) {}
 
   step(step: CounterStep): void {
-    if (step.kind === 'wait') this.#at(step.region).wallMillis += step.millis;
-    else if (step.kind === 'receive') this.#receive(this.#at(step.from), this.#at(step.to), step.count);
-    else if (step.kind === 'gossip') this.#gossip(step.without, step.count);
-    else if (step.kind === 'revoke') this.#revoke(step);
-    else if (step.kind === 'replace') this.#replaceDatabase(this.#at(step.region));
-    else if (step.kind === 'report') this.#report(this.#at(step.from), this.#at(step.to));
+    if (step.kind === 'wait') this.at(step.region).wallMillis += step.millis;
+    else if (step.kind === 'receive') this.receive(this.at(step.from), this.at(step.to), step.count);
+    else if (step.kind === 'gossip') this.gossip(step.without, step.count);
+    else if (step.kind === 'revoke') this.revoke(step);
+    else if (step.kind === 'replace') this.replaceDatabase(this.at(step.region));
+    else if (step.kind === 'report') this.report(this.at(step.from), this.at(step.to));
     else {
-      const region = this.#at(step.region);
+      const region = this.at(step.region);
       const command =
         step.kind === 'retry'
-          ? this.#commands[step.command % Math.max(1, this.#commands.length)]
-          : this.#newCommand(step, region);
-      if (command) this.#execute(region, command);
+          ? this.commands[step.command % Math.max(1, this.commands.length)]
+          : this.newCommand(step, region);
+      if (command) this.execute(region, command);
     }
   }
 
-  #at(index: number): Region {
+  private at(index: number): Region {
     return this.regions[index % this.regions.length] as Region;
   }
 
-  #newCommand(step: CommandStep, region: Region): Command | undefined {
+  private newCommand(step: CommandStep, region: Region): Command | undefined {
     const origin =
       step.kind === 'do' ? originRegions[step.origin % originRegions.length] : regionOf(region.actor);
     const operations = operationsOf(step, region);
     return (
       operations &&
-      this.#addCommand({ kind: step.kind === 'delete' ? 'delete' : 'update', origin, operations })
+      this.addCommand({ kind: step.kind === 'delete' ? 'delete' : 'update', origin, operations })
     );
   }
 
-  #addCommand({
+  private addCommand({
     kind,
     origin,
     operations,
   }: Omit<Command, 'mutation'> & { readonly origin: string | undefined }): Command {
-    const number = this.#commands.length.toString(16).padStart(12, '0');
+    const number = this.commands.length.toString(16).padStart(12, '0');
     const command: Command = {
       kind,
       mutation: `${origin === undefined ? 'key-' : `${origin}.`}01900000-0000-7000-8000-${number}`,
       operations,
     };
-    this.#commands.push(command);
+    this.commands.push(command);
     return command;
   }
 
-  #revoke(step: Extract<CounterStep, { kind: 'revoke' }>): void {
+  private revoke(step: Extract<CounterStep, { kind: 'revoke' }>): void {
     const { region, stage, isHolderLost } = step;
-    const successor = this.#at(region);
-    const holder = this.#at(step.holder);
+    const successor = this.at(region);
+    const holder = this.at(step.holder);
     const others = this.regions.filter((one) => one !== successor && one !== holder);
     const execute = (by: Region, operation: Operation): void =>
-      this.#execute(
+      this.execute(
         by,
-        this.#addCommand({ kind: 'update', origin: regionOf(by.actor), operations: [operation] }),
+        this.addCommand({ kind: 'update', origin: regionOf(by.actor), operations: [operation] }),
       );
     execute(successor, { op: 'propose', holder: holder.actor, isHolderLost });
     const proposal = formatDot({ actor: successor.actor, seq: successor.seq }, 0);
     if (stage < 2) return;
     for (const other of others) {
-      this.#receive(successor, other, Infinity);
+      this.receive(successor, other, Infinity);
       execute(other, { op: 'vote', proposal });
-      if (stage > 2) this.#receive(other, successor, Infinity);
+      if (stage > 2) this.receive(other, successor, Infinity);
     }
     if (stage > 3) execute(successor, { op: stage > 4 ? 'revoke' : 'withdraw', proposal });
   }
 
-  #execute(region: Region, { kind, mutation, operations }: Command): void {
+  private execute(region: Region, { kind, mutation, operations }: Command): void {
     if (region.log.some((event) => event.mutation.id === mutation)) return;
     const context = region.state.seen;
     const clock = tick(region.clock, region.wallMillis);
@@ -354,17 +354,17 @@ class HistoryRun {
       context,
     };
     this.events = [...this.events, event];
-    this.#apply(region, event);
+    this.apply(region, event);
   }
 
-  #receive(from: Region, to: Region, count: number): void {
+  private receive(from: Region, to: Region, count: number): void {
     for (const event of from.log.filter((one) => !to.log.includes(one)).slice(0, count)) {
       to.clock = advanceTo(to.clock, event.time, to.wallMillis);
-      this.#apply(to, event);
+      this.apply(to, event);
     }
   }
 
-  #apply(region: Region, event: Event): void {
+  private apply(region: Region, event: Event): void {
     const applied = applyEvent(this.type, region.state, event, attemptsAmong(region.log, event));
     region.log.push(event);
     region.state = applied.kind === 'applied' ? applied.state : rebuildFromLog(this.type, region.log);
@@ -372,21 +372,21 @@ class HistoryRun {
     this.onChange(region.state);
   }
 
-  #replaceDatabase(region: Region): void {
+  private replaceDatabase(region: Region): void {
     const [name, incarnation] = region.actor.split('~');
     Object.assign(region, emptyDatabase(`${name}~${Number(incarnation) + 1}`));
-    for (const other of this.regions) if (other !== region) this.#receive(other, region, Infinity);
+    for (const other of this.regions) if (other !== region) this.receive(other, region, Infinity);
     this.events = this.events.filter((event) => region.log.includes(event));
   }
 
-  #gossip(without: number, count: number): void {
+  private gossip(without: number, count: number): void {
     const present = this.regions.filter((_region, index) => index !== without);
-    for (const send of [this.#receive.bind(this), this.#report.bind(this)])
+    for (const send of [this.receive.bind(this), this.report.bind(this)])
       for (const from of present) for (const to of present) send(from, to, count);
   }
 
   /** Sends a heartbeat: the events that a region has applied, and its own last seq. */
-  #report(from: Region, to: Region): void {
+  private report(from: Region, to: Region): void {
     if (from === to) return;
     const report: StabilityReport = { applied: from.state.seen, actor: from.actor, lastSeq: from.seq };
     to.tracker.report(regionOf(from.actor), report, to.state.seen);

@@ -70,15 +70,15 @@ function conflictText({ field, path, kept, lost }: Conflict): string {
 }
 
 export class Scenario {
-  readonly #type: EntityType;
-  readonly #regions: ReadonlyMap<RegionName, Region>;
-  #wallMillis = 1;
-  #mutations = 0;
-  #rejection: RejectedCommand | undefined;
+  private readonly entityType: EntityType;
+  private readonly regions: ReadonlyMap<RegionName, Region>;
+  private wallMillis = 1;
+  private mutations = 0;
+  private rejection: RejectedCommand | undefined;
 
   constructor(type: EntityType) {
-    this.#type = type;
-    this.#regions = new Map(
+    this.entityType = type;
+    this.regions = new Map(
       (['eu', 'us', 'ap'] as const).map((name) => [
         name,
         { name, actor: `${name}~1`, log: [], state: emptyEntity, clock: hybridClockStart },
@@ -88,7 +88,7 @@ export class Scenario {
 
   /** Sends one command, with one or several operations. Later commands have greater timestamps. */
   write(at: RegionName, operations: Operation | readonly Operation[], options: WriteOptions = {}): this {
-    return this.#command(
+    return this.command(
       at,
       'update',
       Array.isArray(operations) ? operations : [operations as Operation],
@@ -97,19 +97,19 @@ export class Scenario {
   }
 
   delete(at: RegionName, options: WriteOptions = {}): this {
-    return this.#command(at, 'delete', [], options);
+    return this.command(at, 'delete', [], options);
   }
 
   /** Sends all events of one region to another. */
   send(from: RegionName, to: RegionName): this {
-    const receiver = this.#region(to);
-    for (const event of this.#region(from).log) this.#receive(receiver, event);
+    const receiver = this.region(to);
+    for (const event of this.region(from).log) this.receive(receiver, event);
     return this;
   }
 
   /** Sends all events to all regions. */
   heal(): this {
-    const names = [...this.#regions.keys()];
+    const names = [...this.regions.keys()];
     for (const from of names) for (const to of names) this.send(from, to);
     return this;
   }
@@ -122,13 +122,13 @@ export class Scenario {
 
   /** Expects a value in all regions, also after a restart and after computing the state again from the log. */
   thenEverywhere(value: Json | undefined): this {
-    for (const { name, log, state } of this.#regions.values()) {
+    for (const { name, log, state } of this.regions.values()) {
       this.thenAt(name, value);
-      const stored = parseJson(canonicalText(encodeEntity(this.#type, state))) as Json;
-      const read = decodeEntity(this.#type, stored);
-      expect(entityValue(this.#type, read)?.it, `value at ${name}, after a restart`).toEqual(value);
+      const stored = parseJson(canonicalText(encodeEntity(this.entityType, state))) as Json;
+      const read = decodeEntity(this.entityType, stored);
+      expect(entityValue(this.entityType, read)?.it, `value at ${name}, after a restart`).toEqual(value);
       expect(
-        entityValue(this.#type, rebuildFromLog(this.#type, log))?.it,
+        entityValue(this.entityType, rebuildFromLog(this.entityType, log))?.it,
         `value at ${name}, from the log`,
       ).toEqual(value);
     }
@@ -137,9 +137,9 @@ export class Scenario {
 
   /** Expects exactly these open conflicts in all regions, also after computing the state again. For example `it/tea: kept eu:2, lost us:1`. */
   thenConflicts(...expected: readonly string[]): this {
-    for (const { name, log, state } of this.#regions.values())
-      for (const one of [state, rebuildFromLog(this.#type, log)])
-        expect(openConflicts(this.#type, one).map(conflictText), `conflicts at ${name}`).toEqual(expected);
+    for (const { name, log, state } of this.regions.values())
+      for (const one of [state, rebuildFromLog(this.entityType, log)])
+        expect(openConflicts(this.entityType, one).map(conflictText), `conflicts at ${name}`).toEqual(expected);
     return this;
   }
 
@@ -151,41 +151,41 @@ export class Scenario {
 
   /** Expects that the last command was rejected with a code, at a path within the operation. */
   thenRejected(code: RejectedCommand['code'], path: string): this {
-    expect(this.#rejection).toMatchObject({ code, path: `/operations/0${path}` });
+    expect(this.rejection).toMatchObject({ code, path: `/operations/0${path}` });
     return this;
   }
 
   valueAt(at: RegionName): Json | undefined {
-    return entityValue(this.#type, this.#region(at).state)?.it;
+    return entityValue(this.entityType, this.region(at).state)?.it;
   }
 
   versionAt(at: RegionName): VersionVector {
-    return this.#region(at).state.seen;
+    return this.region(at).state.seen;
   }
 
   /** The events of a region in the order of their arrival. */
   logAt(at: RegionName): readonly Event[] {
-    return this.#region(at).log;
+    return this.region(at).log;
   }
 
   get type(): EntityType {
-    return this.#type;
+    return this.entityType;
   }
 
   /** The state of the policy. */
   stateAt(at: RegionName): unknown {
-    return this.#region(at).state.fields.get('it');
+    return this.region(at).state.fields.get('it');
   }
 
-  #command(
+  private command(
     at: RegionName,
     kind: 'update' | 'delete',
     operations: readonly Operation[],
-    { observed, as = `command-${(this.#mutations += 1)}` }: WriteOptions,
+    { observed, as = `command-${(this.mutations += 1)}` }: WriteOptions,
   ): this {
-    const region = this.#region(at);
-    this.#wallMillis += 1;
-    const clock = tick(region.clock, this.#wallMillis);
+    const region = this.region(at);
+    this.wallMillis += 1;
+    const clock = tick(region.clock, this.wallMillis);
     const context = region.state.seen;
     const stamp = {
       dot: { actor: region.actor, seq: (context.get(region.actor) ?? 0) + 1 },
@@ -200,33 +200,33 @@ export class Scenario {
       operations: operations.map((operation) => ({ field: 'it', ...operation })),
       hasObserved: observed !== undefined,
     };
-    const decided: AcceptedChanges | RejectedCommand = decideChange(this.#type, region.state, command, stamp);
-    this.#rejection = decided.kind === 'rejected' ? decided : undefined;
+    const decided: AcceptedChanges | RejectedCommand = decideChange(this.entityType, region.state, command, stamp);
+    this.rejection = decided.kind === 'rejected' ? decided : undefined;
     if (decided.kind === 'rejected') return this;
     region.clock = clock;
-    const entity = { type: this.#type.name, id: '1' };
+    const entity = { type: this.entityType.name, id: '1' };
     const mutation = { id: as, digest: '' };
     const envelope = { shard: 0, prev: '', entity, kind, schemaVersion: 1, mutation };
     const event = { ...envelope, ...stamp, changes: decided.changes };
-    this.#receive(region, {
+    this.receive(region, {
       ...event,
-      ...boundMet(conflictsMetBy(this.#type, region.state, event), Infinity),
+      ...boundMet(conflictsMetBy(this.entityType, region.state, event), Infinity),
     });
     return this;
   }
 
-  #receive(region: Region, event: Event): void {
+  private receive(region: Region, event: Event): void {
     if (includes(region.state.seen, event.dot)) return;
-    region.clock = advanceTo(region.clock, event.time, this.#wallMillis);
+    region.clock = advanceTo(region.clock, event.time, this.wallMillis);
     const attempts = region.log
       .filter(({ mutation, dot }) => mutation.id === event.mutation.id && !isLaterUse(event, dot))
       .map(({ dot }) => dot);
-    const applied = applyEvent(this.#type, region.state, event, attempts);
+    const applied = applyEvent(this.entityType, region.state, event, attempts);
     region.log.push(event);
-    region.state = applied.kind === 'applied' ? applied.state : rebuildFromLog(this.#type, region.log);
+    region.state = applied.kind === 'applied' ? applied.state : rebuildFromLog(this.entityType, region.log);
   }
 
-  #region(name: RegionName): Region {
-    return this.#regions.get(name) as Region;
+  private region(name: RegionName): Region {
+    return this.regions.get(name) as Region;
   }
 }

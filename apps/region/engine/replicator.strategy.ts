@@ -24,20 +24,18 @@ export class ReplicatorStrategy
   implements CustomTransportStrategy
 {
   override readonly transportId = Symbol('atoll.replicator');
-  readonly #replicator: Replicator;
-  #starting: Promise<void> | undefined;
-  #stopping: Promise<void> | undefined;
+  private starting: Promise<void> | undefined;
+  private stopping: Promise<void> | undefined;
 
-  constructor(replicator: Replicator) {
+  constructor(private readonly replicator: Replicator) {
     super();
-    this.#replicator = replicator;
   }
 
   /** Nest calls this. The callback receives the error if the replicator fails to start. */
   override listen(callback: (error?: unknown) => void): void {
     this._status$.next('starting');
-    this.#starting ??= this.#replicator.start();
-    this.#starting.then(
+    this.starting ??= this.replicator.start();
+    this.starting.then(
       () => {
         this._status$.next('running');
         callback();
@@ -51,22 +49,22 @@ export class ReplicatorStrategy
 
   /** Waits for a start in progress, then stops. Further calls wait for the same stop. */
   override close(): Promise<void> {
-    this.#stopping ??= this.#stop();
-    return this.#stopping;
+    this.stopping ??= this.stop();
+    return this.stopping;
   }
 
-  async #stop(): Promise<void> {
-    const started = await this.#starting?.then(
+  private async stop(): Promise<void> {
+    const started = await this.starting?.then(
       () => true,
       () => false, // `listen` has reported the error
     );
-    if (started === true) await this.#replicator.stop();
+    if (started === true) await this.replicator.stop();
     this._status$.next('stopped');
   }
 
   /** True while the replicator runs and can work. */
   isHealthy(): boolean {
-    return this.#starting !== undefined && this.#stopping === undefined && this.#replicator.isHealthy();
+    return this.starting !== undefined && this.stopping === undefined && this.replicator.isHealthy();
   }
 
   override on(): never {
@@ -74,6 +72,6 @@ export class ReplicatorStrategy
   }
 
   override unwrap<T>(): T {
-    return this.#replicator as T;
+    return this.replicator as T;
   }
 }

@@ -21,104 +21,102 @@ const recordBytes = 128;
  * `deliver` fails, the same batch is delivered again before any other.
  */
 export class DeliveryQueue {
-  readonly #options: DeliveryOptions;
-  #waiting: IncomingRecord[] = [];
-  #delivering: readonly IncomingRecord[] = [];
-  #bytes = 0;
-  #roomWaiters: (() => void)[] = [];
-  #run: Promise<void> | undefined;
-  #isClosed = false;
+  private waiting: IncomingRecord[] = [];
+  private delivering: readonly IncomingRecord[] = [];
+  private queuedBytes = 0;
+  private roomWaiters: (() => void)[] = [];
+  private run: Promise<void> | undefined;
+  private isClosed = false;
   /** Incremented by `clear`, so that a failed batch from before is not delivered again. */
-  #generation = 0;
+  private generation = 0;
 
-  constructor(options: DeliveryOptions) {
-    this.#options = options;
+  constructor(private readonly options: DeliveryOptions) {
   }
 
   /** Size of all records that wait or are being delivered. */
   get bytes(): number {
-    return this.#bytes;
+    return this.queuedBytes;
   }
 
   /** Whether a record of this region and shard waits or is being delivered. Scans the queue. */
   has(origin: string, shard: number): boolean {
     const matches = (record: IncomingRecord): boolean => record.shard === shard && record.origin === origin;
-    return this.#delivering.some(matches) || this.#waiting.some(matches);
+    return this.delivering.some(matches) || this.waiting.some(matches);
   }
 
   /** Adds records. Resolves when there is room for more. */
   push(records: readonly IncomingRecord[]): Promise<void> {
-    if (this.#isClosed || records.length === 0) return Promise.resolve();
+    if (this.isClosed || records.length === 0) return Promise.resolve();
     for (const record of records) {
-      this.#waiting.push(record);
-      this.#bytes += sizeOf(record);
+      this.waiting.push(record);
+      this.queuedBytes += sizeOf(record);
     }
-    this.#run ??= this.#deliverAll();
+    this.run ??= this.deliverAll();
     return this.untilRoom();
   }
 
   untilRoom(): Promise<void> {
-    if (this.#isClosed || this.#bytes < this.#options.bufferedBytesMax) return Promise.resolve();
-    return new Promise((resolve) => this.#roomWaiters.push(resolve));
+    if (this.isClosed || this.queuedBytes < this.options.bufferedBytesMax) return Promise.resolve();
+    return new Promise((resolve) => this.roomWaiters.push(resolve));
   }
 
   /** Drops the waiting records. The batch being delivered is not delivered again if it fails. */
   clear(): void {
-    this.#generation += 1;
-    for (const record of this.#waiting) this.#bytes -= sizeOf(record);
-    this.#waiting = [];
-    this.#releaseRoomWaiters();
+    this.generation += 1;
+    for (const record of this.waiting) this.queuedBytes -= sizeOf(record);
+    this.waiting = [];
+    this.releaseRoomWaiters();
   }
 
   /** Resolves when the current delivery has ended. */
   async close(): Promise<void> {
-    this.#isClosed = true;
+    this.isClosed = true;
     this.clear();
-    await this.#run;
+    await this.run;
   }
 
-  async #deliverAll(): Promise<void> {
-    while (this.#waiting.length > 0) {
+  private async deliverAll(): Promise<void> {
+    while (this.waiting.length > 0) {
       // The partitions of one fetch share a batch, and requests are answered between the batches of a backlog.
       await new Promise((resolve) => void setImmediate(resolve));
-      const batch = this.#takeBatch();
+      const batch = this.takeBatch();
       if (batch.length === 0) break;
-      this.#delivering = batch;
-      await this.#deliver(batch);
-      this.#delivering = [];
-      for (const record of batch) this.#bytes -= sizeOf(record);
-      this.#releaseRoomWaiters();
+      this.delivering = batch;
+      await this.deliver(batch);
+      this.delivering = [];
+      for (const record of batch) this.queuedBytes -= sizeOf(record);
+      this.releaseRoomWaiters();
     }
-    this.#run = undefined;
+    this.run = undefined;
   }
 
-  async #deliver(batch: readonly IncomingRecord[]): Promise<void> {
-    const generation = this.#generation;
-    while (generation === this.#generation) {
+  private async deliver(batch: readonly IncomingRecord[]): Promise<void> {
+    const generation = this.generation;
+    while (generation === this.generation) {
       try {
-        return await this.#options.deliver(batch);
+        return await this.options.deliver(batch);
       } catch (error) {
-        this.#options.onFailure(error);
-        await new Promise((resolve) => setTimeout(resolve, this.#options.redeliverMillis));
+        this.options.onFailure(error);
+        await new Promise((resolve) => setTimeout(resolve, this.options.redeliverMillis));
       }
     }
   }
 
-  #takeBatch(): readonly IncomingRecord[] {
+  private takeBatch(): readonly IncomingRecord[] {
     let bytes = 0;
     let count = 0;
-    for (const record of this.#waiting) {
+    for (const record of this.waiting) {
       bytes += sizeOf(record);
-      if (count > 0 && bytes > this.#options.deliverBytesMax) break;
+      if (count > 0 && bytes > this.options.deliverBytesMax) break;
       count += 1;
     }
-    return this.#waiting.splice(0, count);
+    return this.waiting.splice(0, count);
   }
 
-  #releaseRoomWaiters(): void {
-    if (!this.#isClosed && this.#bytes >= this.#options.bufferedBytesMax) return;
-    const waiters = this.#roomWaiters;
-    this.#roomWaiters = [];
+  private releaseRoomWaiters(): void {
+    if (!this.isClosed && this.queuedBytes >= this.options.bufferedBytesMax) return;
+    const waiters = this.roomWaiters;
+    this.roomWaiters = [];
     for (const resolve of waiters) resolve();
   }
 }

@@ -26,23 +26,21 @@ const controlRecordsRead = 32;
 
 /** The transport over Kafka. It connects on demand, so a process can start while clusters are down. */
 export class KafkaTransport implements Transport {
-  readonly #settings: KafkaSettings;
-  readonly #loading: Promise<KafkaDriver>;
-  #loaded: KafkaDriver | undefined;
-  readonly #log: KafkaLog;
-  readonly #producers = new Map<string, ProducerConnection>();
+  private readonly loading: Promise<KafkaDriver>;
+  private loaded: KafkaDriver | undefined;
+  private readonly log: KafkaLog;
+  private readonly producers = new Map<string, ProducerConnection>();
   /** Clusters whose topics exist, as far as is known. */
-  readonly #prepared = new Set<string>();
-  readonly #preparing = new Map<string, Promise<void>>();
-  #subscription: KafkaSubscription | undefined;
-  #watch: ClusterWatch | undefined;
-  #isLocalClusterUp = false;
+  private readonly prepared = new Set<string>();
+  private readonly preparing = new Map<string, Promise<void>>();
+  private subscription: KafkaSubscription | undefined;
+  private watch: ClusterWatch | undefined;
+  private isLocalClusterUp = false;
 
-  constructor(settings: KafkaSettings) {
-    this.#settings = settings;
-    this.#clusterOf(settings.region); // asserts that it is configured
-    this.#loading = loadDriver(settings).then((driver) => (this.#loaded = driver));
-    this.#log = settings.log ?? (() => undefined);
+  constructor(private readonly settings: KafkaSettings) {
+    this.clusterOf(settings.region); // asserts that it is configured
+    this.loading = loadDriver(settings).then((driver) => (this.loaded = driver));
+    this.log = settings.log ?? (() => undefined);
   }
 
   /**
@@ -52,102 +50,102 @@ export class KafkaTransport implements Transport {
    * @throws PartitionMismatch when a region with more shards has created the topic of this region
    */
   async open(): Promise<void> {
-    const { region, publishMillisMax = limits.publishMillisMax, telemetry } = this.#settings;
-    const [checks] = await Promise.all([import('./checks/cluster-watch.js'), this.#loading]);
-    this.#isLocalClusterUp = await withTimeout(
+    const { region, publishMillisMax = limits.publishMillisMax, telemetry } = this.settings;
+    const [checks] = await Promise.all([import('./checks/cluster-watch.js'), this.loading]);
+    this.isLocalClusterUp = await withTimeout(
       publishMillisMax,
       'checking the topics',
-      this.#prepare(region),
+      this.prepare(region),
     ).then(
       () => true,
       () => false,
     );
-    if (this.#isLocalClusterUp) await checks.rejectOtherShardCount(this.#settings);
-    if (telemetry) this.#watch ??= new checks.ClusterWatch(this.#settings, telemetry);
+    if (this.isLocalClusterUp) await checks.rejectOtherShardCount(this.settings);
+    if (telemetry) this.watch ??= new checks.ClusterWatch(this.settings, telemetry);
   }
 
   async publish(cluster: string, connection: number, records: readonly OutgoingRecord[]): Promise<void> {
     if (records.length === 0) return;
-    await this.#observe(
+    await this.observe(
       cluster,
       'publish',
-      this.#producer(cluster, `${connection}`, this.#ownTopic).publish(records),
+      this.producer(cluster, `${connection}`, this.ownTopic).publish(records),
     );
   }
 
   async writeControlRecord(key: string, value: Uint8Array, signature: Uint8Array): Promise<void> {
-    const { region, deployment } = this.#settings;
-    const producer = this.#producer(region, 'control', controlTopicOf(deployment));
-    await this.#observe(
+    const { region, deployment } = this.settings;
+    const producer = this.producer(region, 'control', controlTopicOf(deployment));
+    await this.observe(
       region,
       'write heartbeats',
       producer.publish([{ shard: 0, key, value, proof: signature }]),
     );
   }
 
-  async #observe(cluster: string, operation: Operation, writing: Promise<void>): Promise<void> {
-    const isLocal = cluster === this.#settings.region;
+  private async observe(cluster: string, operation: Operation, writing: Promise<void>): Promise<void> {
+    const isLocal = cluster === this.settings.region;
     try {
       await writing;
-      if (isLocal) this.#isLocalClusterUp = true;
-      this.#watch?.succeeded(cluster, operation);
+      if (isLocal) this.isLocalClusterUp = true;
+      this.watch?.succeeded(cluster, operation);
     } catch (error) {
-      if (isLocal) this.#isLocalClusterUp = false;
-      this.#prepared.delete(cluster); // the topic may have been deleted, or the cluster replaced
-      this.#watch?.failed(cluster, operation, error);
+      if (isLocal) this.isLocalClusterUp = false;
+      this.prepared.delete(cluster); // the topic may have been deleted, or the cluster replaced
+      this.watch?.failed(cluster, operation, error);
       throw error;
     }
   }
 
   subscribe(subscriber: Subscriber): Subscription {
-    assert(this.#subscription?.isStopped !== false, 'a process has one subscription');
-    const { region } = this.#settings;
-    this.#subscription = new KafkaSubscription({
-      driver: this.#loading,
+    assert(this.subscription?.isStopped !== false, 'a process has one subscription');
+    const { region } = this.settings;
+    this.subscription = new KafkaSubscription({
+      driver: this.loading,
       region,
-      cluster: this.#clusterOf(region),
-      topicOf: (origin) => eventTopicShape(this.#settings, origin),
+      cluster: this.clusterOf(region),
+      topicOf: (origin) => eventTopicShape(this.settings, origin),
       subscriber,
-      log: this.#log,
-      watch: this.#watch,
+      log: this.log,
+      watch: this.watch,
     });
-    return this.#subscription;
+    return this.subscription;
   }
 
-  lastOwnRecords(cluster = this.#settings.region): Promise<readonly IncomingRecord[]> {
-    return this.#lastRecordsOf(cluster, this.#ownTopic, 1);
+  lastOwnRecords(cluster = this.settings.region): Promise<readonly IncomingRecord[]> {
+    return this.lastRecordsOf(cluster, this.ownTopic, 1);
   }
 
   async lastControlRecord(): Promise<IncomingRecord | undefined> {
-    const { deployment, region } = this.#settings;
-    const records = await this.#lastRecordsOf(region, controlTopicOf(deployment), controlRecordsRead);
+    const { deployment, region } = this.settings;
+    const records = await this.lastRecordsOf(region, controlTopicOf(deployment), controlRecordsRead);
     const isOfOtherRegion = (record: IncomingRecord): boolean =>
       senderOf(record).some((sender) => sender.region !== region);
     return records.findLast((record) => record.shard === 0 && !isOfOtherRegion(record));
   }
 
   /** The last `count` records of each partition, oldest first. */
-  async #lastRecordsOf(region: string, topic: string, count: number): Promise<readonly IncomingRecord[]> {
+  private async lastRecordsOf(region: string, topic: string, count: number): Promise<readonly IncomingRecord[]> {
     try {
       const ranges = await withTimeout(
         limits.requestMillisMax,
         `finding the end of ${topic}`,
-        this.#prepare(region).then(() => this.#driver.offsetRanges(this.#clusterOf(region), [topic])),
+        this.prepare(region).then(() => this.driver.offsetRanges(this.clusterOf(region), [topic])),
       );
-      return await this.#readLastRecords(region, topic, ranges, count);
+      return await this.readLastRecords(region, topic, ranges, count);
     } catch (cause) {
-      this.#prepared.delete(region);
+      this.prepared.delete(region);
       throw new TransportUnavailable(`cluster ${region}: ${messageOf(cause)}`, { cause });
     }
   }
 
-  async #readLastRecords(
+  private async readLastRecords(
     region: string,
     topic: string,
     ranges: readonly OffsetRange[],
     count: number,
   ): Promise<readonly IncomingRecord[]> {
-    const origin = this.#settings.region;
+    const origin = this.settings.region;
     /** By partition that is not read yet: its end. */
     const unread = new Map(
       ranges.flatMap(({ partition, earliest, end }) => (end > earliest ? [[partition, end]] : [])),
@@ -161,7 +159,7 @@ export class KafkaTransport implements Transport {
     );
     const found: IncomingRecord[] = [];
     const all = Promise.withResolvers<void>();
-    const reading = this.#driver.read(this.#clusterOf(region), {
+    const reading = this.driver.read(this.clusterOf(region), {
       topics: [topic],
       nextOffset: (_topic, partition) => (unread.has(partition) ? next.get(partition) : undefined),
       onRecords: async (_topic, partition, records, after) => {
@@ -188,76 +186,76 @@ export class KafkaTransport implements Transport {
   }
 
   isConnected(): boolean {
-    return this.#subscription?.isReading ?? this.#isLocalClusterUp;
+    return this.subscription?.isReading ?? this.isLocalClusterUp;
   }
 
   isBehind(origin: string, shard: number): boolean {
-    return this.#subscription?.isBehind(origin, shard) ?? true;
+    return this.subscription?.isBehind(origin, shard) ?? true;
   }
 
   /** Size of the records that are fetched and not delivered yet. */
   get bufferedBytes(): number {
-    return this.#subscription?.bufferedBytes ?? 0;
+    return this.subscription?.bufferedBytes ?? 0;
   }
 
   async close(): Promise<void> {
-    this.#watch?.stop();
-    const producers = [...this.#producers.values()];
-    await Promise.all([this.#subscription?.stop(), ...producers.map((producer) => producer.close())]);
-    this.#producers.clear();
+    this.watch?.stop();
+    const producers = [...this.producers.values()];
+    await Promise.all([this.subscription?.stop(), ...producers.map((producer) => producer.close())]);
+    this.producers.clear();
   }
 
-  #producer(cluster: string, connection: string, topic: string): ProducerConnection {
+  private producer(cluster: string, connection: string, topic: string): ProducerConnection {
     const key = `${cluster}/${connection}`;
-    let producer = this.#producers.get(key);
+    let producer = this.producers.get(key);
     if (producer === undefined) {
       producer = new ProducerConnection({
         cluster,
         topic,
-        publishMillisMax: this.#settings.publishMillisMax ?? limits.publishMillisMax,
-        ensureTopic: () => this.#prepare(cluster),
-        openSender: () => this.#driver.sender(this.#clusterOf(cluster)),
-        onTooLarge: ({ value }) => this.#watch?.recordSkipped(cluster, value.length),
+        publishMillisMax: this.settings.publishMillisMax ?? limits.publishMillisMax,
+        ensureTopic: () => this.prepare(cluster),
+        openSender: () => this.driver.sender(this.clusterOf(cluster)),
+        onTooLarge: ({ value }) => this.watch?.recordSkipped(cluster, value.length),
       });
-      this.#producers.set(key, producer);
+      this.producers.set(key, producer);
     }
     return producer;
   }
 
   /** Creates the topics of a cluster, once until a request to it fails. Concurrent callers share one attempt. */
-  #prepare(cluster: string): Promise<void> {
-    if (this.#prepared.has(cluster)) return Promise.resolve();
-    const current = this.#preparing.get(cluster);
+  private prepare(cluster: string): Promise<void> {
+    if (this.prepared.has(cluster)) return Promise.resolve();
+    const current = this.preparing.get(cluster);
     if (current !== undefined) return current;
-    const preparing = this.#createTopics(cluster).then(
+    const preparing = this.createTopics(cluster).then(
       () => {
-        this.#preparing.delete(cluster);
-        this.#prepared.add(cluster);
+        this.preparing.delete(cluster);
+        this.prepared.add(cluster);
       },
       (cause: unknown) => {
-        this.#preparing.delete(cluster);
+        this.preparing.delete(cluster);
         throw cause;
       },
     );
-    this.#preparing.set(cluster, preparing);
+    this.preparing.set(cluster, preparing);
     return preparing;
   }
 
-  async #createTopics(cluster: string): Promise<void> {
-    await this.#loading;
-    return ensureTopics(this.#driver, this.#clusterOf(cluster), topicsIn(this.#settings, cluster));
+  private async createTopics(cluster: string): Promise<void> {
+    await this.loading;
+    return ensureTopics(this.driver, this.clusterOf(cluster), topicsIn(this.settings, cluster));
   }
 
-  get #ownTopic(): string {
-    return topicOf(this.#settings.region, this.#settings.deployment);
+  private get ownTopic(): string {
+    return topicOf(this.settings.region, this.settings.deployment);
   }
 
-  get #driver(): KafkaDriver {
-    assert(this.#loaded !== undefined, 'the driver is loaded before topics are prepared or read');
-    return this.#loaded;
+  private get driver(): KafkaDriver {
+    assert(this.loaded !== undefined, 'the driver is loaded before topics are prepared or read');
+    return this.loaded;
   }
 
-  #clusterOf(region: string): Cluster {
-    return clusterOf(this.#settings, region);
+  private clusterOf(region: string): Cluster {
+    return clusterOf(this.settings, region);
   }
 }

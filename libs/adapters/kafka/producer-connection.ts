@@ -25,19 +25,17 @@ export interface ProducerConnectionOptions {
  * and fetch its events from a region (PROTOCOL §13).
  */
 export class ProducerConnection {
-  readonly #options: ProducerConnectionOptions;
-  #sender: Sender | undefined;
-  #isBusy = false;
-  #attempt = 0;
+  private sender: Sender | undefined;
+  private isBusy = false;
+  private attempt = 0;
 
-  constructor(options: ProducerConnectionOptions) {
-    this.#options = options;
+  constructor(private readonly options: ProducerConnectionOptions) {
   }
 
   /** @throws TransportUnavailable if a request fails, or takes longer than `publishMillisMax` */
   async publish(records: readonly OutgoingRecord[]): Promise<void> {
-    const { cluster } = this.#options;
-    assert(!this.#isBusy, `a producer connection has one request in flight: ${cluster}`);
+    const { cluster } = this.options;
+    assert(!this.isBusy, `a producer connection has one request in flight: ${cluster}`);
     const tooLarge = records.find((record) => record.value.byteLength > limits.recordBytesMax);
     if (tooLarge !== undefined) {
       const bytes = tooLarge.value.byteLength;
@@ -45,57 +43,57 @@ export class ProducerConnection {
         `a record has ${bytes} bytes, which is over the limit of ${limits.recordBytesMax}`,
       );
     }
-    this.#isBusy = true;
+    this.isBusy = true;
     try {
       for (const [index, request] of splitIntoRequests(records).entries()) {
         // A quota mutes the connection after a request. If the publisher began again, it would never get past the first one.
-        await this.#sendWhatFits(request).catch((error: unknown) => {
+        await this.sendWhatFits(request).catch((error: unknown) => {
           if (index === 0) throw error;
-          return this.#sendWhatFits(request);
+          return this.sendWhatFits(request);
         });
       }
     } catch (cause) {
       throw new TransportUnavailable(`cluster ${cluster}: ${messageOf(cause)}`, { cause });
     } finally {
-      this.#isBusy = false;
+      this.isBusy = false;
     }
   }
 
   /** The cluster does not say which record is too large. Halves are sent until it is alone, so others may be stored twice. */
-  async #sendWhatFits(request: readonly OutgoingRecord[]): Promise<void> {
-    const { cluster, publishMillisMax, onTooLarge } = this.#options;
+  private async sendWhatFits(request: readonly OutgoingRecord[]): Promise<void> {
+    const { cluster, publishMillisMax, onTooLarge } = this.options;
     try {
-      await withTimeout(publishMillisMax, `publishing to ${cluster}`, this.#send(request, ++this.#attempt));
+      await withTimeout(publishMillisMax, `publishing to ${cluster}`, this.send(request, ++this.attempt));
     } catch (error) {
       if (!codesOf(error).some((code) => tooLargeCodes.includes(code))) {
         // The connection may be stuck. The next request opens another connection.
-        this.#attempt += 1;
-        this.#discardSender();
+        this.attempt += 1;
+        this.discardSender();
         throw error;
       }
       if (request.length === 1) return request.forEach((record) => onTooLarge(record));
       const half = Math.ceil(request.length / 2);
-      await this.#sendWhatFits(request.slice(0, half));
-      await this.#sendWhatFits(request.slice(half));
+      await this.sendWhatFits(request.slice(0, half));
+      await this.sendWhatFits(request.slice(half));
     }
   }
 
-  async #send(request: readonly OutgoingRecord[], attempt: number): Promise<void> {
-    await this.#options.ensureTopic();
-    if (attempt !== this.#attempt) return; // timed out: a later request uses the connection
-    this.#sender ??= this.#options.openSender();
-    await this.#sender.send(this.#options.topic, request);
+  private async send(request: readonly OutgoingRecord[], attempt: number): Promise<void> {
+    await this.options.ensureTopic();
+    if (attempt !== this.attempt) return; // timed out: a later request uses the connection
+    this.sender ??= this.options.openSender();
+    await this.sender.send(this.options.topic, request);
   }
 
-  #discardSender(): void {
-    const sender = this.#sender;
-    this.#sender = undefined;
+  private discardSender(): void {
+    const sender = this.sender;
+    this.sender = undefined;
     sender?.close().catch(() => undefined);
   }
 
   async close(): Promise<void> {
-    const sender = this.#sender;
-    this.#sender = undefined;
+    const sender = this.sender;
+    this.sender = undefined;
     if (sender === undefined) return;
     await withTimeout(limits.closeMillisMax, 'closing a producer', sender.close()).catch(() => undefined);
   }

@@ -46,136 +46,134 @@ interface Partition {
  * partition is added, because an idle fetch blocks its connection for seconds. There is no consumer group, and no offset is saved.
  */
 export class KafkaSubscription implements Subscription {
-  readonly #options: SubscriptionOptions;
-  readonly #queue: DeliveryQueue;
+  private readonly queue: DeliveryQueue;
   /** By `partitionKey`. */
-  readonly #partitions = new Map<string, Partition>();
-  readonly #run: Promise<void>;
-  #endReader: (end: ReaderEnd) => void = () => undefined;
-  #isReading: boolean | undefined;
-  #hasReader = false;
-  #isStopped = false;
-  #isRewinding = false;
+  private readonly partitions = new Map<string, Partition>();
+  private readonly run: Promise<void>;
+  private endReader: (end: ReaderEnd) => void = () => undefined;
+  private reading: boolean | undefined;
+  private hasReader = false;
+  private stopRequested = false;
+  private isRewinding = false;
 
-  constructor(options: SubscriptionOptions) {
-    this.#options = options;
-    this.#queue = new DeliveryQueue({
+  constructor(private readonly options: SubscriptionOptions) {
+    this.queue = new DeliveryQueue({
       deliver: options.subscriber.deliver,
       bufferedBytesMax: limits.bufferedBytesMax,
       deliverBytesMax: limits.deliverBytesMax,
       redeliverMillis: limits.redeliverMillis,
-      onFailure: (cause) => this.#log('error', `delivery of records failed: ${messageOf(cause)}`, cause),
+      onFailure: (cause) => this.log('error', `delivery of records failed: ${messageOf(cause)}`, cause),
     });
-    this.#run = this.#readUntilStopped();
+    this.run = this.readUntilStopped();
   }
 
   add(origin: string, shard: number, overlapRecords: number): void {
-    const rule = { isMissing: this.#options.subscriber.isMissing, overlapRecords };
-    this.#partitions.set(this.#keyOf(origin, shard), { origin, rule, position: undefined, end: 0 });
-    this.#endReader({ kind: 'requested' });
+    const rule = { isMissing: this.options.subscriber.isMissing, overlapRecords };
+    this.partitions.set(this.keyOf(origin, shard), { origin, rule, position: undefined, end: 0 });
+    this.endReader({ kind: 'requested' });
   }
 
   remove(origin: string, shard: number): void {
-    this.#partitions.delete(this.#keyOf(origin, shard));
-    if (this.#partitions.size === 0) this.#endReader({ kind: 'requested' });
+    this.partitions.delete(this.keyOf(origin, shard));
+    if (this.partitions.size === 0) this.endReader({ kind: 'requested' });
   }
 
   /** `undefined` without partitions, and until their first reader has opened or failed. */
   get isReading(): boolean | undefined {
-    return this.#isReading;
+    return this.reading;
   }
 
   get isStopped(): boolean {
-    return this.#isStopped;
+    return this.stopRequested;
   }
 
   /** See `Transport.isBehind`. */
   isBehind(origin: string, shard: number): boolean {
-    const partition = this.#partitions.get(this.#keyOf(origin, shard));
+    const partition = this.partitions.get(this.keyOf(origin, shard));
     if (!partition) return false;
     const { position, end } = partition;
-    return !this.#hasReader || !position || position.next < end || this.#queue.has(origin, shard);
+    return !this.hasReader || !position || position.next < end || this.queue.has(origin, shard);
   }
 
-  #keyOf(origin: string, shard: number): string {
-    return partitionKey(this.#options.topicOf(origin).name, shard);
+  private keyOf(origin: string, shard: number): string {
+    return partitionKey(this.options.topicOf(origin).name, shard);
   }
 
   get bufferedBytes(): number {
-    return this.#queue.bytes;
+    return this.queue.bytes;
   }
 
   async stop(): Promise<void> {
-    const hadReader = this.#hasReader;
-    this.#isStopped = true;
-    this.#endReader({ kind: 'requested' });
-    await this.#queue.close();
+    const hadReader = this.hasReader;
+    this.stopRequested = true;
+    this.endReader({ kind: 'requested' });
+    await this.queue.close();
     // Opening a reader can take longer than a process has for its stop. That reader delivers nothing, and is closed when it opens.
-    if (hadReader) await this.#run;
+    if (hadReader) await this.run;
   }
 
   rewind(): Promise<void> {
-    this.#isRewinding = true;
-    this.#endReader({ kind: 'requested' });
+    this.isRewinding = true;
+    this.endReader({ kind: 'requested' });
     return Promise.resolve();
   }
 
-  async #readUntilStopped(): Promise<void> {
-    const { region, watch } = this.#options;
-    while (!this.#isStopped) {
-      const ended = new Promise<ReaderEnd>((resolve) => (this.#endReader = resolve));
-      if (this.#partitions.size === 0) {
-        this.#isReading = undefined;
+  private async readUntilStopped(): Promise<void> {
+    const { region, watch } = this.options;
+    while (!this.stopRequested) {
+      const ended = new Promise<ReaderEnd>((resolve) => (this.endReader = resolve));
+      if (this.partitions.size === 0) {
+        this.reading = undefined;
         watch?.succeeded(region, 'read');
         await ended;
         continue;
       }
       let open: OpenReader | undefined;
       try {
-        await this.#queue.untilRoom(); // the queue may be full of records from earlier readers
+        await this.queue.untilRoom(); // the queue may be full of records from earlier readers
         const fetched = Promise.withResolvers<undefined>();
-        open = await this.#openReader(() => fetched.resolve(undefined));
+        open = await this.openReader(() => fetched.resolve(undefined));
         // A cluster that rejects each fetch still lets a reader open.
-        if (this.#isReading !== false || (await Promise.race([ended, fetched.promise])) === undefined) {
-          this.#isReading = this.#hasReader = true;
+        if (this.reading !== false || (await Promise.race([ended, fetched.promise])) === undefined) {
+          this.reading = this.hasReader = true;
           watch?.succeeded(region, 'read');
         }
         const end = await ended;
         if (end.kind === 'failed') throw end.error;
       } catch (cause) {
-        this.#log('debug', `cannot read from the cluster: ${messageOf(cause)}`, cause);
+        this.log('debug', `cannot read from the cluster: ${messageOf(cause)}`, cause);
         watch?.failed(region, 'read', cause);
-        this.#isReading = false;
+        this.reading = false;
       }
-      this.#hasReader = false;
-      await this.#closeReader(open);
-      if (this.#isReading === false && !this.#isStopped) await pause(limits.reopenMillis);
+      this.hasReader = false;
+      await this.closeReader(open);
+      if (this.reading === false && !this.stopRequested) await pause(limits.reopenMillis);
     }
   }
 
-  async #closeReader(open: OpenReader | undefined): Promise<void> {
+  private async closeReader(open: OpenReader | undefined): Promise<void> {
     if (open === undefined) return;
     open.detach();
     const closed = withTimeout(limits.closeMillisMax, 'closing a consumer', open.reader.close()).catch(
       () => undefined,
     );
-    if (this.#isStopped) await closed; // otherwise the next reader opens at once
+    if (this.stopRequested) await closed; // otherwise the next reader opens at once
   }
 
-  async #openReader(onFetch: () => void): Promise<OpenReader> {
+  private async openReader(onFetch: () => void): Promise<OpenReader> {
     let isAttached = true;
     const detach = (): void => void (isAttached = false);
-    const { cluster, region, topicOf, watch } = this.#options;
-    const origins = new Set(Array.from(this.#partitions.values(), ({ origin }) => origin));
+    const { cluster, region, topicOf, watch } = this.options;
+    const origins = new Set(Array.from(this.partitions.values(), ({ origin }) => origin));
     const topics = Array.from(origins, (origin) => topicOf(origin));
     const names = topics.map((topic) => topic.name);
     const partitionOf = (topic: string, shard: number): Partition | undefined =>
-      isAttached ? this.#partitions.get(partitionKey(topic, shard)) : undefined;
+      isAttached ? this.partitions.get(partitionKey(topic, shard)) : undefined;
     const open = async (): Promise<Reader> => {
-      const driver = await this.#options.driver;
+      const driver = await this.options.driver;
       await ensureTopics(driver, cluster, topics);
       const ranges = await driver.offsetRanges(cluster, names);
-      if (isAttached) this.#setPositions(ranges);
+      if (isAttached) this.setPositions(ranges);
       const reader = await driver.read(cluster, {
         topics: names,
         nextOffset(topic, shard) {
@@ -183,7 +181,7 @@ export class KafkaSubscription implements Subscription {
           return position && BigInt(position.next);
         },
         onRecords: (topic, shard, records, next) =>
-          this.#enqueue(partitionOf(topic, shard), shard, records, next),
+          this.enqueue(partitionOf(topic, shard), shard, records, next),
         onEnd(topic, shard, end) {
           const partition = partitionOf(topic, shard);
           if (partition) partition.end = Number(end);
@@ -191,7 +189,7 @@ export class KafkaSubscription implements Subscription {
         onFetch,
         onUnreadable: () => watch?.batchSkipped(region),
         onFailure: (error) => {
-          if (isAttached) this.#endReader({ kind: 'failed', error });
+          if (isAttached) this.endReader({ kind: 'failed', error });
         },
       });
       if (!isAttached) await reader.close(); // opened after the timeout below
@@ -206,27 +204,27 @@ export class KafkaSubscription implements Subscription {
   }
 
   /** Begins a search in each partition that is new, or does not have the offset that was to be read next. */
-  #setPositions(ranges: readonly OffsetRange[]): void {
+  private setPositions(ranges: readonly OffsetRange[]): void {
     const incomplete = new Set<string>();
-    if (this.#isRewinding) this.#queue.clear();
+    if (this.isRewinding) this.queue.clear();
     for (const range of ranges) {
-      const partition = this.#partitions.get(partitionKey(range.topic, range.partition));
+      const partition = this.partitions.get(partitionKey(range.topic, range.partition));
       if (!partition) continue;
       const offsets = { earliest: Number(range.earliest), end: Number(range.end) };
       partition.end = offsets.end;
-      if (this.#isRewinding) partition.position = new ReadPosition(offsets);
+      if (this.isRewinding) partition.position = new ReadPosition(offsets);
       if (partition.position?.isWithin(offsets)) continue;
       if (partition.position) incomplete.add(range.topic);
       partition.position = new ReadPosition(offsets, partition.rule);
     }
-    this.#isRewinding = false;
+    this.isRewinding = false;
     if (incomplete.size === 0) return;
     const cause = 'the topic was created again, or its retention has deleted records';
     const remedy = 'Missing events are fetched from the other regions';
-    this.#log('warn', `lost the position in ${[...incomplete].join(', ')}: ${cause}. ${remedy}`);
+    this.log('warn', `lost the position in ${[...incomplete].join(', ')}: ${cause}. ${remedy}`);
   }
 
-  async #enqueue(
+  private async enqueue(
     partition: Partition | undefined,
     shard: number,
     fetched: readonly FetchedRecord[],
@@ -242,13 +240,13 @@ export class KafkaSubscription implements Subscription {
       offset: String(offset),
     }));
     const missing = position.advance(records, Number(next));
-    await this.#queue.push(missing);
+    await this.queue.push(missing);
     // A search decodes what it skips. Requests are answered between its steps.
     if (missing.length < records.length) await nextTurn();
   }
 
-  #log(level: KafkaLogLine['level'], message: string, cause?: unknown): void {
-    this.#options.log({ level, message, cluster: this.#options.region, cause });
+  private log(level: KafkaLogLine['level'], message: string, cause?: unknown): void {
+    this.options.log({ level, message, cluster: this.options.region, cause });
   }
 }
 

@@ -14,15 +14,15 @@ export interface Stamp {
 /** Vector clocks over the sessions of a history. Only sessions guarantee an order; processes do not. */
 export class SessionClocks {
   readonly sessions: readonly string[];
-  readonly #numbers: ReadonlyMap<string, number>;
-  readonly #clocks: Int32Array[];
-  readonly #counts: Int32Array;
+  private readonly numbers: ReadonlyMap<string, number>;
+  private readonly clocks: Int32Array[];
+  private readonly counts: Int32Array;
 
   constructor(private readonly operations: readonly OperationLine[]) {
     this.sessions = [...new Set(operations.flatMap(({ session }) => session ?? []))];
-    this.#numbers = new Map(this.sessions.map((name, index) => [name, index]));
-    this.#clocks = this.sessions.map(() => new Int32Array(this.sessions.length));
-    this.#counts = new Int32Array(this.sessions.length);
+    this.numbers = new Map(this.sessions.map((name, index) => [name, index]));
+    this.clocks = this.sessions.map(() => new Int32Array(this.sessions.length));
+    this.counts = new Int32Array(this.sessions.length);
   }
 
   /** Visits the history in order of time. The session continues from the clock that `ended` leaves in the stamp. */
@@ -33,38 +33,38 @@ export class SessionClocks {
     const stamps = new Map<OperationLine, Stamp>();
     for (const { line, ends } of timelineOf(this.operations)) {
       if (!ends) {
-        const stamp = this.#begin(line);
+        const stamp = this.begin(line);
         stamps.set(line, stamp);
         began(line, stamp);
         continue;
       }
       const stamp = stamps.get(line) as Stamp;
       ended(line, stamp);
-      this.#end(stamp);
+      this.end(stamp);
     }
   }
 
   /** An operation begins after everything that its session has received. */
-  #begin(line: OperationLine): Stamp {
-    const number = this.#numberOf(line);
-    const before = this.#clocks[number];
+  private begin(line: OperationLine): Stamp {
+    const number = this.numberOf(line);
+    const before = this.clocks[number];
     if (before === undefined) return { session: -1, index: 0, clock: new Int32Array(this.sessions.length) };
     const clock = Int32Array.from(before);
     if (line.outcome !== 'ok') return { session: -1, index: 0, clock };
-    const index = (this.#counts[number] ?? 0) + 1;
-    this.#counts[number] = index;
+    const index = (this.counts[number] ?? 0) + 1;
+    this.counts[number] = index;
     clock[number] = index;
     return { session: number, index, clock };
   }
 
   /** The session continues from the operation's clock. */
-  #end({ session, clock }: Stamp): void {
-    const own = this.#clocks[session];
+  private end({ session, clock }: Stamp): void {
+    const own = this.clocks[session];
     if (own !== undefined) combineInto(own, clock);
   }
 
-  #numberOf({ session }: OperationLine): number {
-    return session === null ? -1 : (this.#numbers.get(session) ?? -1);
+  private numberOf({ session }: OperationLine): number {
+    return session === null ? -1 : (this.numbers.get(session) ?? -1);
   }
 }
 

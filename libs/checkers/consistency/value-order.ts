@@ -75,132 +75,132 @@ function shownValues(part: Part, models: ReadonlyMap<string, FieldModel>): reado
 }
 
 class ValueOrder {
-  readonly #clocks: SessionClocks;
+  private readonly clocks: SessionClocks;
   /** By field and value. */
-  readonly #writers = new Map<string, PlacedWrite>();
+  private readonly writers = new Map<string, PlacedWrite>();
   /** By field and session, in session order. */
-  readonly #writes = new Map<string, Map<number, PlacedWrite[]>>();
+  private readonly writes = new Map<string, Map<number, PlacedWrite[]>>();
   /** Removals by field and element, whatever their outcome. */
-  readonly #removals = new Map<string, PlacedWrite[]>();
-  readonly #anomalies: Anomaly[] = [];
+  private readonly removals = new Map<string, PlacedWrite[]>();
+  private readonly anomalies: Anomaly[] = [];
 
   constructor(
     operations: readonly OperationLine[],
     private readonly models: ReadonlyMap<string, FieldModel>,
     private readonly scope: 'session' | 'causal',
   ) {
-    this.#clocks = new SessionClocks(operations);
+    this.clocks = new SessionClocks(operations);
   }
 
   check(): readonly Anomaly[] {
-    this.#clocks.follow(
-      (line, stamp) => this.#place(line, stamp),
+    this.clocks.follow(
+      (line, stamp) => this.place(line, stamp),
       (line, stamp) => {
         const reads = partsOf(line).filter(({ kind }) => kind === 'read');
-        for (const part of reads) this.#learn(part, stamp);
-        if (line.session !== null) for (const part of reads) this.#check(line, part, stamp);
+        for (const part of reads) this.learn(part, stamp);
+        if (line.session !== null) for (const part of reads) this.checkPart(line, part, stamp);
       },
     );
-    return this.#anomalies;
+    return this.anomalies;
   }
 
-  #place(line: OperationLine, stamp: Stamp): void {
+  private place(line: OperationLine, stamp: Stamp): void {
     for (const part of partsOf(line)) {
       if (part.kind === 'read') continue;
       const place = placeOf(part);
-      const bySession = this.#writes.get(place) ?? new Map<number, PlacedWrite[]>();
+      const bySession = this.writes.get(place) ?? new Map<number, PlacedWrite[]>();
       const own = bySession.get(stamp.session) ?? [];
       const sum = (own.at(-1)?.sum ?? 0) + (part.kind === 'increment' ? Number(part.input) : 0);
       const placed = { line, part, stamp, index: stamp.index, sum };
       const key = `${place}\n${stableText(writtenValue(part))}`;
       if (part.kind === 'remove') {
-        this.#removals.set(key, [...(this.#removals.get(key) ?? []), placed]);
+        this.removals.set(key, [...(this.removals.get(key) ?? []), placed]);
         continue;
       }
-      this.#writers.set(key, placed);
+      this.writers.set(key, placed);
       if (stamp.session < 0) continue;
       own.push(placed);
       bySession.set(stamp.session, own);
-      this.#writes.set(place, bySession);
+      this.writes.set(place, bySession);
     }
   }
 
   /** A read comes after the writes whose values it returned, and after everything that happened before those. */
-  #learn(part: Part, { clock }: Stamp): void {
+  private learn(part: Part, { clock }: Stamp): void {
     for (const value of shownValues(part, this.models)) {
-      const writer = this.#writers.get(`${placeOf(part)}\n${stableText(value)}`);
+      const writer = this.writers.get(`${placeOf(part)}\n${stableText(value)}`);
       if (writer === undefined) continue;
       const { session, index } = writer.stamp;
       if (session < 0 || (clock[session] ?? 0) < index) combineInto(clock, writer.stamp.clock);
     }
   }
 
-  #check(line: OperationLine, part: Part, stamp: Stamp): void {
+  private checkPart(line: OperationLine, part: Part, stamp: Stamp): void {
     switch (this.models.get(placeOf(part))) {
       case 'register':
-        return this.#checkRegister(line, part, stamp);
+        return this.checkRegister(line, part, stamp);
       case 'set':
-        return this.#checkSet(line, part, stamp);
+        return this.checkSet(line, part, stamp);
       case 'counter':
-        return this.#checkCounter(line, part, stamp);
+        return this.checkCounter(line, part, stamp);
       default:
         return undefined;
     }
   }
 
-  *#before(part: Part, stamp: Stamp): Iterable<readonly [readonly PlacedWrite[], PlacedWrite]> {
-    for (const [session, writes] of this.#writes.get(placeOf(part)) ?? []) {
+  private *before(part: Part, stamp: Stamp): Iterable<readonly [readonly PlacedWrite[], PlacedWrite]> {
+    for (const [session, writes] of this.writes.get(placeOf(part)) ?? []) {
       const last = lastUpTo(writes, stamp.clock[session] ?? 0);
       if (last !== undefined) yield [writes, last];
     }
   }
 
-  #checkRegister(line: OperationLine, part: Part, stamp: Stamp): void {
-    const shown = this.#writers.get(`${placeOf(part)}\n${stableText(part.output)}`);
+  private checkRegister(line: OperationLine, part: Part, stamp: Stamp): void {
+    const shown = this.writers.get(`${placeOf(part)}\n${stableText(part.output)}`);
     if (shown === undefined && part.output !== null) return;
-    for (const [, last] of this.#before(part, stamp)) {
+    for (const [, last] of this.before(part, stamp)) {
       if (last === shown) continue;
       if (shown === undefined || isBeforeOrSame(shown.stamp, last.stamp)) {
         const instead = `returned ${stableText(part.output)} in ${part.field}, which was overwritten`;
-        this.#report(line, stamp, last, instead);
+        this.report(line, stamp, last, instead);
       }
     }
   }
 
-  #checkSet(line: OperationLine, part: Part, stamp: Stamp): void {
+  private checkSet(line: OperationLine, part: Part, stamp: Stamp): void {
     const shown = new Set(elementsOf(part.output).map(stableText));
-    for (const [writes] of this.#before(part, stamp)) {
+    for (const [writes] of this.before(part, stamp)) {
       for (const add of writes) {
         if (!isBeforeOrSame(add.stamp, stamp)) break;
         const element = stableText(add.part.input);
         if (shown.has(element)) continue;
-        const removals = this.#removals.get(`${placeOf(part)}\n${element}`) ?? [];
+        const removals = this.removals.get(`${placeOf(part)}\n${element}`) ?? [];
         if (removals.some((removal) => BigInt(removal.line.invoked) <= BigInt(line.completed ?? '0')))
           continue;
-        this.#report(line, stamp, add, `is missing ${element} in ${part.field}, which was not removed`);
+        this.report(line, stamp, add, `is missing ${element} in ${part.field}, which was not removed`);
       }
     }
     for (const element of shown) {
-      const add = this.#writers.get(`${placeOf(part)}\n${element}`);
-      for (const removal of this.#removals.get(`${placeOf(part)}\n${element}`) ?? []) {
+      const add = this.writers.get(`${placeOf(part)}\n${element}`);
+      for (const removal of this.removals.get(`${placeOf(part)}\n${element}`) ?? []) {
         if (add === undefined || !isBeforeOrSame(removal.stamp, stamp)) continue;
         if (isBeforeOrSame(add.stamp, removal.stamp))
-          this.#report(line, stamp, removal, `returned ${element} in ${part.field}, which was removed`);
+          this.report(line, stamp, removal, `returned ${element} in ${part.field}, which was removed`);
       }
     }
   }
 
   /** Only for counters without decreases: the value is at least the known sum. */
-  #checkCounter(line: OperationLine, part: Part, stamp: Stamp): void {
+  private checkCounter(line: OperationLine, part: Part, stamp: Stamp): void {
     let known = 0;
     let latest: PlacedWrite | undefined;
-    for (const [writes, last] of this.#before(part, stamp)) {
+    for (const [writes, last] of this.before(part, stamp)) {
       if (writes.some((write) => Number(write.part.input) < 0)) return;
       known += last.sum;
       latest = last;
     }
     if (latest === undefined || Number(part.output ?? 0) >= known) return;
-    this.#report(
+    this.report(
       line,
       stamp,
       latest,
@@ -208,13 +208,13 @@ class ValueOrder {
     );
   }
 
-  #report(line: OperationLine, stamp: Stamp, missed: PlacedWrite, shows: string): void {
+  private report(line: OperationLine, stamp: Stamp, missed: PlacedWrite, shows: string): void {
     const where = namePlace(placeOf(missed.part));
     const what = `${nameLine(line)} ${shows}; before it: ${nameLine(missed.line)} (${where})`;
-    this.#anomalies.push({ rule: this.#ruleOf(stamp, missed), what });
+    this.anomalies.push({ rule: this.ruleOf(stamp, missed), what });
   }
 
-  #ruleOf(reader: Stamp, missed: PlacedWrite): Rule {
+  private ruleOf(reader: Stamp, missed: PlacedWrite): Rule {
     if (this.scope === 'causal') return 'causal';
     return missed.stamp.session === reader.session ? 'read-your-writes' : 'monotonic-reads';
   }

@@ -100,53 +100,53 @@ export function checkCausalityByVersion(operations: readonly OperationLine[]): r
 }
 
 class CausalOrder {
-  readonly #clocks: SessionClocks;
+  private readonly clocks: SessionClocks;
   /** By entity and actor, in order of their sequence numbers. */
-  readonly #byActor = new Map<string, CausalWrite[]>();
+  private readonly byActor = new Map<string, CausalWrite[]>();
   /** By entity, then by session number, in session order. */
-  readonly #bySession = new Map<string, Map<number, CausalWrite[]>>();
-  readonly #anomalies: Anomaly[] = [];
+  private readonly bySession = new Map<string, Map<number, CausalWrite[]>>();
+  private readonly anomalies: Anomaly[] = [];
 
   constructor(operations: readonly OperationLine[]) {
-    this.#clocks = new SessionClocks(operations);
+    this.clocks = new SessionClocks(operations);
   }
 
   check(): readonly Anomaly[] {
-    this.#clocks.follow(
-      (line, stamp) => this.#place(line, stamp),
+    this.clocks.follow(
+      (line, stamp) => this.place(line, stamp),
       (line, stamp) => {
         if (line.seen === undefined) return;
         // Including what happened before the writes in the response.
-        this.#learn(line, line.seen, stamp);
-        if (line.session !== null) this.#check(line, line.seen, stamp);
+        this.learn(line, line.seen, stamp);
+        if (line.session !== null) this.checkLine(line, line.seen, stamp);
       },
     );
-    return this.#anomalies;
+    return this.anomalies;
   }
 
-  #place(line: OperationLine, stamp: Stamp): void {
+  private place(line: OperationLine, stamp: Stamp): void {
     const dot = dotOf(line);
     if (dot === undefined || line.outcome !== 'ok') return;
     const entity = entityOf(line);
-    const sessions = this.#bySession.get(entity) ?? new Map<number, CausalWrite[]>();
+    const sessions = this.bySession.get(entity) ?? new Map<number, CausalWrite[]>();
     const own = sessions.get(stamp.session) ?? [];
     const upTo: Record<string, number> = { ...own.at(-1)?.upTo };
     raise(upTo, { [dot.actor]: dot.seq });
     const write = { line, stamp, index: stamp.index, seq: dot.seq, upTo };
     const key = `${entity}\n${dot.actor}`;
-    const same = this.#byActor.get(key) ?? [];
+    const same = this.byActor.get(key) ?? [];
     const at = same.findLastIndex(({ seq }) => seq < dot.seq) + 1;
     same.splice(at, 0, write);
-    this.#byActor.set(key, same);
+    this.byActor.set(key, same);
     if (stamp.session < 0) return;
     own.push(write);
     sessions.set(stamp.session, own);
-    this.#bySession.set(entity, sessions);
+    this.bySession.set(entity, sessions);
   }
 
-  #learn(line: OperationLine, seen: Vector, { clock }: Stamp): void {
+  private learn(line: OperationLine, seen: Vector, { clock }: Stamp): void {
     for (const [actor, upTo] of Object.entries(seen)) {
-      for (const { seq, stamp, line: other } of this.#byActor.get(`${entityOf(line)}\n${actor}`) ?? []) {
+      for (const { seq, stamp, line: other } of this.byActor.get(`${entityOf(line)}\n${actor}`) ?? []) {
         if (seq > upTo) break;
         if (other === line) continue;
         const known = stamp.session >= 0 && (clock[stamp.session] ?? 0) >= stamp.index;
@@ -155,12 +155,12 @@ class CausalOrder {
     }
   }
 
-  #check(line: OperationLine, seen: Vector, { clock }: Stamp): void {
-    for (const [session, writes] of this.#bySession.get(entityOf(line)) ?? []) {
+  private checkLine(line: OperationLine, seen: Vector, { clock }: Stamp): void {
+    for (const [session, writes] of this.bySession.get(entityOf(line)) ?? []) {
       const last = lastUpTo(writes, clock[session] ?? 0);
       if (last === undefined || covers(seen, last.upTo)) continue;
       const what = `${nameLine(line)} is missing a write that happened before it: ${nameLine(last.line)}`;
-      this.#anomalies.push({ rule: 'causal', what });
+      this.anomalies.push({ rule: 'causal', what });
     }
   }
 }

@@ -69,16 +69,16 @@ function momentAfter(operations: readonly OperationLine[]): bigint {
 
 /** After an unknown outcome a process continues under a new number, as Jepsen expects. */
 class Processes {
-  readonly #numbers = new Map<number, number>();
-  #next: number;
+  private readonly numbers = new Map<number, number>();
+  private next: number;
 
   constructor(operations: readonly OperationLine[]) {
-    this.#next = operations.reduce((most, { process }) => Math.max(most, process), 0) + 1;
+    this.next = operations.reduce((most, { process }) => Math.max(most, process), 0) + 1;
   }
 
   of({ process, outcome }: OperationLine): number {
-    const number = this.#numbers.get(process) ?? process;
-    if (outcome === 'unknown') this.#numbers.set(process, this.#next++);
+    const number = this.numbers.get(process) ?? process;
+    if (outcome === 'unknown') this.numbers.set(process, this.next++);
     return number;
   }
 }

@@ -102,19 +102,19 @@ function stepsOf(part: Part, numbers: Numbers, isDone: boolean): readonly Regist
 
 /** Numbers registers and values in order of appearance. */
 class Numbers {
-  readonly #registers = new Map<string, number>();
-  readonly #values = new Map<string, number>();
+  private readonly registerNumbers = new Map<string, number>();
+  private readonly values = new Map<string, number>();
 
   register(place: string): number {
-    return numberOf(this.#registers, place);
+    return numberOf(this.registerNumbers, place);
   }
 
   value(place: string, value: Json): number {
-    return value === null ? 0 : numberOf(this.#values, `${place}\n${stableText(value)}`);
+    return value === null ? 0 : numberOf(this.values, `${place}\n${stableText(value)}`);
   }
 
   registers(): number {
-    return this.#registers.size;
+    return this.registerNumbers.size;
   }
 }
 

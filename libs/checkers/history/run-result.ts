@@ -59,8 +59,8 @@ const findingsMax = 50;
 
 /** Collects findings. Each command or field counts once per kind, even if several regions show it. */
 export class Findings {
-  readonly #kept: Finding[] = [];
-  readonly #subjects: Readonly<Record<FindingKind, Set<string>>> = {
+  private readonly findings: Finding[] = [];
+  private readonly subjects: Readonly<Record<FindingKind, Set<string>>> = {
     lost: new Set(),
     doubled: new Set(),
     phantom: new Set(),
@@ -68,20 +68,20 @@ export class Findings {
   };
 
   add(kind: FindingKind, subject: string, what: string): void {
-    if (this.#subjects[kind].has(subject)) return;
-    this.#subjects[kind].add(subject);
-    if (this.#kept.length < findingsMax) this.#kept.push({ kind, what });
+    if (this.subjects[kind].has(subject)) return;
+    this.subjects[kind].add(subject);
+    if (this.findings.length < findingsMax) this.findings.push({ kind, what });
   }
 
   has(kind: FindingKind, subject: string): boolean {
-    return this.#subjects[kind].has(subject);
+    return this.subjects[kind].has(subject);
   }
 
   count(kind: FindingKind): number {
-    return this.#subjects[kind].size;
+    return this.subjects[kind].size;
   }
 
   kept(): readonly Finding[] {
-    return this.#kept;
+    return this.findings;
   }
 }

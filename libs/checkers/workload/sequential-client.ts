@@ -93,26 +93,26 @@ export function startClient(workload: Workload, options: ClientOptions = {}): Se
 }
 
 class RecordingClient implements SequentialClient {
-  #process: number;
-  #token: string | undefined;
-  readonly #sessionName: string | null;
-  readonly #consistency: string;
+  private processNumber: number;
+  private sessionToken: string | undefined;
+  private readonly sessionName: string | null;
+  private readonly consistency: string;
 
   constructor(
     private readonly workload: Workload,
     private readonly options: ClientOptions,
   ) {
-    this.#process = workload.nextProcess();
-    this.#sessionName = options.session === true ? `s${this.#process}` : null;
-    this.#consistency = options.consistency ?? (options.session === true ? 'session' : 'eventual');
+    this.processNumber = workload.nextProcess();
+    this.sessionName = options.session === true ? `s${this.processNumber}` : null;
+    this.consistency = options.consistency ?? (options.session === true ? 'session' : 'eventual');
   }
 
   process(): number {
-    return this.#process;
+    return this.processNumber;
   }
 
   token(): string | undefined {
-    return this.#token;
+    return this.sessionToken;
   }
 
   change(region: string, wanted: ChangeRequest, others?: readonly string[]): Promise<RecordedWrite> {
@@ -120,8 +120,8 @@ class RecordingClient implements SequentialClient {
     const body = { operations, ...(observed === undefined ? {} : { observed }) };
     const parts = operations.map((operation) => partOf(entity, operation));
     const send = (client: RegionClient): Promise<WriteResult> =>
-      client.change(entity, body, { ...this.#writeOptions(), mutationId });
-    return this.#write(region, { parts, mutationId, send, others });
+      client.change(entity, body, { ...this.writeOptions(), mutationId });
+    return this.write(region, { parts, mutationId, send, others });
   }
 
   changeTogether(
@@ -134,22 +134,22 @@ class RecordingClient implements SequentialClient {
     const body = changes.map(({ entity, operations }) => ({ ...entity, operations }));
     const send = async (client: RegionClient): Promise<WriteResult> => {
       const { changes: done, ...whole } = await client.transact(body, {
-        ...this.#writeOptions(),
+        ...this.writeOptions(),
         mutationId,
       });
       const [first] = done;
       if (first === undefined) throw new Error('an atomic change needs at least one entity');
       return { ...whole, ...first };
     };
-    return this.#write(region, { parts, mutationId, send, others });
+    return this.write(region, { parts, mutationId, send, others });
   }
 
   remove(region: string, entity: EntityRef): Promise<RecordedWrite> {
     const mutationId = newMutationId(region);
     const parts: readonly Part[] = [{ kind: 'write', ...entity, field: '*', input: null, output: null }];
     const send = (client: RegionClient): Promise<WriteResult> =>
-      client.remove(entity, { ...this.#writeOptions(), mutationId });
-    return this.#write(region, { parts, mutationId, send });
+      client.remove(entity, { ...this.writeOptions(), mutationId });
+    return this.write(region, { parts, mutationId, send });
   }
 
   compareAndSet(region: string, wanted: CompareAndSet, others?: readonly string[]): Promise<RecordedWrite> {
@@ -159,18 +159,18 @@ class RecordingClient implements SequentialClient {
     const parts: readonly Part[] = [{ kind: 'cas', ...entity, field, input, output: null }];
     const body = { operations: [{ field, op: 'set', value }] };
     const send = (client: RegionClient): Promise<WriteResult> =>
-      client.change(entity, body, { ...this.#writeOptions(), mutationId, ifMatch: version });
-    return this.#write(region, { parts, mutationId, send, others });
+      client.change(entity, body, { ...this.writeOptions(), mutationId, ifMatch: version });
+    return this.write(region, { parts, mutationId, send, others });
   }
 
   async read(region: string, entity: EntityRef, field: string, take: (value: Json) => Json): Promise<Json> {
     const invoked = this.workload.recorder.nanoseconds();
     const client = clientOf(this.workload, region);
     const answer = await retryRead(
-      () => client.read(entity, this.#readOptions()),
+      () => client.read(entity, this.readOptions()),
       this.workload.patienceMillis,
     );
-    const { line } = this.#recordRead({ region, entity, wanted: [{ field, take }], invoked }, answer);
+    const { line } = this.recordRead({ region, entity, wanted: [{ field, take }], invoked }, answer);
     return line.output;
   }
 
@@ -178,15 +178,15 @@ class RecordingClient implements SequentialClient {
     const invoked = this.workload.recorder.nanoseconds();
     const client = clientOf(this.workload, region);
     try {
-      return this.#recordRead(
+      return this.recordRead(
         { region, entity, wanted, invoked },
-        await client.read(entity, this.#readOptions()),
+        await client.read(entity, this.readOptions()),
       );
     } catch (error) {
       if (!(error instanceof RequestRejected || error instanceof NoResponse)) throw error;
       const parts = wanted.map(({ field }): Part => readPart(entity, field, null));
       const line = this.workload.recorder.operation({
-        ...this.#readLine(region, entity, parts, invoked),
+        ...this.readLine(region, entity, parts, invoked),
         outcome: 'fail',
         error: errorCode(error),
         completed: this.workload.recorder.nanoseconds(),
@@ -207,12 +207,12 @@ class RecordingClient implements SequentialClient {
     const invoked = recorder.nanoseconds();
     const line = (outputs: readonly Json[]) => {
       const parts = entities.map((entity, at) => readPart(entity, field, outputs[at] ?? null));
-      return this.#readLine(region, first, parts, invoked);
+      return this.readLine(region, first, parts, invoked);
     };
     try {
       const client = clientOf(this.workload, region);
-      const { entities: found, session } = await client.readMany(type, ids, this.#readOptions());
-      this.#absorb(session);
+      const { entities: found, session } = await client.readMany(type, ids, this.readOptions());
+      this.absorb(session);
       const completed = recorder.nanoseconds();
       // They share a partition key, and so a leader.
       const details = { outcome: 'ok', completed, ...epochOf(found[0] ?? {}) } as const;
@@ -228,7 +228,7 @@ class RecordingClient implements SequentialClient {
     }
   }
 
-  #recordRead(
+  private recordRead(
     options: {
       readonly region: string;
       readonly entity: EntityRef;
@@ -238,10 +238,10 @@ class RecordingClient implements SequentialClient {
     answer: EntityRead,
   ): RecordedRead {
     const { entity, wanted, invoked } = options;
-    this.#absorb(answer.session);
+    this.absorb(answer.session);
     const parts = wanted.map(({ field, take }) => readPart(entity, field, take(answer.value)));
     const line = this.workload.recorder.operation({
-      ...this.#readLine(answer.region || options.region, entity, parts, invoked),
+      ...this.readLine(answer.region || options.region, entity, parts, invoked),
       outcome: 'ok',
       completed: this.workload.recorder.nanoseconds(),
       stalenessMillis: answer.stalenessMs,
@@ -251,13 +251,13 @@ class RecordingClient implements SequentialClient {
     return { line, answer };
   }
 
-  #readLine(region: string, entity: EntityRef, parts: readonly Part[], invoked: string) {
+  private readLine(region: string, entity: EntityRef, parts: readonly Part[], invoked: string) {
     const [first] = parts;
     if (first === undefined) throw new Error('a read needs at least one field');
     const single = parts.length === 1;
     return {
-      process: this.#process,
-      session: this.#sessionName,
+      process: this.processNumber,
+      session: this.sessionName,
       region,
       ...entity,
       invoked,
@@ -266,14 +266,14 @@ class RecordingClient implements SequentialClient {
       field: single ? first.field : null,
       output: single ? first.output : null,
       ...(single ? {} : { parts }),
-      consistency: this.#consistency,
+      consistency: this.consistency,
       maxWaitMillis: this.options.maxWaitMillis ?? null,
       mutationId: null,
       dot: null,
     };
   }
 
-  async #write(
+  private async write(
     region: string,
     wanted: {
       readonly parts: readonly Part[];
@@ -291,42 +291,42 @@ class RecordingClient implements SequentialClient {
       timeoutMillis: patienceMillis,
       ...(triesPerRegion === undefined ? {} : { triesPerRegion }),
     });
-    if (end.kind === 'ok') this.#absorb(end.write.session);
+    if (end.kind === 'ok') this.absorb(end.write.session);
     const line = recordWrite(workload, {
-      process: this.#process,
-      sessionName: this.#sessionName,
+      process: this.processNumber,
+      sessionName: this.sessionName,
       region,
       parts,
       mutationId,
       invoked,
       end,
-      consistency: this.#consistency,
+      consistency: this.consistency,
       ...(options.acks === undefined ? {} : { acks: options.acks }),
       ...(options.maxWaitMillis === undefined ? {} : { maxWaitMillis: options.maxWaitMillis }),
     });
     // It may still take effect, so the following operations get a new client number.
-    if (end.kind === 'unknown') this.#process = workload.nextProcess();
+    if (end.kind === 'unknown') this.processNumber = workload.nextProcess();
     return { line, end, mutationId };
   }
 
-  #absorb(issued: string): void {
-    if (this.#sessionName !== null && issued !== '') this.#token = issued;
+  private absorb(issued: string): void {
+    if (this.sessionName !== null && issued !== '') this.sessionToken = issued;
   }
 
-  #readOptions() {
+  private readOptions() {
     const { consistency, maxWaitMillis } = this.options;
     return {
-      ...(this.#token === undefined ? {} : { session: this.#token }),
+      ...(this.sessionToken === undefined ? {} : { session: this.sessionToken }),
       ...(consistency === undefined ? {} : { consistency }),
       ...(maxWaitMillis === undefined ? {} : { maxWaitMillis }),
     };
   }
 
   /** Of the read levels only `causal` applies to writes. */
-  #writeOptions() {
+  private writeOptions() {
     const { consistency, acks, maxWaitMillis } = this.options;
     return {
-      ...(this.#token === undefined ? {} : { session: this.#token }),
+      ...(this.sessionToken === undefined ? {} : { session: this.sessionToken }),
       ...(consistency === 'causal' ? { consistency } : {}),
       ...(acks === undefined ? {} : { acks }),
       ...(maxWaitMillis === undefined ? {} : { maxWaitMillis }),

@@ -26,36 +26,34 @@ export interface FlowOptions {
  * blocks the sender.
  */
 export class Flow {
-  readonly #options: FlowOptions;
-  #sink: Socket | undefined;
-  #queue: Item[] = [];
-  #head = 0;
-  #queuedBytes = 0;
-  #lastArrival = 0;
-  #timer: NodeJS.Timeout | undefined;
-  #sinkIsFull = false;
-  #sourceIs: 'open' | 'ended' | 'broken' = 'open';
-  #closed = false;
-  #lostBytes = false;
-  #notBefore = 0;
+  private sink: Socket | undefined;
+  private queue: Item[] = [];
+  private head = 0;
+  private bytesInQueue = 0;
+  private lastArrival = 0;
+  private timer: NodeJS.Timeout | undefined;
+  private sinkIsFull = false;
+  private sourceIs: 'open' | 'ended' | 'broken' = 'open';
+  private closed = false;
+  private hasLostBytes = false;
+  private notBefore = 0;
 
-  constructor(options: FlowOptions) {
-    this.#options = options;
+  constructor(private readonly options: FlowOptions) {
     const { source } = options;
-    source.on('data', (bytes: Buffer) => this.#receive(bytes));
-    source.once('end', () => this.#receiveEnd());
-    source.on('error', () => this.#receiveReset());
+    source.on('data', (bytes: Buffer) => this.receive(bytes));
+    source.once('end', () => this.receiveEnd());
+    source.on('error', () => this.receiveReset());
     // The sockets allow half-open connections: a close without an end means that the other side is gone.
-    source.once('close', () => this.#sourceIs === 'open' && this.#receiveReset());
+    source.once('close', () => this.sourceIs === 'open' && this.receiveReset());
   }
 
   /** True after bytes or an end of stream were dropped. The connection must then be reset. */
   get lostBytes(): boolean {
-    return this.#lostBytes;
+    return this.hasLostBytes;
   }
 
   get queuedBytes(): number {
-    return this.#queuedBytes;
+    return this.bytesInQueue;
   }
 
   /**
@@ -63,10 +61,10 @@ export class Flow {
    * @param notBefore time by `performance.now()` when the handshake is over: the first byte arrives no earlier
    */
   attach(sink: Socket, notBefore: number): void {
-    this.#sink = sink;
-    this.#notBefore = notBefore;
+    this.sink = sink;
+    this.notBefore = notBefore;
     sink.on('drain', () => {
-      this.#sinkIsFull = false;
+      this.sinkIsFull = false;
       this.pump();
     });
     this.pump();
@@ -74,115 +72,115 @@ export class Flow {
 
   /** Drops the bytes in transit, when the path starts to drop. Bytes of a connection that is not open yet are kept. */
   dropQueued(): void {
-    if (this.#sink === undefined || this.#closed) return;
-    if (this.#head < this.#queue.length) this.#lostBytes = true;
-    this.#clear();
-    this.#options.source.resume();
+    if (this.sink === undefined || this.closed) return;
+    if (this.head < this.queue.length) this.hasLostBytes = true;
+    this.clear();
+    this.options.source.resume();
   }
 
   /** Delivers everything that is due. Must be called after the path was healed. */
   pump(): void {
-    if (this.#timer !== undefined) clearTimeout(this.#timer);
-    this.#timer = undefined;
-    const { path, source } = this.#options;
-    const sink = this.#sink;
-    if (sink === undefined || path.cut !== undefined || this.#closed) return;
+    if (this.timer !== undefined) clearTimeout(this.timer);
+    this.timer = undefined;
+    const { path, source } = this.options;
+    const sink = this.sink;
+    if (sink === undefined || path.cut !== undefined || this.closed) return;
     const now = performance.now();
     sink.cork();
-    for (let item = this.#nextDue(now); item !== undefined; item = this.#nextDue(now)) {
-      this.#head += 1;
-      this.#deliver(item, sink);
+    for (let item = this.nextDue(now); item !== undefined; item = this.nextDue(now)) {
+      this.head += 1;
+      this.deliver(item, sink);
     }
     sink.uncork();
-    this.#removeDelivered();
-    if (this.#queuedBytes < flowBytesMax / 2 && source.isPaused() && !this.#closed) source.resume();
-    this.#waitForNext(now);
+    this.removeDelivered();
+    if (this.bytesInQueue < flowBytesMax / 2 && source.isPaused() && !this.closed) source.resume();
+    this.waitForNext(now);
   }
 
   /** Discards the queue and delivers nothing more. */
   close(): void {
-    this.#closed = true;
-    this.#clear();
-    if (this.#timer !== undefined) clearTimeout(this.#timer);
+    this.closed = true;
+    this.clear();
+    if (this.timer !== undefined) clearTimeout(this.timer);
   }
 
-  #receive(bytes: Buffer): void {
-    if (this.#closed || this.#isLost()) return;
-    this.#queuedBytes += bytes.length;
-    if (this.#queuedBytes >= flowBytesMax) this.#options.source.pause();
-    this.#enqueue({ kind: 'bytes', arrival: this.#arrival(bytes.length), bytes });
+  private receive(bytes: Buffer): void {
+    if (this.closed || this.isLost()) return;
+    this.bytesInQueue += bytes.length;
+    if (this.bytesInQueue >= flowBytesMax) this.options.source.pause();
+    this.enqueue({ kind: 'bytes', arrival: this.arrival(bytes.length), bytes });
   }
 
-  #receiveEnd(): void {
-    this.#sourceIs = 'ended';
-    if (this.#closed || this.#isLost()) return;
-    this.#enqueue({ kind: 'end', arrival: this.#arrival(0) });
+  private receiveEnd(): void {
+    this.sourceIs = 'ended';
+    if (this.closed || this.isLost()) return;
+    this.enqueue({ kind: 'end', arrival: this.arrival(0) });
   }
 
-  #receiveReset(): void {
-    const wasBroken = this.#sourceIs === 'broken';
-    this.#sourceIs = 'broken';
-    if (wasBroken || this.#closed || this.#isLost()) return;
-    this.#enqueue({ kind: 'reset', arrival: this.#arrival(0) });
+  private receiveReset(): void {
+    const wasBroken = this.sourceIs === 'broken';
+    this.sourceIs = 'broken';
+    if (wasBroken || this.closed || this.isLost()) return;
+    this.enqueue({ kind: 'reset', arrival: this.arrival(0) });
   }
 
   /** True if the path drops what the source has just sent. */
-  #isLost(): boolean {
-    if (this.#sink === undefined || this.#options.path.cut !== 'drop') return false;
-    this.#lostBytes = true;
+  private isLost(): boolean {
+    if (this.sink === undefined || this.options.path.cut !== 'drop') return false;
+    this.hasLostBytes = true;
     return true;
   }
 
-  #arrival(bytes: number): number {
-    const { path } = this.#options;
-    this.#lastArrival = Math.max(this.#lastArrival, path.arrival(performance.now(), bytes));
-    return this.#lastArrival;
+  private arrival(bytes: number): number {
+    const { path } = this.options;
+    this.lastArrival = Math.max(this.lastArrival, path.arrival(performance.now(), bytes));
+    return this.lastArrival;
   }
 
   /** While a timer runs, an older item is due first. */
-  #enqueue(item: Item): void {
-    this.#queue.push(item);
-    if (this.#timer === undefined) this.pump();
+  private enqueue(item: Item): void {
+    this.queue.push(item);
+    if (this.timer === undefined) this.pump();
   }
 
-  #nextDue(now: number): Item | undefined {
-    const next = this.#queue[this.#head];
+  private nextDue(now: number): Item | undefined {
+    const next = this.queue[this.head];
     const until = now + earlyMillisMax;
-    const mustWait = this.#sinkIsFull || this.#closed || until < this.#notBefore;
+    const mustWait = this.sinkIsFull || this.closed || until < this.notBefore;
     return next === undefined || mustWait || next.arrival > until ? undefined : next;
   }
 
-  #deliver(item: Item, sink: Socket): void {
+  private deliver(item: Item, sink: Socket): void {
     if (item.kind === 'bytes') {
-      this.#queuedBytes -= item.bytes.length;
-      this.#options.onBytes(item.bytes.length);
-      if (!sink.write(item.bytes)) this.#sinkIsFull = true;
+      this.bytesInQueue -= item.bytes.length;
+      this.options.onBytes(item.bytes.length);
+      if (!sink.write(item.bytes)) this.sinkIsFull = true;
       return;
     }
     if (item.kind === 'end') sink.end();
-    this.#options.onFinished(item.kind === 'end' ? 'ended' : 'reset');
+    this.options.onFinished(item.kind === 'end' ? 'ended' : 'reset');
   }
 
-  #waitForNext(now: number): void {
-    const next = this.#queue[this.#head];
-    if (next === undefined || this.#sinkIsFull || this.#closed) return;
-    const due = Math.max(next.arrival, this.#notBefore);
-    this.#timer = setTimeout(() => this.pump(), Math.max(1, Math.round(due - now)));
+  private waitForNext(now: number): void {
+    const next = this.queue[this.head];
+    if (next === undefined || this.sinkIsFull || this.closed) return;
+    const due = Math.max(next.arrival, this.notBefore);
+    this.timer = setTimeout(() => this.pump(), Math.max(1, Math.round(due - now)));
   }
 
-  #removeDelivered(): void {
-    if (this.#head === this.#queue.length) {
-      this.#queue.length = 0;
-      this.#head = 0;
-    } else if (this.#head >= 1024) {
-      this.#queue = this.#queue.slice(this.#head);
-      this.#head = 0;
+  private removeDelivered(): void {
+    if (this.head === this.queue.length) {
+      this.queue.length = 0;
+      this.head = 0;
+    } else if (this.head >= 1024) {
+      this.queue = this.queue.slice(this.head);
+      this.head = 0;
     }
   }
 
-  #clear(): void {
-    this.#queue = [];
-    this.#head = 0;
-    this.#queuedBytes = 0;
+  private clear(): void {
+    this.queue = [];
+    this.head = 0;
+    this.bytesInQueue = 0;
   }
 }

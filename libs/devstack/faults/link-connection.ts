@@ -32,107 +32,105 @@ export interface LinkConnectionOptions {
  * byte after three. While one direction is cut, new connections wait.
  */
 export class LinkConnection {
-  readonly #options: LinkConnectionOptions;
-  readonly #forward: Flow;
-  #back: Flow | undefined;
-  #target: Socket | undefined;
-  #handshake: NodeJS.Timeout | undefined;
-  #isWaiting = false;
-  #endedFlows = 0;
-  #closed = false;
+  private readonly forward: Flow;
+  private back: Flow | undefined;
+  private target: Socket | undefined;
+  private handshake: NodeJS.Timeout | undefined;
+  private isWaiting = false;
+  private endedFlows = 0;
+  private closed = false;
 
-  constructor(options: LinkConnectionOptions) {
-    this.#options = options;
+  constructor(private readonly options: LinkConnectionOptions) {
     const { client, paths, counts } = options;
     client.setNoDelay(true);
-    this.#forward = new Flow({
+    this.forward = new Flow({
       path: paths.forward,
       source: client,
       onBytes: (count) => (counts.forward += count),
-      onFinished: (how) => this.#finish(how),
+      onFinished: (how) => this.finish(how),
     });
-    this.#open();
+    this.open();
   }
 
   get queuedBytes(): number {
-    return this.#forward.queuedBytes + (this.#back?.queuedBytes ?? 0);
+    return this.forward.queuedBytes + (this.back?.queuedBytes ?? 0);
   }
 
   /** Must be called after a direction was cut. */
   cut(): void {
-    const { paths } = this.#options;
-    if (paths.forward.cut === 'drop') this.#forward.dropQueued();
-    if (paths.back.cut === 'drop') this.#back?.dropQueued();
+    const { paths } = this.options;
+    if (paths.forward.cut === 'drop') this.forward.dropQueued();
+    if (paths.back.cut === 'drop') this.back?.dropQueued();
   }
 
   /** Must be called after a cut has ended: opens or continues the connection, or resets it if it lost bytes. */
   heal(): void {
-    const { forward, back } = this.#options.paths;
+    const { forward, back } = this.options.paths;
     const hasLostBytes =
-      (this.#forward.lostBytes && forward.cut === undefined) ||
-      (this.#back?.lostBytes === true && back.cut === undefined);
-    if (this.#isWaiting) this.#open();
+      (this.forward.lostBytes && forward.cut === undefined) ||
+      (this.back?.lostBytes === true && back.cut === undefined);
+    if (this.isWaiting) this.open();
     else if (hasLostBytes) this.reset();
     else {
-      this.#forward.pump();
-      this.#back?.pump();
+      this.forward.pump();
+      this.back?.pump();
     }
   }
 
   /** Closes both sides with a TCP reset. */
   reset(): void {
-    if (!this.#closed) this.#close();
-    this.#options.client.resetAndDestroy();
-    this.#target?.resetAndDestroy();
+    if (!this.closed) this.close();
+    this.options.client.resetAndDestroy();
+    this.target?.resetAndDestroy();
   }
 
-  #isCut(): boolean {
-    const { forward, back } = this.#options.paths;
+  private isCut(): boolean {
+    const { forward, back } = this.options.paths;
     return forward.cut !== undefined || back.cut !== undefined;
   }
 
-  #open(): void {
-    this.#isWaiting = this.#isCut();
-    if (this.#isWaiting) return;
+  private open(): void {
+    this.isWaiting = this.isCut();
+    if (this.isWaiting) return;
     const startedAt = performance.now();
-    const { forward } = this.#options.paths;
+    const { forward } = this.options.paths;
     const oneWay = forward.delay.oneWayMillis;
-    if (oneWay === 0) this.#reachTarget(startedAt);
-    else this.#handshake = setTimeout(() => this.#reachTarget(startedAt), oneWay);
+    if (oneWay === 0) this.reachTarget(startedAt);
+    else this.handshake = setTimeout(() => this.reachTarget(startedAt), oneWay);
   }
 
-  #reachTarget(startedAt: number): void {
-    this.#isWaiting = this.#isCut();
-    if (this.#isWaiting) return;
-    const { client, paths, counts, target } = this.#options;
+  private reachTarget(startedAt: number): void {
+    this.isWaiting = this.isCut();
+    if (this.isWaiting) return;
+    const { client, paths, counts, target } = this.options;
     const socket = connect({ ...target(), allowHalfOpen: true, noDelay: true });
-    this.#target = socket;
-    this.#back = new Flow({
+    this.target = socket;
+    this.back = new Flow({
       path: paths.back,
       source: socket,
       onBytes: (count) => (counts.back += count),
-      onFinished: (how) => this.#finish(how),
+      onFinished: (how) => this.finish(how),
     });
-    this.#back.attach(client, 0);
+    this.back.attach(client, 0);
     const { forward, back } = paths;
-    this.#forward.attach(socket, startedAt + 2 * forward.delay.oneWayMillis + back.delay.oneWayMillis);
+    this.forward.attach(socket, startedAt + 2 * forward.delay.oneWayMillis + back.delay.oneWayMillis);
   }
 
-  #finish(how: 'ended' | 'reset'): void {
+  private finish(how: 'ended' | 'reset'): void {
     if (how === 'reset') {
       this.reset();
       return;
     }
-    this.#endedFlows += 1;
-    if (this.#endedFlows === 2) this.#close();
+    this.endedFlows += 1;
+    if (this.endedFlows === 2) this.close();
   }
 
-  #close(): void {
-    this.#closed = true;
-    clearTimeout(this.#handshake);
-    this.#forward.close();
-    this.#back?.close();
-    const { client, onClosed } = this.#options;
+  private close(): void {
+    this.closed = true;
+    clearTimeout(this.handshake);
+    this.forward.close();
+    this.back?.close();
+    const { client, onClosed } = this.options;
     if (client.destroyed) onClosed();
     else client.once('close', onClosed); // the last bytes may not be sent yet
   }

@@ -18,43 +18,43 @@ export interface PathDelay {
 
 /** One direction of a link: its delay, its bandwidth, which all connections share, and whether it is cut. */
 export class OneWayPath {
-  #delay: Required<PathDelay> = { oneWayMillis: 0, jitterMillis: 0 };
-  #bytesPerSecond: number | undefined;
-  #sentUntil = 0;
-  #cut: Cut | undefined;
+  private currentDelay: Required<PathDelay> = { oneWayMillis: 0, jitterMillis: 0 };
+  private bytesPerSecondMax: number | undefined;
+  private sentUntil = 0;
+  private currentCut: Cut | undefined;
 
   get delay(): Required<PathDelay> {
-    return this.#delay;
+    return this.currentDelay;
   }
 
   get cut(): Cut | undefined {
-    return this.#cut;
+    return this.currentCut;
   }
 
   get bytesPerSecond(): number | undefined {
-    return this.#bytesPerSecond;
+    return this.bytesPerSecondMax;
   }
 
   /** Applies to bytes that are sent from now on. */
   setDelay({ oneWayMillis, jitterMillis = 0 }: PathDelay): void {
-    this.#delay = { oneWayMillis, jitterMillis };
+    this.currentDelay = { oneWayMillis, jitterMillis };
   }
 
   setBandwidth(bytesPerSecond: number | undefined): void {
-    this.#bytesPerSecond = bytesPerSecond;
-    this.#sentUntil = 0;
+    this.bytesPerSecondMax = bytesPerSecond;
+    this.sentUntil = 0;
   }
 
   setCut(cut: Cut | undefined): void {
-    this.#cut = cut;
+    this.currentCut = cut;
   }
 
   /** Returns when a chunk sent at `nowMillis` arrives, and uses up its part of the bandwidth. */
   arrival(nowMillis: number, bytes: number): number {
-    const { oneWayMillis, jitterMillis } = this.#delay;
+    const { oneWayMillis, jitterMillis } = this.currentDelay;
     const jitter = jitterMillis === 0 ? 0 : Math.random() * jitterMillis;
-    if (this.#bytesPerSecond === undefined) return nowMillis + oneWayMillis + jitter;
-    this.#sentUntil = Math.max(nowMillis, this.#sentUntil) + (bytes / this.#bytesPerSecond) * 1000;
-    return this.#sentUntil + oneWayMillis + jitter;
+    if (this.bytesPerSecondMax === undefined) return nowMillis + oneWayMillis + jitter;
+    this.sentUntil = Math.max(nowMillis, this.sentUntil) + (bytes / this.bytesPerSecondMax) * 1000;
+    return this.sentUntil + oneWayMillis + jitter;
   }
 }

@@ -11,26 +11,26 @@ import { emptyRecord, writeRecord, type RecordedProcess } from './stack-record.j
  * killed.
  */
 export class StackResources {
-  readonly #record;
-  #holders: readonly ProcessIdentity[] = [];
-  #closed = false;
+  private readonly record;
+  private holders: readonly ProcessIdentity[] = [];
+  private closed = false;
 
   readonly runDirectory: string;
 
   constructor(runDirectory: string, keepsData: boolean) {
     this.runDirectory = runDirectory;
-    this.#record = emptyRecord(keepsData);
-    this.#write();
+    this.record = emptyRecord(keepsData);
+    this.write();
   }
 
   /** Sets the processes that hold the locks: this process and its cleanup watcher. */
   setHolders(holders: readonly ProcessIdentity[]): void {
-    this.#holders = holders;
+    this.holders = holders;
   }
 
   /** Rejects new resources from now on: the clean-up has started and would miss them. */
   close(): void {
-    this.#closed = true;
+    this.closed = true;
   }
 
   /**
@@ -41,31 +41,31 @@ export class StackResources {
   addProcess(pid: number | undefined, kind: RecordedProcess['kind']): RecordedProcess | undefined {
     const identity = pid === undefined ? undefined : identify(pid);
     if (identity === undefined) return undefined;
-    if (this.#closed) signal(identity, 'SIGKILL');
-    this.#rejectWhenClosed();
+    if (this.closed) signal(identity, 'SIGKILL');
+    this.rejectWhenClosed();
     const recorded = { ...identity, kind };
-    this.#record.processes = [...this.#record.processes.filter(isAlive), recorded];
-    this.#write();
+    this.record.processes = [...this.record.processes.filter(isAlive), recorded];
+    this.write();
     return recorded;
   }
 
   /** Must be called before the directory is created, so that a crash in between leaves nothing behind. */
   addTemporaryDirectory(directory: string): void {
-    this.#rejectWhenClosed();
-    this.#record.temporaryDirectories.push(directory);
-    this.#write();
+    this.rejectWhenClosed();
+    this.record.temporaryDirectories.push(directory);
+    this.write();
   }
 
   /** Must be called when the directory was moved or deleted. */
   removeTemporaryDirectory(directory: string): void {
-    this.#record.temporaryDirectories = this.#record.temporaryDirectories.filter((one) => one !== directory);
-    this.#write();
+    this.record.temporaryDirectories = this.record.temporaryDirectories.filter((one) => one !== directory);
+    this.write();
   }
 
   addPostgresDirectory(directory: string): void {
-    this.#rejectWhenClosed();
-    this.#record.postgresDirectories.push(directory);
-    this.#write();
+    this.rejectWhenClosed();
+    this.record.postgresDirectories.push(directory);
+    this.write();
   }
 
   /**
@@ -74,28 +74,28 @@ export class StackResources {
    * If the holder has crashed, everything that its stack left behind is removed first.
    */
   async lock(path: string): Promise<boolean> {
-    this.#rejectWhenClosed();
-    const attempt = tryLock(path, { holders: this.#holders, runDirectory: this.runDirectory });
+    this.rejectWhenClosed();
+    const attempt = tryLock(path, { holders: this.holders, runDirectory: this.runDirectory });
     if (attempt.kind === 'held') return false;
-    this.#record.locks.push({ path: attempt.path, nonce: attempt.nonce });
-    this.#write();
+    this.record.locks.push({ path: attempt.path, nonce: attempt.nonce });
+    this.write();
     if (attempt.after !== undefined) await cleanUpStack(attempt.after.runDirectory);
     return true;
   }
 
   unlock(path: string): void {
-    for (const lock of this.#record.locks.filter((one) => one.path === path)) unlock(lock);
-    this.#record.locks = this.#record.locks.filter((one) => one.path !== path);
-    this.#write();
+    for (const lock of this.record.locks.filter((one) => one.path === path)) unlock(lock);
+    this.record.locks = this.record.locks.filter((one) => one.path !== path);
+    this.write();
   }
 
-  #rejectWhenClosed(): void {
-    if (this.#closed)
+  private rejectWhenClosed(): void {
+    if (this.closed)
       throw new DevStackError('start_failed', 'the development stack was stopped while it was starting');
   }
 
-  #write(): void {
-    if (!this.#closed) writeRecord(this.runDirectory, this.#record);
+  private write(): void {
+    if (!this.closed) writeRecord(this.runDirectory, this.record);
   }
 }
 

@@ -31,10 +31,10 @@ class RevertFailed extends Error {
  */
 export class PendingReverts {
   /** The command of a fault that is running. */
-  #fault: ChildProcess | undefined;
-  #isStopping = false;
+  private fault: ChildProcess | undefined;
+  private isStopping = false;
   /** Ends with the last command. Commands run one after another. */
-  #turn: Promise<unknown> = Promise.resolve();
+  private turn: Promise<unknown> = Promise.resolve();
 
   private constructor(
     private readonly file: string,
@@ -58,72 +58,72 @@ export class PendingReverts {
 
   /** Runs the command of a fault. @throws Error if it fails */
   begin({ run, revert }: Fault): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.inTurn(async () => {
       const entry: Pending = { revert };
       this.pending.push(entry);
-      await this.#save();
+      await this.save();
       // From here until the command has started, `stop` cannot come in between.
-      if (this.#isStopping) throw new Error('the drill is being ended');
-      const child = this.#start(run);
-      this.#fault = child;
+      if (this.isStopping) throw new Error('the drill is being ended');
+      const child = this.start(run);
+      this.fault = child;
       const ended = problemOf(run, child);
       if (child.pid !== undefined) entry.process = identify(child.pid);
-      await this.#save();
+      await this.save();
       const problem = await ended;
-      this.#fault = undefined;
+      this.fault = undefined;
       if (problem !== undefined) throw new Error(problem);
     });
   }
 
   /** Ends the latest fault. @throws RevertFailed */
   endLatest(): Promise<void> {
-    return this.#inTurn(() => this.#endLatest());
+    return this.inTurn(() => this.revertLatest());
   }
 
   /** Ends all faults, the latest first. @throws RevertFailed */
   endAll(): Promise<void> {
-    return this.#inTurn(async () => {
-      while (this.pending.length > 0) await this.#endLatest();
+    return this.inTurn(async () => {
+      while (this.pending.length > 0) await this.revertLatest();
     });
   }
 
   /** Interrupts the command of a fault that is running, ends all faults, and begins no other. @throws RevertFailed */
   stop(): Promise<void> {
-    this.#isStopping = true;
+    this.isStopping = true;
     try {
-      if (this.#fault?.pid !== undefined) process.kill(-this.#fault.pid, 'SIGTERM');
+      if (this.fault?.pid !== undefined) process.kill(-this.fault.pid, 'SIGTERM');
     } catch {
       // It has just ended.
     }
     return this.endAll();
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(work);
-    this.#turn = result.catch(() => undefined);
+  private inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.turn.then(work);
+    this.turn = result.catch(() => undefined);
     return result;
   }
 
-  async #endLatest(): Promise<void> {
+  private async revertLatest(): Promise<void> {
     const latest = this.pending.at(-1);
     if (latest === undefined) return;
     const { revert, process: fault } = latest;
     if (fault !== undefined) await killTree([fault]);
-    const problem = await problemOf(revert, this.#start(revert));
+    const problem = await problemOf(revert, this.start(revert));
     if (problem !== undefined)
       throw new RevertFailed(`${problem}. Run it yourself, and then delete ${this.file}`);
     this.pending.pop();
-    await this.#save();
+    await this.save();
   }
 
-  #start(command: string): ChildProcessByStdio<null, Readable, Readable> {
+  private start(command: string): ChildProcessByStdio<null, Readable, Readable> {
     this.say(`$ ${command}`);
     // In a process group of its own, so that Ctrl-C reaches only the drill.
     return spawn(command, { shell: true, detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
   }
 
   /** Replaces the file at once, so that a killed process leaves the old or the new one. */
-  async #save(): Promise<void> {
+  private async save(): Promise<void> {
     if (this.pending.length === 0) return rm(this.file, { force: true });
     const next = `${this.file}.new`;
     await writeFile(next, JSON.stringify(this.pending, null, 2), { flush: true });

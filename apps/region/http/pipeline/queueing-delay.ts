@@ -16,48 +16,48 @@ interface Burst {
  * arrive together also wait for each other's requests. The estimate is the longest delay that is consistent with this.
  */
 export class QueueingDelay {
-  readonly #now: () => number;
+  private readonly now: () => number;
   /** Time of the first request in this turn of the event loop. */
-  #turnMillis: number | undefined;
-  #burst: Burst | undefined;
+  private turnMillis: number | undefined;
+  private burst: Burst | undefined;
   /** Earliest possible arrival of connections whose first request has not been read. */
-  readonly #connectedMillis = new WeakMap<object, number>();
+  private readonly connectedMillis = new WeakMap<object, number>();
 
   constructor(now: () => number = () => performance.now()) {
-    this.#now = now;
+    this.now = now;
   }
 
   /** Call this for every accepted connection. */
   connectionAccepted(connection: object): void {
-    const burst = (this.#burst ??= this.#startBurst());
+    const burst = (this.burst ??= this.startBurst());
     burst.isActive = true;
-    this.#connectedMillis.set(connection, Math.max(burst.startMillis, this.#now() - acceptMillisMax));
+    this.connectedMillis.set(connection, Math.max(burst.startMillis, this.now() - acceptMillisMax));
   }
 
   /** Call this once per request, when its headers have been read. */
   measureMillis(connection: object): number {
-    const now = this.#now();
-    const connectedMillis = this.#connectedMillis.get(connection);
-    this.#connectedMillis.delete(connection);
-    return now - Math.min(this.#turnStart(now), connectedMillis ?? now);
+    const now = this.now();
+    const connectedMillis = this.connectedMillis.get(connection);
+    this.connectedMillis.delete(connection);
+    return now - Math.min(this.turnStart(now), connectedMillis ?? now);
   }
 
-  #turnStart(now: number): number {
-    if (this.#turnMillis === undefined) {
-      this.#turnMillis = now;
-      setImmediate(() => (this.#turnMillis = undefined));
+  private turnStart(now: number): number {
+    if (this.turnMillis === undefined) {
+      this.turnMillis = now;
+      setImmediate(() => (this.turnMillis = undefined));
     }
-    return this.#turnMillis;
+    return this.turnMillis;
   }
 
   /** The burst ends after the first turn without a new connection. */
-  #startBurst(): Burst {
-    const burst = { startMillis: this.#now(), isActive: true };
+  private startBurst(): Burst {
+    const burst = { startMillis: this.now(), isActive: true };
     const checkTurn = (): void => {
       if (burst.isActive) {
         burst.isActive = false;
         setImmediate(checkTurn);
-      } else this.#burst = undefined;
+      } else this.burst = undefined;
     };
     setImmediate(checkTurn);
     return burst;

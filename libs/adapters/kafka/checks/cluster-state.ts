@@ -31,36 +31,36 @@ interface Failure {
 
 /** Decides what is reported about one cluster, from its checks and from the results of requests. Times are monotonic milliseconds. */
 export class ClusterState {
-  #findings: readonly Finding[] = [];
-  #foundSince = new Map<Cause, number>();
-  #checkedMillis = -Infinity;
-  readonly #failures = new Map<Operation, Failure>();
-  readonly #incidents = new Map<Cause, { readonly atMillis: number; readonly finding: Finding }>();
+  private findings: readonly Finding[] = [];
+  private foundSince = new Map<Cause, number>();
+  private checkedMillis = -Infinity;
+  private readonly failures = new Map<Operation, Failure>();
+  private readonly incidents = new Map<Cause, { readonly atMillis: number; readonly finding: Finding }>();
 
   checked(findings: readonly Finding[], nowMillis: number): void {
     const isUnreachable = findings.some(({ cause }) => cause === 'unreachable');
     // What could not be checked has not ended.
     const kept = isUnreachable
-      ? this.#findings.filter(({ cause }) => graceMillisOf[cause] === undefined)
+      ? this.findings.filter(({ cause }) => graceMillisOf[cause] === undefined)
       : [];
-    this.#findings = [...findings, ...kept];
-    this.#foundSince = new Map(
-      this.#findings.map(({ cause }) => [cause, this.#foundSince.get(cause) ?? nowMillis]),
+    this.findings = [...findings, ...kept];
+    this.foundSince = new Map(
+      this.findings.map(({ cause }) => [cause, this.foundSince.get(cause) ?? nowMillis]),
     );
-    this.#checkedMillis = nowMillis;
-    for (const { cause } of findings) this.#incidents.delete(cause);
+    this.checkedMillis = nowMillis;
+    for (const { cause } of findings) this.incidents.delete(cause);
     // Requests recover a moment after their cause has ended. That is no further problem.
     if (findings.some(isBlocking))
-      for (const [operation, failure] of this.#failures)
-        this.#failures.set(operation, { ...failure, sinceMillis: nowMillis });
+      for (const [operation, failure] of this.failures)
+        this.failures.set(operation, { ...failure, sinceMillis: nowMillis });
   }
 
   failed(operation: Operation, error: unknown, nowMillis: number): void {
-    this.#forgetOld(nowMillis);
-    const known = this.#failures.get(operation);
+    this.forgetOld(nowMillis);
+    const known = this.failures.get(operation);
     // The first text stays, so that the log does not get a line for each way in which a connection fails.
     const finding = rejectionFinding(error) ?? known?.finding ?? failureFinding(operation, error);
-    this.#failures.set(operation, {
+    this.failures.set(operation, {
       sinceMillis: known?.sinceMillis ?? nowMillis,
       lastMillis: nowMillis,
       finding,
@@ -69,20 +69,20 @@ export class ClusterState {
 
   /** @returns whether it had failed before */
   succeeded(operation: Operation): boolean {
-    if (!this.#failures.delete(operation)) return false;
-    this.#findings = this.#findings.filter(({ cause }) => cause !== 'unreachable');
-    this.#foundSince.delete('unreachable');
+    if (!this.failures.delete(operation)) return false;
+    this.findings = this.findings.filter(({ cause }) => cause !== 'unreachable');
+    this.foundSince.delete('unreachable');
     return true;
   }
 
   /** The cluster has rejected a record for its size. */
   recordSkipped(bytes: number, nowMillis: number): void {
     const problem = `the cluster has rejected a record of ${bytes} bytes as too large`;
-    this.#note(recordSizeFinding(problem, 'max.message.bytes'), nowMillis);
+    this.note(recordSizeFinding(problem, 'max.message.bytes'), nowMillis);
   }
 
   batchSkipped(nowMillis: number): void {
-    this.#note(
+    this.note(
       {
         cause: 'unreadable-batch',
         severity: 'warning',
@@ -96,34 +96,34 @@ export class ClusterState {
 
   /** Whether something does not work, so that the next check should not wait. */
   isFailing(nowMillis: number): boolean {
-    this.#forgetOld(nowMillis);
-    return this.#failures.size > 0 || this.#findings.some(isBlocking);
+    this.forgetOld(nowMillis);
+    return this.failures.size > 0 || this.findings.some(isBlocking);
   }
 
   /** A request that fails is reported only if no check explains it. */
   reported(nowMillis: number): readonly Finding[] {
-    this.#forgetOld(nowMillis);
-    const lasting = this.#findings.filter(
-      ({ cause }) => this.#checkedMillis - (this.#foundSince.get(cause) ?? 0) >= (graceMillisOf[cause] ?? 0),
+    this.forgetOld(nowMillis);
+    const lasting = this.findings.filter(
+      ({ cause }) => this.checkedMillis - (this.foundSince.get(cause) ?? 0) >= (graceMillisOf[cause] ?? 0),
     );
-    const failure = this.#findings.some(isBlocking)
+    const failure = this.findings.some(isBlocking)
       ? undefined
-      : [...this.#failures.values()].find(
+      : [...this.failures.values()].find(
           ({ sinceMillis, lastMillis }) => lastMillis - sinceMillis >= graceMillis,
         );
-    const incidents = [...this.#incidents.values()].map(({ finding }) => finding);
+    const incidents = [...this.incidents.values()].map(({ finding }) => finding);
     return [...lasting, ...(failure ? [failure.finding] : []), ...incidents];
   }
 
-  #note(finding: Finding, atMillis: number): void {
-    if (!this.#foundSince.has(finding.cause)) this.#incidents.set(finding.cause, { atMillis, finding });
+  private note(finding: Finding, atMillis: number): void {
+    if (!this.foundSince.has(finding.cause)) this.incidents.set(finding.cause, { atMillis, finding });
   }
 
-  #forgetOld(nowMillis: number): void {
-    for (const [operation, { lastMillis }] of this.#failures)
-      if (nowMillis - lastMillis > failureMillisMax) this.#failures.delete(operation);
-    for (const [cause, { atMillis }] of this.#incidents)
-      if (nowMillis - atMillis > incidentMillis) this.#incidents.delete(cause);
+  private forgetOld(nowMillis: number): void {
+    for (const [operation, { lastMillis }] of this.failures)
+      if (nowMillis - lastMillis > failureMillisMax) this.failures.delete(operation);
+    for (const [cause, { atMillis }] of this.incidents)
+      if (nowMillis - atMillis > incidentMillis) this.incidents.delete(cause);
   }
 }
 

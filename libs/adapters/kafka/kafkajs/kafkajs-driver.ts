@@ -105,11 +105,11 @@ async function offsetRanges(admin: Admin, topics: readonly string[]): Promise<Of
 }
 
 class KafkajsSender implements Sender {
-  readonly #producer: Producer;
-  #connection: Promise<void> | undefined;
+  private readonly producer: Producer;
+  private connection: Promise<void> | undefined;
 
   constructor(kafka: kafkajs.Kafka) {
-    this.#producer = kafka.producer({
+    this.producer = kafka.producer({
       allowAutoTopicCreation: false,
       createPartitioner: Partitioners.DefaultPartitioner, // unused, but avoids a warning: each record has its partition
       idempotent: false, // receivers order and deduplicate events
@@ -119,9 +119,9 @@ class KafkajsSender implements Sender {
   }
 
   async send(topic: string, records: readonly OutgoingRecord[]): Promise<void> {
-    this.#connection ??= this.#producer.connect();
-    await this.#connection;
-    const acknowledged = await this.#producer.send({
+    this.connection ??= this.producer.connect();
+    await this.connection;
+    const acknowledged = await this.producer.send({
       topic,
       acks: -1,
       timeout: limits.requestMillisMax,
@@ -139,6 +139,6 @@ class KafkajsSender implements Sender {
   }
 
   close(): Promise<void> {
-    return this.#producer.disconnect();
+    return this.producer.disconnect();
   }
 }

@@ -68,16 +68,16 @@ export function codeName(code: number): string {
  * Methods throw if a broker does not respond. Their results say what a broker has rejected.
  */
 export class AdminClient {
-  readonly #client: Base;
+  private readonly client: Base;
 
   private constructor(clientId: string, cluster: Cluster) {
-    this.#client = ignoreLateErrors(new Base({ ...clientOptions(clientId, cluster), retries: 0 }));
+    this.client = ignoreLateErrors(new Base({ ...clientOptions(clientId, cluster), retries: 0 }));
   }
 
   /** Connects with the first request, and closes the connections after the work. */
   static use<T>(clientId: string, cluster: Cluster, work: (admin: AdminClient) => Promise<T>): Promise<T> {
     const admin = new AdminClient(clientId, cluster);
-    return andClose(admin.#client, () => work(admin));
+    return andClose(admin.client, () => work(admin));
   }
 
   /** @param broker absent: the first configured address that accepts a connection */
@@ -85,7 +85,7 @@ export class AdminClient {
     topics: readonly string[],
     { withPermissions = false, broker }: { withPermissions?: boolean; broker?: Broker } = {},
   ): Promise<ClusterMetadata> {
-    return this.#request('Metadata', broker, [...topics], false, withPermissions);
+    return this.request('Metadata', broker, [...topics], false, withPermissions);
   }
 
   /** An existing topic does not count as rejected. With `validateOnly`, nothing is created. */
@@ -95,7 +95,7 @@ export class AdminClient {
     { validateOnly = false } = {},
   ): Promise<readonly CreationRejection[]> {
     // The first versions of the request cannot validate.
-    if (validateOnly && (await this.#api('CreateTopics')).version === 0) return [];
+    if (validateOnly && (await this.api('CreateTopics')).version === 0) return [];
     const topics = shapes.map(({ name, partitions, replicationFactor, config }) => ({
       name,
       numPartitions: partitions,
@@ -104,7 +104,7 @@ export class AdminClient {
       configs: Object.entries(config).map(([name, value]) => ({ name, value })),
     }));
     const request = async (broker?: Broker): Promise<readonly CreationRejection[]> =>
-      (await this.#request('CreateTopics', broker, topics, limits.requestMillisMax, validateOnly)).topics
+      (await this.request('CreateTopics', broker, topics, limits.requestMillisMax, validateOnly)).topics
         .map(({ name, errorCode, errorMessage }) => {
           const code = codeName(errorCode);
           return { topic: name, code, message: errorMessage?.replace(/\.$/, '') || code };
@@ -124,7 +124,7 @@ export class AdminClient {
       resourceType: ConfigResourceTypes.TOPIC,
       resourceName,
     }));
-    const { results } = await this.#request('DescribeConfigs', undefined, resources, false, false);
+    const { results } = await this.request('DescribeConfigs', undefined, resources, false, false);
     return new Map(
       results.map(({ resourceName, errorCode, configs }) => [
         resourceName,
@@ -141,7 +141,7 @@ export class AdminClient {
   ): Promise<{ readonly records: readonly FetchedRecord[] | undefined; readonly throttleMillis: number }> {
     const offsetAt = async (timestamp: bigint): Promise<bigint> => {
       const partitions = [{ partitionIndex: 0, currentLeaderEpoch: -1, timestamp }];
-      const { topics } = await this.#request('ListOffsets', leader, -1, 0, [
+      const { topics } = await this.request('ListOffsets', leader, -1, 0, [
         { name: name ?? '', partitions },
       ]);
       return topics[0]?.partitions[0]?.offset ?? -1n;
@@ -157,10 +157,10 @@ export class AdminClient {
       currentLeaderEpoch: -1,
       lastFetchedEpoch: -1,
     };
-    const id = (await this.#api('Fetch')).version < fetchByIdVersion ? (name ?? '') : topicId;
+    const id = (await this.api('Fetch')).version < fetchByIdVersion ? (name ?? '') : topicId;
     const topics = [{ topicId: id, partitions: [partition] }];
     const [noWait, noSession] = [[0, 0] as const, [0, -1] as const];
-    const response = await this.#request(
+    const response = await this.request(
       'Fetch',
       leader,
       ...noWait,
@@ -180,7 +180,7 @@ export class AdminClient {
 
   /** The delay by a quota on writes. The request has no records. If there is a delay, the connection is silent for that time. */
   async writeThrottleMillis(broker: Broker): Promise<number> {
-    const response = await this.#request(
+    const response = await this.request(
       'Produce',
       broker,
       ProduceAcks.LEADER,
@@ -193,24 +193,24 @@ export class AdminClient {
 
   /** A broker checks the permission before it finds that the group has no such member. */
   async mayJoinGroup(groupId: string): Promise<boolean> {
-    const { errorCode } = await this.#request('Heartbeat', undefined, groupId, 0, 'none', null);
+    const { errorCode } = await this.request('Heartbeat', undefined, groupId, 0, 'none', null);
     return codeName(errorCode) !== 'GROUP_AUTHORIZATION_FAILED';
   }
 
   /** The SASL mechanisms of the listener, if it names any; none if it has no SASL. The broker then closes the connection. */
   async saslMechanisms(): Promise<readonly string[] | undefined> {
-    const { errorCode, mechanisms } = await this.#request('SaslHandshake', undefined, 'NONE');
+    const { errorCode, mechanisms } = await this.request('SaslHandshake', undefined, 'NONE');
     return mechanisms.length > 0 || codeName(errorCode) === 'ILLEGAL_SASL_STATE' ? mechanisms : undefined;
   }
 
-  async #request<Name extends keyof Requests>(
+  private async request<Name extends keyof Requests>(
     name: Name,
     broker: Broker | undefined,
     ...request: Requests[Name][0]
   ): Promise<Requests[Name][1]> {
-    const api = await this.#api(name);
+    const api = await this.api(name);
     const connection = await promisify<Connection | undefined>((done) =>
-      broker ? this.#client[kGetConnection](broker, done) : this.#client[kGetBootstrapConnection](done),
+      broker ? this.client[kGetConnection](broker, done) : this.client[kGetBootstrapConnection](done),
     )();
     try {
       return await api.async(connection as Connection, ...request);
@@ -221,9 +221,9 @@ export class AdminClient {
   }
 
   /** The latest version of a request that both sides know. */
-  #api<Name extends keyof Requests>(name: Name): Promise<API<Requests[Name][0], Requests[Name][1]>> {
+  private api<Name extends keyof Requests>(name: Name): Promise<API<Requests[Name][0], Requests[Name][1]>> {
     return new Promise((resolve, reject) =>
-      this.#client[kGetApi]<Requests[Name][0], Requests[Name][1]>(name, (error, api) =>
+      this.client[kGetApi]<Requests[Name][0], Requests[Name][1]>(name, (error, api) =>
         api ? resolve(api) : reject(error),
       ),
     );

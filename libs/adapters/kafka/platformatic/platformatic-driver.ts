@@ -52,19 +52,17 @@ async function offsetRanges(consumer: Consumer, topics: readonly string[]): Prom
 }
 
 class PlatformaticSender implements Sender {
-  readonly #producer: Producer;
 
-  constructor(producer: Producer) {
-    this.#producer = producer;
+  constructor(private readonly producer: Producer) {
   }
 
   async send(topic: string, records: readonly OutgoingRecord[]): Promise<void> {
     try {
-      await this.#send(topic, records);
+      await this.produce(topic, records);
     } catch (error) {
       if (findErrorBy(error as Error, 'hasStaleMetadata', true) === null) throw error;
-      this.#producer.clearMetadata();
-      await this.#send(topic, records);
+      this.producer.clearMetadata();
+      await this.produce(topic, records);
     }
   }
 
@@ -72,11 +70,11 @@ class PlatformaticSender implements Sender {
    * The topic may have been created again with fewer partitions. The client would then send records to other partitions, and its own
    * retry of a request would end the process with an uncaught error.
    */
-  async #send(topic: string, records: readonly OutgoingRecord[]): Promise<void> {
-    const { topics } = await this.#producer.metadata({ topics: [topic] });
+  private async produce(topic: string, records: readonly OutgoingRecord[]): Promise<void> {
+    const { topics } = await this.producer.metadata({ topics: [topic] });
     const partitions = records.reduce((count, { shard }) => Math.max(count, shard + 1), 0);
     checkPartitions({ name: topic, partitions }, topics.get(topic)?.partitionsCount ?? 0);
-    await this.#producer.send({
+    await this.producer.send({
       repeatOnStaleMetadata: false,
       acks: ProduceAcks.ALL,
       idempotent: false, // receivers order and deduplicate events
@@ -91,6 +89,6 @@ class PlatformaticSender implements Sender {
   }
 
   close(): Promise<void> {
-    return this.#producer.close(true);
+    return this.producer.close(true);
   }
 }

@@ -22,23 +22,23 @@ const cluster: ClusterView = {
 
 /** A counter to which the actors write one after another. */
 class SequentialCounter {
-  readonly #policy;
-  #escrow: Escrow;
-  #seq = 0;
+  private readonly policy;
+  private escrow: Escrow;
+  private seq = 0;
 
   constructor(bounds: CounterBounds) {
-    this.#policy = boundedCounter(bounds);
-    this.#escrow = this.#policy.initial();
+    this.policy = boundedCounter(bounds);
+    this.escrow = this.policy.initial();
   }
 
   /** @returns the new value, or the code of the rejection */
   write(operation: Operation, actor: Actor = us): number | string {
     const change = this.decide(operation, actor);
     if (typeof change === 'string') return change;
-    const dot = { actor, seq: this.#seq };
+    const dot = { actor, seq: this.seq };
     const time = { wallMillis: 1, counter: 0, actor };
     const known = { covers: () => true, everyAttemptCovers: () => true, observes: () => true };
-    const after = this.#policy.apply(this.#escrow, {
+    const after = this.policy.apply(this.escrow, {
       change,
       dot,
       time,
@@ -48,16 +48,16 @@ class SequentialCounter {
       isEffective: true,
       role: 'canonical',
     });
-    if (after !== needsRebuild) this.#escrow = after;
-    return (this.#policy.value(this.#escrow) as { readonly value: number }).value;
+    if (after !== needsRebuild) this.escrow = after;
+    return (this.policy.value(this.escrow) as { readonly value: number }).value;
   }
 
   /** @returns the change as peers read it, or the code of the rejection */
   decide(operation: Operation, actor: Actor): BoundedCounterChange | string {
-    this.#seq += 1;
-    const dot = { actor, seq: this.#seq };
+    this.seq += 1;
+    const dot = { actor, seq: this.seq };
     const stamp = { dot, time: { wallMillis: 1, counter: 0, actor }, hasObserved: false, cluster };
-    const decided = this.#policy.decide(this.#escrow, operation, stamp);
+    const decided = this.policy.decide(this.escrow, operation, stamp);
     if (decided.kind === 'rejected') return decided.code;
     const read = readCounterChange(writeCounterChange(decided.change));
     expect(read, `${JSON.stringify(decided.change)} is read as it was written`).toEqual(decided.change);

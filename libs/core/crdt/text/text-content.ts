@@ -47,7 +47,7 @@ export interface TextDifference {
 }
 
 /**
- * Number of updates after which a value is encoded as one. It limits the cost of `#rebuildDocument`. At least the number
+ * Number of updates after which a value is encoded as one. It limits the cost of `rebuildDocument`. At least the number
  * of commands in a batch, because each batch encodes the value anyway.
  */
 const pendingUpdatesMax = 512;
@@ -63,34 +63,32 @@ const itemBytes = 400;
  * over to the new value. An older value builds its own document when it is used again.
  */
 export class TextContent {
-  readonly #stored: Uint8Array;
-  /** Updates after `#stored`, newest first. */
-  readonly #pending: UpdateList | undefined;
-  readonly #pendingCount: number;
-  #document: Doc | undefined;
-  #bytes: Uint8Array | undefined;
-  #text: string | undefined;
-  #checks: CachedChecks | undefined;
+  /** Updates after `stored`, newest first. */
+  private readonly pending: UpdateList | undefined;
+  private readonly pendingCount: number;
+  private ownDocument: Doc | undefined;
+  private cachedBytes: Uint8Array | undefined;
+  private cachedText: string | undefined;
+  private checks: CachedChecks | undefined;
 
-  constructor(stored: Uint8Array, pending?: UpdateList, pendingCount = 0) {
-    this.#stored = stored;
-    this.#pending = pending;
-    this.#pendingCount = pendingCount;
-    if (pending === undefined) this.#bytes = stored;
+  constructor(private readonly stored: Uint8Array, pending?: UpdateList, pendingCount = 0) {
+    this.pending = pending;
+    this.pendingCount = pendingCount;
+    if (pending === undefined) this.cachedBytes = stored;
   }
 
   /** Callers that change the document must then call `handOver`. */
   get document(): Doc {
-    return (this.#document ??= this.#rebuildDocument());
+    return (this.ownDocument ??= this.rebuildDocument());
   }
 
   get text(): string {
-    return (this.#text ??= rootOf(this.document).toString());
+    return (this.cachedText ??= rootOf(this.document).toString());
   }
 
   /** The whole document as one yjs update (version 1). */
   get bytes(): Uint8Array {
-    return (this.#bytes ??= encodeStateAsUpdate(this.document));
+    return (this.cachedBytes ??= encodeStateAsUpdate(this.document));
   }
 
   /** Of all items, deleted ones included. */
@@ -118,13 +116,13 @@ export class TextContent {
   get memoryBytes(): number {
     let items = 0;
     for (const { length } of this.document.store.clients.values()) items += length;
-    return documentBytes + items * itemBytes + 2 * this.#stored.length + 2 * this.text.length;
+    return documentBytes + items * itemBytes + 2 * this.stored.length + 2 * this.text.length;
   }
 
   /** The cache entry for this value and an update. */
   checksFor(update: Uint8Array): CachedChecks {
-    if (this.#checks === undefined || !isSameBytes(this.#checks.update, update)) this.#checks = { update };
-    return this.#checks;
+    if (this.checks === undefined || !isSameBytes(this.checks.update, update)) this.checks = { update };
+    return this.checks;
   }
 
   /** The content after one more update. */
@@ -138,23 +136,23 @@ export class TextContent {
   /** Creates the value after an update that the document already contains, and passes the document to it. */
   handOver(update: Uint8Array): TextContent {
     const { document } = this;
-    const next = this.#append(update, document);
-    this.#document = undefined;
-    next.#document = document;
+    const next = this.append(update, document);
+    this.ownDocument = undefined;
+    next.ownDocument = document;
     this.checksFor(update).next = new WeakRef(next);
     return next;
   }
 
-  #append(update: Uint8Array, document: Doc): TextContent {
-    if (this.#bytes !== undefined) return new TextContent(this.#bytes, { update, before: undefined }, 1);
-    if (this.#pendingCount === pendingUpdatesMax) return new TextContent(encodeStateAsUpdate(document));
-    return new TextContent(this.#stored, { update, before: this.#pending }, this.#pendingCount + 1);
+  private append(update: Uint8Array, document: Doc): TextContent {
+    if (this.cachedBytes !== undefined) return new TextContent(this.cachedBytes, { update, before: undefined }, 1);
+    if (this.pendingCount === pendingUpdatesMax) return new TextContent(encodeStateAsUpdate(document));
+    return new TextContent(this.stored, { update, before: this.pending }, this.pendingCount + 1);
   }
 
-  #rebuildDocument(): Doc {
+  private rebuildDocument(): Doc {
     const updates: Uint8Array[] = [];
-    for (let at = this.#pending; at !== undefined; at = at.before) updates.push(at.update);
-    updates.push(this.#stored);
+    for (let at = this.pending; at !== undefined; at = at.before) updates.push(at.update);
+    updates.push(this.stored);
     // A random guid, the default, costs as much as a small change and is never used.
     const document = new Doc({ guid: '' });
     document.clientID = noClient;
