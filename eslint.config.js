@@ -16,7 +16,14 @@ import {
 const specs = ['**/*.spec.ts'];
 /** A later entry replaces the options of an earlier one, so each lists the forms that are forbidden everywhere. */
 const forbid = (...forms) => ({
-  'no-restricted-syntax': ['error', ...noSpreadLiterals, ...noVagueNames, ...noHashMembers, ...noIgnoredRejections, ...forms],
+  'no-restricted-syntax': [
+    'error',
+    ...noSpreadLiterals,
+    ...noVagueNames,
+    ...noHashMembers,
+    ...noIgnoredRejections,
+    ...forms,
+  ],
 });
 const scriptFiles = ['**/*.js', '**/*.mjs', '**/*.cjs'];
 

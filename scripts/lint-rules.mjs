@@ -71,7 +71,8 @@ export const noSpreadLiterals = [
 export const noHashMembers = [
   {
     selector: 'ClassBody > * > PrivateIdentifier',
-    message: 'Declare the member with `private`. That also works for constructor parameters and behind a proxy.',
+    message:
+      'Declare the member with `private`. That also works for constructor parameters and behind a proxy.',
   },
 ];
 

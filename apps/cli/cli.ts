@@ -1,9 +1,7 @@
 import { Command, Option } from 'commander';
 import { addBuildCommand } from './commands/build.js';
 import { addConflictCommands } from './commands/conflicts.js';
-import { addConsoleCommand } from './commands/console.js';
 import { addDevCommands } from './commands/dev.js';
-import { addDrillCommands } from './commands/drill.js';
 import { addEntityCommands } from './commands/entities.js';
 import { addEscrowCommands } from './commands/escrow.js';
 import { addHandoverCommand } from './commands/handover.js';
@@ -16,6 +14,8 @@ import { addTraceCommand } from './commands/trace.js';
 import { addTypeCommands } from './commands/type.js';
 import { addWaitCommand } from './commands/wait.js';
 import { addWatchCommand } from './commands/watch.js';
+import { addConsoleCommand } from './console/console-command.js';
+import { addDrillCommands } from './drill/drill-commands.js';
 import { addEraseCommand } from './erasure/erase-command.js';
 import { addInitCommand } from './init/init-command.js';
 import { exitCodeOf } from './terminal/exit.js';

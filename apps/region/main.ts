@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { createJsonLog, type Log } from '@atoll/adapters/metrics/json-log.js';
+import { messageOf } from '@atoll/core/errors.js';
 import { heapOptions, memoryBounds } from './config/process-memory.js';
 import { readSettings } from './config/read-settings.js';
 import { SettingsError, type Settings } from './config/settings.js';
@@ -105,7 +106,7 @@ function replaceSecretsOnSignal(starting: Promise<RunningRegion>, log: Log): voi
         await region.secrets.replace(await readSettings(process.env, settingsFile()));
         log('info', 'the tokens and keys of the settings are in use');
       } catch (error) {
-        const reason = error instanceof Error ? error.message : String(error);
+        const reason = messageOf(error);
         log('error', 'the old tokens and keys stay in use', { reason });
       }
     });

@@ -1,7 +1,7 @@
 import type { Json, JsonObject } from '@atoll/api/types.js';
 import { AtollError } from './errors.js';
 import type { RegionClient } from './region-client.js';
-import { retryRead } from './retry.js';
+import { retryCall } from './retry.js';
 
 /** Longest wait in a region for one request. It is repeated until the barrier is reached. */
 const waitMillisMax = 5_000;
@@ -33,7 +33,7 @@ export async function awaitConvergence(
   const barriers = await Promise.all(
     regions.map(async (region) => ({
       of: region.region,
-      token: await retryRead(() => region.barrier(), millisMax),
+      token: await retryCall(() => region.barrier(), { timeoutMillis: millisMax }),
     })),
   );
   const quarantined = new Map<string, Set<string>>();
@@ -48,7 +48,7 @@ export async function awaitConvergence(
               reached,
               missing,
               quarantined: events,
-            } = await retryRead(() => region.awaitBarrier(token, waitMillis), millisMax);
+            } = await retryCall(() => region.awaitBarrier(token, waitMillis), { timeoutMillis: millisMax });
             if (reached) {
               if (events.length > 0)
                 quarantined.set(

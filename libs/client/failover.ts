@@ -1,8 +1,8 @@
-import { sleep, type Clock } from './clock.js';
+import type { Clock } from './clock.js';
 import { RequestRejected, type AtollError } from './errors.js';
 import type { RegionClient } from './region-client.js';
-import { decideRetry, noAttempts, showsRegionDown, wasSentInVain } from './retry-decision.js';
-import { backoffMillis, classifyFailure } from './retry.js';
+import { showsRegionDown, wasSentInVain } from './retry-decision.js';
+import { classifyFailure, retryCall, type RetryOptions } from './retry.js';
 import { ProcessFailed } from './routing/process-failed.js';
 
 /** A region that is down is asked at most this often whether it serves again. */
@@ -58,11 +58,11 @@ export interface FailoverOptions {
   readonly timeoutMillis: number;
 }
 
-interface CallRules {
+type Send<T> = (region: RegionClient, signal: AbortSignal) => Promise<T>;
+
+interface CallRules extends Pick<RetryOptions, 'isFinal'> {
   /** The only region that can accept the call. Without effect if the client does not have that region. */
   readonly onlyRegion?: string | undefined;
-  /** Whether the caller handles an error that could pass. */
-  readonly isFinal?: (error: AtollError) => boolean;
 }
 
 /** Sends calls to the nearest region that serves. The first region is the nearest. */
@@ -111,38 +111,38 @@ export class Failover {
    * @param send must have the same effect however often and wherever it is sent
    * @throws AtollError the last error at the deadline; `overloaded` when too many calls were retried
    */
-  async call<T>(
-    send: (region: RegionClient, signal: AbortSignal) => Promise<T>,
-    { onlyRegion, isFinal }: CallRules = {},
-  ): Promise<T> {
-    const deadline = this.clock.monotonicMillis() + this.options.timeoutMillis;
-    const regions = onlyRegion !== undefined && this.names.includes(onlyRegion) ? [onlyRegion] : this.names;
-    let next = { regions, attempts: noAttempts };
-    for (let tries = 1; ; tries += 1) {
-      const target = this.choose(next.regions);
-      try {
-        const result = await this.watch(target, send, deadline);
-        target.respondedMillis = this.clock.monotonicMillis();
-        this.retryBudget.succeeded();
-        return result;
-      } catch (thrown) {
-        const { error } = classifyFailure(thrown);
-        this.recordFailure(target, error);
-        if (isFinal?.(error) === true) throw error;
-        const decision = decideRetry(next.attempts, {
-          error,
-          region: target.client.region,
-          regions,
+  call<T>(send: Send<T>, { onlyRegion, isFinal }: CallRules = {}): Promise<T> {
+    return retryCall(({ region, deadline }) => this.attempt(this.targetOf(region), send, deadline), {
+      timeoutMillis: this.options.timeoutMillis,
+      isFinal,
+      choice: {
+        regions: onlyRegion !== undefined && this.names.includes(onlyRegion) ? [onlyRegion] : this.names,
+        choose: (allowed) => this.choose(allowed).client.region,
+        health: () => ({
           down: this.down.map(({ region }) => region),
           isBudgetSpent: this.retryBudget.isSpent,
-          isPastDeadline: this.clock.monotonicMillis() > deadline,
-        });
-        if (decision.kind === 'fail') throw decision.error;
-        if (decision.kind === 'pause')
-          await sleep(this.clock, backoffMillis(tries, undefined, this.clock.fraction()));
-        next = decision;
-      }
+        }),
+      },
+      clock: this.clock,
+    });
+  }
+
+  private async attempt<T>(target: Target, send: Send<T>, deadline: number): Promise<T> {
+    try {
+      const result = await this.watch(target, send, deadline);
+      target.respondedMillis = this.clock.monotonicMillis();
+      this.retryBudget.succeeded();
+      return result;
+    } catch (thrown) {
+      this.recordFailure(target, classifyFailure(thrown).error);
+      throw thrown;
     }
+  }
+
+  private targetOf(region: string): Target {
+    const target = this.targets.find(({ client }) => client.region === region);
+    if (target === undefined) throw new Error(`${region} is not a region of this client`);
+    return target;
   }
 
   private recordFailure(target: Target, error: AtollError): void {
@@ -159,8 +159,7 @@ export class Failover {
    * @param ageMillisMax age of an earlier health request whose success is sufficient
    */
   async check(region: RegionClient, ageMillisMax = 0): Promise<boolean> {
-    const target = this.targets.find(({ client }) => client === region);
-    if (target === undefined) throw new Error(`${region.region} is not a region of this client`);
+    const target = this.targetOf(region.region);
     if (this.clock.monotonicMillis() - target.readyMillis < ageMillisMax) return true;
     target.check ??= this.sendCheck(target).finally(() => (target.check = undefined));
     return target.check;
@@ -207,11 +206,7 @@ export class Failover {
    *
    * @throws NoResponse
    */
-  private async watch<T>(
-    { client }: Target,
-    send: (region: RegionClient, signal: AbortSignal) => Promise<T>,
-    deadline: number,
-  ): Promise<T> {
+  private async watch<T>({ client }: Target, send: Send<T>, deadline: number): Promise<T> {
     const abort = new AbortController();
     const response = send(client, abort.signal);
     let wasDown = false;

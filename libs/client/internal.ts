@@ -13,7 +13,8 @@ export {
 export type { EntityRecord } from './live/record.js';
 export * from './live/wire.js';
 export { digestOf, RequestIds } from './mutation-id.js';
-export { backoffMillis, classifyFailure, retryRead, retryWrite, type RetryOutcome } from './retry.js';
+export { pagesOf, readAllConflicts } from './pages.js';
+export { backoffMillis, classifyFailure, retryCall } from './retry.js';
 export type { Failover } from './failover.js';
 export type { RegionClient } from './region-client.js';
 export type { SharedFeeds } from './session/shared-feeds.js';

@@ -1,11 +1,6 @@
-import { describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { NoResponse, RequestRejected } from './errors.js';
-import type { RegionClient } from './region-client.js';
-import type { WriteResult } from '@atoll/api/types.js';
-import { classifyFailure, retryWrite } from './retry.js';
-
-const [us, eu] = ['us', 'eu'].map((region) => ({ region }) as RegionClient) as [RegionClient, RegionClient];
-const done = { dot: 'us~1:0:1' } as WriteResult;
+import { classifyFailure, retryCall, type RetryOptions } from './retry.js';
 
 const rejection = (code: string, retryable: boolean): RequestRejected =>
   new RequestRejected({
@@ -19,58 +14,37 @@ const rejection = (code: string, retryable: boolean): RequestRejected =>
     errors: [],
   });
 
-/** A `send` that returns or throws the given results in turn, and records the regions that it was called with. */
-function script(...results: readonly (Error | WriteResult)[]) {
-  const calls: string[] = [];
-  const send = async (region: RegionClient): Promise<WriteResult> => {
-    const result = results[calls.length];
-    calls.push(region.region);
-    if (result === undefined || result instanceof Error) throw result ?? new NoResponse('gone', false);
-    return result;
+/** A call that fails with these errors in turn, and then returns the number of its attempts. */
+function failing(...errors: readonly Error[]): () => Promise<number> {
+  let attempts = 0;
+  return async () => {
+    const error = errors[attempts];
+    attempts += 1;
+    if (error !== undefined) throw error;
+    return attempts;
   };
-  return { send, calls };
 }
 
-const options = { timeoutMillis: 2_000 };
+describe('a call for one region', () => {
+  beforeEach(() => void vi.useFakeTimers());
+  afterEach(() => void vi.useRealTimers());
 
-describe('retryWrite', () => {
-  it('retries a write until it succeeds, also after a missing response', async () => {
-    const { send, calls } = script(new NoResponse('reset', true), rejection('owner_moved', true), done);
-    expect(await retryWrite([us], send, options)).toEqual({ kind: 'ok', write: done, tries: 3 });
-    expect(calls).toEqual(['us', 'us', 'us']);
+  async function outcomeOf(send: () => Promise<number>, options?: RetryOptions): Promise<unknown> {
+    const outcome = retryCall(send, options).catch((error: unknown) => error);
+    await vi.runAllTimersAsync();
+    return outcome;
+  }
+
+  it('is retried while the region is overloaded, until its deadline', async () => {
+    const errors = Array.from({ length: 200 }, () => rejection('overloaded', true));
+    expect(await outcomeOf(failing(...errors), { timeoutMillis: 300_000 })).toBe(201);
+    expect(await outcomeOf(failing(...errors))).toMatchObject({ code: 'overloaded' });
   });
 
-  it('uses the next region after some failures, and returns to the first', async () => {
-    const failures = Array.from({ length: 4 }, () => new NoResponse('refused', false));
-    const { send, calls } = script(...failures, done);
-    await retryWrite([us, eu], send, { ...options, triesPerRegion: 2 });
-    expect(calls).toEqual(['us', 'us', 'eu', 'eu', 'us']);
-  });
-
-  it('reports failure if the write is rejected and no attempt can have been executed', async () => {
-    const { send } = script(new NoResponse('refused', false), rejection('invalid_value', false));
-    expect(await retryWrite([us], send, options)).toMatchObject({ kind: 'fail', tries: 2 });
-  });
-
-  it('reports an unknown outcome if an earlier attempt may have been executed', async () => {
-    const { send } = script(new NoResponse('reset', true), rejection('mutation_expired', false));
-    expect(await retryWrite([us], send, options)).toMatchObject({ kind: 'unknown', tries: 2 });
-  });
-
-  it('reports at the timeout whether an attempt may have been executed', async () => {
-    const soon = { timeoutMillis: 0 };
-    expect(await retryWrite([us], script(new NoResponse('', true)).send, soon)).toMatchObject({
-      kind: 'unknown',
+  it.each(['invalid_value', 'wrong_region'])('ends with the rejection %s', async (code) => {
+    expect(await outcomeOf(failing(new NoResponse('', true), rejection(code, false)))).toMatchObject({
+      code,
     });
-    expect(await retryWrite([us], script(new NoResponse('', false)).send, soon)).toMatchObject({
-      kind: 'fail',
-    });
-    const early = script(rejection('not_caught_up', true));
-    expect(await retryWrite([us], early.send, soon)).toMatchObject({ kind: 'fail' });
-  });
-
-  it('rethrows errors that come neither from a region nor from the connection', async () => {
-    await expect(retryWrite([us], script(new TypeError('a bug')).send, options)).rejects.toThrow('a bug');
   });
 });
 

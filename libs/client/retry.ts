@@ -1,58 +1,83 @@
-import { setTimeout as sleep } from 'node:timers/promises';
+import { sleep, systemClock, type Clock } from './clock.js';
 import { NoResponse, RequestRejected, type AtollError } from './errors.js';
-import type { WriteResult } from '@atoll/api/types.js';
+import { decideRetry, noAttempts, type Failure } from './retry-decision.js';
 
-/** Result of `retryWrite`. */
-export type RetryOutcome =
-  | { readonly kind: 'ok'; readonly write: WriteResult; readonly tries: number }
-  /** Rejected, and certainly not executed. */
-  | { readonly kind: 'fail'; readonly error: Error; readonly tries: number }
-  /** No attempt succeeded, but one of them may have been executed. */
-  | { readonly kind: 'unknown'; readonly error: Error; readonly tries: number };
+/** The regions that can get the attempts of a call. */
+interface RegionChoice {
+  readonly regions: readonly string[];
+  /** Which of the allowed regions gets the next attempt. */
+  choose(allowed: readonly string[]): string;
+  health(): Pick<Failure, 'down' | 'isBudgetSpent'>;
+}
 
 export interface RetryOptions {
-  /** No new attempt starts after this time. */
-  readonly timeoutMillis: number;
-  /** Failed attempts in one region before the next region is used. Default 3. */
-  readonly triesPerRegion?: number;
-  readonly signal?: AbortSignal;
+  /** An attempt that fails after this time is the last. Default 30 s: longer than a region takes to restart. */
+  readonly timeoutMillis?: number | undefined;
+  /** Whether the caller handles an error that could pass. */
+  readonly isFinal?: ((error: AtollError) => boolean) | undefined;
+  /** Absent: `send` knows its region, and each failure is followed by a pause. */
+  readonly choice?: RegionChoice;
+  readonly clock?: Clock;
 }
+
+interface Attempt {
+  /** As `choice` has chosen it. */
+  readonly region: string;
+  /** On the monotonic clock. */
+  readonly deadline: number;
+}
+
+const noChoice: RegionChoice = {
+  regions: [''],
+  choose: () => '',
+  health: () => ({ down: [], isBudgetSpent: false }),
+};
 
 /** Retryable codes that guarantee that the command was not executed. */
 const notExecuted: ReadonlySet<string> = new Set(['not_caught_up', 'not_yet_stable', 'overloaded']);
 
-const triesPerRegionDefault = 3;
+const timeoutMillisDefault = 30_000;
 const pauseMillisFirst = 20;
 const pauseMillisMax = 1_000;
 
 /**
- * Sends a command until its outcome is known, first to the first region, then to the others in turn. For checkers, which choose
- * the regions and record each attempt. A session retries its writes by itself.
+ * Retries a call until it succeeds or `decideRetry` ends it. Sessions use it through `Failover`. Tools that address one region call
+ * it directly.
  *
- * @param send must use the same mutation id in every attempt, so that the command is executed at most once
+ * @param send must have the same effect however often and wherever it is sent
+ * @throws AtollError a rejection, or the last error at the deadline
  */
-export async function retryWrite<Region>(
-  regions: readonly Region[],
-  send: (region: Region) => Promise<WriteResult>,
-  { timeoutMillis, triesPerRegion = triesPerRegionDefault, signal }: RetryOptions,
-): Promise<RetryOutcome> {
-  const deadline = performance.now() + timeoutMillis;
-  let mayHaveExecuted = false;
+export async function retryCall<T>(
+  send: (attempt: Attempt) => Promise<T>,
+  {
+    timeoutMillis = timeoutMillisDefault,
+    isFinal,
+    choice = noChoice,
+    clock = systemClock,
+  }: RetryOptions = {},
+): Promise<T> {
+  const deadline = clock.monotonicMillis() + timeoutMillis;
+  const { regions } = choice;
+  let next = { regions, attempts: noAttempts };
   for (let tries = 1; ; tries += 1) {
-    const region = regions[Math.floor((tries - 1) / triesPerRegion) % regions.length];
-    if (region === undefined) throw new Error('retryWrite needs at least one region');
+    const region = choice.choose(next.regions);
     try {
-      return { kind: 'ok', write: await send(region), tries };
-    } catch (error) {
-      const failure = classifyFailure(error);
-      mayHaveExecuted ||= failure.mayHaveExecuted;
-      if (!failure.retryable)
-        return { kind: mayHaveExecuted ? 'unknown' : 'fail', error: failure.error, tries };
-      const pause = backoffMillis(tries);
-      if (signal?.aborted === true || performance.now() + pause > deadline) {
-        return { kind: mayHaveExecuted ? 'unknown' : 'fail', error: failure.error, tries };
-      }
-      await sleep(pause);
+      return await send({ region, deadline });
+    } catch (thrown) {
+      const { error } = classifyFailure(thrown);
+      if (isFinal?.(error) === true) throw error;
+      const isPastDeadline = clock.monotonicMillis() > deadline;
+      const decision = decideRetry(next.attempts, {
+        error,
+        region,
+        regions,
+        isPastDeadline,
+        ...choice.health(),
+      });
+      if (decision.kind === 'fail') throw decision.error;
+      if (decision.kind === 'pause')
+        await sleep(clock, backoffMillis(tries, pauseMillisMax, clock.fraction()));
+      next = decision;
     }
   }
 }
@@ -78,28 +103,4 @@ export function classifyFailure(error: unknown): {
 export function backoffMillis(tries: number, millisMax = pauseMillisMax, fraction = Math.random()): number {
   const whole = Math.min(millisMax, pauseMillisFirst * 2 ** (tries - 1));
   return whole / 2 + (fraction * whole) / 2;
-}
-
-/** Longer than a region takes to restart. */
-const readTimeoutMillisDefault = 30_000;
-
-/**
- * Retries a call while it fails with a transient error. Only for calls that may be executed more than once.
- *
- * @throws RequestRejected, NoResponse if the error is permanent, or after the timeout
- */
-export async function retryRead<T>(
-  call: () => Promise<T>,
-  timeoutMillis = readTimeoutMillisDefault,
-): Promise<T> {
-  const deadline = performance.now() + timeoutMillis;
-  for (let tries = 1; ; tries += 1) {
-    try {
-      return await call();
-    } catch (error) {
-      const failure = classifyFailure(error);
-      if (!failure.retryable || performance.now() > deadline) throw failure.error;
-      await sleep(backoffMillis(tries));
-    }
-  }
 }

@@ -120,3 +120,8 @@ const retryableCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'database_replaced',
   'clock_out_of_bounds',
 ]);
+
+/** JavaScript can throw any value, not only an `Error`. */
+export function messageOf(thrown: unknown): string {
+  return thrown instanceof Error ? thrown.message : String(thrown);
+}

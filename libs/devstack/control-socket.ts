@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { chmodSync } from 'node:fs';
 import { createServer, request, type IncomingMessage } from 'node:http';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { messageOf } from '@atoll/core/errors.js';
 import { DevStackError, type DevStackErrorCode } from './errors.js';
 
 /** A call of another process: an operation and its arguments, as JSON. */
@@ -35,7 +36,7 @@ export async function serveCalls(
       .then((result) => respond(200, { result }))
       .catch((error: unknown) => {
         const code = error instanceof DevStackError ? error.code : 'bad_option';
-        respond(400, { code, message: error instanceof Error ? error.message : String(error) });
+        respond(400, { code, message: messageOf(error) });
       });
   });
   server.listen(socketPath);

@@ -90,7 +90,11 @@ export class MemoryPeers implements Peers, LocalProcesses {
   private readonly openCalls = new Set<() => void>();
   private alive = true;
 
-  constructor(private readonly network: MemoryNetwork, private readonly process: NetworkProcess, private readonly leave: () => void) {
+  constructor(
+    private readonly network: MemoryNetwork,
+    private readonly process: NetworkProcess,
+    private readonly leave: () => void,
+  ) {
     this.region = process.region;
   }
 

@@ -22,8 +22,10 @@ export class MemoryTransport implements Transport {
   private readonly subscriptions = new Set<MemorySubscription>();
   private crashed = false;
 
-  constructor(private readonly clusters: MemoryClusters, private readonly region: string) {
-  }
+  constructor(
+    private readonly clusters: MemoryClusters,
+    private readonly region: string,
+  ) {}
 
   publish(cluster: string, connection: number, records: readonly OutgoingRecord[]): Promise<void> {
     if (this.crashed) return new Promise(() => undefined);
@@ -115,8 +117,7 @@ export class MemoryTransport implements Transport {
   isConnected(): boolean {
     const { links } = this.clusters;
     return (
-      this.clusters.cluster(this.region).isUp &&
-      links.delivery(this.region, this.region).kind === 'arrives'
+      this.clusters.cluster(this.region).isUp && links.delivery(this.region, this.region).kind === 'arrives'
     );
   }
 

@@ -9,7 +9,7 @@ import {
   removeRegion,
   type RegionClient,
 } from '@atoll/client/admin';
-import { combineRegions, retryRead } from '@atoll/client/internal';
+import { combineRegions, retryCall } from '@atoll/client/internal';
 
 /** Regions that are running, wherever that is. `S` is the type of the schema. */
 export interface ConnectedAtoll<S = unknown, Region extends string = string> {
@@ -98,7 +98,7 @@ export function connectRegions<S, Region extends string>(
         if (quarantined)
           throw new NotConverged(`${quarantined.region} has quarantined ${quarantined.events.join(', ')}`);
       },
-      handOver: async (to) => void (await retryRead(() => handOverAll(clientOf(to), regionClients))),
+      handOver: async (to) => void (await retryCall(() => handOverAll(clientOf(to), regionClients))),
       async join(region) {
         await joinRegion(clientOf(region), { dryRun: false });
         while ((await clientOf(region, servingClients).isReady()) !== true) await sleep(readyPollMillis);

@@ -10,6 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type * as Docker from 'testcontainers';
 import type { GenericContainer, StartedTestContainer } from 'testcontainers';
+import { messageOf } from '@atoll/core/errors.js';
 import { databaseFaultsBy } from '@atoll/devstack/dev-stack.js';
 import { createRegionKeys, keyEnvironment, type RegionKeys } from '@atoll/devstack/regions/region-keys.js';
 import { atollCli } from './atoll-cli.js';
@@ -70,7 +71,7 @@ export async function startRegionContainers(settings: ContainerSettings): Promis
     };
   } catch (error) {
     await containers.remove();
-    throw new StartFailed(`${error instanceof Error ? error.message : String(error)}\n${log}`, {
+    throw new StartFailed(`${messageOf(error)}\n${log}`, {
       cause: error,
     });
   }

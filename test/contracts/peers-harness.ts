@@ -28,8 +28,7 @@ export interface JoinedProcess {
 export class PeersTest {
   private opened: PeersHarness | undefined;
 
-  constructor(private readonly open: () => Promise<PeersHarness>) {
-  }
+  constructor(private readonly open: () => Promise<PeersHarness>) {}
 
   async start(): Promise<void> {
     this.opened = await this.open();

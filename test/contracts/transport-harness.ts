@@ -54,7 +54,10 @@ export class Writer {
   private readonly byPartition = new Map<number, string[]>();
   private count = 0;
 
-  constructor(private readonly harness: TransportHarness, region: string) {
+  constructor(
+    private readonly harness: TransportHarness,
+    region: string,
+  ) {
     this.region = region;
     this.transport = harness.transport(region);
   }

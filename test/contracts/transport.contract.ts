@@ -30,8 +30,7 @@ export function transportContract(name: string, open: () => Promise<TransportHar
 class TransportTest {
   private opened: TransportHarness | undefined;
 
-  constructor(private readonly open: () => Promise<TransportHarness>) {
-  }
+  constructor(private readonly open: () => Promise<TransportHarness>) {}
 
   async start(): Promise<void> {
     this.opened = await this.open();

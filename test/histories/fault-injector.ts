@@ -1,5 +1,5 @@
 import { handOver, readTopology } from '@atoll/client/admin';
-import { retryRead } from '@atoll/client/internal';
+import { retryCall } from '@atoll/client/internal';
 import { cutBetween, healBetween, pairsOf } from '@atoll/devstack/links.js';
 import type { FaultKind } from '@atoll/checkers/history/history-line.js';
 import type { HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
@@ -75,9 +75,9 @@ export class FaultInjector {
    */
   async handOver(to: string, how: 'planned' | 'forced'): Promise<void> {
     const region = this.harness.client(to);
-    const { shards } = await retryRead(() => readTopology(region));
+    const { shards } = await retryCall(() => readTopology(region));
     const handOverShard = async (shard: number): Promise<void> => {
-      const { epoch } = await retryRead(() => handOver(region, { shard, to, force: how === 'forced' }));
+      const { epoch } = await retryCall(() => handOver(region, { shard, to, force: how === 'forced' }));
       this.record('handover', `shard ${shard} to ${to}`, `${how}, epoch ${epoch}`);
     };
     await Promise.all(Array.from({ length: shards }, (_, shard) => handOverShard(shard)));

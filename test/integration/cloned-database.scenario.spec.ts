@@ -7,7 +7,7 @@ import { expect, it, type TestContext } from 'vitest';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { newMutationId, NoResponse, RequestRejected } from '@atoll/client';
 import { createRegionClient, handOverAll, type RegionClient } from '@atoll/client/admin';
-import { retryRead } from '@atoll/client/internal';
+import { retryCall } from '@atoll/client/internal';
 import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
 import { paceOf } from '@atoll/checkers/workload/progress.js';
 import { atollCli } from '../../libs/testing/atoll-cli.js';
@@ -128,7 +128,7 @@ it.concurrent.for([
         );
     // As a leader, the region would create events for the clients of other regions.
     // A planned handover fails until the first heartbeats have arrived, and can lose against a first election.
-    await retryRead(() => handOverAll(harness.client(leader), harness.clients));
+    await retryCall(() => handOverAll(harness.client(leader), harness.clients));
     await writeInOriginal();
     const load = await Load.open(later);
     context.onTestFinished(() => load.stop());

@@ -2,7 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'vitest';
 import type { RegionClient } from '@atoll/client/admin';
 import { checkConsistency } from '@atoll/checkers/consistency/check-consistency.js';
-import { readConflicts } from '@atoll/checkers/workload/evidence.js';
+import { readAllConflicts } from '@atoll/client/internal';
 import { readField, type Load } from '../histories/load.js';
 import { sumOf } from './faults/fault-harness.js';
 import { until } from './until.js';
@@ -40,7 +40,7 @@ export function addNoteClients(load: Load, region: RegionClient, { writes = true
  */
 export async function expectConsistentNotes(load: Load): Promise<void> {
   const { regions } = load;
-  await until(async () => (await readConflicts(regions[0]!)).length > 0);
+  await until(async () => (await readAllConflicts(regions[0]!)).length > 0);
   const { operations, finals } = await load.finish();
   for (const { level, type } of notes) {
     const ofType = (line: { readonly type: string }): boolean => line.type === type;
@@ -48,7 +48,7 @@ export async function expectConsistentNotes(load: Load): Promise<void> {
     expect(new Set(history.finals.map(({ region }) => region)).size).toBe(regions.length);
     expect(checkConsistency(history, { level, regions: regions.length }).examples).toEqual([]);
   }
-  const [first, ...others] = await Promise.all(regions.map(readConflicts));
+  const [first, ...others] = await Promise.all(regions.map(readAllConflicts));
   for (const conflicts of others) expect(conflicts).toEqual(first);
   for (const region of regions) expect(await metricOf(region, 'forks_total'), region.region).toBe(0);
 }

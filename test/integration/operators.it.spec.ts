@@ -10,7 +10,7 @@ import { parse } from 'yaml';
 import type { BatchChange, FieldOperation } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
-import { retryRead } from '@atoll/client/internal';
+import { retryCall } from '@atoll/client/internal';
 import { readText, repositoryRoot } from '../conventions/repository.js';
 import { compiledModule } from '../paths.js';
 import { requiredProgram } from '../required-program.js';
@@ -368,7 +368,9 @@ describe('an undo', () => {
     }));
     while (open.length > 0) {
       const changes = open.splice(0, 500);
-      const { outcomes } = await retryRead(() => client.batch(changes), convergenceMillisMax);
+      const { outcomes } = await retryCall(() => client.batch(changes), {
+        timeoutMillis: convergenceMillisMax,
+      });
       expect(outcomes.filter((outcome) => !outcome.ok && !outcome.error.retryable)).toEqual([]);
       open.push(...changes.filter((_, index) => !outcomes[index]?.ok));
     }
@@ -378,7 +380,7 @@ describe('an undo', () => {
 
   async function valuesIn(region: RegionClient): Promise<Readonly<Record<string, unknown>>> {
     const pages = [0, 500, 1_000].map((at) =>
-      retryRead(() => region.readMany('card', ids.slice(at, at + 500))),
+      retryCall(() => region.readMany('card', ids.slice(at, at + 500))),
     );
     const entities = (await Promise.all(pages)).flatMap((page) => page.entities);
     return Object.fromEntries(entities.map(({ id, value }) => [id, value]));
@@ -406,7 +408,7 @@ describe('an undo', () => {
     context.onTestFinished(() => void killed.child.kill('SIGKILL'));
     await until(async () => {
       const hasEnded = killed.child.exitCode !== null;
-      const { value } = await retryRead(() => clients.us.read({ type: 'card', id: 'card-1000' }));
+      const { value } = await retryCall(() => clients.us.read({ type: 'card', id: 'card-1000' }));
       expect(hasEnded && value === null, killed.printed.err).toBe(false);
       return value !== null;
     });

@@ -139,7 +139,9 @@ export class Scenario {
   thenConflicts(...expected: readonly string[]): this {
     for (const { name, log, state } of this.regions.values())
       for (const one of [state, rebuildFromLog(this.entityType, log)])
-        expect(openConflicts(this.entityType, one).map(conflictText), `conflicts at ${name}`).toEqual(expected);
+        expect(openConflicts(this.entityType, one).map(conflictText), `conflicts at ${name}`).toEqual(
+          expected,
+        );
     return this;
   }
 
@@ -200,7 +202,12 @@ export class Scenario {
       operations: operations.map((operation) => ({ field: 'it', ...operation })),
       hasObserved: observed !== undefined,
     };
-    const decided: AcceptedChanges | RejectedCommand = decideChange(this.entityType, region.state, command, stamp);
+    const decided: AcceptedChanges | RejectedCommand = decideChange(
+      this.entityType,
+      region.state,
+      command,
+      stamp,
+    );
     this.rejection = decided.kind === 'rejected' ? decided : undefined;
     if (decided.kind === 'rejected') return this;
     region.clock = clock;

@@ -2,6 +2,7 @@ import { Option, type Command } from 'commander';
 import type { Conflict, ConflictCount, ConflictSide, EntityRead, EntityRef } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
 import { restoreSide, type RegionClient } from '@atoll/client/admin';
+import { pagesOf } from '@atoll/client/internal';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 import { describeLeft } from '../transfer/difference.js';
@@ -152,12 +153,8 @@ async function readConflicts(
 ): Promise<EntityConflicts> {
   const entity = await region.read(ref);
   const conflicts: Conflict[] = [];
-  let after: string | undefined;
-  do {
-    const page = await region.conflicts({ ...ref, state: stateOf(flags), after });
+  for await (const page of pagesOf((after) => region.conflicts({ ...ref, state: stateOf(flags), after })))
     conflicts.push(...page.conflicts);
-    after = page.next ?? undefined;
-  } while (after !== undefined);
   return { entity, conflicts };
 }
 

@@ -1,7 +1,8 @@
 import type { Command } from 'commander';
 import { NoResponse, RequestRejected } from '@atoll/client';
 import { readDiscarded, readQuarantine, readShards, type RegionClient } from '@atoll/client/admin';
-import type { EntityRef, HistoryEntry, HistoryPage } from '@atoll/api/types.js';
+import type { EntityRef, HistoryEntry } from '@atoll/api/types.js';
+import { pagesOf } from '@atoll/client/internal';
 import { parseDot } from '@atoll/core/clocks/dot.js';
 import { CommandFailed, exitCodes } from '../terminal/exit.js';
 import { addEndpointOptions, connectRegions, type EndpointFlags } from './endpoints.js';
@@ -142,12 +143,9 @@ async function findInHistory(
   entity: EntityRef,
   dot: string,
 ): Promise<HistoryEntry | undefined> {
-  for (let after: string | null = ''; after !== null;) {
-    const query = { limit: historyPage, ...(after === '' ? {} : { after }) };
-    const page: HistoryPage = await region.history(entity, query);
+  for await (const page of pagesOf((after) => region.history(entity, { after, limit: historyPage }))) {
     const found = page.entries.find((entry) => entry.dot === dot);
     if (found !== undefined) return found;
-    after = page.next;
   }
   return undefined;
 }

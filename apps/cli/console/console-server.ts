@@ -10,6 +10,7 @@ import { AtollError } from '@atoll/client';
 import { createRegionClient, type ExpectedDeployment, type RegionClient } from '@atoll/client/admin';
 import { connectHttp, type HttpCall, type HttpConnection } from '@atoll/client/internal';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { messageOf } from '@atoll/core/errors.js';
 import { checkKey } from './check-key.js';
 import { findForeignOrigin } from './check-request.js';
 import type { ConsoleInfo, LinksChange, LinksState, ProcessAddresses, TypesChange } from './console-api.js';
@@ -155,7 +156,7 @@ class ConsoleRequests {
     try {
       await this.route(request, response);
     } catch (error) {
-      const message = error instanceof Error ? error.message : String(error);
+      const message = messageOf(error);
       const { status, code } = error instanceof ConsoleRejection ? error : { status: 500, code: 'internal' };
       if (response.headersSent) response.destroy();
       else respondJson(response, status, { status, code, title: message, detail: message, retryable: false });

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { messageOf } from '@atoll/core/errors.js';
 import type { RunningRegions } from '@atoll/devstack/regions/start-regions.js';
 import type { Output } from '../terminal/output.js';
 import { loadSchema, namesOf, type Schema } from './schema.js';
@@ -90,8 +91,4 @@ async function requireCompatible({ types }: Schema, { path, regions, persist }: 
     `the schema ${path} cannot read events that the regions store:\n  ${details.join('\n  ')}\n` +
       `Undo this change. To begin without the data instead, stop atoll dev${remove} and start it again.`,
   );
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

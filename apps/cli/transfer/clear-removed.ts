@@ -3,7 +3,8 @@ import { pageSizeMax } from '@atoll/api/limits.js';
 import type { EntityTypeDescription, FieldOperation, ListedEntity } from '@atoll/api/types.js';
 import { newMutationId, RequestRejected } from '@atoll/client';
 import { readTopology, type RegionClient } from '@atoll/client/admin';
-import { retryRead } from '@atoll/client/internal';
+import { pagesOf, retryCall } from '@atoll/client/internal';
+import { chunksOf } from '@atoll/core/encoding/collections.js';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import { difference } from './difference.js';
 
@@ -65,7 +66,7 @@ export async function requireRemovedEverywhere(
  */
 export async function clearRemoved(options: ClearOptions): Promise<ClearResult> {
   const { region, typeName, type, fields, applies } = options;
-  const session = await retryRead(() => region.barrier());
+  const session = await retryCall(() => region.barrier());
   const result = {
     found: 0,
     byField: {} as Record<string, number>,
@@ -89,14 +90,11 @@ export async function clearRemoved(options: ClearOptions): Promise<ClearResult> 
       result.rejection ??= `${JSON.stringify(entity.id)}: ${error.message}`;
     }
   };
-  let after: string | undefined;
-  do {
-    const query = { after, limit: pageSizeMax, removed: true };
-    const { entities, next } = await retryRead(() => region.list(typeName, query, { session }));
-    for (let at = 0; at < entities.length; at += concurrentEntitiesMax)
-      await Promise.all(entities.slice(at, at + concurrentEntitiesMax).map(handle));
-    after = next ?? undefined;
-  } while (after !== undefined);
+  const pages = pagesOf((after) =>
+    retryCall(() => region.list(typeName, { after, limit: pageSizeMax, removed: true }, { session })),
+  );
+  for await (const { entities } of pages)
+    for (const group of chunksOf(entities, concurrentEntitiesMax)) await Promise.all(group.map(handle));
   return result;
 }
 
@@ -109,7 +107,7 @@ async function clearEntity(
   let ifMatch = version;
   const send = (operations?: readonly FieldOperation[]) => {
     const options = { mutationId: newMutationId(region.region), ifMatch };
-    return retryRead(() =>
+    return retryCall(() =>
       operations
         ? region.change(entity, { operations, observed: version }, options)
         : region.remove(entity, options),

@@ -1,7 +1,7 @@
 import { pageSizeMax } from '@atoll/api/limits.js';
 import type { EntityTypeDescription, JsonObject, ListedEntity } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
-import { retryRead } from '@atoll/client/internal';
+import { pagesOf, retryCall } from '@atoll/client/internal';
 import { boundedCountersOf } from './difference.js';
 
 /**
@@ -14,16 +14,16 @@ export async function* exportEntities(
   region: RegionClient,
   type: EntityTypeDescription,
 ): AsyncGenerator<readonly ListedEntity[]> {
-  const session = await retryRead(() => region.barrier());
-  let after: string | undefined;
-  do {
-    const page = await retryRead(() => region.list(type.name, { after, limit: pageSizeMax }, { session }));
+  const session = await retryCall(() => region.barrier());
+  const pages = pagesOf((after) =>
+    retryCall(() => region.list(type.name, { after, limit: pageSizeMax }, { session })),
+  );
+  for await (const page of pages) {
     yield page.entities.map((entity) => ({
       ...entity,
       value: entity.value && withoutEscrow(type, entity.value),
     }));
-    after = page.next ?? undefined;
-  } while (after !== undefined);
+  }
 }
 
 function withoutEscrow(type: EntityTypeDescription, value: JsonObject): JsonObject {

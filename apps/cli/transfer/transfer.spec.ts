@@ -7,7 +7,7 @@ import { z } from 'zod';
 import type { FieldOperation, Json, JsonObject } from '@atoll/api/types.js';
 import { newMutationId, NoResponse } from '@atoll/client';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
-import { retryRead } from '@atoll/client/internal';
+import { retryCall } from '@atoll/client/internal';
 import * as schema from '@atoll/schema';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
@@ -135,7 +135,7 @@ const valueOf = async (type: string, id: string, region = deployment.us): Promis
 
 function change(region: RegionClient, type: string, id: string, ...operations: FieldOperation[]) {
   const mutationId = newMutationId(region.region);
-  return retryRead(() => region.change({ type, id }, { operations }, { mutationId }));
+  return retryCall(() => region.change({ type, id }, { operations }, { mutationId }));
 }
 
 const converge = ({ us, eu } = deployment) => awaitConvergence([us, eu], apiServerStartMillisMax);

@@ -9,6 +9,7 @@ import type {
 } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
 import type { LeftField } from '@atoll/client/internal';
+import { pagesOf } from '@atoll/client/internal';
 import { undoNote } from '@atoll/core/entity/period-changes.js';
 import { boundedCountersOf, difference, type WantedValue } from './difference.js';
 import type { Outcome, Target, ValueWriter } from './value-writer.js';
@@ -42,9 +43,9 @@ export interface UndoneEntity {
  * @throws as `ValueWriter.write`
  */
 export async function* undoChanges(options: UndoOptions): AsyncGenerator<readonly UndoneEntity[], void> {
-  let after: string | undefined;
-  do {
-    const { entities, next } = await listChanged(options, { after, limit: batchChangesMax });
+  for await (const { entities } of pagesOf((after) =>
+    listChanged(options, { after, limit: batchChangesMax }),
+  )) {
     const open = entities.filter((entity) => reasonToSkip(entity) === undefined);
     const outcomes = options.applies
       ? await options.writer.write(open.map((entity) => targetOf(entity, options)))
@@ -57,8 +58,7 @@ export async function* undoChanges(options: UndoOptions): AsyncGenerator<readonl
         options.type,
       ),
     );
-    after = next ?? undefined;
-  } while (after !== undefined);
+  }
 }
 
 function listChanged(

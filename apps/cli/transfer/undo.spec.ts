@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest
 import type { FieldOperation, JsonObject } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
-import { retryRead } from '@atoll/client/internal';
+import { retryCall } from '@atoll/client/internal';
 import { OperatingError } from '@atoll/core/errors.js';
 import * as schema from '@atoll/schema';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
@@ -98,12 +98,12 @@ function write(
   mutationId = newMutationId(by.region),
 ) {
   const [type = '', id = ''] = path.split('/');
-  return retryRead(
+  return retryCall(
     () =>
       change === 'delete'
         ? by.remove({ type, id }, { mutationId })
         : by.change({ type, id }, { operations: change }, { mutationId }),
-    waitMillis,
+    { timeoutMillis: waitMillis },
   );
 }
 

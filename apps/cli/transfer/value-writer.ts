@@ -9,7 +9,8 @@ import type {
 } from '@atoll/api/types.js';
 import { newMutationId, RequestRejected } from '@atoll/client';
 import type { CallOptions, RegionClient } from '@atoll/client/admin';
-import { backoffMillis, isAboutBody, retryRead, type LeftField } from '@atoll/client/internal';
+import { backoffMillis, isAboutBody, retryCall, type LeftField } from '@atoll/client/internal';
+import { chunksOf } from '@atoll/core/encoding/collections.js';
 import { describeLeft, difference, hasSplice, type Difference } from './difference.js';
 
 /** An entity and the value that it should get. */
@@ -89,7 +90,7 @@ export class ValueWriter {
    */
   async write(targets: readonly Target[]): Promise<readonly Outcome[]> {
     const jobs = targets.map(newJob);
-    for (const batch of slices(jobs, batchChangesMax)) {
+    for (const batch of chunksOf(jobs, batchChangesMax)) {
       for (let open = batch; open.length > 0; open = open.filter(({ outcome }) => outcome === undefined)) {
         const futileReads = Math.max(...open.map((job) => job.futileReads));
         if (futileReads > 0) await sleep(backoffMillis(futileReads));
@@ -125,7 +126,7 @@ export class ValueWriter {
     const ids = jobs.map(({ target }) => target.id);
     const { entities } = await this.read((options) => region.readMany(type.name, ids, options));
     const reads = jobs.map((job, index) => ({ job, present: entities[index] as ListedEntity }));
-    for (const some of slices(reads, concurrentObjectionsMax))
+    for (const some of chunksOf(reads, concurrentObjectionsMax))
       await Promise.all(some.map(({ job, present }) => this.planChanges(job, present)));
   }
 
@@ -199,7 +200,7 @@ export class ValueWriter {
       if (!(error instanceof BatchTooLarge) && !isAboutBody(error) && !isQuarantined) throw error;
       const job = jobs[0] as Job;
       if (jobs.length > 1)
-        for (const half of slices(jobs, Math.ceil(jobs.length / 2))) await this.inHalves(half, work);
+        for (const half of chunksOf(jobs, Math.ceil(jobs.length / 2))) await this.inHalves(half, work);
       else if (error instanceof RequestRejected) reject(job, reasonOf(error.problem, job));
       else reject(job, `a value has more than ${batchBodyBytesMax} bytes`);
     }
@@ -212,7 +213,7 @@ export class ValueWriter {
         throw error;
       });
     try {
-      return await retryRead(attempt, this.options.maxWaitMillis);
+      return await retryCall(attempt, { timeoutMillis: this.options.maxWaitMillis });
     } finally {
       this.waitingFor = undefined;
     }
@@ -265,10 +266,4 @@ function reasonOf({ detail, errors: [error] }: Problem, { changes: [change] }: J
   const field = change?.operations?.[Number(index)]?.field;
   if (error === undefined || field === undefined) return detail;
   return describeLeft({ field, reason: error.detail.replace(`Field '${field}': `, '') });
-}
-
-function slices<Item>(items: readonly Item[], size: number): Item[][] {
-  return Array.from({ length: Math.ceil(items.length / size) }, (_, at) =>
-    items.slice(at * size, (at + 1) * size),
-  );
 }

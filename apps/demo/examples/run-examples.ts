@@ -1,5 +1,6 @@
+import { sendWrite, type WriteEnd } from '@atoll/checkers/workload/send-write.js';
 import { newMutationId } from '@atoll/client';
-import { retryRead, retryWrite, type RetryOutcome } from '@atoll/client/internal';
+import { retryCall } from '@atoll/client/internal';
 import type { EntityRef, Json, JsonObject, WriteResult } from '@atoll/api/types.js';
 import { CommandFailed, exitCodes } from '@atoll/cli/terminal/exit.js';
 import type { Table } from '@atoll/cli/terminal/table.js';
@@ -94,7 +95,7 @@ type ByRegion = Readonly<Record<string, JsonObject | null>>;
 
 async function readEverywhere(context: ExamplesContext, entity: EntityRef): Promise<ByRegion> {
   const reads = context.regions.map(async (region) => {
-    const { value } = await retryRead(() => clientOf(context.workload, region).read(entity));
+    const { value } = await retryCall(() => clientOf(context.workload, region).read(entity));
     return [region, value] as const;
   });
   return Object.fromEntries(await Promise.all(reads));
@@ -116,7 +117,7 @@ function tableOf({ regions }: ExamplesContext, example: Example, observed: Obser
 }
 
 /** The result of a write that must succeed. */
-function expectSuccess(end: RetryOutcome): WriteResult {
+function expectSuccess(end: WriteEnd): WriteResult {
   if (end.kind === 'ok') return end.write;
   throw new CommandFailed(exitCodes.failedCheck, `an example could not be written: ${end.error.message}`);
 }
@@ -130,7 +131,7 @@ function strongOperations(
       return (await client.readFields(region, entity, wholeValue)).answer;
     },
     readStrong: (region, entity) =>
-      retryRead(() => clientOf(workload, region).read(entity, { consistency: 'strong' })),
+      retryCall(() => clientOf(workload, region).read(entity, { consistency: 'strong' })),
     async compareAndSet(region, { type, id, value, version }, field, newValue) {
       const expected = value?.[field] ?? null;
       const swap = { entity: { type, id }, field, expected, value: newValue, version };
@@ -166,23 +167,23 @@ function createExampleClient({ workload, runId, regions }: ExamplesContext): Exa
       const mutationId = newMutationId(near);
       const process = workload.nextProcess();
       const invoked = workload.recorder.nanoseconds();
-      const ends: RetryOutcome[] = [];
+      const ends: WriteEnd[] = [];
       for (const region of [near, far]) {
         ends.push(
-          await retryWrite(
+          await sendWrite(
             [clientOf(workload, region)],
             (client) => client.change(entity, { operations: [operation] }, { mutationId }),
             { timeoutMillis: workload.patienceMillis },
           ),
         );
       }
-      const end = ends.find(({ kind }) => kind === 'ok') ?? (ends[0] as RetryOutcome);
+      const end = ends.find(({ kind }) => kind === 'ok') ?? (ends[0] as WriteEnd);
       const parts = [partOf(entity, operation)];
       recordWrite(workload, { process, sessionName: null, region: near, parts, mutationId, invoked, end });
       expectSuccess(end);
     },
     async conflicts(region, { type, id }, state) {
-      const page = await retryRead(() => clientOf(workload, region).conflicts({ type, id, state }));
+      const page = await retryCall(() => clientOf(workload, region).conflicts({ type, id, state }));
       return page.conflicts;
     },
     async resolve(region, { type, entityId, version }, operation) {

@@ -2,7 +2,7 @@ import assert from 'node:assert';
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { RegionClient } from '@atoll/client/admin';
-import { shownEverywhere } from '@atoll/client/internal';
+import { readAllConflicts, shownEverywhere } from '@atoll/client/internal';
 import type { Conflict, ListedEntity } from '@atoll/api/types.js';
 import { concurrencyOf, type Concurrency } from '@atoll/checkers/history/concurrency.js';
 import { checkConflicts } from '@atoll/checkers/history/check-conflicts.js';
@@ -14,7 +14,6 @@ import {
   historyEvents,
   loggedEvents,
   readAll,
-  readConflicts,
   readHistories,
   touchedBy,
   type LoggedHistory,
@@ -41,7 +40,7 @@ export async function readEvidence(
       region: client.region,
       entities: await readAll(client, touched),
       histories: await readHistories(client, touched),
-      conflicts: await readConflicts(client),
+      conflicts: await readAllConflicts(client),
     })),
   );
 }

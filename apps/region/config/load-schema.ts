@@ -1,4 +1,5 @@
 import { resolve } from 'node:path';
+import { messageOf } from '@atoll/core/errors.js';
 import { SchemaError, type Atoll } from '@atoll/schema';
 import { checkCustomPolicies, isAtoll } from '@atoll/schema/internal';
 import { importSchema } from './import-schema.js';
@@ -28,7 +29,7 @@ async function load(path: string): Promise<{ readonly default?: unknown }> {
   try {
     return await importSchema(resolve(path));
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = messageOf(error);
     throw new SettingsError(`ATOLL_CONFIG: cannot load ${path}: ${reason}`);
   }
 }

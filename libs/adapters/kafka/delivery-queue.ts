@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { IncomingRecord } from '@atoll/engine/ports/transport.js';
 
 export interface DeliveryOptions {
@@ -30,8 +31,7 @@ export class DeliveryQueue {
   /** Incremented by `clear`, so that a failed batch from before is not delivered again. */
   private generation = 0;
 
-  constructor(private readonly options: DeliveryOptions) {
-  }
+  constructor(private readonly options: DeliveryOptions) {}
 
   /** Size of all records that wait or are being delivered. */
   get bytes(): number {
@@ -97,7 +97,7 @@ export class DeliveryQueue {
         return await this.options.deliver(batch);
       } catch (error) {
         this.options.onFailure(error);
-        await new Promise((resolve) => setTimeout(resolve, this.options.redeliverMillis));
+        await sleep(this.options.redeliverMillis);
       }
     }
   }

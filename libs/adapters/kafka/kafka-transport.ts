@@ -125,7 +125,11 @@ export class KafkaTransport implements Transport {
   }
 
   /** The last `count` records of each partition, oldest first. */
-  private async lastRecordsOf(region: string, topic: string, count: number): Promise<readonly IncomingRecord[]> {
+  private async lastRecordsOf(
+    region: string,
+    topic: string,
+    count: number,
+  ): Promise<readonly IncomingRecord[]> {
     try {
       const ranges = await withTimeout(
         limits.requestMillisMax,

@@ -29,8 +29,7 @@ export class ProducerConnection {
   private isBusy = false;
   private attempt = 0;
 
-  constructor(private readonly options: ProducerConnectionOptions) {
-  }
+  constructor(private readonly options: ProducerConnectionOptions) {}
 
   /** @throws TransportUnavailable if a request fails, or takes longer than `publishMillisMax` */
   async publish(records: readonly OutgoingRecord[]): Promise<void> {

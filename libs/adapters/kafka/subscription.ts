@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { ReadPosition, type StartRule } from '@atoll/core/events/read-position.js';
 import type { IncomingRecord, Subscriber, Subscription } from '@atoll/engine/ports/transport.js';
 import type { ClusterWatch } from './checks/cluster-watch.js';
@@ -147,7 +147,7 @@ export class KafkaSubscription implements Subscription {
       }
       this.hasReader = false;
       await this.closeReader(open);
-      if (this.reading === false && !this.stopRequested) await pause(limits.reopenMillis);
+      if (this.reading === false && !this.stopRequested) await sleep(limits.reopenMillis);
     }
   }
 
@@ -252,8 +252,4 @@ export class KafkaSubscription implements Subscription {
 
 function partitionKey(topic: string, partition: number): string {
   return `${topic}/${partition}`;
-}
-
-function pause(millis: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, millis));
 }

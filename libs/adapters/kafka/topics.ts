@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { kafkaPrefixOf, topicOf } from '@atoll/engine/ports/transport.js';
 import type { Cluster } from './cluster.js';
 import type { KafkaDriver, TopicShape } from './driver.js';
@@ -87,7 +88,7 @@ export async function ensureTopics(
       return;
     } catch (error) {
       if (attempt === readyAttemptsMax || error instanceof PartitionMismatch) throw error;
-      await new Promise((resolve) => setTimeout(resolve, readyRetryMillis));
+      await sleep(readyRetryMillis);
     }
   }
 }

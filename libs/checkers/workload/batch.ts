@@ -1,13 +1,13 @@
-import { setTimeout as sleep } from 'node:timers/promises';
-import { newMutationId, RequestRejected } from '@atoll/client';
+import { AtollError, newMutationId, RequestRejected } from '@atoll/client';
 import type { RegionClient } from '@atoll/client/admin';
-import { backoffMillis, classifyFailure, type RetryOutcome } from '@atoll/client/internal';
-import type { BatchChange, WriteResult } from '@atoll/api/types.js';
+import { retryCall } from '@atoll/client/internal';
+import type { BatchChange, BatchOutcome } from '@atoll/api/types.js';
+import { afterFailure, afterSuccess, type WriteEnd } from './send-write.js';
 import { clientOf, recordWrite, partOf, type ChangeRequest, type Workload } from './workload.js';
 
 /** Result of a batch: the outcome of each change, and a session token that covers them. */
 export interface SentBatch {
-  readonly ends: readonly RetryOutcome[];
+  readonly ends: readonly WriteEnd[];
   readonly session: string | undefined;
 }
 
@@ -38,7 +38,7 @@ export async function changeInBatch(
   const { ends } = sent;
   for (const [index, { entity, operations, process }] of wanted.entries()) {
     const { mutationId = '' } = changes[index] ?? {};
-    const end = ends[index] as RetryOutcome;
+    const end = ends[index] as WriteEnd;
     const parts = operations.map((operation) => partOf(entity, operation));
     recordWrite(workload, { process, sessionName: null, region, parts, mutationId, invoked, end });
   }
@@ -51,56 +51,32 @@ async function sendUntilKnown(
   patienceMillis: number,
   session: string | undefined,
 ): Promise<SentBatch> {
-  const deadline = performance.now() + patienceMillis;
-  const ends = new Array<RetryOutcome | undefined>(changes.length).fill(undefined);
-  const mayHaveExecuted = new Array<boolean>(changes.length).fill(false);
+  const ends = new Map<BatchChange, WriteEnd>();
+  let open = changes;
   let token = session;
-  for (let tries = 1; ; tries += 1) {
-    const open = changes.map((_, index) => index).filter((index) => ends[index] === undefined);
-    const isLast = performance.now() > deadline;
-    const pending = open.map((index) => changes[index] as BatchChange);
-    const { outcomes, issued } = await sendOnce(client, pending, token);
-    token = issued ?? token;
-    for (const [at, index] of open.entries()) {
-      const outcome = outcomes[at] as SentOnce;
-      if (outcome.kind === 'ok') {
-        ends[index] = { kind: 'ok', write: outcome.write, tries };
+  const attempt = async (): Promise<void> => {
+    const response = await client.batch(open, { session: token }).catch((error: unknown) => {
+      for (const change of open) ends.set(change, afterFailure(ends.get(change), error));
+      throw error;
+    });
+    token = response.session ?? token;
+    const transient = new Map<BatchChange, RequestRejected>();
+    for (const [at, change] of open.entries()) {
+      const outcome = response.outcomes[at] as BatchOutcome;
+      if (outcome.ok) {
+        ends.set(change, afterSuccess(ends.get(change), outcome.write));
         continue;
       }
-      const { error, retryable } = outcome;
-      mayHaveExecuted[index] ||= outcome.mayHaveExecuted;
-      if (!retryable || isLast)
-        ends[index] = { kind: mayHaveExecuted[index] ? 'unknown' : 'fail', error, tries };
+      const error = new RequestRejected(outcome.error);
+      ends.set(change, afterFailure(ends.get(change), error));
+      if (error.retryable) transient.set(change, error);
     }
-    if (ends.every((end) => end !== undefined)) return { ends, session: token };
-    await sleep(backoffMillis(tries));
-  }
-}
-
-type SentOnce =
-  | { readonly kind: 'ok'; readonly write: WriteResult }
-  | {
-      readonly kind: 'failed';
-      readonly error: Error;
-      readonly retryable: boolean;
-      readonly mayHaveExecuted: boolean;
-    };
-
-async function sendOnce(
-  client: RegionClient,
-  changes: readonly BatchChange[],
-  session: string | undefined,
-): Promise<{ readonly outcomes: readonly SentOnce[]; readonly issued: string | null }> {
-  try {
-    const answer = await client.batch(changes, session === undefined ? {} : { session });
-    const outcomes = answer.outcomes.map((outcome): SentOnce =>
-      outcome.ok
-        ? { kind: 'ok', write: outcome.write }
-        : { kind: 'failed', ...classifyFailure(new RequestRejected(outcome.error)) },
-    );
-    return { outcomes, issued: answer.session };
-  } catch (error) {
-    const failure = classifyFailure(error);
-    return { outcomes: changes.map((): SentOnce => ({ kind: 'failed', ...failure })), issued: null };
-  }
+    open = [...transient.keys()];
+    const [error] = transient.values();
+    if (error !== undefined) throw error;
+  };
+  await retryCall(attempt, { timeoutMillis: patienceMillis }).catch((error: unknown) => {
+    if (!(error instanceof AtollError)) throw error;
+  });
+  return { ends: changes.map((change) => ends.get(change) as WriteEnd), session: token };
 }

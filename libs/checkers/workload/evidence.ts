@@ -1,16 +1,7 @@
 import type { RegionClient } from '@atoll/client/admin';
-import { retryRead, shownEverywhere } from '@atoll/client/internal';
-import type {
-  Conflict,
-  ConflictPage,
-  ConflictQuery,
-  EntityRef,
-  HistoryEntry,
-  HistoryPage,
-  Json,
-  JsonObject,
-  ListedEntity,
-} from '@atoll/api/types.js';
+import { pagesOf, retryCall, shownEverywhere } from '@atoll/client/internal';
+import type { EntityRef, HistoryEntry, Json, JsonObject, ListedEntity } from '@atoll/api/types.js';
+import { chunksOf } from '@atoll/core/encoding/collections.js';
 import { isWrite, partsOf, type OperationLine } from '../history/history-line.js';
 import type { HistoryRecorder } from '../history/history-recorder.js';
 import type { HistoryEvent } from '../history/history-event.js';
@@ -43,7 +34,7 @@ export async function readAll(client: RegionClient, touched: Touched): Promise<r
     chunksOf([...ids], idsPerRead).map((part) => ({ type, part })),
   );
   const pages = await mapConcurrently(chunks, 2, ({ type, part }) =>
-    retryRead(() => client.readMany(type, part)),
+    retryCall(() => client.readMany(type, part)),
   );
   return pages.flatMap(({ entities }) => entities);
 }
@@ -80,28 +71,10 @@ export async function readHistories(
   const entities = [...touched].flatMap(([type, ids]) => [...ids].map((id) => ({ type, id })));
   return mapConcurrently(entities, readsAtOnce, async (entity) => {
     const entries: HistoryEntry[] = [];
-    for (let after: string | null = ''; after !== null;) {
-      const query = { limit: historyPage, ...(after === '' ? {} : { after }) };
-      const page: HistoryPage = await retryRead(() => client.history(entity, query));
-      entries.push(...page.entries);
-      after = page.next;
-    }
+    const pages = pagesOf((after) => retryCall(() => client.history(entity, { after, limit: historyPage })));
+    for await (const page of pages) entries.push(...page.entries);
     return { entity, entries };
   });
-}
-
-/** The open and past conflicts that a region lists. */
-export async function readConflicts(client: RegionClient): Promise<readonly Conflict[]> {
-  const conflicts: Conflict[] = [];
-  for (const state of ['open', 'past'] as const) {
-    for (let after: string | null = ''; after !== null;) {
-      const query: ConflictQuery = { state, limit: historyPage, ...(after === '' ? {} : { after }) };
-      const page: ConflictPage = await retryRead(() => client.conflicts(query));
-      conflicts.push(...page.conflicts);
-      after = page.next;
-    }
-  }
-  return conflicts;
 }
 
 export function loggedEvents(region: string, histories: readonly LoggedHistory[]): readonly LoggedEvent[] {
@@ -170,12 +143,6 @@ function valueAt(value: JsonObject | null, field: string): Json {
     at = Object.hasOwn(at, key) ? ((at as JsonObject)[key] ?? null) : null;
   }
   return at;
-}
-
-function chunksOf<T>(items: readonly T[], size: number): readonly (readonly T[])[] {
-  return Array.from({ length: Math.ceil(items.length / size) }, (_, index) =>
-    items.slice(index * size, (index + 1) * size),
-  );
 }
 
 /** Maps items with at most `width` calls in progress. Results are in the order of the items. */

@@ -1,3 +1,5 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+
 /** Progress of a task. */
 export interface Progress {
   readonly total: number;
@@ -44,7 +46,7 @@ export function paceOf(perSecond: number | (() => number)): Pace {
       freeAt = Math.max(freeAt, now - burstMillis);
       const wait = freeAt - now;
       freeAt += (count * 1000) / (typeof perSecond === 'number' ? perSecond : perSecond());
-      if (wait > 0) await new Promise((resolve) => setTimeout(resolve, wait));
+      if (wait > 0) await sleep(wait);
     },
   };
 }

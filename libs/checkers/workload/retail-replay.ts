@@ -1,6 +1,5 @@
 import type { Json, JsonObject } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
-import { retryWrite, type RetryOutcome } from '@atoll/client/internal';
 import { changeInBatch, type BatchedChange } from './batch.js';
 import type { Pace, Progress } from './progress.js';
 import type { RetailLine } from './retail-file.js';
@@ -11,6 +10,7 @@ import {
   type RetailCommand,
   type RetailPlan,
 } from './retail-plan.js';
+import { sendWrite, type WriteEnd } from './send-write.js';
 import { startClient, type SequentialClient } from './sequential-client.js';
 import { clientOf, recordWrite, partOf, type Workload } from './workload.js';
 
@@ -182,8 +182,8 @@ async function race(
   const [near, far] = regions;
   const mutationId = newMutationId(near);
   const invoked = workload.recorder.nanoseconds();
-  const attempt = (region: string): Promise<RetryOutcome> =>
-    retryWrite(
+  const attempt = (region: string): Promise<WriteEnd> =>
+    sendWrite(
       [clientOf(workload, region)],
       (client) => client.change(entity, { operations: [operation] }, { mutationId }),
       { timeoutMillis: workload.patienceMillis },

@@ -1,8 +1,9 @@
 import { newMutationId, NoResponse, RequestRejected } from '@atoll/client';
 import type { RegionClient } from '@atoll/client/admin';
-import { retryRead, retryWrite, type RetryOutcome } from '@atoll/client/internal';
+import { retryCall } from '@atoll/client/internal';
 import type { EntityRead, EntityRef, Json, WriteResult } from '@atoll/api/types.js';
 import type { OperationLine, Part } from '../history/history-line.js';
+import { sendWrite, type WriteEnd } from './send-write.js';
 import {
   clientOf,
   epochOf,
@@ -24,7 +25,7 @@ export interface ClientOptions {
   readonly maxWaitMillis?: number;
   /** How long a write is retried. Default: that of the workload. */
   readonly patienceMillis?: number;
-  /** Failed attempts of a write in one region before the next region gets it. Default: that of `retryWrite`. */
+  /** Failed attempts of a write in one region before the next region gets it. Default 3. */
   readonly triesPerRegion?: number;
 }
 
@@ -77,7 +78,7 @@ export interface SequentialClient {
 
 interface RecordedWrite {
   readonly line: OperationLine;
-  readonly end: RetryOutcome;
+  readonly end: WriteEnd;
   readonly mutationId: string;
 }
 
@@ -166,10 +167,9 @@ class RecordingClient implements SequentialClient {
   async read(region: string, entity: EntityRef, field: string, take: (value: Json) => Json): Promise<Json> {
     const invoked = this.workload.recorder.nanoseconds();
     const client = clientOf(this.workload, region);
-    const answer = await retryRead(
-      () => client.read(entity, this.readOptions()),
-      this.workload.patienceMillis,
-    );
+    const answer = await retryCall(() => client.read(entity, this.readOptions()), {
+      timeoutMillis: this.workload.patienceMillis,
+    });
     const { line } = this.recordRead({ region, entity, wanted: [{ field, take }], invoked }, answer);
     return line.output;
   }
@@ -287,10 +287,7 @@ class RecordingClient implements SequentialClient {
     const invoked = workload.recorder.nanoseconds();
     const clients = [region, ...others].map((name) => clientOf(workload, name));
     const { patienceMillis = workload.patienceMillis, triesPerRegion } = options;
-    const end = await retryWrite(clients, send, {
-      timeoutMillis: patienceMillis,
-      ...(triesPerRegion === undefined ? {} : { triesPerRegion }),
-    });
+    const end = await sendWrite(clients, send, { timeoutMillis: patienceMillis, triesPerRegion });
     if (end.kind === 'ok') this.absorb(end.write.session);
     const line = recordWrite(workload, {
       process: this.processNumber,

@@ -1,9 +1,9 @@
 import { NoResponse } from '@atoll/client';
 import type { RegionClient } from '@atoll/client/admin';
-import type { RetryOutcome } from '@atoll/client/internal';
 import type { EntityRef, FieldOperation, Json } from '@atoll/api/types.js';
 import { entryField, type OperationLine, type Outcome, type Part } from '../history/history-line.js';
 import type { HistoryRecorder } from '../history/history-recorder.js';
+import type { WriteEnd } from './send-write.js';
 
 /** Shared by all clients of a run. */
 export interface Workload {
@@ -55,7 +55,7 @@ export interface WriteRecord {
   readonly parts: readonly Part[];
   readonly mutationId: string;
   readonly invoked: string;
-  readonly end: RetryOutcome;
+  readonly end: WriteEnd;
 }
 
 /** Records one line per command, however often it was sent. */
@@ -93,12 +93,12 @@ export function recordWrite(workload: Workload, ended: WriteRecord): OperationLi
 const deniedCodes: ReadonlySet<string> = new Set(['precondition_failed', 'insufficient_escrow']);
 
 /** True if the condition of the operation did not hold. */
-export function wasDenied(end: RetryOutcome): boolean {
+export function wasDenied(end: WriteEnd): boolean {
   return end.kind === 'fail' && deniedCodes.has(errorCode(end.error));
 }
 
 /** Conditional operations return whether they took effect. If the condition did not hold, the outcome is `fail` and the output `false`. */
-function outputOf(kind: Part['kind'], end: RetryOutcome): Json {
+function outputOf(kind: Part['kind'], end: WriteEnd): Json {
   if (kind !== 'cas' && kind !== 'spend') return null;
   if (end.kind === 'ok') return true;
   return wasDenied(end) ? false : null;

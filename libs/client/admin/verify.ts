@@ -5,6 +5,7 @@ import type {
 } from '@atoll/api/admin-responses.js';
 import { repairEventsMax } from '@atoll/api/limits.js';
 import { NoResponse, RequestRejected } from '../errors.js';
+import { pagesOf } from '../pages.js';
 import type { AdminClient } from './operations.js';
 
 /** An entity that is wrong in one region. `events`: those that are missing or damaged there. */
@@ -42,9 +43,7 @@ export async function verify(
   const findings = new Map<string, VerificationFinding>();
   const skipped = new Set<string>();
   let entities = 0;
-  let after: string | undefined;
-  do {
-    const step = await takeStep(region, { ...request, after });
+  for await (const step of pagesOf((after) => takeStep(region, { ...request, after }))) {
     for (const { event, ...finding } of step.findings) {
       const key = `${finding.region} ${finding.type}/${finding.id ?? event}`;
       const events = [...(findings.get(key)?.events ?? []), ...(event === null ? [] : [event])];
@@ -53,8 +52,7 @@ export async function verify(
     for (const reason of step.skipped) if (skipped.size < skippedMax) skipped.add(reason);
     entities += step.entities;
     onProgress?.(entities);
-    after = step.next ?? undefined;
-  } while (after !== undefined);
+  }
   const outcome = findings.size > 0 ? 'different' : skipped.size > 0 ? 'incomplete' : 'equal';
   return { outcome, entities, findings: [...findings.values()], skipped: [...skipped] };
 }

@@ -1,5 +1,6 @@
 /** How a request that takes or reserves units learns what its earlier attempts did: from their writes, and the notes of these. */
 import type { WriteStatus } from '@atoll/api/types.js';
+import { messageOf } from '@atoll/core/errors.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
 import { AtollError } from '../errors.js';
 import type { Failover } from '../failover.js';
@@ -85,8 +86,4 @@ export function failureIn(note: string | null): AtollError {
   const [, code = 'earlier_attempt_failed', message = 'an earlier attempt failed'] =
     /^([a-z_]+): (.*)$/s.exec(note?.slice(notePrefix.length) ?? '') ?? [];
   return new AtollError(code as AtollError['code'], message, { retryable: false });
-}
-
-export function messageOf(failure: unknown): string {
-  return failure instanceof Error ? failure.message : String(failure);
 }

@@ -1,4 +1,5 @@
 import type { Failover } from '../failover.js';
+import { pagesOf } from '../pages.js';
 
 /** An entity as a list shows it, in place of its changes. */
 export interface ListedChange {
@@ -23,13 +24,14 @@ export async function* relist(
 ): AsyncGenerator<ListedChange, string> {
   const session = await failover.call((region, signal) => region.barrier({ signal }));
   let last: ListedChange | undefined;
-  let after: string | undefined;
-  do {
-    const page = await failover.call(async (region, signal) =>
+  const pages = pagesOf((after) =>
+    failover.call((region, signal) =>
       id === undefined
         ? region.list(type, { after, deleted: true }, { session, signal })
         : region.readMany(type, [id], { session, signal }),
-    );
+    ),
+  );
+  for await (const page of pages) {
     for (const { id, value, version, erasureVersion } of page.entities) {
       if (last) yield last;
       last = { id, value, version, changedFields: Object.keys(value ?? {}), position: expired };
@@ -38,8 +40,7 @@ export async function* relist(
       if (value === null) last = { ...last, erased: true };
       else yield { ...last, changedFields: [], erased: true };
     }
-    after = page.next ?? undefined;
-  } while (after !== undefined);
+  }
   if (last) yield { ...last, position: session };
   return session;
 }

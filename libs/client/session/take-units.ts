@@ -1,15 +1,8 @@
 import type { WriteResult } from '@atoll/api/types.js';
+import { messageOf } from '@atoll/core/errors.js';
 import { AtollError } from '../errors.js';
 import { digestOf } from '../mutation-id.js';
-import {
-  checkKeyAge,
-  checkPurpose,
-  failureIn,
-  findWrite,
-  messageOf,
-  noteOf,
-  otherUnits,
-} from './earlier-attempt.js';
+import { checkKeyAge, checkPurpose, failureIn, findWrite, noteOf, otherUnits } from './earlier-attempt.js';
 import type { SessionContext } from './session-context.js';
 
 /** Units of a bounded counter, for example of a stock item. */

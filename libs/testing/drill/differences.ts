@@ -1,8 +1,7 @@
 import { hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Conflict } from '@atoll/api/types.js';
 import { verify, type RegionClient } from '@atoll/client/admin';
-import { shownEverywhere } from '@atoll/client/internal';
+import { pagesOf, readAllConflicts, shownEverywhere } from '@atoll/client/internal';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 
@@ -45,14 +44,14 @@ async function contentsOf(region: RegionClient): Promise<Contents> {
   const add = (name: string, content: Json): void =>
     void contents.set(name, hash('sha256', canonicalText(content), 'base64'));
   for (const { name: type } of await region.types())
-    for await (const { entities } of pagesOf((page) => region.list(type, page)))
+    for await (const { entities } of pagesOf((after) => region.list(type, { after, limit: perPage })))
       for (const { id, version, value } of entities) {
         const fields = Object.entries(value ?? {}).map(
           ([field, one]) => [field, shownEverywhere(one)] as const,
         );
         add(`${type} ${id}`, [version, Object.fromEntries(fields)]);
       }
-  for await (const { type, entityId, field, path, sides, metBy } of conflictsOf(region)) {
+  for (const { type, entityId, field, path, sides, metBy } of await readAllConflicts(region)) {
     const name = `conflict at ${[field, ...path].join('/')} of ${type} ${entityId}`;
     add(
       metBy === null ? name : `${name}, met by ${metBy}`,
@@ -60,25 +59,6 @@ async function contentsOf(region: RegionClient): Promise<Contents> {
     );
   }
   return contents;
-}
-
-/** The open and past conflicts that a region lists. */
-export async function* conflictsOf(region: RegionClient): AsyncGenerator<Conflict> {
-  for (const state of ['open', 'past'] as const)
-    for await (const { conflicts } of pagesOf((page) => region.conflicts({ ...page, state })))
-      yield* conflicts;
-}
-
-/** Requests one page of a list after another. */
-async function* pagesOf<Page extends { readonly next: string | null }>(
-  request: (page: { readonly limit: number; readonly after?: string }) => Promise<Page>,
-): AsyncGenerator<Page> {
-  let page = await request({ limit: perPage });
-  yield page;
-  while (page.next !== null) {
-    page = await request({ limit: perPage, after: page.next });
-    yield page;
-  }
 }
 
 /** The forks that the running processes have counted: streams with two different events under one number. */

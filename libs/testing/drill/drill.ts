@@ -3,10 +3,12 @@ import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connectAtoll } from '@atoll/client';
 import { createRegionClient, findProblems, NotConverged, type RegionClient } from '@atoll/client/admin';
+import { readAllConflicts } from '@atoll/client/internal';
+import { messageOf } from '@atoll/core/errors.js';
 import { awaitHealth } from '../await-health.js';
 import type { ConnectedAtoll } from '../connected-atoll.js';
 import { startAtoll, type StartOptions, type TestAtoll } from '../start-atoll.js';
-import { conflictsOf, countForks, findDifferences } from './differences.js';
+import { countForks, findDifferences } from './differences.js';
 import { monitorHealth, type HealthMonitor } from './health-monitor.js';
 import { findNonLinearizable } from './linearizability.js';
 import { Load, type Operation } from './load.js';
@@ -408,12 +410,8 @@ async function settle<S>(
 /** The conflicts with a side that was written since then. A conflict that several writes have met counts once. */
 async function countConflicts(region: RegionClient, sinceMillis: number): Promise<number> {
   const found = new Set<string>();
-  for await (const { field, path, sides } of conflictsOf(region))
+  for (const { field, path, sides } of await readAllConflicts(region))
     if (sides.some(({ time }) => time.wallMillis >= sinceMillis))
       found.add(JSON.stringify([field, path, sides.map(({ dot }) => dot)]));
   return found.size;
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AtollClient, Read, Written } from '@atoll/client';
+import { messageOf } from '@atoll/core/errors.js';
 import { AcknowledgedVersions } from './acknowledged-versions.js';
 import type { Observation } from './linearizability.js';
 
@@ -115,7 +116,7 @@ export class Load<S> {
         });
       this.samples.push({ ...sample, ...(isStale && { isStale }) });
     } catch (error) {
-      this.samples.push({ ...end(), error: error instanceof Error ? error.message : String(error) });
+      this.samples.push({ ...end(), error: messageOf(error) });
     }
   }
 }

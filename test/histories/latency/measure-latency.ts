@@ -1,6 +1,6 @@
 import { newMutationId } from '@atoll/client';
 import { handOver, type CallOptions, type RegionClient, type WriteOptions } from '@atoll/client/admin';
-import { retryRead } from '@atoll/client/internal';
+import { retryCall } from '@atoll/client/internal';
 import { delayBetween, type DelayMatrix } from '@atoll/devstack/delay-matrix.js';
 import { percentilesOf, type Percentiles } from '../../bench/statistics.js';
 import type { FaultHarness } from '../../integration/faults/fault-harness.js';
@@ -139,10 +139,10 @@ async function prepare(
 ): Promise<Target> {
   const { region } = client;
   const entity = { type, id: `${operation.replaceAll(/[^a-z0-9]+/g, '-')}-${region}` };
-  const first = await retryRead(() => client.change(entity, change, { mutationId: newMutationId(region) }));
+  const first = await retryCall(() => client.change(entity, change, { mutationId: newMutationId(region) }));
   if (type === 'strong_note') {
     const shard = Number(first.dot.split(':')[1]);
-    await retryRead(() => handOver(harness.client(leader), { shard, to: leader, force: false }));
+    await retryCall(() => handOver(harness.client(leader), { shard, to: leader, force: false }));
   }
   return { client, entity, session: first.session };
 }

@@ -7,7 +7,7 @@ import {
   type RegionClient,
   type WriteOptions,
 } from '@atoll/client/admin';
-import { retryRead } from '@atoll/client/internal';
+import { retryCall } from '@atoll/client/internal';
 import type { EntityRef } from '@atoll/api/types.js';
 import { hashToShard } from '@atoll/core/events/sharding.js';
 import { cutBetween, healAll } from '@atoll/devstack/links.js';
@@ -183,7 +183,7 @@ describe('levels on real regions with real delays', () => {
       const ap = harness.client('ap');
       const [strongNote, noteOfOther] = [await newNoteOwnedBy(0, newStrongNote), await newNoteOwnedBy(1)];
       const { dot } = await write(us!, strongNote, { maxWaitMillis: 20_000 });
-      await retryRead(() => handOver(us!, { shard: shardOf(dot), to: leader, force: false }));
+      await retryCall(() => handOver(us!, { shard: shardOf(dot), to: leader, force: false }));
       await write(ap, strongNote, { maxWaitMillis: 20_000 });
       await cutBetween(harness.stack, 'us', 'ap');
       await cutBetween(harness.stack, 'eu', 'ap');

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { newMutationId } from '@atoll/client';
 import { readTopology } from '@atoll/client/admin';
-import { retryRead } from '@atoll/client/internal';
+import { retryCall } from '@atoll/client/internal';
 import { cutBetween, healBetween } from '@atoll/devstack/links.js';
 import type { Load } from '../../histories/load.js';
 import { seeded } from '../../histories/seeded.js';
@@ -75,7 +75,7 @@ async function ownedShards(index: number): Promise<number> {
   const client = harness.clientsOf('us')[index];
   if (client === undefined) throw new Error(`us has no process ${index}`);
   // The last kill may have hit its Postgres.
-  return (await retryRead(() => readTopology(client))).owned.length;
+  return (await retryCall(() => readTopology(client))).owned.length;
 }
 
 /** Pauses a process until the other one owns all shards, and longer. Then it continues with outdated ownership. */

@@ -40,9 +40,7 @@ export class ClusterState {
   checked(findings: readonly Finding[], nowMillis: number): void {
     const isUnreachable = findings.some(({ cause }) => cause === 'unreachable');
     // What could not be checked has not ended.
-    const kept = isUnreachable
-      ? this.findings.filter(({ cause }) => graceMillisOf[cause] === undefined)
-      : [];
+    const kept = isUnreachable ? this.findings.filter(({ cause }) => graceMillisOf[cause] === undefined) : [];
     this.findings = [...findings, ...kept];
     this.foundSince = new Map(
       this.findings.map(({ cause }) => [cause, this.foundSince.get(cause) ?? nowMillis]),

@@ -18,7 +18,10 @@ export class ClusterWatch {
   private isStopped = false;
 
   /** Starts the first checks. */
-  constructor(private readonly settings: KafkaSettings, private readonly telemetry: Pick<Telemetry, 'report'>) {
+  constructor(
+    private readonly settings: KafkaSettings,
+    private readonly telemetry: Pick<Telemetry, 'report'>,
+  ) {
     this.states = new Map(Object.keys(settings.brokers).map((region) => [region, new ClusterState()]));
     for (const [region, state] of this.states) void this.check(region, state);
   }

@@ -141,9 +141,7 @@ export class AdminClient {
   ): Promise<{ readonly records: readonly FetchedRecord[] | undefined; readonly throttleMillis: number }> {
     const offsetAt = async (timestamp: bigint): Promise<bigint> => {
       const partitions = [{ partitionIndex: 0, currentLeaderEpoch: -1, timestamp }];
-      const { topics } = await this.request('ListOffsets', leader, -1, 0, [
-        { name: name ?? '', partitions },
-      ]);
+      const { topics } = await this.request('ListOffsets', leader, -1, 0, [{ name: name ?? '', partitions }]);
       return topics[0]?.partitions[0]?.offset ?? -1n;
     };
     const earliest = await offsetAt(ListOffsetTimestamps.EARLIEST);

@@ -52,9 +52,7 @@ async function offsetRanges(consumer: Consumer, topics: readonly string[]): Prom
 }
 
 class PlatformaticSender implements Sender {
-
-  constructor(private readonly producer: Producer) {
-  }
+  constructor(private readonly producer: Producer) {}
 
   async send(topic: string, records: readonly OutgoingRecord[]): Promise<void> {
     try {

@@ -3,6 +3,7 @@ import type { Actor, Dot } from '../../clocks/dot.js';
 import { canonicalText } from '../../encoding/canonical-json.js';
 import type { Json } from '../../encoding/json.js';
 import { parseJson } from '../../encoding/parse-json.js';
+import { messageOf } from '../../errors.js';
 import { needsRebuild, type AnyPolicy, type Operation, type StampedChange } from '../policy.js';
 
 /**
@@ -91,7 +92,7 @@ function checkHistory(policy: AnyPolicy, history: History): HistoryResult {
     const accepted = [prefix, ...branches].reduce((sum, { steps }) => sum + steps.length, 0);
     return { accepted, violations };
   } catch (thrown) {
-    report('total', `A function threw: ${thrown instanceof Error ? thrown.message : String(thrown)}`);
+    report('total', `A function threw: ${messageOf(thrown)}`);
     return { accepted: 1, violations };
   }
 }

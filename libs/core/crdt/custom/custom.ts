@@ -4,6 +4,7 @@ import { canonicalText } from '../../encoding/canonical-json.js';
 import type { Json } from '../../encoding/json.js';
 import { parseJson } from '../../encoding/parse-json.js';
 import { nestingDepth } from '../../encoding/text-limits.js';
+import { messageOf } from '../../errors.js';
 import {
   addContribution,
   decodeTotals,
@@ -113,7 +114,7 @@ function decide<Value extends Json, Change extends Json>(
   try {
     return readDecision(own, own.decide(value, operation));
   } catch (thrown) {
-    const reason = thrown instanceof Error ? thrown.message : String(thrown);
+    const reason = messageOf(thrown);
     return invalidValue('', `The decide function of ${own.name} threw: ${reason}`);
   }
 }

@@ -71,7 +71,11 @@ export class TextContent {
   private cachedText: string | undefined;
   private checks: CachedChecks | undefined;
 
-  constructor(private readonly stored: Uint8Array, pending?: UpdateList, pendingCount = 0) {
+  constructor(
+    private readonly stored: Uint8Array,
+    pending?: UpdateList,
+    pendingCount = 0,
+  ) {
     this.pending = pending;
     this.pendingCount = pendingCount;
     if (pending === undefined) this.cachedBytes = stored;
@@ -144,7 +148,8 @@ export class TextContent {
   }
 
   private append(update: Uint8Array, document: Doc): TextContent {
-    if (this.cachedBytes !== undefined) return new TextContent(this.cachedBytes, { update, before: undefined }, 1);
+    if (this.cachedBytes !== undefined)
+      return new TextContent(this.cachedBytes, { update, before: undefined }, 1);
     if (this.pendingCount === pendingUpdatesMax) return new TextContent(encodeStateAsUpdate(document));
     return new TextContent(this.stored, { update, before: this.pending }, this.pendingCount + 1);
   }

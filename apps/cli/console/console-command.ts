@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { Option, type Command } from 'commander';
 import { usage } from '../terminal/exit.js';
-import { addEndpointOptions, readEndpoints, type EndpointFlags } from './endpoints.js';
-import { readCount, type Invocation } from './invocation.js';
+import { addEndpointOptions, readEndpoints, type EndpointFlags } from '../commands/endpoints.js';
+import { readCount, type Invocation } from '../commands/invocation.js';
 
 interface ConsoleFlags extends EndpointFlags {
   readonly port: number;
@@ -23,7 +23,7 @@ export function addConsoleCommand(cli: Command, invocation: Invocation): void {
     .addOption(new Option('--port <port>', 'port of the console').default(portDefault).argParser(readCount))
     .action((flags: ConsoleFlags) =>
       invocation.run(async (output) => {
-        const { serveConsole } = await import('../console/console-server.js');
+        const { serveConsole } = await import('./console-server.js');
         const regions = await readEndpoints(flags);
         const hasToken = regions.some(({ token }) => token !== undefined);
         const key = hasToken ? randomBytes(16).toString('base64url') : undefined;

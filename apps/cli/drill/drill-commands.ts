@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Command } from 'commander';
 import { exitCodes, usage } from '../terminal/exit.js';
-import type { Invocation } from './invocation.js';
+import type { Invocation } from '../commands/invocation.js';
 
 /** What `drill(…)` of the package testing returns. That package depends on this package. */
 interface Drill {
