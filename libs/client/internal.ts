@@ -19,4 +19,5 @@ export type { Failover } from './failover.js';
 export type { RegionClient } from './region-client.js';
 export type { SharedFeeds } from './session/shared-feeds.js';
 export { isAboutBody } from './session/batch.js';
-export * from './restore/value-steps.js';
+export { definitionOf } from '@atoll/core/policies/definition-of.js';
+export type { ValueKind } from '@atoll/core/policies/policy-definition.js';

@@ -1,7 +1,7 @@
 import type { Json } from '@atoll/core/encoding/json.js';
 import { checkLaws } from '@atoll/core/crdt/custom/check-laws.js';
 import { custom as customPolicy, type CustomPolicy } from '@atoll/core/crdt/custom/custom.js';
-import { builtInPolicyNames } from '@atoll/core/crdt/policies.js';
+import { builtInPolicyNames } from '@atoll/core/policies/definition-of.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
 import { SchemaError } from './schema-error.js';
 import type { FieldSchema } from './field.js';

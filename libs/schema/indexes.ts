@@ -1,6 +1,7 @@
-import { isObject, type Json } from '@atoll/core/encoding/json.js';
+import { isObject } from '@atoll/core/encoding/json.js';
 import { isDeclarableName } from '@atoll/core/entity/entity-type.js';
-import type { IndexDefinition, IndexedField, KeyShape } from '@atoll/core/entity/index-definition.js';
+import type { IndexDefinition, IndexedField } from '@atoll/core/entity/index-definition.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { SchemaError } from './schema-error.js';
 import type { Fields, KeysOf } from './field.js';
 
@@ -67,30 +68,6 @@ export type IndexRange<E, Name> =
 const indexesMax = 8;
 const byFieldsMax = 4;
 
-/** The policies that an index can use, by their names. */
-const shapes: Readonly<Record<Use, ReadonlyMap<string, KeyShape>>> = {
-  by: new Map([
-    ['last-writer-wins', 'value'],
-    ['max-register', 'value'],
-    ['min-register', 'value'],
-    ['counter', 'value'],
-    ['grow-only-counter', 'value'],
-    ['ordered-status', 'value'],
-    ['flag', 'value'],
-    ['multi-value', 'siblings'],
-    ['add-wins-set', 'elements'],
-    ['remove-wins-set', 'elements'],
-  ]),
-  orderBy: new Map([
-    ['last-writer-wins', 'value'],
-    ['max-register', 'value'],
-    ['min-register', 'value'],
-    ['counter', 'value'],
-    ['grow-only-counter', 'value'],
-    ['bounded-counter', 'bounded'],
-  ]),
-};
-
 const usable: Readonly<Record<Use, string>> = {
   by: 'a register, a status, a flag, a set, or a counter without bounds',
   orderBy: 'a counter, or a register other than multiValue',
@@ -138,9 +115,9 @@ function indexedField(fields: Fields, name: string, use: Use, path: string): Ind
   if (!field)
     throw invalid(`${use} names '${name}', but the fields are ${Object.keys(fields).join(', ')}`, path);
   const { policy, fallback } = field;
-  const shape = shapes[use].get(policy.name);
+  const { index, initial } = definitionOf(policy.description);
+  const shape = index[use];
   if (!shape) throw invalid(`'${name}' has the policy ${policy.name}; ${use} needs ${usable[use]}`, path);
-  const initial: Json = policy.value(policy.initial());
   const missing = shape === 'bounded' && isObject(initial) ? initial.value : (initial ?? fallback);
   return { name, shape, missing: missing ?? null };
 }

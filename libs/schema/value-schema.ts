@@ -2,7 +2,7 @@ import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import type { ValueSchema } from '@atoll/core/crdt/policy.js';
 import { SchemaError } from './schema-error.js';
-import { jsonExamples, otherExamples } from './example-values.js';
+import { jsonExamples, otherExamples } from '@atoll/core/policies/example-values.js';
 import type { StandardIssue, StandardSchema } from './standard-schema.js';
 
 type Checked = ReturnType<ValueSchema['check']>;

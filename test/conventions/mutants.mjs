@@ -1388,7 +1388,7 @@ export const mutants = [
     rule: '§4',
     name: 'a restored side of a past conflict counts again',
     file: 'libs/client/restore/restore-side.ts',
-    find: 'if (!mayCount)',
+    find: 'if (counts && !mayCount)',
     replace: 'if (false)',
     spec: 'libs/client/restore/restore.spec.ts',
     test: 'leaves out the increment of a past conflict',

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import ts from 'typescript';
 import { describe, expect, it } from 'vitest';
-import { repositoryRoot } from '../conventions/repository.js';
+import { readText, repositoryRoot } from '../conventions/repository.js';
 import { namesOn, renderReference, type Reference } from './render-reference.js';
 
 const schema: Reference = {
@@ -22,10 +22,8 @@ const schema: Reference = {
       introduction:
         "Each function declares a field. Below its signature are the value that a read returns, and the operation that a change sends. A change adds the name of the field: `{ field: 'votes', op: 'increment', by: 1 }`.",
       names: {
-        'libs/schema/policies.ts': [
-          ...['lastWriterWins', 'multiValue', 'counter', 'growOnlyCounter', 'boundedCounter', 'addWinsSet'],
-          ...['removeWinsSet', 'flag', 'maxRegister', 'minRegister', 'orderedStatus', 'text', 'addWinsMap'],
-        ],
+        'libs/schema/policies.ts':
+          readText('libs/schema/policies.ts').match(/(?<=^export function )\w+/gm) ?? [],
       },
     },
     {

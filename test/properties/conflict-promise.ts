@@ -9,7 +9,7 @@ import { everyField, sidesOf } from '@atoll/core/conflicts/conflicts.js';
 import { groupIntoCommands, includesCommand, type ExecutedCommand } from '@atoll/core/crdt/duplicates.js';
 import { addWinsMap, addWinsSet } from '@atoll/core/crdt/policies.js';
 import { onlyRemoves, type AnyPolicy } from '@atoll/core/crdt/policy.js';
-import { sameValue } from '@atoll/core/crdt/registers/register-change.js';
+import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import { entityValue } from '@atoll/core/entity/entity-state.js';

@@ -175,6 +175,8 @@ interface PolicyCase {
   readonly definition: FieldDefinition;
   /** Operations with few different values, so that concurrent changes often conflict. */
   readonly operation: fc.Arbitrary<Operation>;
+  /** True if no operations lead back to an earlier value. */
+  readonly isOneWay?: boolean;
 }
 
 const set = fc.record({ op: fc.constant('set'), value: fc.constantFrom('a', 'b', 'c') });
@@ -210,24 +212,27 @@ function mapOf({ policy, definition, operation }: PolicyCase): PolicyCase {
   return { policy: addWinsMap(policy), definition: mapOfValues(definition), operation: at(operation) };
 }
 
-const simpleCases = {
+export const simpleCases = {
   register: { policy: lastWriterWins(), definition: latestWrite, operation: set },
   siblings: { policy: multiValue(), definition: unobservedValues, operation: set },
   counter: { policy: counter(), definition: sumOfIncrements, operation: increment },
-  grown: { policy: growOnlyCounter(), definition: sumOfIncrements, operation: grow },
+  grown: { policy: growOnlyCounter(), definition: sumOfIncrements, operation: grow, isOneWay: true },
   highest: {
     policy: maxRegister(),
     definition: greatestValue,
+    isOneWay: true,
     operation: fc.record({ op: fc.constant('raise'), value: number }),
   },
   lowest: {
     policy: minRegister(),
     definition: leastValue,
+    isOneWay: true,
     operation: fc.record({ op: fc.constant('lower'), value: number }),
   },
   status: {
     policy: orderedStatus(statuses),
     definition: furthestStatus(statuses),
+    isOneWay: true,
     operation: fc.record({ op: fc.constant('advance'), to: fc.constantFrom(...statuses) }),
   },
   addWins: { policy: addWinsSet(), definition: addWinsElements, operation: move },

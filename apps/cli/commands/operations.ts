@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
-import { scalarTypeOf, type AcceptedScalars } from '@atoll/core/crdt/scalar-type.js';
-import { isObject } from '@atoll/core/encoding/json.js';
+import { scalarTypeOf, type AcceptedScalars } from '@atoll/core/policies/scalar-type.js';
 import { lossyNumbers } from '@atoll/core/encoding/lossy-numbers.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { EntityTypeDescription, FieldOperation, Json, JsonObject } from '@atoll/api/types.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { usage } from '../terminal/exit.js';
 
 /** The operations of a change. Each option may be given more than once. */
@@ -117,12 +117,10 @@ function acceptedScalars(
   { field, key }: Place,
   type: EntityTypeDescription | undefined,
 ): AcceptedScalars | undefined {
-  const declared = type?.fields[field]?.policy;
-  const policy = key === undefined || !isObject(declared) ? declared : declared.of;
-  if (!isObject(policy)) return undefined;
-  const isSet = policy.name === 'add-wins-set' || policy.name === 'remove-wins-set';
-  if (isSet && policy.schema === undefined) return { type: 'string', acceptsNull: false };
-  return scalarTypeOf(policy.schema ?? null);
+  const declared = definitionOf(type?.fields[field]?.policy);
+  const { kind, valueSchema } = (key === undefined ? declared : declared.entry) ?? {};
+  if (kind === 'set' && valueSchema === undefined) return { type: 'string', acceptsNull: false };
+  return scalarTypeOf(valueSchema);
 }
 
 function readJson(text: string): Json | undefined {

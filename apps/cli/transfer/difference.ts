@@ -1,19 +1,16 @@
 import { bodyBytesMax, operationsMax } from '@atoll/api/limits.js';
 import type { EntityTypeDescription, FieldOperation } from '@atoll/api/types.js';
+import { sameValue } from '@atoll/core/encoding/canonical-json.js';
+import { isObject, type JsonObject } from '@atoll/core/encoding/json.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import type { Operation, Step } from '@atoll/core/policies/policy-definition.js';
 import {
-  expected,
-  initialOf,
-  preview,
-  step,
-  UnreachableValue,
-  valueSteps,
+  cannotCreate,
+  creationOf,
+  stepsBetween,
   type LeftField,
-  type Step,
-} from '@atoll/client/internal';
-import type { Operation } from '@atoll/core/crdt/policy.js';
-import { sameValue } from '@atoll/core/crdt/registers/register-change.js';
-import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
-import { jsonExamples } from '@atoll/schema/internal';
+} from '@atoll/core/policies/steps-between.js';
+import { excerpt, UnreachableValue } from '@atoll/core/policies/unreachable-value.js';
 
 export interface Difference {
   /**
@@ -76,8 +73,6 @@ export function hasSplice(operations: readonly { readonly op: string; readonly t
 
 type FieldSteps = readonly [field: string, steps: readonly Step[]];
 
-const cannotCreate = 'it needs a value, because no operation creates it empty';
-
 function stepsOfField(
   type: EntityTypeDescription,
   name: string,
@@ -86,93 +81,26 @@ function stepsOfField(
 ): readonly Step[] {
   const field = Object.hasOwn(type.fields, name) ? type.fields[name] : undefined;
   if (field === undefined) throw new UnreachableValue(`${type.name} has no such field`);
-  const policy = field.policy as JsonObject;
+  const definition = definitionOf(field.policy);
   const [from, to] = [present?.[name] ?? null, value[name] ?? null];
   // Reads show the default of a register that has no value.
   if (present !== null && to === null && sameValue(from, field.fallback)) return [];
-  const steps = stepsBetween(policy, from, to);
+  const steps = stepsBetween(definition, from, to);
   if (steps.length === 0) return steps;
   if (field.declaredIn) throw new UnreachableValue('the release in this region does not declare it');
-  if (policy.name === 'bounded-counter' && !movesUnits) throw new UnreachableValue('it is a bounded counter');
+  if (definition.kind === 'units' && !movesUnits) throw new UnreachableValue('it is a bounded counter');
   if (type.consistency === 'strong' && steps.some(({ round }) => round > 0))
     throw new UnreachableValue('a strong type cannot get siblings');
   return steps;
 }
 
-/** @throws UnreachableValue */
-function stepsBetween(policy: JsonObject, present: Json, wanted: Json): readonly Step[] {
-  if (policy.name !== 'add-wins-map') return valueSteps(policy, present, wanted);
-  return mapSteps(policy.of as JsonObject, (present ?? {}) as JsonObject, wanted ?? {});
-}
-
-function mapSteps(inner: JsonObject, from: JsonObject, to: Json): readonly Step[] {
-  if (!isObject(to)) throw expected('a JSON object', to);
-  const removed = Object.keys(from).filter((key) => !Object.hasOwn(to, key));
-  const written = Object.entries(to).flatMap(([key, value]) => {
-    try {
-      if (Object.hasOwn(from, key)) return at(key, stepsBetween(inner, from[key] ?? null, value));
-      const steps = stepsBetween(inner, null, value);
-      const creating = steps.length > 0 ? steps : creationOf(inner);
-      if (creating.length === 0) throw new UnreachableValue(cannotCreate);
-      return at(key, creating);
-    } catch (error) {
-      if (error instanceof UnreachableValue) error.message = `key ${preview(key)}: ${error.message}`;
-      throw error;
-    }
-  });
-  return [...removed.map((key) => step({ op: 'remove', key })), ...written];
-}
-
-function at(key: string, steps: readonly Step[]): readonly Step[] {
-  return steps.map(({ operation, round }) => step({ op: 'at', key, then: operation }, round));
-}
-
 /** The field that creates an entity with the fewest operations; any field and no steps if none can. */
 function creationOfEntity({ fields }: EntityTypeDescription): FieldSteps {
   const candidates = Object.entries(fields).map(
-    ([name, { policy, declaredIn }]) => [name, declaredIn ? [] : creationOf(policy as JsonObject)] as const,
+    ([name, { policy, declaredIn }]) => [name, declaredIn ? [] : creationOf(definitionOf(policy))] as const,
   );
   const cost = ([, steps]: FieldSteps): number => steps.length || operationsMax;
   return candidates.reduce((best, candidate) => (cost(candidate) < cost(best) ? candidate : best));
-}
-
-/**
- * Steps that create an entity or the entry of a map, and leave the initial value; none if the policy has no such steps. An
- * operation that only removes creates nothing.
- */
-function creationOf(policy: JsonObject): readonly Step[] {
-  const initial = initialOf(policy);
-  const andBack = (other: Json): readonly Step[] => [
-    ...stepsBetween(policy, initial, other),
-    ...stepsBetween(policy, other, initial),
-  ];
-  switch (policy.name) {
-    case 'last-writer-wins':
-    case 'multi-value':
-      return [step({ op: 'set', value: null })];
-    case 'counter':
-    case 'grow-only-counter':
-      return [step({ op: 'increment', by: 0 })];
-    case 'ordered-status':
-      return [step({ op: 'advance', to: initial })];
-    case 'text':
-      return [step({ op: 'splice', index: 0, delete: 0, insert: '' })];
-    case 'bounded-counter':
-      return andBack((initial as number) + (initial === policy.max ? -1 : 1));
-    case 'flag':
-      return andBack(true);
-    case 'add-wins-set':
-    case 'remove-wins-set':
-      return andBack([jsonExamples(policy.schema ?? null)[0] as Json]);
-    case 'add-wins-map': {
-      const inner = policy.of as JsonObject;
-      const isExtremum = inner.name === 'max-register' || inner.name === 'min-register';
-      const steps = isExtremum ? stepsBetween(inner, null, 0) : creationOf(inner);
-      return steps.length === 0 ? [] : [...at('', steps), step({ op: 'remove', key: '' })];
-    }
-    default:
-      return [];
-  }
 }
 
 /** Splits operations into changes that a region accepts. */
@@ -192,7 +120,7 @@ function split(operations: readonly FieldOperation[]): readonly (readonly FieldO
 }
 
 export function describeLeft({ field, reason }: LeftField): string {
-  return `field ${preview(field)}: ${reason}`;
+  return `field ${excerpt(field)}: ${reason}`;
 }
 
 /** The bounded counters in a value, each with the name of its field. */
@@ -202,8 +130,6 @@ export function boundedCountersOf(
 ): readonly (readonly [string, JsonObject])[] {
   return Object.entries(fields).flatMap(([field, { policy }]) => {
     const counter = value[field];
-    return isObject(policy) && policy.name === 'bounded-counter' && isObject(counter)
-      ? [[field, counter] as const]
-      : [];
+    return definitionOf(policy).kind === 'units' && isObject(counter) ? [[field, counter] as const] : [];
   });
 }

@@ -1,7 +1,8 @@
 import { batchChangesMax } from '@atoll/api/limits.js';
 import type { ListedEntity, Seen } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
-import { digestOf, preview } from '@atoll/client/internal';
+import { digestOf } from '@atoll/client/internal';
+import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { describeLeft } from './difference.js';
 import { hasSeen, hasMissingEvents } from './history-gaps.js';
 import type { InputLine, RawLine } from './input-lines.js';
@@ -99,7 +100,7 @@ function targetOf({ id, value }: EntityLine, { region, updates }: ImportOptions)
       if (updates || present.value === null || (await isWrittenOnlyBy({ note, absent }, present, region)))
         return undefined;
       const fields = [...new Set(changes.flat().map(({ field }) => field))].join(', ');
-      return `${preview(id)} exists with other values (${fields}); add --update to change it`;
+      return `${excerpt(id)} exists with other values (${fields}); add --update to change it`;
     },
   };
 }

@@ -3,12 +3,14 @@ import { CsvError, parse } from 'csv-parse/sync';
 import { jsonDepthMax } from '@atoll/api/limits.js';
 import { entityId } from '@atoll/api/requests.js';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
-import { preview } from '@atoll/client/internal';
-import { scalarTypeOf, type ScalarType } from '@atoll/core/crdt/scalar-type.js';
+import { scalarTypeOf, type ScalarType } from '@atoll/core/policies/scalar-type.js';
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import { isExact, lossyNumbers } from '@atoll/core/encoding/lossy-numbers.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { nestingDepth } from '@atoll/core/encoding/text-limits.js';
+import { excerpt } from '@atoll/core/policies/unreachable-value.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { isRegister } from '@atoll/core/policies/policy-definition.js';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import { describeLeft } from './difference.js';
 
@@ -61,7 +63,7 @@ export async function* readJsonLines(
       const json = readJson(text);
       if (json instanceof SyntaxError)
         throw new BadLine(`not JSON: ${text.includes('{') ? json.message : 'for CSV, add --csv'}`);
-      if (!isObject(json)) throw new BadLine(`expected a JSON object, got ${preview(json)}`);
+      if (!isObject(json)) throw new BadLine(`expected a JSON object, got ${excerpt(json)}`);
       const { id, ...rest } = json;
       const isExported = isExportedValue(type, rest);
       const fields = Object.entries(isExported ? (rest.value as JsonObject) : rest).filter(
@@ -170,13 +172,13 @@ function describeCsvError({ code, column }: CsvError): string {
 function readHeader(cells: Cells, { type, ignored }: InputFormat): readonly string[] {
   if (cells instanceof CsvError) throw usage(`the header: ${describeCsvError(cells)}`);
   const names = cells.map((name) => name ?? '');
-  if (!names.includes('id')) throw usage(`the header has no column "id": ${preview(names.join())}`);
+  if (!names.includes('id')) throw usage(`the header has no column "id": ${excerpt(names.join())}`);
   for (const [index, name] of names.entries()) {
     if (name !== 'id' && ignored.includes(name)) continue;
-    if (names.indexOf(name) !== index) throw usage(`the header has the column ${preview(name)} twice`);
+    if (names.indexOf(name) !== index) throw usage(`the header has the column ${excerpt(name)} twice`);
     if (name !== 'id' && !Object.hasOwn(type.fields, name))
       throw usage(
-        `${type.name} has no field ${preview(name)}; rename the column, or name it in --ignore. The fields are ${Object.keys(type.fields).join(', ')}`,
+        `${type.name} has no field ${excerpt(name)}; rename the column, or name it in --ignore. The fields are ${Object.keys(type.fields).join(', ')}`,
       );
   }
   return names;
@@ -194,10 +196,10 @@ function readCell(field: string, policy: JsonObject, text: string | null): Json 
   return json;
 }
 
-function cellTypeOf({ name, schema = null }: JsonObject): ScalarType | 'any' | 'json' {
-  if (name === 'last-writer-wins' || name === 'multi-value') return scalarTypeOf(schema)?.type ?? 'any';
-  if (name === 'text' || name === 'ordered-status') return 'string';
-  return name === 'flag' ? 'boolean' : 'json';
+function cellTypeOf(policy: JsonObject): ScalarType | 'any' | 'json' {
+  const definition = definitionOf(policy);
+  if (definition.kind === 'set') return 'json';
+  return scalarTypeOf(definition.valueSchema)?.type ?? (isRegister(definition) ? 'any' : 'json');
 }
 
 function readLine(line: RawLine, read: (text: string) => EntityContent): InputLine {
@@ -225,7 +227,7 @@ function entityOf(id: Json | undefined, fields: readonly (readonly [string, Json
   if (typeof id !== 'string')
     throw new BadLine('the id must be a string, or a whole number within ±(2^53−1)');
   const [issue] = entityId.safeParse(id).error?.issues ?? [];
-  if (issue) throw new BadLine(`the id ${preview(id)}: ${issue.message}`);
+  if (issue) throw new BadLine(`the id ${excerpt(id)}: ${issue.message}`);
   return { kind: 'entity', id, value: Object.fromEntries(fields) };
 }
 

@@ -2,7 +2,7 @@ import { fstatSync, statSync } from 'node:fs';
 import { open, stat, type FileHandle } from 'node:fs/promises';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
-import { preview } from '@atoll/client/internal';
+import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { chooseRegion, connectRegion, connectRegions, type EndpointFlags } from '../commands/endpoints.js';
 import { CommandFailed, exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
@@ -89,7 +89,7 @@ export async function runExport(typeName: string, flags: EndpointFlags, output: 
   await withProgress(output, progress, async () => {
     for await (const entities of exportEntities(region, type)) {
       for (const { id, value, quarantined } of entities) {
-        if (quarantined) output.warn(`the value of ${preview(id)} is missing an event that is quarantined`);
+        if (quarantined) output.warn(`the value of ${excerpt(id)} is missing an event that is quarantined`);
         output.each({ id, value }, () => output.say(JSON.stringify({ id, value })));
       }
       count += entities.length;

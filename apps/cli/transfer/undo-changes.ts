@@ -8,9 +8,9 @@ import type {
   JsonObject,
 } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
-import type { LeftField } from '@atoll/client/internal';
 import { pagesOf } from '@atoll/client/internal';
 import { undoNote } from '@atoll/core/entity/period-changes.js';
+import type { LeftField } from '@atoll/core/policies/steps-between.js';
 import { boundedCountersOf, difference, type WantedValue } from './difference.js';
 import type { Outcome, Target, ValueWriter } from './value-writer.js';
 

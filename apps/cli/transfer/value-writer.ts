@@ -9,8 +9,9 @@ import type {
 } from '@atoll/api/types.js';
 import { newMutationId, RequestRejected } from '@atoll/client';
 import type { CallOptions, RegionClient } from '@atoll/client/admin';
-import { backoffMillis, isAboutBody, retryCall, type LeftField } from '@atoll/client/internal';
+import { backoffMillis, isAboutBody, retryCall } from '@atoll/client/internal';
 import { chunksOf } from '@atoll/core/encoding/collections.js';
+import type { LeftField } from '@atoll/core/policies/steps-between.js';
 import { describeLeft, difference, hasSplice, type Difference } from './difference.js';
 
 /** An entity and the value that it should get. */

@@ -1,7 +1,7 @@
 import { useEffect, useMemo, useRef } from 'preact/hooks';
 import type { Conflict, EntityTypeDescription, Json } from '@atoll/api/types.js';
-import { scalarTypeOf } from '@atoll/core/crdt/scalar-type.js';
-import { isObject } from '../entities/describe-change.js';
+import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { callerName, formatList, formatMoment, shorten } from '../format.js';
 import { useKeys } from '../keys.js';
 import { LongText } from '../long-text.js';
@@ -205,8 +205,8 @@ interface OtherValueProps {
 /** A form for a new value, if the field has simple values. */
 function OtherValue({ field, policy, onChoose }: OtherValueProps) {
   const input = useRef<HTMLInputElement>(null);
-  const accepted =
-    isObject(policy) && policy['name'] === 'multi-value' ? scalarTypeOf(policy['schema'] ?? null) : null;
+  const { kind, valueSchema } = definitionOf(policy);
+  const accepted = kind === 'siblings' ? scalarTypeOf(valueSchema) : undefined;
   if (!accepted || accepted.type === 'boolean') return null;
   const isNumber = accepted.type !== 'string';
   return (

@@ -53,20 +53,3 @@ export function formatFields(value: JsonObject): string {
   const present = shown.filter(([, text]) => text !== missing);
   return present.map(([name, text]) => `${name} ${text}`).join(', ') || missing;
 }
-
-/** How concurrent changes of a field merge, by the name of its policy. */
-export const policyWords: Readonly<Record<string, string>> = {
-  'add-wins-map': 'Adds survive, a removal takes what it had seen',
-  'add-wins-set': 'Adds survive, a removal takes what it had seen',
-  'bounded-counter': 'Changes add up, and never pass the bounds',
-  counter: 'Changes add up',
-  flag: 'On or off wins, as declared',
-  'grow-only-counter': 'Changes add up',
-  'last-writer-wins': 'Last write wins',
-  'max-register': 'The highest value stays',
-  'min-register': 'The lowest value stays',
-  'multi-value': 'All values stay until a user decides',
-  'ordered-status': 'The furthest state stays',
-  'remove-wins-set': 'Removals win over concurrent adds',
-  text: 'Edits merge',
-};

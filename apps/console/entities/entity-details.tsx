@@ -1,7 +1,8 @@
 import { useEffect, useMemo } from 'preact/hooks';
 import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { ChangeDialog } from './change-dialog.js';
-import { describeChange, formatValue, isObject, policyWords } from './describe-change.js';
+import { describeChange, formatValue, isObject } from './describe-change.js';
 import { EntityView } from './entity-view.js';
 import { findDeletion, type Deletion } from './find-deletion.js';
 import { drawGraph, type GraphRow, type HistoryRow } from './merge-histories.js';
@@ -170,15 +171,13 @@ interface ValueRow {
 function valueRows({ regions, answers }: EntityView, { fields }: EntityTypeDescription): readonly ValueRow[] {
   const values = regions.map((region) => answers.value.get(region)?.entity);
   return Object.entries(fields).flatMap(([field, { policy }]) => {
-    const name = isObject(policy) ? String(policy['name']) : '';
+    const { kind, summary: words } = definitionOf(policy);
     const here = values.map((entity) => (entity === undefined ? undefined : (entity.value?.[field] ?? null)));
-    const words = policyWords[name] ?? `Own policy ${name}`;
-    if (name === 'bounded-counter') {
+    if (kind === 'units') {
       const left = here.map((value) => (isObject(value) ? value['value'] : value));
       return [{ name: field, isKey: false, policy: words, texts: left.map(textOf) }];
     }
-    if (name !== 'add-wins-map')
-      return [{ name: field, isKey: false, policy: words, texts: here.map(textOf) }];
+    if (kind !== 'map') return [{ name: field, isKey: false, policy: words, texts: here.map(textOf) }];
     const keys = [
       ...new Set(here.flatMap((value) => (isObject(value) ? Object.keys(value) : []))),
     ].toSorted();

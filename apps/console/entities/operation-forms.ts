@@ -1,6 +1,8 @@
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { scalarTypeOf } from '@atoll/core/crdt/scalar-type.js';
+import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
 import type { FieldOperation, Json, JsonObject } from '@atoll/api/types.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import type { PolicyDefinition } from '@atoll/core/policies/policy-definition.js';
 import { isObject } from './describe-change.js';
 
 /** One operation of a merge policy, and the argument that a user enters for it. */
@@ -18,59 +20,28 @@ export interface OperationForm {
 
 /** The operations that a user can enter for a field. Empty for texts and own policies, which need a program. */
 export function formsOf(policy: Json): readonly OperationForm[] {
-  if (!isObject(policy)) return [];
-  const input = inputOf(policy['schema'] ?? null);
-  const form = (
-    name: string,
-    op: string,
-    argument?: string,
-    entered: OperationForm['input'] = 'number',
-  ): OperationForm => ({
-    name,
-    op,
-    ...(argument !== undefined && { argument }),
-    input: entered,
-    key: 'none',
-  });
-  switch (policy['name']) {
-    case 'last-writer-wins':
-    case 'multi-value':
-      return [form('Set to', 'set', 'value', input)];
-    case 'counter':
-    case 'grow-only-counter':
-      return [form('Add', 'increment', 'by')];
-    case 'bounded-counter':
-      return [form('Take', 'spend', 'by'), form('Add', 'increment', 'by')];
-    case 'max-register':
-      return [form('Raise to', 'raise', 'value')];
-    case 'min-register':
-      return [form('Lower to', 'lower', 'value')];
-    case 'ordered-status': {
-      const states = policy['statuses'];
-      return [form('Advance to', 'advance', 'to', Array.isArray(states) ? states.map(String) : 'text')];
-    }
-    case 'add-wins-set':
-    case 'remove-wins-set': {
-      const element = input === 'json' ? 'text' : input;
-      return [form('Add', 'add', 'element', element), form('Remove', 'remove', 'element', element)];
-    }
-    case 'flag':
-      return [form('Switch on', 'enable'), form('Switch off', 'disable')];
-    case 'add-wins-map': {
-      const inner = formsOf(policy['of'] ?? null).filter(({ key }) => key === 'none');
-      const removal: OperationForm = { ...form('Remove', 'remove'), key: 'itself' };
-      return [...inner.map((one): OperationForm => ({ ...one, key: 'inside' })), removal];
-    }
-    default:
-      return [];
-  }
+  const definition = definitionOf(policy);
+  const { entry } = definition;
+  if (entry === undefined) return ownForms(definition, 'none');
+  // A form has one key, so it cannot reach into nested maps.
+  return [...(entry.entry ? [] : ownForms(entry, 'inside')), ...ownForms(definition, 'itself')];
 }
 
-function inputOf(schema: Json): OperationForm['input'] {
+function ownForms(definition: PolicyDefinition, key: OperationForm['key']): readonly OperationForm[] {
+  const input = inputOf(definition);
+  return Object.entries(definition.operations).flatMap(([op, { form }]) => {
+    if (form === null) return [];
+    const { label, argument } = form;
+    return { name: label, op, ...(argument !== undefined && { argument }), input, key };
+  });
+}
+
+/** How a user enters a value of the policy, or an element. */
+export function inputOf({ kind, valueSchema: schema }: PolicyDefinition): OperationForm['input'] {
   const accepted = scalarTypeOf(schema);
   if (isObject(schema) && Array.isArray(schema['enum']) && accepted?.type === 'string')
     return schema['enum'].map(String);
-  if (accepted === undefined) return 'json';
+  if (accepted === undefined) return kind === 'set' ? 'text' : 'json';
   if (accepted.type === 'boolean') return ['true', 'false'];
   return accepted.type === 'string' ? 'text' : 'number';
 }

@@ -1,4 +1,5 @@
 import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { formatValue, isObject } from '../entities/describe-change.js';
 import { buildOperation, formsOf, type OperationForm } from '../entities/operation-forms.js';
 import { electionMillisMax, travelling, type Action, type Row, type Situation } from './situation.js';
@@ -84,7 +85,7 @@ export function ownEntity({ name: type, fields, consistency }: EntityTypeDescrip
 /** The operations of a field. The first one works on a new entity, whose bounded counter is usually at its minimum. */
 function playableForms(policy: Json): readonly OperationForm[] {
   const forms = formsOf(policy);
-  if (!isObject(policy) || policy['name'] !== 'bounded-counter') return forms;
+  if (!isObject(policy) || definitionOf(policy).kind !== 'units') return forms;
   const startsAtMaximum = typeof policy['max'] === 'number' && policy['max'] <= 0;
   return startsAtMaximum ? forms : forms.toReversed();
 }

@@ -34,6 +34,7 @@ import type {
   ListedEntity,
   QueryResponse,
 } from '@atoll/api/responses.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import type { RequestContext } from './request-context.js';
 import { encodeVersion, epochField, vectorObject, type Result } from './result.js';
 import type { ApiContext } from './api-context.js';
@@ -291,7 +292,7 @@ function textDifferences(
   const differences = Object.entries(stateVectors).map(([name, base64]) => {
     const { policy, isRemoved } = type.fields.get(name) ?? {};
     if (policy === undefined || isRemoved) throw rejection('unknown_field', name, unknownField(type, name));
-    if (policy.name !== 'text')
+    if (definitionOf(policy.description).kind !== 'text')
       throw rejection('invalid_request', name, `${type.name}.${name} is not a text field.`);
     const { content } = (fields.get(name) ?? policy.initial()) as TextState;
     const stateVector = decodeBase64(base64);

@@ -11,6 +11,8 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import { OperatingError, type FieldError } from '@atoll/core/errors.js';
 import { unknownField } from '@atoll/core/entity/decide-change.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { isRegister } from '@atoll/core/policies/policy-definition.js';
 import {
   AcksIncomplete,
   type Command,
@@ -34,7 +36,6 @@ import {
 import { toAtollError } from './to-atoll-error.js';
 
 /** Merge policies whose fields PATCH can set. */
-const registers: ReadonlySet<string> = new Set(['last-writer-wins', 'multi-value']);
 
 export type BatchOutcome =
   { readonly ok: true; readonly write: WriteResponse } | { readonly ok: false; readonly error: Problem };
@@ -346,7 +347,7 @@ function assertRegisters({ types }: ApiContext, type: string, names: readonly st
     const field = declared.fields.get(name);
     const policy = field?.policy.name;
     // A field that the code does not declare can be sent back or cleared, whatever its policy.
-    if (field?.declaredIn || (policy !== undefined && registers.has(policy))) continue;
+    if (field?.declaredIn || isRegister(definitionOf(field?.policy.description))) continue;
     const path = `/${escapePointer(name)}`;
     const code = policy === undefined ? 'unknown_field' : 'unknown_operation';
     const detail =

@@ -2,17 +2,13 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { Json, JsonObject } from '@atoll/api/types.js';
 import * as policies from '@atoll/core/crdt/policies.js';
-import type { AnyPolicy, Operation } from '@atoll/core/crdt/policy.js';
+import type { Operation } from '@atoll/core/crdt/policy.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
+import { builtInPolicyNames } from '@atoll/core/policies/definition-of.js';
 import { Scenario, type RegionName } from '@atoll/test/properties/scenario.js';
+import { leafCases, mapOf, type ValueCase } from '@atoll/test/properties/value-cases.js';
 import { preview } from './preview.js';
-
-interface Subject {
-  readonly policy: AnyPolicy;
-  readonly operation: fc.Arbitrary<Operation>;
-  readonly fallback?: Json;
-}
 
 const operationOf = (op: readonly string[], others: Readonly<Record<string, fc.Arbitrary<Json>>> = {}) =>
   fc.record({ op: fc.constantFrom(...op), ...others }, { noNullPrototype: true }) as fc.Arbitrary<Operation>;
@@ -24,37 +20,18 @@ const set = operationOf(['set'], {
 const element = fc.constantFrom<Json>('a', 'B', '1', 1, 10, 9, -1.5, true, false, '\uffff', '😀', '"');
 const addOrRemove = operationOf(['add', 'remove'], { element });
 const number = fc.constantFrom(-3, -0.5, 0, 2, 7);
-const toggle = operationOf(['enable', 'disable']);
-const statuses = ['new', 'paid', 'done'];
 
-const leaves: readonly Subject[] = [
-  { policy: policies.lastWriterWins(), operation: set },
-  { policy: policies.multiValue(), operation: set },
-  {
-    policy: policies.counter(),
-    operation: operationOf(['increment'], { by: fc.integer({ min: -3, max: 3 }) }),
-  },
-  { policy: policies.growOnlyCounter(), operation: operationOf(['increment'], { by: fc.nat(3) }) },
-  { policy: policies.addWinsSet(), operation: addOrRemove },
-  { policy: policies.removeWinsSet(), operation: addOrRemove },
-  { policy: policies.flag({ concurrent: 'enable-wins' }), operation: toggle },
-  { policy: policies.flag({ concurrent: 'disable-wins' }), operation: toggle },
-  { policy: policies.maxRegister(), operation: operationOf(['raise'], { value: number }) },
-  { policy: policies.minRegister(), operation: operationOf(['lower'], { value: number }) },
-  {
-    policy: policies.orderedStatus(statuses),
-    operation: operationOf(['advance'], { to: fc.constantFrom(...statuses) }),
-  },
-];
-
-function mapOf({ policy, operation }: Subject): Subject {
-  const key = fc.constantFrom('a', 'constructor', '__proto__');
-  const at = operationOf(['at'], { key, then: operation });
-  return {
-    policy: policies.addWinsMap(policy),
-    operation: fc.oneof(at, at, operationOf(['remove'], { key })),
-  };
-}
+const { text: _text, ...withPreview } = leafCases;
+const leaves: readonly ValueCase[] = Object.values({
+  ...withPreview,
+  // These have more kinds of values than the shared cases.
+  register: { policy: policies.lastWriterWins(), operation: set },
+  siblings: { policy: policies.multiValue(), operation: set },
+  addWins: { policy: policies.addWinsSet(), operation: addOrRemove },
+  removeWins: { policy: policies.removeWinsSet(), operation: addOrRemove },
+  highest: { policy: policies.maxRegister(), operation: operationOf(['raise'], { value: number }) },
+  lowest: { policy: policies.minRegister(), operation: operationOf(['lower'], { value: number }) },
+});
 
 const subjects = [
   ...leaves,
@@ -65,7 +42,7 @@ const subjects = [
 const withoutPreview = [policies.text(), policies.boundedCounter({ min: 0 })];
 
 function typeOf(
-  { policy, fallback }: Omit<Subject, 'operation'>,
+  { policy, fallback }: Omit<ValueCase, 'operation'>,
   onDelete: EntityType['onDelete'],
 ): EntityType {
   const fields = new Map([['it', { policy, ...(fallback !== undefined && { fallback }) }]]);
@@ -79,7 +56,7 @@ function valueAt(regions: Scenario, region: RegionName): JsonObject | null {
 
 test('the subjects are all built-in policies', () => {
   const names = [...subjects.map(({ policy }) => policy), ...withoutPreview].map(({ name }) => name);
-  expect(new Set(names)).toEqual(new Set(policies.builtInPolicyNames));
+  expect(new Set(names)).toEqual(builtInPolicyNames);
 });
 
 test.each(

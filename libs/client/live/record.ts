@@ -10,6 +10,7 @@
  * All functions are pure. The names in backticks before comments are those of the rules in ADR 0034.
  */
 import type { ConflictPlace, EntityRef, FieldOperation, Json, JsonObject, Seen } from '@atoll/api/types.js';
+import { operationIn, type PolicyDefinition } from '@atoll/core/policies/policy-definition.js';
 import { preview, targetOf, valueAt } from './preview.js';
 import { covers } from './values.js';
 import type { FieldDescriptions, ListRow, SyncChange } from './wire.js';
@@ -162,7 +163,7 @@ export function replacedValues(
 ): readonly Json[] {
   return operations
     .map((operation) => targetOf(fields, operation))
-    .filter(({ policy }) => policy === 'multi-value')
+    .filter(({ definition }) => definition.kind === 'siblings')
     .map(({ path }) => valueAt(value, path));
 }
 
@@ -224,45 +225,49 @@ function enqueue({ changes, fields }: EntityRecord, change: Change, codec?: Text
     const others = earlier.key === undefined && placesOf(fields, earlier);
     if (!others) break;
     if (!others.some((place) => places.includes(place))) continue;
-    const operations = others.join() === places.join() && mergedOperations(earlier, change, codec);
+    const operations = others.join() === places.join() && mergedOperations(fields, earlier, change, codec);
     if (!operations) break;
     return [...changes.toSpliced(at, 1), { ...earlier, operations }];
   }
   return [...changes, change];
 }
 
-const mergeable = [
-  'last-writer-wins set',
-  'multi-value set',
-  'max-register raise',
-  'min-register lower',
-  'text update',
-];
-
 /** The paths that a change writes; `undefined` unless all its operations can be merged. */
 function placesOf(fields: FieldDescriptions | undefined, edit: Edit): readonly string[] | undefined {
   const targets = edit.operations.map((operation) => targetOf(fields, operation));
-  const isMergeable = targets.every(({ policy, operation }) =>
-    mergeable.includes(`${policy} ${operation.op}`),
+  const isMergeable = targets.every(({ definition, operation }) =>
+    definition.kind === 'text'
+      ? operation.op === 'update'
+      : operationIn(definition, operation)?.combine !== undefined,
   );
   return isMergeable && targets.length > 0 ? targets.map(({ path }) => JSON.stringify(path)) : undefined;
 }
 
-function mergedOperations(earlier: Edit, later: Edit, codec?: TextCodec): FieldOperation[] | undefined {
-  const merge = (first: JsonObject, second: JsonObject): JsonObject | undefined => {
-    const { op, value, update } = second;
-    if (op === 'set') return second;
+function mergedOperations(
+  fields: FieldDescriptions | undefined,
+  earlier: Edit,
+  later: Edit,
+  codec?: TextCodec,
+): FieldOperation[] | undefined {
+  const merge = (
+    definition: PolicyDefinition,
+    first: JsonObject,
+    second: JsonObject,
+  ): JsonObject | undefined => {
+    const { op, update } = second;
+    if (first.op !== op) return undefined;
     if (op === 'at') {
-      const then = merge(first.then as JsonObject, second.then as JsonObject);
+      const then = merge(definition, first.then as JsonObject, second.then as JsonObject);
       return then && { ...second, then };
     }
-    if (typeof value === 'number' && typeof first.value === 'number')
-      return { ...second, value: (op === 'raise' ? Math.max : Math.min)(first.value, value) };
+    if (definition.kind !== 'text') return operationIn(definition, second)?.combine?.(first, second);
     if (!codec || typeof update !== 'string' || typeof first.update !== 'string') return undefined;
     if (update.length + first.update.length > mergedUpdateLengthMax) return undefined;
     const merged = codec.merge([first.update, update]);
     return merged === undefined ? undefined : { ...second, update: merged };
   };
-  const merged = later.operations.map((second, at) => merge(earlier.operations[at] as JsonObject, second));
+  const merged = later.operations.map((second, at) =>
+    merge(targetOf(fields, second).definition, earlier.operations[at] as JsonObject, second),
+  );
   return merged.includes(undefined) ? undefined : (merged as FieldOperation[]);
 }

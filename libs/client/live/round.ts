@@ -98,8 +98,8 @@ export function begin(record: EntityRecord, start: RoundStart): { record: Entity
 
 function hasSplice({ fields }: EntityRecord, { operations }: Change): boolean {
   return operations.some((one) => {
-    const { policy, operation } = targetOf(fields, one);
-    return policy === 'text' && operation.op === 'splice';
+    const { definition, operation } = targetOf(fields, one);
+    return definition.kind === 'text' && operation.op === 'splice';
   });
 }
 

@@ -1,12 +1,5 @@
 import type { Seen } from '@atoll/api/types.js';
-
-/** The property of an object, but none that it inherits. A key of a map can be `constructor`. */
-export function propertyOf<T>(
-  object: Readonly<Record<string, T>> | null | undefined,
-  key: string,
-): T | undefined {
-  return object && Object.hasOwn(object, key) ? object[key] : undefined;
-}
+import { propertyOf } from '@atoll/core/encoding/json.js';
 
 /** Instances with `toJSON`, such as a `Y.Text`, are compared by identity. */
 function isData(value: unknown): value is Readonly<Record<string, unknown>> {

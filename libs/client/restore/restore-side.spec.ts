@@ -86,7 +86,7 @@ it('says why a side cannot be written again', () => {
   const edit = side('eu', { kept: false, changes: [{ field: 'body', change: { update: '' } }] });
   expect(restore([edit], null, null)).toEqual({
     kind: 'impossible',
-    reason: 'field "body": a change of the policy text cannot be written again',
+    reason: 'field "body": its policy cannot write this change again',
   });
 });
 

@@ -5,11 +5,20 @@ import type {
   FieldOperation,
   ListedEntity,
 } from '@atoll/api/types.js';
-import type { Operation } from '@atoll/core/crdt/policy.js';
-import { sameValue } from '@atoll/core/crdt/registers/register-change.js';
-import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
-import { propertyOf } from '../live/values.js';
-import { initialOf, siblingsOf, UnreachableValue, valueSteps, type LeftField } from './value-steps.js';
+import { sameValue } from '@atoll/core/encoding/canonical-json.js';
+import { propertyOf, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
+import { atEachKey } from '@atoll/core/policies/collections.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import {
+  isRegister,
+  operationIn,
+  type Operation,
+  type PolicyDefinition,
+  type Step,
+  type StepsBetween,
+} from '@atoll/core/policies/policy-definition.js';
+import { stepsBetween, type LeftField } from '@atoll/core/policies/steps-between.js';
+import { UnreachableValue } from '@atoll/core/policies/unreachable-value.js';
 
 /** The entity as the user saw it. */
 type Present = Pick<ListedEntity, 'value' | 'version'>;
@@ -57,7 +66,7 @@ export function restoreSide(
   }
   if (isOpen && conflict.field === '*') return restoreEntity(type, conflict, side, present);
   // The write that met a past conflict may have brought the increment back.
-  return updateOf(conflict, writeAgain(type, side, present.value === null));
+  return updateOf(type, conflict, writeAgain(type, side, present.value === null));
 }
 
 /** For an edit in an open conflict with a delete. */
@@ -79,26 +88,28 @@ function restoreEntity(
   if (whole === undefined) {
     const write = edit.kept
       ? keepPresent(type, present)
-      : updateOf(conflict, writeAgain(type, edit, true), mutationId);
+      : updateOf(type, conflict, writeAgain(type, edit, true), mutationId);
     const reason = 'the rest of the entity is unknown or was written again; a point-in-time read may have it';
     return 'reason' in write ? write : { ...write, left: [...write.left, { field: '*', reason }] };
   }
   const isComplete = whole.operations.length === 0 && whole.left.length === 0;
   if (isComplete) return keepPresent(type, { ...present, value: present.value ?? edit.value ?? null });
-  return updateOf(conflict, whole, mutationId);
+  return updateOf(type, conflict, whole, mutationId);
 }
 
-function updateOf(conflict: Conflict, plan: Plan, mutationId?: string): Restoration {
+function updateOf(
+  { fields }: EntityTypeDescription,
+  conflict: Conflict,
+  plan: Plan,
+  mutationId?: string,
+): Restoration {
   if (plan.operations.length === 0) {
     const reasons = plan.left.map(({ field, reason }) => `field "${field}": ${reason}`);
     return { kind: 'impossible', reason: reasons.join('; ') || 'the side has no change that can be written' };
   }
-  const region = plan.operations.some(addsUp) ? regionOfDelete(conflict) : undefined;
+  const addsUp = plan.operations.some(({ field }) => definitionOf(fields[field]?.policy).addsUp);
+  const region = addsUp ? regionOfDelete(conflict) : undefined;
   return { kind: 'update', ...plan, ...(mutationId && { mutationId }), ...(region && { region }) };
-}
-
-function addsUp({ op, then }: Operation): boolean {
-  return op === 'at' ? addsUp(then as Operation) : op === 'increment' || op === 'splice';
 }
 
 /** The same for all users, whichever edits their regions have received, and whichever side they choose. */
@@ -112,7 +123,10 @@ export function keepPresent(type: EntityTypeDescription, { value }: Present): Re
   // A register without a value comes last: its write could replace a concurrent first value, or store the default.
   const rank = ([field, one]: [string, Json]): number => Number(writtenValue(type, field, one) === null);
   const entries = Object.entries(value).sort((a, b) => rank(a) - rank(b));
-  const { operations } = planFields(type, entries, withoutEffect);
+  const { operations } = planFields(type, entries, (definition, one) => {
+    const touch = definition.touch(one ?? definition.initial);
+    return touch ? [touch] : [];
+  });
   if (operations.length > 0) return { kind: 'update', operations: operations.slice(0, 1), left: [] };
   return { kind: 'impossible', reason: 'no operation leaves the entity as it is; make any change instead' };
 }
@@ -126,26 +140,32 @@ function planEntity(
 ): Plan | undefined {
   const isOnlyEdit = sides.filter(({ kind }) => kind === 'update').length === 1;
   const replacesNoOtherEdit = edit.kept ? isOnlyEdit : present.value === null;
-  if (replacesNoOtherEdit && edit.value) return planValue(type, present, edit.value, replaceValue);
+  if (replacesNoOtherEdit && edit.value) return planValue(type, present, edit.value, stepsBetween);
   return edit.kept && removed ? planValue(type, present, removed, addValue) : undefined;
 }
 
 function writeAgain(type: EntityTypeDescription, side: ConflictSide, mayCount: boolean): Plan {
   const changes = side.changes.map(({ field, change }) => [field, change] as const);
-  return planFields(type, changes, (policy, change) => [operationOf(policy, change, mayCount)]);
+  return planFields(type, changes, (definition, change) => {
+    const operation = definition.operationOf(change);
+    if (operation === undefined) throw new UnreachableValue('its policy cannot write this change again');
+    const counts = definition.addsUp && !operationIn(definition, operation)?.onlyRemoves?.(operation);
+    if (counts && !mayCount) throw new UnreachableValue('the increment could count twice');
+    return [operation];
+  });
 }
 
 function planFields(
   { fields }: EntityTypeDescription,
   entries: readonly (readonly [string, Json])[],
-  operationsOf: (policy: JsonObject, entry: Json, field: string) => readonly Operation[],
+  operationsOf: (definition: PolicyDefinition, entry: Json, field: string) => readonly Operation[],
 ): Plan {
   const left: LeftField[] = [];
   const operations = entries.flatMap(([field, entry]) => {
     const declared = propertyOf(fields, field);
     if (declared === undefined) return [];
     try {
-      const own = operationsOf(declared.policy as JsonObject, entry, field);
+      const own = operationsOf(definitionOf(declared.policy), entry, field);
       if (own.length > 0 && declared.declaredIn)
         throw new UnreachableValue('the release in this region does not declare it');
       return own.map((operation) => ({ field, ...operation }));
@@ -158,29 +178,22 @@ function planFields(
   return { operations, left };
 }
 
-/** @throws UnreachableValue */
-type Combine = (policy: JsonObject, present: Json, earlier: Json) => readonly Operation[];
-
-/** Combines each field of an earlier value, and each entry of its maps, with the present one. */
+/** Combines each field of an earlier value with the present one. */
 function planValue(
   type: EntityTypeDescription,
   present: Present,
   earlier: JsonObject,
-  combine: Combine,
+  combine: StepsBetween,
 ): Plan {
-  const inMaps: Combine = (policy, from, to) => {
-    if (policy.name !== 'add-wins-map') return combine(policy, from, to);
-    return atEachKey(to, (entry, key) =>
-      inMaps(policy.of as JsonObject, propertyOf(from as JsonObject | null, key) ?? null, entry),
-    );
-  };
-  return planFields(type, Object.entries(earlier), (policy, value, field) =>
-    inMaps(
-      policy,
-      writtenValue(type, field, present.value?.[field] ?? null),
-      writtenValue(type, field, value),
-    ),
-  );
+  return planFields(type, Object.entries(earlier), (definition, value, field) => {
+    const from = writtenValue(type, field, present.value?.[field] ?? null);
+    const steps = combine(definition, from, writtenValue(type, field, value));
+    if (steps.length > 0 && definition.kind === 'units')
+      throw new UnreachableValue('it is a bounded counter');
+    if (steps.some(({ round }) => round > 0))
+      throw new UnreachableValue('it had several values; set one of them');
+    return steps.map(({ operation }) => operation);
+  });
 }
 
 /** Reads show the default of a register that has no value. */
@@ -188,72 +201,16 @@ function writtenValue({ fields }: EntityTypeDescription, field: string, shown: J
   return sameValue(shown, fields[field]?.fallback ?? null) ? null : shown;
 }
 
-function atEachKey(map: Json, operationsOf: (entry: Json, key: string) => readonly Operation[]): Operation[] {
-  return Object.entries(isObject(map) ? map : {}).flatMap(([key, entry]) =>
-    operationsOf(entry, key).map((then) => ({ op: 'at', key, then })),
-  );
-}
-
-function replaceValue(policy: JsonObject, present: Json, earlier: Json): readonly Operation[] {
-  const steps = valueSteps(policy, present, earlier);
-  if (steps.length > 0 && policy.name === 'bounded-counter')
-    throw new UnreachableValue('it is a bounded counter');
-  if (steps.some(({ round }) => round > 0))
-    throw new UnreachableValue('it had several values; set one of them');
-  return steps.map(({ operation }) => operation);
-}
-
 /** Registers and texts keep a present value. The operations of the other policies add to it. */
-function addValue(policy: JsonObject, present: Json, earlier: Json): readonly Operation[] {
-  const operations = replaceValue(policy, null, earlier);
-  if (operations.length === 0 || present === null || sameValue(present, initialOf(policy))) return operations;
-  if (policy.name === 'text') throw new UnreachableValue('it has newer text');
-  return operations.filter(({ op }) => op !== 'set');
-}
-
-function withoutEffect(policy: JsonObject, value: Json): readonly Operation[] {
-  switch (policy.name) {
-    case 'add-wins-map':
-      return atEachKey(value, (entry) => withoutEffect(policy.of as JsonObject, entry));
-    case 'counter':
-    case 'grow-only-counter':
-      return [{ op: 'increment', by: 0 }];
-    case 'text':
-      return [{ op: 'splice', index: 0, delete: 0, insert: '' }];
-    case 'last-writer-wins':
-    case 'multi-value':
-      return siblingsOf(value).length === 1 ? [{ op: 'set', value }] : [];
-    default:
-      return replaceValue(policy, null, value);
-  }
-}
-
-/** The operation that a stored change came from. @throws UnreachableValue */
-function operationOf(policy: JsonObject, change: Json, mayCount: boolean): Operation {
-  const { at, then = null, add, remove = null, value, by = null, to = null } = isObject(change) ? change : {};
-  switch (policy.name) {
-    case 'add-wins-map':
-      if (at === undefined) return { op: 'remove', key: remove };
-      return { op: 'at', key: at, then: operationOf(policy.of as JsonObject, then, mayCount) };
-    case 'add-wins-set':
-    case 'remove-wins-set':
-      return add === undefined ? { op: 'remove', element: remove } : { op: 'add', element: add };
-    case 'flag':
-      return { op: change as string };
-    case 'last-writer-wins':
-    case 'multi-value':
-      if (value === undefined) throw new UnreachableValue('it had another policy then');
-      return { op: 'set', value };
-    case 'max-register':
-    case 'min-register':
-      return { op: policy.name === 'max-register' ? 'raise' : 'lower', value: value ?? null };
-    case 'ordered-status':
-      return { op: 'advance', to };
-    case 'counter':
-    case 'grow-only-counter':
-      if (!mayCount) throw new UnreachableValue('the increment could count twice');
-      return { op: 'increment', by };
-    default:
-      throw new UnreachableValue(`a change of the policy ${policy.name} cannot be written again`);
-  }
+function addValue(definition: PolicyDefinition, present: Json | undefined, earlier: Json): readonly Step[] {
+  const { entry, initial, kind } = definition;
+  if (sameValue(present ?? initial, initial)) return stepsBetween(definition, present, earlier);
+  if (isRegister(definition) || earlier === null) return [];
+  if (entry)
+    return atEachKey(earlier as JsonObject, (value, key) =>
+      addValue(entry, propertyOf(present as JsonObject, key), value),
+    );
+  const steps = stepsBetween(definition, null, earlier);
+  if (steps.length > 0 && kind === 'text') throw new UnreachableValue('it has newer text');
+  return steps;
 }

@@ -1,5 +1,6 @@
-import { describe, expect, it } from 'vitest';
+import { assert, describe, expect, it } from 'vitest';
 import { z } from 'zod';
+import type { FieldOperation } from '@atoll/api/types.js';
 import type { ConflictSide, EntityApi } from '@atoll/client';
 import {
   addWinsMap,
@@ -15,6 +16,7 @@ import {
   type EntityOperation,
 } from '@atoll/schema';
 import { useTwoRegions } from '@atoll/test/api/two-regions.js';
+import { keepPresent } from './restore-side.js';
 
 const fields = {
   title: lastWriterWins(z.string()),
@@ -23,17 +25,24 @@ const fields = {
   tags: removeWinsSet(z.string()),
   shared: flag({ concurrent: 'disable-wins' }),
   views: counter(),
+  sums: addWinsMap(addWinsMap(counter())),
   body: text(),
   units: boundedCounter({ min: 0 }),
 };
 const draft = entity({ fields });
-const schema = defineAtoll({ entities: { draft, record: entity({ fields, onDelete: 'delete-wins' }) } });
+const schema = defineAtoll({
+  entities: {
+    draft,
+    table: entity({ fields: { sums: fields.sums } }),
+    record: entity({ fields, onDelete: 'delete-wins' }),
+  },
+});
 type Operation = EntityOperation<typeof draft>;
 type Write = readonly Operation[] | 'delete';
 type Region = 'us' | 'eu';
 
 const tokenOf = (user: string): string => `the-access-token-of-${user}`;
-const { servers, doors, client, everywhere } = useTwoRegions(
+const { servers, doors, client, regionOf, everywhere } = useTwoRegions(
   schema,
   ['ada', 'ben'].map((name) => ({ role: 'admin', name, token: tokenOf(name) })),
 );
@@ -48,6 +57,12 @@ const cell = (key: string, value: string): Operation => ({
 });
 const tag = (op: 'add' | 'remove', element: string): Operation => ({ field: 'tags', op, element });
 const views = (by: number): Operation => ({ field: 'views', op: 'increment', by });
+const sum = (key: string, by: number): Operation => ({
+  field: 'sums',
+  op: 'at',
+  key: 'row',
+  then: { op: 'at', key, then: { op: 'increment', by } },
+});
 const insert = (index: number, added: string): Operation => ({
   field: 'body',
   op: 'splice',
@@ -226,6 +241,12 @@ describe.each([
     await doc.expectResolved({ title: 'Plan', views: 7 });
   });
 
+  it('brings back the keys of a map that have their initial value', async () => {
+    const doc = await conflicting(type, { us: ['delete'], eu: [[sum('a', 2)]] }, [sum('a', 3), sum('b', 0)]);
+    await doc.restore(isEdit);
+    await doc.expectResolved({ sums: { row: { a: 5, b: 0 } } });
+  });
+
   it('counts once if both regions do it', async () => {
     const doc = await edited();
     servers.cut();
@@ -304,6 +325,32 @@ describe.each([
     await doc.restore(isEdit);
     await doc.expectResolved({ title: 'Newer', views: 7 });
   });
+});
+
+it('"Keep only the edit" leaves 5 as 5 in a map of maps of counters', async () => {
+  const [us, eu] = [regionOf(client('us'), 'us'), regionOf(client('eu'), 'eu')];
+  const table = { type: 'table', id: '1' };
+  const converged = () =>
+    everywhere(async (session) => ({
+      value: (await session.table.read('1')).value,
+      open: (await session.table.conflicts({ id: '1' })).conflicts.length,
+    }));
+  await us.change(table, { operations: [sum('a', 3) as FieldOperation] }, { mutationId: 'create' });
+  await converged();
+  servers.cut();
+  await us.remove(table, { mutationId: 'delete' });
+  await eu.change(table, { operations: [sum('a', 5) as FieldOperation] }, { mutationId: 'edit' });
+  servers.heal();
+  const value = { sums: { row: { a: 5 } } };
+  expect(await converged()).toEqual(Array(2).fill({ value, open: 1 }));
+
+  const kept = keepPresent(
+    (await us.types()).find(({ name }) => name === 'table')!,
+    await us.read(table),
+  );
+  assert(kept.kind === 'update');
+  await us.change(table, { operations: kept.operations }, { mutationId: 'keep' });
+  expect(await converged()).toEqual(Array(2).fill({ value, open: 0 }));
 });
 
 it('accepting a delete that has won keeps an entity that was created after it', async () => {

@@ -1,7 +1,8 @@
 import type { Json, JsonObject } from '@atoll/api/types.js';
-import { sameValue } from '@atoll/core/crdt/registers/register-change.js';
+import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
-import { keysOf, type Bound, type KeyShape } from '@atoll/core/entity/index-definition.js';
+import { keysOf, type Bound } from '@atoll/core/entity/index-definition.js';
+import type { KeyShape } from '@atoll/core/policies/policy-definition.js';
 import type { AnySelection } from './queries.js';
 
 const shapes: readonly KeyShape[] = ['value', 'siblings', 'elements', 'bounded'];

@@ -1,28 +1,21 @@
 import { expect, it } from 'vitest';
+import { leafCases } from '@atoll/test/properties/value-cases.js';
 import type { Json } from '../encoding/json.js';
+import { builtInPolicyNames } from '../policies/definition-of.js';
 import { policyFromDescription, withoutValueSchemas } from './from-description.js';
 import * as policies from './policies.js';
 import type { AnyPolicy, ValueSchema } from './policy.js';
 
 const schema: ValueSchema = { description: { type: 'string' }, check: (value) => ({ kind: 'valid', value }) };
-const { addWinsMap, boundedCounter, builtInPolicyNames, flag, lastWriterWins, orderedStatus } = policies;
+const { addWinsMap, boundedCounter, lastWriterWins } = policies;
 
 const samples: readonly AnyPolicy[] = [
   addWinsMap(addWinsMap(lastWriterWins(schema))),
   policies.addWinsSet(schema),
   boundedCounter({ min: -3, max: 10 }, { leaseMillis: 5_000 }),
   boundedCounter({ min: 0 }),
-  policies.counter(),
-  flag({ concurrent: 'enable-wins' }),
-  flag({ concurrent: 'disable-wins' }),
-  policies.growOnlyCounter(),
-  lastWriterWins(),
-  policies.maxRegister(),
-  policies.minRegister(),
   policies.multiValue(schema),
-  orderedStatus(['open', 'sent']),
-  policies.removeWinsSet(),
-  policies.text(),
+  ...Object.values(leafCases).map(({ policy }) => policy),
 ];
 
 it('makes every built-in policy from its description', () => {

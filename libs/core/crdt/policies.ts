@@ -1,5 +1,6 @@
 /**
- * The registry of merge policies: the function and the name of each. `policy.ts` says how to add one.
+ * The registry of merge policies: the function of each, and how a region makes it from a description. CONTRIBUTING.md says
+ * how to add one.
  *
  * | data type  | policies                                                                                    |
  * | ---------- | ------------------------------------------------------------------------------------------- |
@@ -9,31 +10,66 @@
  * | text       | `text` (yjs)                                                                                |
  * | other      | `custom` (pure functions of a user)                                                         |
  */
-export { addWinsMap } from './collections/add-wins-map.js';
-export { counter, growOnlyCounter } from './collections/counter.js';
-export { flag } from './collections/flag.js';
-export { addWinsSet, removeWinsSet } from './collections/observed-remove-set.js';
-export { custom } from './custom/custom.js';
-export { boundedCounter } from './escrow/bounded-counter.js';
-export { lastWriterWins } from './registers/last-writer-wins.js';
-export { maxRegister, minRegister } from './registers/min-max-register.js';
-export { multiValue } from './registers/multi-value.js';
-export { orderedStatus } from './registers/ordered-status.js';
-export { text } from './text/text.js';
+import type { JsonObject } from '../encoding/json.js';
+import type { PolicyName } from '../policies/definition-of.js';
+import { addWinsMap } from './collections/add-wins-map.js';
+import { counter, growOnlyCounter } from './collections/counter.js';
+import { flag } from './collections/flag.js';
+import { addWinsSet, removeWinsSet } from './collections/observed-remove-set.js';
+import { custom } from './custom/custom.js';
+import { boundedCounter } from './escrow/bounded-counter.js';
+import type { AnyPolicy } from './policy.js';
+import { lastWriterWins } from './registers/last-writer-wins.js';
+import { maxRegister, minRegister } from './registers/min-max-register.js';
+import { multiValue } from './registers/multi-value.js';
+import { orderedStatus, statusesOf } from './registers/ordered-status.js';
+import { text } from './text/text.js';
 
-/** The names of the built-in policies, as stored in policy descriptions. A custom policy cannot use them. */
-export const builtInPolicyNames: ReadonlySet<string> = new Set([
-  'add-wins-map',
-  'add-wins-set',
-  'bounded-counter',
-  'counter',
-  'flag',
-  'grow-only-counter',
-  'last-writer-wins',
-  'max-register',
-  'min-register',
-  'multi-value',
-  'ordered-status',
-  'remove-wins-set',
-  'text',
-]);
+export {
+  addWinsMap,
+  addWinsSet,
+  boundedCounter,
+  counter,
+  custom,
+  flag,
+  growOnlyCounter,
+  lastWriterWins,
+  maxRegister,
+  minRegister,
+  multiValue,
+  orderedStatus,
+  removeWinsSet,
+  text,
+};
+
+/** Returns `undefined` for invalid options. @param inner the policy of the entries of a map */
+type Make = (description: JsonObject, inner: AnyPolicy | undefined) => AnyPolicy | undefined;
+
+/** Has exactly the policies that have a definition in `../policies`. */
+export const makeByName: Readonly<Record<PolicyName, Make>> = {
+  'add-wins-map': (_description, inner) => (inner && !inner.resetsOnDelete ? addWinsMap(inner) : undefined),
+  'add-wins-set': () => addWinsSet(),
+  'bounded-counter': makeBoundedCounter,
+  counter,
+  flag: ({ concurrent }) =>
+    concurrent === 'enable-wins' || concurrent === 'disable-wins' ? flag({ concurrent }) : undefined,
+  'grow-only-counter': growOnlyCounter,
+  'last-writer-wins': () => lastWriterWins(),
+  'max-register': maxRegister,
+  'min-register': minRegister,
+  'multi-value': () => multiValue(),
+  'ordered-status': (description) => {
+    const statuses = statusesOf(description);
+    return statuses && orderedStatus(statuses);
+  },
+  'remove-wins-set': () => removeWinsSet(),
+  text,
+};
+
+function makeBoundedCounter({ min, max, leaseMillis }: JsonObject): AnyPolicy | undefined {
+  if (!Number.isSafeInteger(min) || (max !== null && !Number.isSafeInteger(max))) return undefined;
+  if (leaseMillis !== undefined && !Number.isSafeInteger(leaseMillis)) return undefined;
+  const bounds = { min: min as number, ...(max !== null && { max: max as number }) };
+  if (bounds.max !== undefined && bounds.max <= bounds.min) return undefined;
+  return boundedCounter(bounds, leaseMillis === undefined ? {} : { leaseMillis: leaseMillis as number });
+}

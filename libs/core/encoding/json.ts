@@ -10,3 +10,11 @@ export interface JsonObject {
 export function isObject(json: Json | undefined): json is JsonObject {
   return typeof json === 'object' && json !== null && !Array.isArray(json);
 }
+
+/** The property of an object, but none that it inherits. A key of a map can be `constructor`. */
+export function propertyOf<T>(
+  object: Readonly<Record<string, T>> | null | undefined,
+  key: string,
+): T | undefined {
+  return object && Object.hasOwn(object, key) ? object[key] : undefined;
+}

@@ -1,14 +1,6 @@
 import { canonicalText } from '../encoding/canonical-json.js';
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
-
-/**
- * Where an index finds the keys in the value of a field:
- * - `value`: the value is the key.
- * - `siblings`: the same, but of `{ siblings: […] }` each sibling is a key.
- * - `elements`: each element of the array is a key. An empty set has none.
- * - `bounded`: the property `value` of the object is the key.
- */
-export type KeyShape = 'value' | 'siblings' | 'elements' | 'bounded';
+import type { KeyShape } from '../policies/policy-definition.js';
 
 export type IndexedField = {
   readonly name: string;

@@ -1,6 +1,8 @@
 import type { Operation, ReadContext } from '../crdt/policy.js';
-import { sameValue } from '../crdt/registers/register-change.js';
+import { sameValue } from '../encoding/canonical-json.js';
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
+import { definitionOf } from '../policies/definition-of.js';
+import { clearingOf } from '../policies/steps-between.js';
 import { unwrittenValue } from './entity-state.js';
 import type { EntityType, Field } from './entity-type.js';
 import { inShape, type Shape } from './value-shape.js';
@@ -85,22 +87,6 @@ export function replaceUndeclared(
     return sameValue(wanted, policy.localValue?.(state, reader) ?? value ?? fallback) ? [] : undefined;
   if (sameValue(value, policy.value(policy.initial()))) return [];
   if (!field.isRemoved) return undefined;
-  switch (policy.name) {
-    case 'last-writer-wins':
-    case 'multi-value':
-      return [{ op: 'set', value: null }];
-    case 'add-wins-set':
-    case 'remove-wins-set':
-      return (value as readonly Json[]).map((element) => ({ op: 'remove', element }));
-    case 'add-wins-map':
-      return Object.keys(value as JsonObject).map((key) => ({ op: 'remove', key }));
-    case 'text':
-      return [{ op: 'splice', index: 0, delete: (value as string).length, insert: '' }];
-    case 'counter':
-      return [{ op: 'increment', by: -(value as number) }];
-    case 'flag':
-      return [{ op: 'disable' }];
-    default:
-      return 'permanent';
-  }
+  const steps = clearingOf(definitionOf(policy.description), value);
+  return steps.length === 0 ? 'permanent' : steps.map(({ operation }) => operation);
 }

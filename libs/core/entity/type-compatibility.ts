@@ -1,6 +1,7 @@
 import { canonicalText } from '../encoding/canonical-json.js';
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
-import { policyFromDescription, statusesOf, withoutValueSchemas } from '../crdt/from-description.js';
+import { policyFromDescription, withoutValueSchemas } from '../crdt/from-description.js';
+import { statusesOf } from '../crdt/registers/ordered-status.js';
 import type { DeleteRule, EntityType } from './entity-type.js';
 
 /**

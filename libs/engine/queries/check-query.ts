@@ -1,6 +1,6 @@
-import { scalarTypeOf } from '@atoll/core/crdt/scalar-type.js';
+import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
 import { isStorable, pointer } from '@atoll/core/crdt/validation.js';
-import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
+import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
 import {
   sortedTextBytesMax,
@@ -10,6 +10,7 @@ import {
   type KeyRange,
 } from '@atoll/core/entity/index-definition.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import type { IndexQuery } from '../ports/entity-indexes.js';
 import type { Hashing } from '../ports/record-auth.js';
 import type { EntityQuery } from '../ports/service.js';
@@ -91,13 +92,9 @@ function checkKey(type: EntityType, field: IndexedField, key: Json, path: string
 }
 
 /** The `typeof` of all keys of a field, besides null; `undefined` if they can have several types. */
-function keyTypeOf(type: EntityType, { name, shape, missing }: IndexedField): string | undefined {
-  const { description } = fieldOf(type, name).policy;
-  const schema = isObject(description) ? description.schema : undefined;
-  if (schema !== undefined || shape === 'elements')
-    return scalarTypeOf(schema ?? null)?.type.replace('integer', 'number');
-  // Of the policies without a value schema, only the registers of a maximum or minimum start as null.
-  return missing === null ? 'number' : typeof missing;
+function keyTypeOf(type: EntityType, { name }: IndexedField): string | undefined {
+  const { valueSchema } = definitionOf(fieldOf(type, name).policy.description);
+  return scalarTypeOf(valueSchema)?.type.replace('integer', 'number');
 }
 
 export function invalid(code: ErrorCode, path: string, detail: string): OperatingError {

@@ -17,7 +17,7 @@ import type { LiveContext } from './live-context.js';
 import { isAboutInput, LiveError, reasonOf } from './live-error.js';
 import { whyInvalidChange, whyInvalidId } from './live-requests.js';
 import { noReadAccess, type Access } from './live-rules.js';
-import { policyOf } from './region-facts.js';
+import { kindOf } from './region-facts.js';
 
 /** No further change is started after this time. A browser gives up its request after 10 s, and would send the same ones again. */
 const workMillisMax = 7_000;
@@ -109,7 +109,7 @@ export class EntitySync {
     const { region, signal, fields, session } = attempt;
     const { type, id } = this.entity;
     const wanted = Object.entries(this.request.texts ?? {}).filter(
-      ([name]) => policyOf(fields, name) === 'text',
+      ([name]) => kindOf(fields, name) === 'text',
     );
     const texts = wanted.length === 0 ? undefined : Object.fromEntries(wanted);
     const page = await region.readMany(type, [id], { texts, session, maxWaitMillis, signal });
@@ -140,10 +140,10 @@ export class EntitySync {
     if (invalid) return invalid;
     if (change.kind === 'delete') return rejection('permission_denied', await access.whyNotDelete(entity));
     for (const operation of change.operations) {
-      const policy = policyOf(fields, operation.field);
-      if (policy === undefined)
+      const kind = kindOf(fields, operation.field);
+      if (kind === undefined)
         return rejection('unknown_field', `${entity.type} has no field '${operation.field}'.`);
-      if (policy === 'bounded-counter')
+      if (kind === 'units')
         return rejection(
           'permission_denied',
           `Only the service can change the units of '${operation.field}'.`,
@@ -219,7 +219,7 @@ function findErasure(
 function isTextUpdate({ kind, operations }: SyncChange, fields: FieldDescriptions): boolean {
   return (
     kind === 'update' &&
-    operations.every(({ field, op }) => op === 'update' && policyOf(fields, field) === 'text')
+    operations.every(({ field, op }) => op === 'update' && kindOf(fields, field) === 'text')
   );
 }
 

@@ -1,6 +1,12 @@
 import type { EntityTypeDescription, Json, JsonObject } from '@atoll/api/types.js';
 import { AtollError } from '@atoll/client';
-import type { Clock, FieldDescriptions, RegionClient } from '@atoll/client/internal';
+import {
+  definitionOf,
+  type Clock,
+  type FieldDescriptions,
+  type RegionClient,
+  type ValueKind,
+} from '@atoll/client/internal';
 
 const typesAgeMillisMax = 10_000;
 const stalenessAgeMillisMax = 1_000;
@@ -99,6 +105,6 @@ function fieldsForBrowsers({ fields }: EntityTypeDescription): FieldDescriptions
 }
 
 /** The name of the merge policy of a field; `undefined` if there is no such field. */
-export function policyOf(fields: FieldDescriptions, field: string): Json | undefined {
-  return Object.hasOwn(fields, field) ? (fields[field]?.policy as JsonObject).name : undefined;
+export function kindOf(fields: FieldDescriptions, field: string): ValueKind | undefined {
+  return Object.hasOwn(fields, field) ? definitionOf(fields[field]?.policy).kind : undefined;
 }

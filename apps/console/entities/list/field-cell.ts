@@ -1,5 +1,6 @@
-import { scalarTypeOf } from '@atoll/core/crdt/scalar-type.js';
+import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
 import type { Json } from '@atoll/api/types.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { shorten } from '../../format.js';
 import { formatValue, isObject } from '../describe-change.js';
 
@@ -17,13 +18,12 @@ export type FieldCell =
   | { readonly kind: 'items' | 'siblings'; readonly items: readonly CellItem[]; readonly omitted: number };
 
 const itemsMax = 3;
-const numberPolicies = ['counter', 'grow-only-counter', 'bounded-counter', 'max-register', 'min-register'];
 
 /** Whether all values of a field with this policy are numbers. */
 export function holdsNumbers(policy: Json): boolean {
-  if (!isObject(policy)) return false;
-  if (policy['name'] !== 'last-writer-wins') return numberPolicies.includes(String(policy['name']));
-  const type = scalarTypeOf(policy['schema'] ?? null)?.type;
+  const { kind, valueSchema } = definitionOf(policy);
+  if (kind === 'set' || kind === 'siblings') return false;
+  const type = scalarTypeOf(valueSchema)?.type;
   return type === 'integer' || type === 'number';
 }
 
@@ -32,11 +32,11 @@ export function cellOf(policy: Json, value: Json | undefined): FieldCell {
   if (value === undefined || value === null) return { kind: 'empty' };
   if (Array.isArray(value)) return listOf('items', value, (one: Json) => ({ text: textOf(one) }));
   if (!isObject(value)) return { kind: 'text', text: textOf(value) };
-  const name = isObject(policy) ? policy['name'] : undefined;
+  const { kind } = definitionOf(policy);
   const { siblings, reserved } = value;
-  if (name === 'multi-value' && Array.isArray(siblings))
+  if (kind === 'siblings' && Array.isArray(siblings))
     return listOf('siblings', siblings, (one: Json) => ({ text: textOf(one) }));
-  if (name === 'bounded-counter') {
+  if (kind === 'units') {
     const left = textOf(value['value'] ?? null);
     return { kind: 'text', text: reserved === undefined ? left : `${left} (${textOf(reserved)} reserved)` };
   }

@@ -1,7 +1,7 @@
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { EntityQuery, EntityTypeDescription, Json } from '@atoll/api/types.js';
-import { isObject } from '../describe-change.js';
-import { formsOf, type OperationForm } from '../operation-forms.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { inputOf, type OperationForm } from '../operation-forms.js';
 
 /** One end of a range. An empty string leaves it open. */
 export interface RangeEnd {
@@ -28,7 +28,6 @@ export interface KeyInput {
 
 const wherePrefix = 'where.';
 const booleans = ['true', 'false'];
-const registers = ['last-writer-wins', 'multi-value', 'max-register', 'min-register'];
 
 /** @param search the part of an address from `?` on */
 export function readChoice(search: string): IndexChoice {
@@ -82,10 +81,8 @@ export function queryOf(description: EntityTypeDescription, choice: IndexChoice)
 }
 
 export function keyInputOf({ fields }: EntityTypeDescription, field: string): KeyInput {
-  const policy = fields[field]?.policy ?? null;
-  const name = isObject(policy) ? String(policy['name']) : '';
-  const input = name === 'flag' ? booleans : (formsOf(policy)[0]?.input ?? 'json');
-  return { input, acceptsNull: registers.includes(name) };
+  const definition = definitionOf(fields[field]?.policy);
+  return { input: inputOf(definition), acceptsNull: definition.initial === null };
 }
 
 function readKey({ input }: KeyInput, text: string): Json {

@@ -1,6 +1,8 @@
-import { scalarTypeOf, type ScalarType } from '@atoll/core/crdt/scalar-type.js';
-import { isObject, type Json } from '@atoll/core/encoding/json.js';
+import { scalarTypeOf, type ScalarType } from '@atoll/core/policies/scalar-type.js';
+import type { Json } from '@atoll/core/encoding/json.js';
 import { allowsEverything, type Shape } from '@atoll/core/entity/value-shape.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import type { ColumnType } from '@atoll/core/policies/policy-definition.js';
 import { literal } from '../sql-text.js';
 
 /** A field of an entity type, as far as its column depends on it. */
@@ -19,25 +21,11 @@ export interface ViewedField {
   readonly shape?: Shape | undefined;
 }
 
-export type ColumnType = 'bigint' | 'numeric' | 'text' | 'boolean' | 'jsonb';
-
 const scalarColumns: Readonly<Record<ScalarType, ColumnType>> = {
   string: 'text',
   integer: 'bigint',
   number: 'numeric',
   boolean: 'boolean',
-};
-
-/** Columns of the policies whose values have one type. docs/reference/sql.md lists them. */
-const policyColumns: Readonly<Record<string, ColumnType>> = {
-  'bounded-counter': 'bigint',
-  counter: 'bigint',
-  flag: 'boolean',
-  'grow-only-counter': 'bigint',
-  'max-register': 'numeric',
-  'min-register': 'numeric',
-  'ordered-status': 'text',
-  text: 'text',
 };
 
 /**
@@ -56,8 +44,7 @@ export function columnExpression(
   field: ViewedField,
   typeBefore: ColumnType | undefined,
 ): string {
-  const { policy } = field;
-  const isBounded = isObject(policy) && policy.name === 'bounded-counter';
+  const isBounded = definitionOf(field.policy).kind === 'units';
   const text = isBounded ? `(${value} -> ${name} ->> 'value')` : `(${value} ->> ${name})`;
   switch (columnTypeOf(field, typeBefore)) {
     case 'text':
@@ -74,14 +61,12 @@ export function columnExpression(
 }
 
 function columnTypeOf({ policy, isLearned }: ViewedField, typeBefore: ColumnType | undefined): ColumnType {
-  if (!isObject(policy)) return 'jsonb';
-  if (policy.name === 'last-writer-wins') {
-    // After a rollback, reports still use the type that the value schema had.
-    if (isLearned === true) return typeBefore ?? 'jsonb';
-    const accepted = scalarTypeOf(policy.schema ?? null);
-    return accepted === undefined ? 'jsonb' : scalarColumns[accepted.type];
-  }
-  return (typeof policy.name === 'string' ? policyColumns[policy.name] : undefined) ?? 'jsonb';
+  const { column, valueSchema } = definitionOf(policy);
+  if (column !== 'from-value-schema') return column;
+  // After a rollback, reports still use the type that the value schema had.
+  if (isLearned === true) return typeBefore ?? 'jsonb';
+  const accepted = scalarTypeOf(valueSchema);
+  return accepted === undefined ? 'jsonb' : scalarColumns[accepted.type];
 }
 
 /** As `inShape`, for the SQL expression of a `jsonb`. */

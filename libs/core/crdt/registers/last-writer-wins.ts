@@ -1,10 +1,11 @@
 import { compareDots, type Dot } from '../../clocks/dot.js';
 import { compareTimes, type HybridTimestamp } from '../../clocks/hybrid-timestamp.js';
+import { sameValue } from '../../encoding/canonical-json.js';
 import type { Json } from '../../encoding/json.js';
 import type { MergePolicy, ValueSchema } from '../policy.js';
 import { applyInOrder } from '../rebuild.js';
 import { decodeDot, decodeTime, encodeDot, encodeTime, storedArray } from '../state-codec.js';
-import { decideSet, readSet, sameValue, type RegisterChange } from './register-change.js';
+import { decideSet, readSet, type RegisterChange } from './register-change.js';
 
 interface Write {
   readonly dot: Dot;

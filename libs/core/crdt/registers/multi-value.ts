@@ -1,10 +1,10 @@
 import { compareDots } from '../../clocks/dot.js';
-import { canonicalText, compareUtf8 } from '../../encoding/canonical-json.js';
+import { canonicalText, compareUtf8, sameValue } from '../../encoding/canonical-json.js';
 import type { Json } from '../../encoding/json.js';
 import type { MergePolicy, Rejection, Sibling, ValueSchema } from '../policy.js';
 import { applyInOrder } from '../rebuild.js';
 import { decodeDot, encodeDot, storedArray } from '../state-codec.js';
-import { decideSet, readSet, sameValue, type RegisterChange } from './register-change.js';
+import { decideSet, readSet, type RegisterChange } from './register-change.js';
 
 /** The writes that no other write had observed and no delete removed, in order of dots. */
 export type MultiValue = readonly Sibling[];

@@ -1,4 +1,5 @@
 import { assert } from '../../encoding/assert.js';
+import type { JsonObject } from '../../encoding/json.js';
 import {
   addContribution,
   decodeTotals,
@@ -75,4 +76,11 @@ export function orderedStatus(statuses: readonly string[]): MergePolicy<OrderedS
     decode: (json) => decodeTotals(json, storedString),
   };
   return policy;
+}
+
+/** The declared statuses of an ordered status, from first to last; `undefined` if there are none, or one is there twice. */
+export function statusesOf({ statuses }: JsonObject): readonly string[] | undefined {
+  if (!Array.isArray(statuses) || statuses.length === 0 || new Set(statuses).size < statuses.length)
+    return undefined;
+  return statuses.every((status) => typeof status === 'string') ? (statuses as string[]) : undefined;
 }

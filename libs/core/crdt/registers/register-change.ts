@@ -1,4 +1,3 @@
-import { canonicalText } from '../../encoding/canonical-json.js';
 import type { Json } from '../../encoding/json.js';
 import type { Decision, Operation, ValueSchema } from '../policy.js';
 import { hasExactly, invalidValue, isStorable, unknownOperation, wrongArguments } from '../validation.js';
@@ -31,9 +30,4 @@ export function readSet(json: Json): RegisterChange | undefined {
   if (!hasExactly(json, ['value'])) return undefined;
   const value = json.value as Json;
   return isStorable(value) ? { value } : undefined;
-}
-
-export function sameValue(a: Json, b: Json): boolean {
-  if (a === b || typeof a !== 'object' || typeof b !== 'object') return a === b;
-  return canonicalText(a) === canonicalText(b);
 }

@@ -1,10 +1,8 @@
+import { updateBytesMax } from '../../policies/text.js';
 import { idsFrom, type ClockRange, type IdRange, type IdRanges } from './id-ranges.js';
 
 /** The only root of a document. Clients edit `doc.getText('text')`. */
 export const textRoot = 'text';
-
-/** Enough for a large paste. Its base64 form still fits into the size limit of a command. */
-export const updateBytesMax = 640 * 1024;
 
 /** More than any document needs, and far below 2^53, where doubles lose integers. */
 const clockMax = 2 ** 40;

@@ -2,6 +2,7 @@ import type { Actor } from '../../clocks/dot.js';
 import { decodeBase64, encodeBase64 } from '../../encoding/base64.js';
 import type { Json, JsonObject } from '../../encoding/json.js';
 import { isWellFormed } from '../../encoding/text-limits.js';
+import { updateBytesMax } from '../../policies/text.js';
 import type { Decision, DecisionStamp, MergePolicy, Operation, Rejection } from '../policy.js';
 import {
   hasExactly,
@@ -23,7 +24,7 @@ import {
   type TextChange,
   type TextState,
 } from './text-state.js';
-import { readTextUpdate, textRoot, updateBytesMax } from './text-update.js';
+import { readTextUpdate, textRoot } from './text-update.js';
 
 /**
  * A plain text for concurrent editing: a yjs document with the root `getText('text')`.

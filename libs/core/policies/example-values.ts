@@ -1,4 +1,4 @@
-import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
+import type { Json, JsonObject } from '../encoding/json.js';
 
 /** Examples of strings, by the `format` of JSON Schema. */
 const texts: Readonly<Record<string, string>> = {

@@ -12,7 +12,7 @@ export interface AcceptedScalars {
  * The scalar type of all values that a JSON Schema accepts, besides null. `undefined` if it accepts objects, arrays or several
  * types, or if the type cannot be seen from the schema.
  */
-export function scalarTypeOf(schema: Json): AcceptedScalars | undefined {
+export function scalarTypeOf(schema: Json | undefined): AcceptedScalars | undefined {
   const accepted = typesOf(schema);
   if (accepted === undefined) return undefined;
   const types = new Set(accepted);
@@ -27,7 +27,7 @@ function isScalarType(type: string | undefined): type is ScalarType {
 }
 
 /** The JSON Schema types that a schema accepts; `undefined` if unknown. */
-function typesOf(schema: Json): ReadonlySet<string> | undefined {
+function typesOf(schema: Json | undefined): ReadonlySet<string> | undefined {
   if (!isObject(schema)) return undefined;
   const { type, anyOf, oneOf } = schema;
   if (typeof type === 'string') return new Set([type]);

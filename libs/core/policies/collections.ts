@@ -1,0 +1,170 @@
+import { compareUtf8 } from '../encoding/canonical-json.js';
+import { isObject, propertyOf, type Json, type JsonObject } from '../encoding/json.js';
+import {
+  operationIn,
+  step,
+  type Define,
+  type Operation,
+  type PolicyDefinition,
+  type Step,
+} from './policy-definition.js';
+import { excerpt, expected, UnreachableValue } from './unreachable-value.js';
+
+const addsSurvive = 'Adds survive, a removal takes what it had seen';
+
+export const collections = {
+  'add-wins-set': ({ schema }) => set(addsSurvive, schema),
+  'remove-wins-set': ({ schema }) => set('Removals win over concurrent adds', schema),
+  flag,
+  'add-wins-map': ({ of }, definitionOf) => map(definitionOf(of)),
+} satisfies Record<string, Define>;
+
+function set(summary: string, valueSchema: Json | undefined): PolicyDefinition {
+  return {
+    kind: 'set',
+    summary,
+    initial: [],
+    valueSchema,
+    column: 'jsonb',
+    index: { by: 'elements' },
+    addsUp: false,
+    operations: {
+      add: {
+        form: { label: 'Add', argument: 'element' },
+        preview: (present, { element }) =>
+          element === undefined ? undefined : withElement(present as readonly Json[], element),
+      },
+      remove: {
+        form: { label: 'Remove', argument: 'element' },
+        preview: (present, { element }) => (present as readonly Json[]).filter((other) => other !== element),
+        onlyRemoves: () => true,
+      },
+    },
+    difference: setSteps,
+    touch(value) {
+      const [element] = value as readonly Json[];
+      return element === undefined ? undefined : { op: 'add', element };
+    },
+    sample: (element) => [element],
+    operationOf(change) {
+      const { add, remove } = isObject(change) ? change : {};
+      if (add !== undefined) return { op: 'add', element: add };
+      return remove === undefined ? undefined : { op: 'remove', element: remove };
+    },
+  };
+}
+
+/** In the order of a read. */
+function withElement(elements: readonly Json[], element: Json): readonly Json[] {
+  if (elements.includes(element)) return elements;
+  const text = JSON.stringify(element);
+  const at = elements.findIndex((other) => compareUtf8(JSON.stringify(other), text) > 0);
+  return elements.toSpliced(at === -1 ? elements.length : at, 0, element);
+}
+
+/** Removals come first: a value schema may turn an added element into a removed one. */
+function setSteps(from: readonly Json[], to: Json): readonly Step[] {
+  if (!Array.isArray(to)) throw expected('a JSON array', to);
+  const [present, wanted] = [new Set(from), new Set(to as readonly Json[])];
+  return [
+    ...[...present].filter((one) => !wanted.has(one)).map((element) => step({ op: 'remove', element })),
+    ...[...wanted].filter((one) => !present.has(one)).map((element) => step({ op: 'add', element })),
+  ];
+}
+
+function flag(): PolicyDefinition {
+  return {
+    kind: 'scalar',
+    summary: 'On or off wins, as declared',
+    initial: false,
+    valueSchema: { type: 'boolean' },
+    column: 'boolean',
+    index: { by: 'value' },
+    addsUp: false,
+    operations: {
+      enable: { form: { label: 'Switch on' }, preview: () => true },
+      disable: { form: { label: 'Switch off' }, preview: () => false, onlyRemoves: () => true },
+    },
+    difference(_from, to) {
+      if (typeof to !== 'boolean') throw expected('true or false', to);
+      return [step({ op: to ? 'enable' : 'disable' })];
+    },
+    touch: (value) => (value === true ? { op: 'enable' } : undefined),
+    sample: () => true,
+    operationOf: (change) => (typeof change === 'string' ? { op: change } : undefined),
+  };
+}
+
+function map(entry: PolicyDefinition): PolicyDefinition {
+  const onlyRemoves = ({ then }: JsonObject): boolean =>
+    isObject(then) && operationIn(entry, then)?.onlyRemoves?.(then) === true;
+  return {
+    kind: 'map',
+    summary: addsSurvive,
+    initial: {},
+    valueSchema: undefined,
+    entry,
+    column: 'jsonb',
+    index: {},
+    addsUp: entry.addsUp,
+    operations: {
+      at: {
+        form: null,
+        preview(present: JsonObject, operation) {
+          const { key, then } = operation;
+          if (typeof key !== 'string' || !isObject(then)) return undefined;
+          const before = propertyOf(present, key);
+          const after = operationIn(entry, then)?.preview(before ?? entry.initial, then);
+          if (after === undefined) return undefined;
+          return before === undefined && onlyRemoves(operation) ? present : { ...present, [key]: after };
+        },
+        onlyRemoves,
+      },
+      remove: {
+        form: { label: 'Remove' },
+        preview: (present: JsonObject, { key }) =>
+          Object.fromEntries(Object.entries(present).filter(([other]) => other !== key)),
+        onlyRemoves: () => true,
+      },
+    },
+    difference(from: JsonObject, to, stepsOfEntry) {
+      if (!isObject(to)) throw expected('a JSON object', to);
+      const removed = Object.keys(from).filter((key) => !Object.hasOwn(to, key));
+      return [
+        ...removed.map((key) => step({ op: 'remove', key })),
+        ...atEachKey(to, (value, key) => stepsOfEntry(entry, propertyOf(from, key), value)),
+      ];
+    },
+    touch(present: JsonObject) {
+      for (const [key, value] of Object.entries(present)) {
+        const then = entry.touch(value);
+        if (then) return { op: 'at', key, then };
+      }
+      return undefined;
+    },
+    sample: (accepted) => ({ '': entry.sample(accepted) }),
+    operationOf(change): Operation | undefined {
+      const { at, then: inner = null, remove } = isObject(change) ? change : {};
+      if (at === undefined) return remove === undefined ? undefined : { op: 'remove', key: remove };
+      const then = entry.operationOf(inner);
+      return then && { op: 'at', key: at, then };
+    },
+  };
+}
+
+/** The steps of all entries, as steps of their map. @throws UnreachableValue that names the key */
+export function atEachKey(
+  entries: JsonObject,
+  stepsOf: (value: Json, key: string) => readonly Step[],
+): readonly Step[] {
+  return Object.entries(entries).flatMap(([key, value]) => {
+    try {
+      return stepsOf(value, key).map(({ operation, round }) =>
+        step({ op: 'at', key, then: operation }, round),
+      );
+    } catch (error) {
+      if (error instanceof UnreachableValue) error.message = `key ${excerpt(key)}: ${error.message}`;
+      throw error;
+    }
+  });
+}

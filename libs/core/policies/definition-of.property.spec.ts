@@ -1,0 +1,139 @@
+import fc from 'fast-check';
+import { describe, expect, test } from 'vitest';
+import { playHistory } from '@atoll/test/properties/entity-histories.js';
+import { simpleCases } from '@atoll/test/properties/policy-definitions.js';
+import {
+  deleteRules,
+  stepsOf,
+  typeOf,
+  valueAfter,
+  valueCases,
+  withChanges,
+} from '@atoll/test/properties/value-cases.js';
+import { propertyRuns } from '@atoll/test/scenario-size.js';
+import { boundedCounter } from '../crdt/policies.js';
+import type { JsonObject } from '../encoding/json.js';
+import { addsSomething, type EntityType } from '../entity/entity-type.js';
+import type { Event } from '../events/event.js';
+import { definitionOf } from './definition-of.js';
+import { operationIn, step, type Operation, type Step } from './policy-definition.js';
+import { stepsBetween } from './steps-between.js';
+import { UnreachableValue } from './unreachable-value.js';
+
+const runs = { numRuns: propertyRuns(200) };
+
+function withSteps(type: EntityType, history: readonly Event[], steps: readonly Step[]): readonly Event[] {
+  const changes = [...Map.groupBy(steps, ({ round }) => round)]
+    .sort(([a], [b]) => a - b)
+    .map(([, ofRound]) => ofRound.map(({ operation }) => ({ ...operation, field: 'it' })));
+  return withChanges(type, history, changes);
+}
+
+describe.each(valueCases)('the definition of %s', (_name, field) => {
+  const { policy, operation } = field;
+  const definition = definitionOf(policy.description);
+  const steps = stepsOf(field);
+  const type = typeOf(field);
+  const histories = steps.map((generated) => playHistory(type, generated));
+  const valueOf = (history: readonly Event[], ...operations: readonly Operation[]) =>
+    valueAfter(
+      type,
+      withSteps(
+        type,
+        history,
+        operations.map((one) => step(one)),
+      ),
+    )?.it;
+
+  test('has the initial value of the merge policy', () => {
+    expect(definition.initial).toEqual(policy.value(policy.initial()));
+  });
+
+  test('gives B with the difference from A to B, or says that the policy cannot', () => {
+    const { isOneWay = false } = field;
+    fc.assert(
+      fc.property(deleteRules, fc.oneof(fc.constant([]), steps, steps), steps, (rule, own, other) => {
+        const type = typeOf(field, rule);
+        const history = playHistory(type, own);
+        const a = valueAfter(type, history)?.it;
+        const b = valueAfter(type, playHistory(type, other))?.it;
+        fc.pre(b !== undefined);
+        try {
+          const reached = withSteps(type, history, stepsBetween(definition, a, b));
+          expect(valueAfter(type, reached)?.it).toEqual(b);
+        } catch (error) {
+          if (!(error instanceof UnreachableValue && isOneWay && a !== undefined)) throw error;
+          // Entries of a map can differ in both directions.
+          if (!definition.entry) expect(stepsBetween(definition, b, a)).not.toEqual([]);
+        }
+      }),
+      runs,
+    );
+  });
+
+  test('touches a value with a write that leaves it as it is', () => {
+    fc.assert(
+      fc.property(histories, (history) => {
+        const value = valueOf(history) ?? definition.initial;
+        const touch = definition.touch(value);
+        if (touch === undefined) return;
+        const events = withSteps(type, history, [step(touch)]);
+        expect([valueOf(events), addsSomething(type, events.at(-1)!)]).toEqual([value, true]);
+      }),
+      runs,
+    );
+  });
+
+  test('finds the operation of a stored change, and knows whether it adds up', () => {
+    fc.assert(
+      fc.property(histories, (history) => {
+        for (const { change } of history.flatMap(({ changes }) => changes).slice(0, 2)) {
+          const found = definition.operationOf(change);
+          if (found === undefined) continue;
+          expect(withSteps(type, [], [step(found)])[0]?.changes[0]?.change).toEqual(change);
+          if (!definition.addsUp) expect(valueOf([], found, found)).toEqual(valueOf([], found));
+        }
+      }),
+      runs,
+    );
+  });
+
+  test('combines two operations only to one with the same effect', () => {
+    fc.assert(
+      fc.property(steps, operation, operation, (generated, first, second) => {
+        const combined = operationIn(definition, second)?.combine?.(first, second);
+        if (combined === undefined || first.op !== second.op) return;
+        const history = playHistory(type, generated);
+        expect(valueOf(history, combined as Operation)).toEqual(valueOf(history, first, second));
+      }),
+      runs,
+    );
+  });
+});
+
+test('the difference gives a bounded counter each number within its bounds, and no other', () => {
+  fc.assert(
+    fc.property(fc.nat(3), fc.array(fc.integer({ min: -2, max: 9 })), (min, targets) => {
+      const policy = boundedCounter({ min });
+      const type = typeOf({ policy });
+      let history: readonly Event[] = [];
+      const present = () => valueAfter(type, history)?.it as JsonObject | undefined;
+      for (const wanted of targets) {
+        const difference = () => stepsBetween(definitionOf(policy.description), present(), wanted);
+        if (wanted < min) expect(difference).toThrow(UnreachableValue);
+        else {
+          history = withSteps(type, history, difference());
+          expect(present()?.value).toBe(wanted);
+        }
+      }
+    }),
+    runs,
+  );
+});
+
+test.each([simpleCases.votes.policy.description, { name: 'constructor' }, { name: 'counter', custom: true }])(
+  'the difference says that it cannot write a policy that is not built in: %j',
+  (description) => {
+    expect(() => stepsBetween(definitionOf(description), 1, 2)).toThrow(UnreachableValue);
+  },
+);

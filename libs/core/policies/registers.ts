@@ -1,0 +1,146 @@
+import { canonicalText } from '../encoding/canonical-json.js';
+import { isObject, type Json, type JsonObject } from '../encoding/json.js';
+import { fromArgument, step, type Define, type PolicyDefinition, type Step } from './policy-definition.js';
+import { expected, onlyMoves } from './unreachable-value.js';
+
+export const registers = {
+  'last-writer-wins': lastWriterWins,
+  'multi-value': multiValue,
+  'max-register': () =>
+    extremum({
+      summary: 'The highest value stays',
+      op: 'raise',
+      label: 'Raise to',
+      direction: 'rises',
+      choose: Math.max,
+    }),
+  'min-register': () =>
+    extremum({
+      summary: 'The lowest value stays',
+      op: 'lower',
+      label: 'Lower to',
+      direction: 'falls',
+      choose: Math.min,
+    }),
+  'ordered-status': orderedStatus,
+} satisfies Record<string, Define>;
+
+function lastWriterWins({ schema }: JsonObject): PolicyDefinition {
+  return {
+    kind: 'register',
+    summary: 'Last write wins',
+    initial: null,
+    valueSchema: schema,
+    column: 'from-value-schema',
+    index: { by: 'value', orderBy: 'value' },
+    addsUp: false,
+    operations: {
+      set: {
+        form: { label: 'Set to', argument: 'value' },
+        preview: (_present, { value }) => value,
+        combine: (_first, second) => second,
+      },
+    },
+    difference: (_from, value) => [step({ op: 'set', value })],
+    touch: (value) => ({ op: 'set', value }),
+    sample: () => null,
+    operationOf: fromArgument('set', 'value'),
+  };
+}
+
+function multiValue(description: JsonObject): PolicyDefinition {
+  return {
+    ...lastWriterWins(description),
+    kind: 'siblings',
+    summary: 'All values stay until a user decides',
+    column: 'jsonb',
+    index: { by: 'siblings' },
+    difference: siblingSteps,
+    touch: (value) => (siblingsOf(value).length === 1 ? { op: 'set', value } : undefined),
+  };
+}
+
+/** Each sibling is a change of its own. It does not replace the earlier ones, because `observed` does not have them. */
+function siblingSteps(from: Json, to: Json): readonly Step[] {
+  const [present, wanted] = [byText(siblingsOf(from)), byText(siblingsOf(to))];
+  if (present.size === wanted.size && [...wanted.keys()].every((text) => present.has(text))) return [];
+  return [...wanted.values()].map((value, round) => step({ op: 'set', value }, round));
+}
+
+function siblingsOf(value: Json): readonly Json[] {
+  const siblings = isObject(value) && Object.keys(value).length === 1 ? value.siblings : undefined;
+  return Array.isArray(siblings) && siblings.length > 1 ? (siblings as readonly Json[]) : [value];
+}
+
+function byText(values: readonly Json[]): ReadonlyMap<string, Json> {
+  return new Map(values.map((value) => [canonicalText(value), value]));
+}
+
+interface Extremum {
+  readonly summary: string;
+  readonly op: string;
+  readonly label: string;
+  readonly direction: string;
+  readonly choose: (a: number, b: number) => number;
+}
+
+function extremum({ summary, op, label, direction, choose }: Extremum): PolicyDefinition {
+  return {
+    kind: 'scalar',
+    summary,
+    initial: null,
+    valueSchema: { type: 'number' },
+    column: 'numeric',
+    index: { by: 'value', orderBy: 'value' },
+    addsUp: false,
+    operations: {
+      [op]: {
+        form: { label, argument: 'value' },
+        preview: (present, { value }) =>
+          typeof value === 'number' ? choose(value, (present as number | null) ?? value) : undefined,
+        combine: (first, second) =>
+          typeof first.value === 'number' && typeof second.value === 'number'
+            ? { ...second, value: choose(first.value, second.value) }
+            : undefined,
+      },
+    },
+    difference(from, to) {
+      if (to !== null && typeof to !== 'number') throw expected('a number', to);
+      if (from !== null && (to === null || choose(from as number, to) !== to))
+        throw onlyMoves(direction, from);
+      return [step({ op, value: to })];
+    },
+    touch: (value) => (value === null ? undefined : { op, value }),
+    sample: () => 0,
+    operationOf: fromArgument(op, 'value'),
+  };
+}
+
+function orderedStatus(description: JsonObject): PolicyDefinition {
+  const statuses = description.statuses as readonly string[];
+  const rankOf = (status: Json | undefined): number => statuses.indexOf(status as string);
+  const initial = statuses[0] ?? null;
+  return {
+    kind: 'scalar',
+    summary: 'The furthest state stays',
+    initial,
+    valueSchema: { type: 'string', enum: statuses },
+    column: 'text',
+    index: { by: 'value' },
+    addsUp: false,
+    operations: {
+      advance: {
+        form: { label: 'Advance to', argument: 'to' },
+        preview: (present, { to }) => (rankOf(to) > rankOf(present) ? to : present),
+      },
+    },
+    difference(from, to) {
+      if (rankOf(to) === -1) throw expected(`one of ${statuses.join(', ')}`, to);
+      if (rankOf(to) < rankOf(from)) throw onlyMoves('advances', from);
+      return [step({ op: 'advance', to })];
+    },
+    touch: (to) => ({ op: 'advance', to }),
+    sample: () => initial,
+    operationOf: fromArgument('advance', 'to'),
+  };
+}
