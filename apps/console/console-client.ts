@@ -13,7 +13,7 @@ import type {
   QueryPage,
   WriteResult,
 } from '@atoll/api/types.js';
-import type { AdminClient } from '@atoll/client/admin';
+import { createRegionCalls, type AdminClient } from '@atoll/client/admin';
 import type {
   ConsoleInfo,
   LinksChange,
@@ -91,12 +91,9 @@ export async function readOf<Body>(region: string, path: string, call?: Call): P
 
 /** The operators' API of a region. */
 export function adminOf(region: string): AdminClient {
-  return {
-    region,
-    get: async <Body>(path: string) => read<Body>(await send(`regions/${region}${path}`)),
-    post: async <Body>(path: string, body: object) =>
-      read<Body>(await send(`regions/${region}${path}`, { method: 'POST', body })),
-  };
+  return createRegionCalls(region, async (call) =>
+    read(await send(`regions/${region}${call.path}`, call as Call)),
+  );
 }
 
 /** The answer of the first region that has one. @throws RequestFailed if none does */
@@ -174,7 +171,7 @@ export async function readConflicts(region: string, filter: ConflictQuery): Prom
 }
 
 /** A page of a list or of a query, and the region that sent it. */
-export interface ListedPage extends Omit<QueryPage, 'region'> {
+export interface ListedPage extends Omit<QueryPage, 'region' | 'session'> {
   readonly source: string;
 }
 

@@ -1,18 +1,9 @@
 import type { IncomingMessage } from 'node:http';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { buildCall } from './api-call.js';
 import { NoResponse, RequestRejected } from './errors.js';
 import type { HttpCall, HttpConnection } from './http-connection.js';
-import type { ChangeNotification, Problem } from '@atoll/api/types.js';
-
-export interface FeedQuery {
-  readonly type?: string | undefined;
-  /** Only changes of this entity; needs `type`. */
-  readonly id?: string | undefined;
-  /** Position of the last processed notification, a session token, or the token of a barrier, from any region; or `beginning`. Absent: the feed starts now. */
-  readonly after?: string | undefined;
-  /** With false, each notification has the value `null`; its `cause` still says if the entity is deleted. Default: true. */
-  readonly values?: boolean | undefined;
-}
+import type { ChangeNotification, FeedQuery, Problem } from '@atoll/api/types.js';
 
 /**
  * The notifications of a running change feed, to be read once. It ends when it is stopped or the connection breaks; the reader then
@@ -30,13 +21,8 @@ export async function openFeed(
   query: FeedQuery,
   options: Pick<HttpCall, 'timeoutMillis' | 'signal'>,
 ): Promise<Feed> {
-  const parameters = Object.entries(query).flatMap(([name, value]) =>
-    value === undefined ? [] : [[name, String(value)] as const],
-  );
-  const path = `/v1/changes?${new URLSearchParams(Object.fromEntries(parameters)).toString()}`;
   const stream = await connection.open({
-    method: 'GET',
-    path,
+    ...buildCall('GET /v1/changes', { query }),
     headers: { accept: 'text/event-stream' },
     ...options,
   });

@@ -41,12 +41,16 @@ function failureOfRead(respond: Respond): Promise<AtollError> {
 describe('a client behind a load balancer', () => {
   it('retries the request of an operator until it reaches a process', async () => {
     script = [status(502), (response) => response.destroy(), status(503), status(200, '{"applied":true}')];
-    expect(await client.post('/v1/admin/region/remove', {})).toEqual({ applied: true });
+    expect(await client.request('POST /v1/admin/region/remove', { body: { region: 'us' } })).toEqual({
+      applied: true,
+    });
   });
 
   it('names the admin address if no process is reached', async () => {
     script = [status(503)];
-    await expect(client.get('/v1/admin/topology')).rejects.toThrow(/status 503.*use its admin address/);
+    await expect(client.request('GET /v1/admin/topology', {})).rejects.toThrow(
+      /status 503.*use its admin address/,
+    );
   });
 
   it('does not take the response of the load balancer for that of a process that runs', async () => {
@@ -70,5 +74,18 @@ describe('a client behind a load balancer', () => {
       await failureOfRead(status(504)),
     ];
     expect(errors.map(wasSentInVain)).toEqual([false, false, true]);
+  });
+});
+
+describe('the calls of a client', () => {
+  it('report the quarantined event of an entity that has no value', async () => {
+    script = [status(404, '{"code":"not_found","retryable":false,"quarantined":true}')];
+    expect(await client.read({ type: 'cart', id: '1' })).toMatchObject({ value: null, quarantined: true });
+  });
+
+  it('do not retry a write that may have been executed', async () => {
+    script = [(response) => response.destroy(), status(200, '{}')];
+    const deleting = client.request('DELETE /v1/entities/:type/:id', { path: { type: 'cart', id: '1' } });
+    await expect(deleting).rejects.toMatchObject({ code: 'unavailable' });
   });
 });

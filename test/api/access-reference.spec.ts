@@ -3,7 +3,7 @@ import type { ServiceError } from '@grpc/grpc-js';
 import { loadSync, type MethodDefinition, type ServiceDefinition } from '@grpc/proto-loader';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { peerMethods } from '@atoll/adapters/grpc/peer-definition.js';
-import { roles, type Role } from '@atoll/region/config/settings.js';
+import { roles, type Role } from '@atoll/api/operations/definition.js';
 import { atollLoaderOptions, atollProtoPaths } from '@atoll/region/grpc/grpc-server.js';
 import { roleExtension } from '@atoll/region/http/openapi/document.js';
 import { renderAccessReference, type AccessRow, type PeerAccessRow } from './access-reference.js';
@@ -95,7 +95,7 @@ async function callersLetIn(
 }
 
 /** Sends an empty request. Returns the error code, or `answered`. */
-async function tryHttp({ method, path }: HttpOperation, headers: object): Promise<string> {
+async function tryHttp({ name, method, path }: HttpOperation, headers: object): Promise<string> {
   const url = path
     .replace('{type}', 'cart')
     .replace('{shard}', '0')
@@ -111,7 +111,7 @@ async function tryHttp({ method, path }: HttpOperation, headers: object): Promis
     return 'answered';
   }
   const { code } = (await response.json()) as { readonly code: string };
-  expect(code, `${method} ${url}`).not.toBe('route_not_found');
+  expect(code, `${name} needs a method in a controller of apps/region/http`).not.toBe('route_not_found');
   return code;
 }
 

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 import { eventual } from '@atoll/core/sessions/level.js';
 import type { RequestContext } from '@atoll/region/operations/request-context.js';
+import { readCall } from '@atoll/region/operations/call.js';
 import { createRegionApi } from '@atoll/region/operations/region-api.js';
 import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
 
@@ -20,7 +21,7 @@ it('a request signs one session token, however many entities it reads or changes
       return { ...ports, tokenAuth: { ...tokenAuth, sign } };
     },
   });
-  const api = createRegionApi({
+  const { handlers } = createRegionApi({
     service: world.region('us'),
     types: likes,
     region: 'us',
@@ -37,7 +38,9 @@ it('a request signs one session token, however many entities it reads or changes
   };
   const operations = [{ field: 'count', op: 'increment', by: 1 }];
   const changes = ids.map((id) => ({ type: 'likes', id, kind: 'update' as const, operations }));
-  expect(await signedBy(api.batch(request, changes))).toBe(1);
-  expect(await signedBy(api.getMany(request, 'likes', { ids }))).toBe(1);
-  expect(await signedBy(api.get(request, { type: 'likes', id: '1' }))).toBe(1);
+  expect(await signedBy(handlers.Batch(readCall('Batch', request, { body: { changes } })))).toBe(1);
+  const many = readCall('GetEntities', request, { path: { type: 'likes' }, body: { ids } });
+  expect(await signedBy(handlers.GetEntities(many))).toBe(1);
+  const one = readCall('GetEntity', request, { path: { type: 'likes', id: '1' } });
+  expect(await signedBy(handlers.GetEntity(one))).toBe(1);
 });

@@ -206,11 +206,15 @@ describe('a batch', () => {
       const region = regionOf(atoll, name);
       const { batch } = region;
       const problem = { status: 429, code: 'overloaded', retryable: true, title: '', detail: '', errors: [] };
-      const rejection: RegionOutcome = { ok: false, error: { ...problem, requestId: '1', region: name } };
+      const rejection: RegionOutcome = {
+        ok: false,
+        error: { ...problem, type: '', requestId: '1', region: name },
+      };
       region.batch = async (changes, call) => {
         requests.push(changes.map(({ id }) => id));
         const accepted = changes.filter(({ id }) => !isRejected(id));
-        const result = accepted.length > 0 ? await batch(accepted, call) : { outcomes: [], session: null };
+        const result =
+          accepted.length > 0 ? await batch(accepted, call) : { outcomes: [], region: name, session: null };
         return {
           ...result,
           outcomes: changes.map((one) => result.outcomes[accepted.indexOf(one)] ?? rejection),

@@ -1,6 +1,7 @@
 import { beforeAll, describe, expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { readCall } from '@atoll/region/operations/call.js';
 import { createRegionApi } from '@atoll/region/operations/region-api.js';
 import type { RequestContext } from '@atoll/region/operations/request-context.js';
 import { appliedOtherwise, MemoryWorld } from '@atoll/simulation/memory-world.js';
@@ -27,7 +28,9 @@ function listIn(world: MemoryWorld, region: string, type: string, session: strin
     audit: () => undefined,
   });
   const context = { level: { kind: 'session' }, session, maxWaitMillis: 60_000 } as RequestContext;
-  return world.run(api.list(context, type, { limit: 10 }));
+  return world.run(
+    api.handlers.ListEntities(readCall('ListEntities', context, { path: { type }, query: { limit: 10 } })),
+  );
 }
 
 /** us and eu declare votes differently, so eu has quarantined the event of us. */

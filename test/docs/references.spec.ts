@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import ts from 'typescript';
 import { describe, expect, it } from 'vitest';
+import { operations } from '@atoll/api/operations.js';
 import { readText, repositoryRoot } from '../conventions/repository.js';
 import { namesOn, renderReference, type Reference } from './render-reference.js';
 
@@ -58,6 +59,12 @@ const client: Reference = {
   title: 'The client',
   introduction:
     'All exports of `@atoll/client`. The guides [Services](../guides/services.md) and [Browsers](../guides/browsers.md) say how to use them. `S` is the type of the [schema](schema.md), and `E` that of one entity type.',
+  schemas: {
+    HistoryEntry: operations.GetHistory.response.shape.entries.element,
+    Conflict: operations.ListConflicts.response.shape.conflicts.element,
+    ConflictPlace: operations.GetEntity.response.shape.conflicts.element,
+    ConflictSide: operations.ListConflicts.response.shape.conflicts.element.shape.sides.element,
+  },
   sections: [
     {
       title: 'Connecting',

@@ -1,12 +1,16 @@
 import { join, posix } from 'node:path';
 import ts from 'typescript';
+import type { z } from 'zod';
 import { readText, repositoryRoot } from '../conventions/repository.js';
+import { propertiesOfSchema, type Property } from './schema-properties.js';
 
 /** A reference that is generated from the docstrings of a package. */
 export interface Reference {
   readonly title: string;
   readonly introduction: string;
   readonly sections: readonly Section[];
+  /** By name: the schemas of the API from which types are derived. They describe the properties. */
+  readonly schemas?: Readonly<Record<string, z.ZodObject>>;
 }
 
 interface Section {
@@ -30,12 +34,11 @@ export const namesOn = ({ sections }: Reference): readonly string[] =>
 
 /** The Markdown of a reference in docs/reference. */
 export function renderReference(reference: Reference): string {
-  const all = namesOn(reference);
   const sections = reference.sections.flatMap(({ title, introduction = '', names }) => [
     `## ${title}`,
     introduction,
     ...Object.entries(names).flatMap(([file, inFile]) =>
-      declarationsOf(file, inFile).flatMap((declaration) => renderDeclaration(declaration, all)),
+      declarationsOf(file, inFile).flatMap((declaration) => renderDeclaration(declaration, reference)),
     ),
   ]);
   const contents = reference.sections.map(({ title }) => linkTo(title)).join(' · ');
@@ -58,11 +61,14 @@ function declarationsOf(file: string, names: readonly string[]): readonly Declar
   });
 }
 
-/** Paragraphs. `all` are the names that the reference has. */
-function renderDeclaration(declaration: Declaration, all: readonly string[]): readonly string[] {
+/** Paragraphs. */
+function renderDeclaration(declaration: Declaration, reference: Reference): readonly string[] {
   const name = declaration.name!.text;
-  const others = all.filter((one) => one !== name);
+  const others = namesOn(reference).filter((one) => one !== name);
   const heading = `### ${name}`;
+  const schema = reference.schemas?.[name];
+  if (schema)
+    return [heading, docstringOf(declaration), renderProperties(propertiesOfSchema(schema, others), others)];
   if (ts.isFunctionDeclaration(declaration)) return [heading, ...renderCall(name, declaration, others)];
   if (ts.isTypeAliasDeclaration(declaration)) {
     const code = declaration.getText().replace(/^export |\breadonly (?=\w+\??:)/g, '');
@@ -87,7 +93,7 @@ function renderDeclaration(declaration: Declaration, all: readonly string[]): re
     heading,
     docstringOf(declaration),
     bases.length === 0 ? '' : `Extends ${linkedBases.join(', ')}.`,
-    renderProperties(members.flatMap(propertiesOf), others),
+    renderProperties(members.flatMap(propertiesOf).map(readProperty), others),
     ...[...methods].flatMap(([method, node]) => [
       `#### ${name}.${method}`,
       ...renderCall(method, node, others),
@@ -111,7 +117,7 @@ function renderCall(
   const options = call.parameters.flatMap(({ type }) =>
     type && ts.isTypeLiteralNode(type) ? type.members : [],
   );
-  const explained = options.filter((one) => docstringOf(one) !== '');
+  const explained = options.map(readProperty).filter(({ docstring }) => docstring !== '');
   return [
     codeBlock(signature),
     docstringOf(call),
@@ -120,10 +126,13 @@ function renderCall(
   ];
 }
 
-function renderProperties(properties: readonly ts.Node[], others: readonly string[]): string {
-  const items = properties.map((property) => {
-    const code = codeOf(property).replace(/;$/, '');
-    const explanation = `${docstringOf(property).replaceAll('\n\n', ' ')} ${seeAlso(code, others)}`.trim();
+function readProperty(node: ts.Node): Property {
+  return { code: codeOf(node).replace(/;$/, ''), docstring: docstringOf(node) };
+}
+
+function renderProperties(properties: readonly Property[], others: readonly string[]): string {
+  const items = properties.map(({ code, docstring }) => {
+    const explanation = `${docstring.replaceAll('\n\n', ' ')} ${seeAlso(code, others)}`.trim();
     return `- \`${code}\`${explanation && `. ${explanation}`}`;
   });
   return items.join('\n');

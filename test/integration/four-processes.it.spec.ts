@@ -1,7 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { Routes } from '@atoll/api/types.js';
 import { connectAtoll, newMutationId, type AtollClient } from '@atoll/client';
 import { contextOf } from '@atoll/client/internal';
 import { startLoadBalancer, type LoadBalancer } from '@atoll/devstack/regions/load-balancer.js';
@@ -47,7 +46,9 @@ afterAll(async () => {
 function untilRouted(): Promise<void> {
   return until(async () => {
     await atoll.session().basket.read('0');
-    const all = await Promise.all(harness.clientsOf('us').map((client) => client.get<Routes>('/v1/routes')));
+    const all = await Promise.all(
+      harness.clientsOf('us').map((client) => client.request('GET /v1/routes', {})),
+    );
     const shares = all.flatMap(({ processes }) => processes.map(({ shards }) => shards.length));
     if (shares.length !== places.length ** 2 || shares.some((share) => share !== 4)) return false;
     const groups = contextOf(atoll).failover.current.groupByOwner?.(ids, (id) => ({ type: 'basket', id }));

@@ -284,7 +284,7 @@ it.concurrent(
     await revoked.retryInAp();
 
     await loseDatabase('us');
-    const plan = at('us').post('/v1/admin/region/join', { dryRun: true });
+    const plan = at('us').request('POST /v1/admin/region/join', { body: { dryRun: true } });
     await expect(plan).rejects.toThrow(/atoll region remove eu/);
     await hasRemoved('ap', 'removing');
     await join('us');

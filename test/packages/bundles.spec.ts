@@ -97,6 +97,13 @@ describe('the bundle of a browser client', () => {
     expect(gzipSync(code).length).toBeLessThanOrEqual(12_000);
   });
 
+  it('has the calls of all operations without zod', async () => {
+    const { code, packages, unbundled } = await bundleOf('@atoll/client/admin');
+    expect(code).toContain('GET /v1/entities/:type/:id');
+    expect(packages).not.toContain('zod');
+    expect(unbundled).toEqual([]);
+  });
+
   it('adds only Yjs for live texts', async () => {
     const { packages, unbundled } = await bundleOf('@atoll/client/live-text');
     expect({ packages, unbundled }).toEqual({ packages: ['lib0', 'yjs'], unbundled: [] });

@@ -115,7 +115,7 @@ describe('atoll status', () => {
 
   it('shows all regions while the database of one does not respond, and ends with 3', async () => {
     const unavailable = new OperatingError('unavailable', 'the database of this region does not respond');
-    const voters = vi.spyOn(apiServers.at('eu').api, 'voters').mockRejectedValue(unavailable);
+    const voters = vi.spyOn(apiServers.at('eu').api.handlers, 'GetVoters').mockRejectedValue(unavailable);
     const { code, out } = await atoll(['status']);
     voters.mockRestore();
     expect(code).toBe(3);
@@ -133,7 +133,7 @@ describe('atoll status', () => {
 
   it('shows the other regions while one rejects the token, and ends with 4', async () => {
     const rejection = new OperatingError('unauthenticated', 'The token is not valid.');
-    const links = vi.spyOn(apiServers.at('eu').api, 'links').mockRejectedValue(rejection);
+    const links = vi.spyOn(apiServers.at('eu').api.handlers, 'GetLinks').mockRejectedValue(rejection);
     const { code, out } = await atoll(['status']);
     links.mockRestore();
     expect(code).toBe(4);
@@ -161,7 +161,7 @@ describe('atoll status', () => {
 
 it('atoll change names the mutation id to retry a write with, if its outcome is unknown', async () => {
   const late = new OperatingError('deadline_exceeded', 'not decided in time');
-  const change = vi.spyOn(apiServers.at('us').api, 'change').mockRejectedValue(late);
+  const change = vi.spyOn(apiServers.at('us').api.handlers, 'ChangeEntity').mockRejectedValue(late);
   const { code, err } = await atoll(['change', 'cart', '1', '--set', 'coupon=A']);
   change.mockRestore();
   expect([code, err]).toEqual([

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { CsvError, parse } from 'csv-parse/sync';
 import { jsonDepthMax } from '@atoll/api/limits.js';
-import { entityId } from '@atoll/api/requests.js';
+import { entityId } from '@atoll/api/operations/common.js';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import { scalarTypeOf, type ScalarType } from '@atoll/core/policies/scalar-type.js';
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';

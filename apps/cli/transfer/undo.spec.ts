@@ -230,10 +230,10 @@ describe('atoll undo', () => {
     const since = await now();
     await write(client('script'), 'card/large', 'delete');
     const undone = await now();
-    const { api } = servers.at('us');
-    const batch = api.batch.bind(api);
+    const { handlers } = servers.at('us').api;
+    const batch = handlers.Batch;
     let isStopped = false;
-    vi.spyOn(api, 'batch').mockImplementation(async (...request) => {
+    vi.spyOn(handlers, 'Batch').mockImplementation(async (...request) => {
       if (isStopped) throw new OperatingError('permission_denied', 'The token was removed.');
       const result = await batch(...request);
       isStopped = result.body.outcomes.some(({ ok }) => ok);

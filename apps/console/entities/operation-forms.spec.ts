@@ -71,6 +71,7 @@ it('lets each region change any declared type in Play', () => {
     const declared: EntityTypeDescription = {
       name: 'all',
       schemaVersion: 1,
+      onDelete: 'update-wins',
       consistency: 'eventual',
       fields: { [field]: description },
       indexes: {},

@@ -8,6 +8,7 @@ import { situationsFor } from './situations.js';
 const stockWith = (field: string, bounds: CounterBounds): EntityTypeDescription => ({
   name: 'stock',
   schemaVersion: 1,
+  onDelete: 'update-wins',
   consistency: 'eventual',
   fields: { [field]: { policy: boundedCounter(bounds).description, fallback: null } },
   indexes: {},

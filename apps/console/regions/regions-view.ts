@@ -1,5 +1,5 @@
 import { computed } from '@preact/signals';
-import type { SloResponse } from '@atoll/api/admin-responses.js';
+import type { ResponseOf } from '@atoll/api/operations.js';
 import {
   noResponseOf,
   problemsOf,
@@ -46,7 +46,7 @@ const pauseMillis = 2_000;
 async function readStatus(region: string): Promise<RegionStatus> {
   const topology = await readTopology(adminOf(region));
   const links = await readLinks(adminOf(region));
-  const { recentLagMillis: lags } = await readOf<SloResponse>(region, 'admin/slo');
+  const { recentLagMillis: lags } = await readOf<ResponseOf<'GetSlo'>>(region, 'admin/slo');
   const shards = await countShards(region);
   const verification =
     shards &&

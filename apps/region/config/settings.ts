@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { roles, type Role } from '@atoll/api/operations/definition.js';
 import { callerLengthMax } from '@atoll/core/events/event.js';
 import { shardsDefault, shardsMax } from '@atoll/core/events/sharding.js';
 import { defaultDeployment } from '@atoll/core/lifecycle/deployment-name.js';
@@ -11,10 +12,6 @@ export interface Endpoint {
   readonly host: string;
   readonly port: number;
 }
-
-export const roles = ['metrics', 'read', 'observe', 'write', 'admin'] as const;
-/** `metrics` ⊂ `read` ⊂ `write` ⊂ `admin`; `observe`: `read`, and everything that operators can read */
-export type Role = (typeof roles)[number];
 
 /** What follows it in a token of the settings is the hash of the real token, in hexadecimal. */
 export const hashedTokenPrefix = 'sha256:';

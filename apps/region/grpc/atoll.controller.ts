@@ -10,11 +10,10 @@ import {
   feedStallMillisMax,
   jsonValuesMax,
 } from '@atoll/api/limits.js';
-import * as requests from '@atoll/api/requests.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { RunningFeed } from '@atoll/engine/ports/service.js';
 import type { RegionApi } from '../operations/region-api.js';
-import { validate } from '../operations/validation.js';
+import { readCall } from '../operations/call.js';
 import { REGION_API } from '../injection-tokens.js';
 import { admitBody } from './access-rules.js';
 import { GrpcCallHandler, type GrpcCall } from './call-handler.js';
@@ -47,15 +46,6 @@ interface QueryMessage {
   readonly rangeJson?: string;
 }
 
-/** Field errors have the same paths as over HTTP, where type and id are part of the URL. */
-function entityOf({ type, id }: EntityRequest): EntityRequest {
-  return { type: typeOf(type), id: validate(requests.entityId, id, '/path/id') };
-}
-
-function typeOf(type: string): string {
-  return validate(requests.typeName, type, '/path/type');
-}
-
 function readChanges(changes: readonly ChangeMessage[]): object[] {
   checkCount(changes, batchChangesMax, '/changes');
   const budget = { left: jsonValuesMax };
@@ -81,13 +71,15 @@ export class AtollGrpcController {
 
   @GrpcMethod('Atoll')
   getCaller(_request: object, metadata: Metadata, call: GrpcCall) {
-    return this.calls.unary(metadata, call, async (context) => this.api.caller(context));
+    return this.calls.unary(metadata, call, async (context) =>
+      this.api.handlers.GetCaller(readCall('GetCaller', context, {})),
+    );
   }
 
   @GrpcMethod('Atoll')
   describeTypes(_request: object, metadata: Metadata, call: GrpcCall) {
-    return this.calls.unary(metadata, call, async () => {
-      const { body } = await this.api.describeTypes();
+    return this.calls.unary(metadata, call, async (context) => {
+      const { body } = await this.api.handlers.DescribeTypes(readCall('DescribeTypes', context, {}));
       const types = body.types.map(({ fields, indexes, ...type }) => ({
         ...type,
         fieldsJson: JSON.stringify(fields),
@@ -100,7 +92,9 @@ export class AtollGrpcController {
   @GrpcMethod('Atoll')
   getEntity(request: EntityRequest, metadata: Metadata, call: GrpcCall) {
     return this.calls.unary(metadata, call, async (context) => {
-      const { body, ...rest } = await this.api.get(context, entityOf(request));
+      const { body, ...rest } = await this.api.handlers.GetEntity(
+        readCall('GetEntity', context, { path: request }),
+      );
       return { ...rest, body: entityMessage(body) };
     });
   }
@@ -112,10 +106,8 @@ export class AtollGrpcController {
     call: GrpcCall,
   ) {
     return this.calls.unary(metadata, call, async (context) => {
-      const { body, ...rest } = await this.api.list(
-        context,
-        typeOf(type),
-        validate(requests.listQuery, page, '/query'),
+      const { body, ...rest } = await this.api.handlers.ListEntities(
+        readCall('ListEntities', context, { path: { type }, query: page }),
       );
       return { ...rest, body: { ...body, entities: body.entities.map(entityMessage) } };
     });
@@ -126,8 +118,10 @@ export class AtollGrpcController {
     return this.calls.unary(metadata, call, async (context) => {
       const where = whereJson ? readJsonField(whereJson, '/where', 1) : undefined;
       const range = rangeJson ? readJsonField(rangeJson, '/range', 1) : undefined;
-      const query = validate(requests.queryRequest, { ...page, where, range }, '');
-      const { body, ...rest } = await this.api.query(context, typeOf(type), query);
+      const query = { ...page, where, range };
+      const { body, ...rest } = await this.api.handlers.QueryEntities(
+        readCall('QueryEntities', context, { path: { type }, body: query }),
+      );
       return { ...rest, body: { ...body, entities: body.entities.map(entityMessage) } };
     });
   }
@@ -139,11 +133,13 @@ export class AtollGrpcController {
     call: GrpcCall,
   ) {
     return this.calls.unary(metadata, call, async (context) => {
-      const request = validate(requests.getManyRequest, {
+      const request = {
         ids,
         ...(Object.keys(texts).length > 0 && { texts }),
-      });
-      const { body, ...rest } = await this.api.getMany(context, typeOf(type), request);
+      };
+      const { body, ...rest } = await this.api.handlers.GetEntities(
+        readCall('GetEntities', context, { path: { type }, body: request }),
+      );
       return { ...rest, body: { ...body, entities: body.entities.map(entityMessage) } };
     });
   }
@@ -152,7 +148,7 @@ export class AtollGrpcController {
   changeEntity({ operations, observed, note, ...entity }: ChangeMessage, metadata: Metadata, call: GrpcCall) {
     return this.calls.unary(metadata, call, async (context) => {
       const body = admitBody(call, { operations: readOperations(operations, '/operations'), observed, note });
-      return this.api.change(context, entityOf(entity), validate(requests.changeRequest, body));
+      return this.api.handlers.ChangeEntity(readCall('ChangeEntity', context, { path: entity, body }));
     });
   }
 
@@ -163,21 +159,25 @@ export class AtollGrpcController {
     call: GrpcCall,
   ) {
     return this.calls.unary(metadata, call, async (context) => {
-      const fields = validate(requests.patchRequest, admitBody(call, readJsonField(fieldsJson, '')));
-      return this.api.patch(context, entityOf(entity), fields);
+      const fields = admitBody(call, readJsonField(fieldsJson, ''));
+      return this.api.handlers.PatchEntity(readCall('PatchEntity', context, { path: entity, body: fields }));
     });
   }
 
   @GrpcMethod('Atoll')
   deleteEntity(request: EntityRequest, metadata: Metadata, call: GrpcCall) {
-    return this.calls.unary(metadata, call, async (context) => this.api.remove(context, entityOf(request)));
+    return this.calls.unary(metadata, call, async (context) =>
+      this.api.handlers.DeleteEntity(readCall('DeleteEntity', context, { path: request })),
+    );
   }
 
   @GrpcMethod('Atoll')
   getEntityAt({ type, id, ...moment }: EntityRequest, metadata: Metadata, call: GrpcCall) {
     return this.calls.unary(metadata, call, async (context) => {
-      const query = validate(requests.pointInTimeQuery, moment, '/query');
-      const { body, ...rest } = await this.api.getAt(context, entityOf({ type, id }), query);
+      const query = moment;
+      const { body, ...rest } = await this.api.handlers.GetEntityAt(
+        readCall('GetEntityAt', context, { path: { type, id }, query }),
+      );
       return { ...rest, body: entityMessage(body) };
     });
   }
@@ -185,10 +185,8 @@ export class AtollGrpcController {
   @GrpcMethod('Atoll')
   listChangedEntities({ type, ...query }: { readonly type: string }, metadata: Metadata, call: GrpcCall) {
     return this.calls.unary(metadata, call, async (context) => {
-      const { body } = await this.api.listChanged(
-        context,
-        typeOf(type),
-        validate(requests.changedRequest, query),
+      const { body } = await this.api.handlers.ListChangedEntities(
+        readCall('ListChangedEntities', context, { path: { type }, body: query }),
       );
       const entities = body.entities.map(({ value, earlier, ...entity }) => ({
         ...entity,
@@ -206,10 +204,8 @@ export class AtollGrpcController {
     call: GrpcCall,
   ) {
     return this.calls.unary(metadata, call, async (context) => {
-      const { body, ...rest } = await this.api.history(
-        context,
-        entityOf({ type, id }),
-        validate(requests.historyQuery, page, '/query'),
+      const { body, ...rest } = await this.api.handlers.GetHistory(
+        readCall('GetHistory', context, { path: { type, id }, query: page }),
       );
       return { ...rest, body: historyMessage(body) };
     });
@@ -219,8 +215,8 @@ export class AtollGrpcController {
   batch({ changes }: { readonly changes: readonly ChangeMessage[] }, metadata: Metadata, call: GrpcCall) {
     return this.calls.unary(metadata, call, async (context) => {
       checkSize(changes, batchBodyBytesMax, 'A batch');
-      const body = validate(requests.batchRequest, { changes: admitBody(call, readChanges(changes)) });
-      return this.api.batch(context, body.changes);
+      const body = { changes: admitBody(call, readChanges(changes)) };
+      return this.api.handlers.Batch(readCall('Batch', context, { body }));
     });
   }
 
@@ -232,43 +228,49 @@ export class AtollGrpcController {
   ) {
     return this.calls.unary(metadata, call, async (context) => {
       checkSize(changes, bodyBytesMax, 'An atomic change');
-      const body = validate(requests.transactionRequest, {
+      const body = {
         changes: admitBody(call, readChanges(changes)),
         note,
-      });
-      return this.api.transact(context, body);
+      };
+      return this.api.handlers.Transact(readCall('Transact', context, { body }));
     });
   }
 
   @GrpcMethod('Atoll')
   listConflicts(request: object, metadata: Metadata, call: GrpcCall) {
-    return this.calls.unary(metadata, call, async () => {
-      const { body } = await this.api.conflicts(validate(requests.conflictsQuery, request, '/query'));
+    return this.calls.unary(metadata, call, async (context) => {
+      const { body } = await this.api.handlers.ListConflicts(
+        readCall('ListConflicts', context, { query: request }),
+      );
       return { body: { ...body, conflicts: body.conflicts.map(conflictMessage) } };
     });
   }
 
   @GrpcMethod('Atoll')
   summarizeConflicts(_request: object, metadata: Metadata, call: GrpcCall) {
-    return this.calls.unary(metadata, call, () => this.api.conflictSummary());
+    return this.calls.unary(metadata, call, (context) =>
+      this.api.handlers.SummarizeConflicts(readCall('SummarizeConflicts', context, {})),
+    );
   }
 
   @GrpcMethod('Atoll')
   getWrite(request: { readonly mutationId: string }, metadata: Metadata, call: GrpcCall) {
     return this.calls.unary(metadata, call, async (context) =>
-      this.api.writeStatus(context, validate(requests.writeId, request.mutationId, '/path/mutationId')),
+      this.api.handlers.GetWrite(readCall('GetWrite', context, { path: request })),
     );
   }
 
   @GrpcMethod('Atoll')
   createBarrier(_request: object, metadata: Metadata, call: GrpcCall) {
-    return this.calls.unary(metadata, call, () => this.api.createBarrier());
+    return this.calls.unary(metadata, call, (context) =>
+      this.api.handlers.CreateBarrier(readCall('CreateBarrier', context, {})),
+    );
   }
 
   @GrpcMethod('Atoll')
   awaitBarrier(request: { readonly token: string }, metadata: Metadata, call: GrpcCall) {
     return this.calls.unary(metadata, call, async (context) =>
-      this.api.awaitBarrier(context, validate(requests.barrierToken, request.token, '/path/token')),
+      this.api.handlers.AwaitBarrier(readCall('AwaitBarrier', context, { path: request })),
     );
   }
 
@@ -286,7 +288,7 @@ export class AtollGrpcController {
       try {
         const context = this.calls.readContext(metadata, call, requestId);
         const writer = new FeedWriter(call, feedStallMillisMax);
-        feed = this.api.follow(context, validate(requests.changesQuery, request, '/query'), (notification) =>
+        feed = this.api.follow(readCall('FollowChanges', context, { query: request }), (notification) =>
           writer.write(changeNotificationMessage(notification)),
         );
         feed.started.then(

@@ -8,7 +8,7 @@ import type { Result } from '../operations/result.js';
 import { toAtollError, type ReportError } from '../operations/to-atoll-error.js';
 import { callerOf, textOf } from './access-rules.js';
 import { grpcStatusOf, responseMetadata } from './error-status.js';
-import { levelMethods, writeMethods } from './methods.js';
+import { operations } from '@atoll/api/operations.js';
 
 export type GrpcCall = ServerUnaryCall<unknown, unknown> | ServerWritableStream<unknown, unknown>;
 
@@ -48,7 +48,7 @@ export class GrpcCallHandler {
     const context = readRequestContext({ requestId, caller, names, header, remainingMillis });
     const path = call.getPath();
     const method = path.slice(path.lastIndexOf('/') + 1);
-    checkSupported(context, { level: levelMethods.has(method), acks: writeMethods.has(method) });
+    checkSupported(context, operations[method as 'GetEntity']);
     return context;
   }
 

@@ -1,12 +1,12 @@
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import type {
-  ConflictResponse,
-  EntityResponse,
-  HistoryResponse,
+  Conflict,
+  EntityRead,
+  HistoryPage,
   ListedEntity,
-  ChangeNotificationResponse,
-} from '@atoll/api/responses.js';
+  ChangeNotification,
+} from '@atoll/api/types.js';
 import { parseJsonBody, type ValueBudget } from '../operations/parse-json-body.js';
 import {
   bodyBytesMax,
@@ -78,12 +78,12 @@ function invalid(path: string, detail: string, code: ErrorCode = 'invalid_reques
   return new OperatingError(code, detail, { fields: [{ path, code, detail }] });
 }
 
-export function entityMessage({ value, ...rest }: EntityResponse | ListedEntity): object {
+export function entityMessage({ value, ...rest }: EntityRead | ListedEntity): object {
   const removed = 'removed' in rest && { removedJson: JSON.stringify(rest.removed) };
   return { ...rest, valueJson: JSON.stringify(value), ...removed };
 }
 
-export function historyMessage({ entries, ...rest }: HistoryResponse): object {
+export function historyMessage({ entries, ...rest }: HistoryPage): object {
   return {
     ...rest,
     entries: entries.map(({ changes, observed, ...entry }) => ({
@@ -98,7 +98,7 @@ function changeMessage({ change, ...field }: { readonly change: unknown }): obje
   return { ...field, changeJson: JSON.stringify(change) };
 }
 
-export function conflictMessage({ sides, removed, ...rest }: ConflictResponse): object {
+export function conflictMessage({ sides, removed, ...rest }: Conflict): object {
   return {
     ...rest,
     sides: sides.map(({ changes, value, ...side }) => ({
@@ -111,7 +111,7 @@ export function conflictMessage({ sides, removed, ...rest }: ConflictResponse): 
 }
 
 /** Leaves out a value that clients with default limits cannot receive. They would fail at the same notification for ever. */
-export function changeNotificationMessage({ value, ...rest }: ChangeNotificationResponse): {
+export function changeNotificationMessage({ value, ...rest }: ChangeNotification): {
   readonly valueJson: string;
   readonly valueOmitted: boolean;
 } {

@@ -1,4 +1,4 @@
-import type { Role } from '../config/settings.js';
+import type { Role } from '@atoll/api/operations/definition.js';
 
 /** Methods that support consistency levels. */
 export const levelMethods: ReadonlySet<string> = new Set([

@@ -1,11 +1,8 @@
-import { Controller, Get, Inject, Req, Res } from '@nestjs/common';
-import type { z } from 'zod';
-import { changeNotification } from '@atoll/api/responses.js';
-import { checkSupported } from '../operations/request-context.js';
-import { changesQuery } from '@atoll/api/requests.js';
+import { Controller, Inject, Req, Res } from '@nestjs/common';
 import { feedHeartbeatMillis, feedStallMillisMax } from '@atoll/api/limits.js';
 import { problemOf } from '@atoll/api/problem.js';
 import { toAtollError, type ReportError } from '../operations/to-atoll-error.js';
+import type { Call } from '../operations/call.js';
 import type { RegionApi } from '../operations/region-api.js';
 import { REGION_API, REPORT_ERROR } from '../injection-tokens.js';
 import {
@@ -14,39 +11,37 @@ import {
   formatEvent,
   formatPosition,
 } from './pipeline/event-stream-writer.js';
-import { Operation, Tag } from './openapi/operation.decorator.js';
-import { contextOf, headerOf, type ApiReply, type ApiRequest } from './pipeline/request.js';
-import { ValidQuery } from './pipeline/inputs.js';
+import { Operation, Valid } from './operation.decorator.js';
+import { headerOf, type ApiReply, type ApiRequest } from './pipeline/request.js';
 
-@Tag('changes')
-@Controller('v1/changes')
+/** The routes are in `libs/api/operations/feed.ts`. */
+@Controller()
 export class FeedController {
   constructor(
     @Inject(REGION_API) private readonly api: RegionApi,
     @Inject(REPORT_ERROR) private readonly report: ReportError,
   ) {}
 
-  @Get()
-  @Operation({
-    name: 'FollowChanges',
-    summary: 'Follow changes as server-sent events; any region can resume the feed',
-    role: 'read',
-    mediaType: 'text/event-stream',
-    response: changeNotification,
-    headers: ['Last-Event-ID'],
-    errors: ['unknown_type', 'position_expired'],
-  })
-  async follow(
-    @ValidQuery(changesQuery) query: z.output<typeof changesQuery>,
+  @Operation('CreateBarrier')
+  createBarrier(@Valid() call: Call<'CreateBarrier'>) {
+    return this.api.handlers.CreateBarrier(call);
+  }
+
+  @Operation('AwaitBarrier')
+  awaitBarrier(@Valid() call: Call<'AwaitBarrier'>) {
+    return this.api.handlers.AwaitBarrier(call);
+  }
+
+  @Operation('FollowChanges')
+  async followChanges(
+    @Valid() call: Call<'FollowChanges'>,
     @Req() request: ApiRequest,
     @Res() reply: ApiReply,
   ): Promise<void> {
-    const context = contextOf(request);
-    checkSupported(context, { level: false, acks: false });
     // A browser reconnects with its first URL and a newer Last-Event-ID.
-    const after = (headerOf(request, 'last-event-id') || undefined) ?? query.after;
+    const after = (headerOf(request, 'last-event-id') || undefined) ?? call.query.after;
     const writer = new EventStreamWriter(reply.raw, feedStallMillisMax);
-    const feed = this.api.follow(context, { ...query, after }, (notification) =>
+    const feed = this.api.follow({ ...call, query: { ...call.query, after } }, (notification) =>
       writer.write(
         formatEvent({ id: notification.position, event: 'change', data: JSON.stringify(notification) }),
       ),

@@ -1,17 +1,10 @@
-import { Controller, Get, Header, Inject } from '@nestjs/common';
-import { z } from 'zod';
+import { Controller, Header, Inject } from '@nestjs/common';
 import type { PrometheusTelemetry } from '@atoll/adapters/metrics/prometheus.js';
-import type { Result } from '../operations/result.js';
 import type { RegionApi } from '../operations/region-api.js';
 import { REGION_API, TELEMETRY } from '../injection-tokens.js';
-import { Operation, Tag } from './openapi/operation.decorator.js';
+import { Operation } from './operation.decorator.js';
 
-const live = z
-  .strictObject({ status: z.literal('live'), region: z.string(), process: z.string() })
-  .meta({ id: 'Live' });
-const ready = z.strictObject({ status: z.literal('ready'), region: z.string() }).meta({ id: 'Ready' });
-
-@Tag('health')
+/** The routes are in `libs/api/operations/health.ts`. */
 @Controller()
 export class HealthController {
   constructor(
@@ -19,36 +12,21 @@ export class HealthController {
     @Inject(TELEMETRY) private readonly telemetry: PrometheusTelemetry,
   ) {}
 
-  @Get('livez')
-  @Operation({ name: 'IsLive', summary: 'The process responds', role: 'none', response: live })
-  live(): Result<z.output<typeof live>> {
-    return { body: { status: 'live', region: this.api.region, process: this.api.processId() } };
+  @Operation('IsLive')
+  async isLive() {
+    return { body: { status: 'live' as const, region: this.api.region, process: this.api.processId() } };
   }
 
-  @Get('readyz')
-  @Operation({
-    name: 'IsReady',
-    summary: 'The process serves clients, and is not about to stop',
-    role: 'none',
-    response: ready,
-  })
-  async ready(): Promise<Result<z.output<typeof ready>>> {
+  @Operation('IsReady')
+  async isReady() {
     const problem = await this.api.whyNotReady();
     if (problem) throw problem;
-    return { body: { status: 'ready', region: this.api.region } };
+    return { body: { status: 'ready' as const, region: this.api.region } };
   }
 
-  @Get('metrics')
+  @Operation('GetMetrics')
   @Header('content-type', 'text/plain; version=0.0.4; charset=utf-8')
-  @Operation({
-    name: 'GetMetrics',
-    summary: "Metrics in Prometheus' text format",
-    role: 'metrics',
-    response: z.string(),
-    mediaType: 'text/plain',
-    acceptsQuery: true,
-  })
-  async metrics(): Promise<Result<string>> {
+  async getMetrics() {
     await this.api.refreshGauges(this.telemetry);
     return { body: await this.telemetry.render() };
   }

@@ -26,16 +26,11 @@ import { BearerTokens } from '../operations/bearer-tokens.js';
 import { OperationsModule } from '../operations/operations.module.js';
 import type { RegionApi } from '../operations/region-api.js';
 import type { ReportError } from '../operations/to-atoll-error.js';
-import { AdminController } from './admin.controller.js';
-import { BarriersController } from './barriers.controller.js';
+import { ClusterController } from './cluster.controller.js';
 import { ConflictsController } from './conflicts.controller.js';
+import { DiscoveryController } from './discovery.controller.js';
 import { DocsController } from './docs.controller.js';
-import {
-  CallerController,
-  EntitiesController,
-  RoutesController,
-  TypesController,
-} from './entities.controller.js';
+import { EntitiesController } from './entities.controller.js';
 import { FeedController } from './feed.controller.js';
 import { HealthController } from './health.controller.js';
 import type { OpenApiDocument } from './openapi/document.js';
@@ -43,28 +38,23 @@ import { describeApi } from './openapi/openapi.js';
 import { ErrorResponseFilter } from './pipeline/error-response.filter.js';
 import { useCertificates } from './pipeline/fastify.js';
 import { installRequestPipeline } from './request-pipeline.js';
-import { BatchController, TransactionsController, WritesController } from './writes.controller.js';
-
-/** In the order of the description of the API. */
-const describedControllers = [
-  EntitiesController,
-  CallerController,
-  TypesController,
-  RoutesController,
-  BatchController,
-  TransactionsController,
-  ConflictsController,
-  WritesController,
-  BarriersController,
-  FeedController,
-  AdminController,
-  HealthController,
-];
+import { StatusController } from './status.controller.js';
+import { WritesController } from './writes.controller.js';
 
 /** The HTTP API. `request-pipeline.ts` has the steps for which other Nest services use guards, pipes and interceptors. */
 @Module({
   imports: [OperationsModule],
-  controllers: [...describedControllers, DocsController],
+  controllers: [
+    EntitiesController,
+    WritesController,
+    DiscoveryController,
+    ConflictsController,
+    FeedController,
+    StatusController,
+    ClusterController,
+    HealthController,
+    DocsController,
+  ],
   providers: [
     { provide: OPENAPI, inject: [HOST], useFactory: describeOnFirstUse },
     {
@@ -118,5 +108,5 @@ export class HttpModule implements OnModuleInit, BeforeApplicationShutdown, OnAp
 
 function describeOnFirstUse({ version }: ProcessHost): () => OpenApiDocument {
   let description: OpenApiDocument | undefined;
-  return () => (description ??= describeApi(describedControllers, version));
+  return () => (description ??= describeApi(version));
 }

@@ -1,10 +1,11 @@
 import type { IncomingMessage } from 'node:http';
 import type { FastifyInstance, FastifyRequest, HookHandlerDoneFunction } from 'fastify';
+import type { RequiredRole } from '@atoll/api/operations/definition.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { memoryOf } from '@atoll/engine/runtime/memory-size.js';
-import type { Admission, RequestClass } from '@atoll/engine/writes/admission.js';
+import type { Admission } from '@atoll/engine/writes/admission.js';
 import type { AuthenticationFailures } from '../operations/authentication-failures.js';
-import type { BearerTokens } from '../operations/bearer-tokens.js';
+import { requestClassOf, type BearerTokens } from '../operations/bearer-tokens.js';
 import { checkAddressee, type Addressee } from '../operations/request-context.js';
 import { parseJsonBody } from '../operations/parse-json-body.js';
 import { routeNotFound, type ErrorResponseFilter } from './pipeline/error-response.filter.js';
@@ -49,12 +50,13 @@ export function installRequestPipeline(
       if (isStopping()) reply.header('connection', 'close');
       // 2. Check that the request is for this region. Identify the caller, and check its role. Nothing of the body is read yet.
       checkAddressee({ deployment, region }, (name) => headerOf(request, name));
-      authorize(request, tokens, failures);
+      const { role } = rulesOf(request);
+      authorize(request, role, tokens, failures);
       // 3. Reject encodings that are not supported.
       checkEncodings(request);
       // 4. Admission control: reject a request during overload, before its body is read.
       const { caller } = request;
-      if (caller !== undefined) request.ticket = admission.admitRequest(requestClassOf(request), caller.name);
+      if (caller !== undefined) request.ticket = admission.admitRequest(requestClassOf(role), caller.name);
       onClose(reply.raw, request.raw.socket, () => {
         request.ticket?.end();
         clearTimeout(request.timeout);
@@ -73,13 +75,12 @@ export function installRequestPipeline(
   fastify.addHook('preHandler', (request: ApiRequest, reply, done) =>
     attempt(done, () => {
       request.ticket?.bodyReceived();
-      // 6. Check the request headers, and start the timeout.
+      // 6. Validate headers, path, query and body. Start the timeout.
       startOperation(request, (error) => problems.send(error, request, reply));
     }),
   );
-  // 7. The decorators in pipeline/inputs.ts validate path, query and body.
-  // 8. The controller calls the operation in ../operations.
-  // 9. `ApiAdapter` sends the result.
+  // 7. The controller calls the handler in ../operations/handlers.
+  // 8. `ApiAdapter` sends the result.
 }
 
 function attempt(done: HookHandlerDoneFunction, step: () => void): void {
@@ -97,9 +98,13 @@ function attempt(done: HookHandlerDoneFunction, step: () => void): void {
  *
  * @throws OperatingError unauthenticated, permission_denied, route_not_found
  */
-function authorize(request: ApiRequest, tokens: BearerTokens, failures: AuthenticationFailures): void {
+function authorize(
+  request: ApiRequest,
+  role: RequiredRole,
+  tokens: BearerTokens,
+  failures: AuthenticationFailures,
+): void {
   if (request.is404) throw routeNotFound(request);
-  const { role } = rulesOf(request);
   if (role === 'none') return;
   try {
     request.caller = tokens.identify(headerOf(request, 'authorization'), headerOf(request, 'host'));
@@ -128,10 +133,4 @@ function isDecodable(text: string): boolean {
   } catch {
     return false;
   }
-}
-
-/** Class of a request for admission control. Metrics belong to the operators, who need them most during an overload. */
-function requestClassOf(request: ApiRequest): RequestClass {
-  const { role } = rulesOf(request);
-  return role === 'read' || role === 'write' ? role : 'operate';
 }

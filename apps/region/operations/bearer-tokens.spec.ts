@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { roles, type Role } from '../config/settings.js';
+import { roles, type Role } from '@atoll/api/operations/definition.js';
 import { BearerTokens } from './bearer-tokens.js';
 
 const tokens = new BearerTokens(

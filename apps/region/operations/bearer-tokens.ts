@@ -1,7 +1,9 @@
 import { hash, timingSafeEqual } from 'node:crypto';
 import { isIPv4 } from 'node:net';
+import type { RequiredRole, Role } from '@atoll/api/operations/definition.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { hashedTokenPrefix, type AccessToken, type Role } from '../config/settings.js';
+import type { RequestClass } from '@atoll/engine/writes/admission.js';
+import { hashedTokenPrefix, type AccessToken } from '../config/settings.js';
 
 /** Owner of an access token. */
 export interface Caller {
@@ -16,6 +18,11 @@ const includes: Readonly<Record<Role, readonly Role[]>> = {
   write: ['metrics', 'read', 'write'],
   admin: ['metrics', 'read', 'observe', 'write', 'admin'],
 };
+
+/** Class of a request for admission control. Metrics belong to the operators, who need them most during an overload. */
+export function requestClassOf(needed: RequiredRole): RequestClass {
+  return needed === 'read' || needed === 'write' ? needed : 'operate';
+}
 
 /** Caller of every request if no tokens are configured, which is allowed only on loopback. */
 const localCaller: Caller = { name: 'local', role: 'admin' };

@@ -1,18 +1,23 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import type { CallerResponse } from '@atoll/api/responses.js';
-import { assert } from '@atoll/core/encoding/assert.js';
+import type { applicationOperations, operatorOperations } from '@atoll/api/operations.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import type { ApiContext } from './api-context.js';
-import { conflictOperations } from './conflicts.js';
-import { entityOperations } from './entities.js';
-import { feedOperations } from './feed.js';
-import { clusterOperations, statusOperations } from './operators.js';
-import type { RequestContext } from './request-context.js';
-import type { Result } from './result.js';
-import { routeOperations } from './routes.js';
+import type { Handlers } from './call.js';
+import { clusterHandlers } from './handlers/cluster.js';
+import { conflictHandlers } from './handlers/conflicts.js';
+import { discoveryHandlers, routesVersion } from './handlers/discovery.js';
+import { entityHandlers } from './handlers/entities.js';
+import { createFeeds, feedHandlers } from './handlers/feed.js';
+import { statusHandlers } from './handlers/status.js';
+import { writeHandlers } from './handlers/writes.js';
 import { toAtollError } from './to-atoll-error.js';
-import { writeOperations } from './writes.js';
+
+/** The operations with one response. The feed has `follow`, and the health checks are part of HTTP. */
+export type UnaryName = Exclude<
+  keyof typeof applicationOperations | keyof typeof operatorOperations,
+  'FollowChanges'
+>;
 
 /** Time that a metrics request waits for gauges that need the database. */
 const gaugesMillisMax = 500;
@@ -23,21 +28,21 @@ export function createRegionApi(context: ApiContext) {
   let isStopping = false;
   const whyNotReady = async (): Promise<OperatingError | undefined> =>
     isStopping ? new OperatingError('unavailable', 'this process is about to stop') : service.whyNotReady();
+  const handlers: Handlers<UnaryName> = {
+    ...entityHandlers(context),
+    ...writeHandlers(context),
+    ...discoveryHandlers(context),
+    ...conflictHandlers(context),
+    ...feedHandlers(context),
+    ...statusHandlers(context),
+    ...clusterHandlers(context),
+  };
   return {
     region,
     processId: (): string => service.identity.processId,
-    ...entityOperations(context),
-    ...writeOperations(context),
-    ...conflictOperations(context),
-    ...feedOperations(context),
-    ...routeOperations(context),
-    // The stop of one process is no problem of the region.
-    ...statusOperations(context, () => service.whyNotReady()),
-    ...clusterOperations(context),
-    async caller({ caller }: RequestContext): Promise<Result<CallerResponse>> {
-      assert(caller !== undefined, 'only authenticated requests get here');
-      return { body: { name: caller.name, role: caller.role, region } };
-    },
+    handlers,
+    ...createFeeds(context),
+    routesVersion: () => routesVersion(context),
     isReady: async () => (await whyNotReady()) === undefined,
     whyNotReady,
     /** Lets health checks fail from now on. Everything else continues. */

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
 import { formatETag } from '@atoll/api/etag.js';
+import { operations } from '@atoll/api/operations.js';
 import { readRequestContext, checkSupported } from './request-context.js';
 
 function context(headers: Readonly<Record<string, string>> = {}, remainingMillis?: number) {
@@ -125,17 +126,17 @@ describe('the headers of a request', () => {
     const quorum = context({ 'atoll-consistency': 'quorum' });
     const bounded = context({ 'atoll-consistency': 'bounded;max=1ms' });
     for (const request of [quorum, bounded]) {
-      expect(() => checkSupported(request, { level: false, acks: true })).toThrow('does not read at level');
-      checkSupported(request, { level: true, acks: false });
+      expect(() => checkSupported(request, operations.ChangeEntity)).toThrow('does not read at level');
+      checkSupported(request, operations.GetEntity);
     }
     const causal = context({ 'atoll-consistency': 'causal' });
-    expect(() => checkSupported(causal, { level: false, acks: false })).toThrow('does not read at level');
-    checkSupported(causal, { level: true, acks: false });
-    checkSupported(causal, { level: false, acks: true });
+    expect(() => checkSupported(causal, operations.ListEntities)).toThrow('does not read at level');
+    checkSupported(causal, operations.GetEntity);
+    checkSupported(causal, operations.ChangeEntity);
     const majority = context({ 'atoll-acks': 'majority' });
-    expect(() => checkSupported(majority, { level: true, acks: false })).toThrow('writes nothing');
-    checkSupported(majority, { level: false, acks: true });
-    checkSupported(context({ 'atoll-session': 't', 'atoll-acks': 'local' }), { level: false, acks: false });
+    expect(() => checkSupported(majority, operations.GetEntity)).toThrow('writes nothing');
+    checkSupported(majority, operations.ChangeEntity);
+    checkSupported(context({ 'atoll-session': 't', 'atoll-acks': 'local' }), operations.ListEntities);
   });
 
   it('may contain a malformed traceparent, which is ignored', () => {

@@ -5,7 +5,8 @@ import { mutationIdLengthMax } from '@atoll/core/events/mutation-id.js';
 import type { Precondition } from '@atoll/engine/ports/service.js';
 import { parseETags } from '@atoll/api/etag.js';
 import type { Caller } from './bearer-tokens.js';
-import { isDotSegment } from '@atoll/api/requests.js';
+import { isDotSegment } from '@atoll/api/operations/common.js';
+import type { OperationDefinition } from '@atoll/api/operations/definition.js';
 import {
   maxWaitMillisDefault,
   maxWaitMillisMax,
@@ -117,13 +118,13 @@ function readAcks(text: string | undefined): Acks | undefined {
  * Rejects a consistency level or acknowledgements that the operation does not support (INV-10). All operations support
  * sessions.
  *
- * @param supported `level`: the operation reads at a level. `acks`: it writes, and can wait for acknowledgements.
  * @throws OperatingError level_not_available, acks_not_available
  */
 export function checkSupported(
   { level: { kind }, acks }: RequestContext,
-  supported: { readonly level: boolean; readonly acks: boolean },
+  { headers = [] }: Pick<OperationDefinition, 'headers'>,
 ): void {
+  const supported = { level: headers.includes('Atoll-Consistency'), acks: headers.includes('Atoll-Acks') };
   // A causal write carries its dependencies. The other levels apply only to reads.
   const isSupported =
     kind === 'causal' ? supported.level || supported.acks : supported.level && !supported.acks;

@@ -51,6 +51,7 @@ describe('a batch', () => {
   const overloaded: BatchOutcome = {
     ok: false,
     error: {
+      type: 'urn:atoll:error:overloaded',
       status: 503,
       code: 'overloaded',
       title: '',
@@ -70,7 +71,7 @@ describe('a batch', () => {
       const outcomes = changes.map((change, index) =>
         requests.length === 2 && index === 0 ? overloaded : outcome(change),
       );
-      return { outcomes, session: `token-${requests.length}` };
+      return { outcomes, region: 'us', session: `token-${requests.length}` };
     };
     const recorder = await openRecorder('run', undefined);
     const workload = createWorkload(recorder, [{ region: 'us', batch } as RegionClient]);

@@ -1,4 +1,6 @@
 /** The part of `@atoll/client/admin` that needs no module of Node. The console uses it. */
+export { bodyOf, type AcksOptions, type ApiCall, type CallOptions, type WriteOptions } from '../api-call.js';
+export * from '../region-calls.js';
 export * from './operations.js';
 export * from './health.js';
 export * from './unfinished-operations.js';

@@ -1,75 +1,61 @@
-import type {
-  ChangeVotersResponse,
-  DiscardedResponse,
-  ErasureResponse,
-  ErasuresResponse,
-  EscrowOperationResponse,
-  HandoverResponse,
-  LinksResponse,
-  VotersResponse,
-  MoveTypeResponse,
-  QuarantineResponse,
-  RegionJoinResponse,
-  RegionRemovalResponse,
-  ShardsResponse,
-  SloResponse,
-  TopologyResponse,
-  TypesResponse,
-} from '@atoll/api/admin-responses.js';
+import { pageSizeMax } from '@atoll/api/limits.js';
+import type { RequestOf, ResponseOf } from '@atoll/api/operations.js';
+import type { EntityRef } from '@atoll/api/types.js';
 import { NoResponse, RequestRejected } from '../errors.js';
-import type { RegionClient } from '../region-client.js';
+import type { RegionCalls } from '../region-calls.js';
 
 /** The operators' API under /v1/admin. Changes are dry runs if `dryRun` is true. */
 
-/** What these functions need of a `RegionClient`. The console has one of its own, which runs in a browser. */
-export type AdminClient = Pick<RegionClient, 'region' | 'get' | 'post'>;
+/** What these functions need of a `RegionClient`. */
+export type AdminClient = Pick<RegionCalls, 'region' | 'request'>;
 
-export type Topology = TopologyResponse;
-export type LinkInfo = LinksResponse['links'][number];
+/** The body of a change. The caller must say whether it is a dry run. */
+type Decided<Request extends { readonly body: object }> = Request['body'] & { readonly dryRun: boolean };
+
+export type Topology = ResponseOf<'GetTopology'>;
+export type LinkInfo = ResponseOf<'GetLinks'>['links'][number];
 /** How long the events of a link took. */
-export type RecentLag = SloResponse['recentLagMillis'][number];
-export type ShardInfo = ShardsResponse['shards'][number];
+export type RecentLag = ResponseOf<'GetSlo'>['recentLagMillis'][number];
+export type ShardInfo = ResponseOf<'GetShards'>['shards'][number];
 /** An event that is stored and not applied. */
-export type UnappliedEvent = QuarantineResponse['events'][number];
+export type UnappliedEvent = ResponseOf<'GetQuarantine'>['events'][number];
 /** A strong event that a new leader excluded. */
-export type DiscardedEvent = DiscardedResponse['events'][number];
+export type DiscardedEvent = ResponseOf<'GetDiscarded'>['events'][number];
 /** Leader and epoch of a shard after a handover. */
-export type HandoverResult = HandoverResponse;
+export type HandoverResult = ResponseOf<'HandOver'>;
 /** Voters of strong shards. `number` counts the changes of the membership. */
-export type Membership = ChangeVotersResponse['after'];
-export type VoterStatus = VotersResponse;
-export type MembershipChangeResult = ChangeVotersResponse;
-export type RegionJoin = RegionJoinResponse;
-export type RegionRemoval = RegionRemovalResponse;
-export type TypeModes = TypesResponse;
-export type TypeMoveResult = MoveTypeResponse;
+export type Membership = ResponseOf<'ChangeVoters'>['after'];
+export type VoterStatus = ResponseOf<'GetVoters'>;
+export type MembershipChangeResult = ResponseOf<'ChangeVoters'>;
+export type RegionJoin = ResponseOf<'JoinRegion'>;
+export type RegionRemoval = ResponseOf<'RemoveRegion'>;
+export type TypeModes = ResponseOf<'GetTypes'>;
+export type TypeMoveResult = ResponseOf<'MoveType'>;
 /** How a type is replicated in one shard. */
-export type ShardMode = MoveTypeResponse['shards'][number];
-export type Consistency = MoveTypeResponse['goal'];
+export type ShardMode = ResponseOf<'MoveType'>['shards'][number];
+export type Consistency = ResponseOf<'MoveType'>['goal'];
 /** The audit entry of an erasure, and its progress in one region. */
-export type Erasure = ErasuresResponse['erasures'][number];
-export type EscrowOperationResult = EscrowOperationResponse;
+export type Erasure = ResponseOf<'GetErasures'>['erasures'][number];
+export type EscrowOperationResult = ResponseOf<'DrainEscrow'>;
 
 export function readTopology(region: AdminClient): Promise<Topology> {
-  return region.get<Topology>('/v1/admin/topology');
+  return region.request('GET /v1/admin/topology', {});
 }
 
 export async function readLinks(region: AdminClient): Promise<readonly LinkInfo[]> {
-  return (await region.get<{ readonly links: readonly LinkInfo[] }>('/v1/admin/links')).links;
+  return (await region.request('GET /v1/admin/links', {})).links;
 }
 
 export async function readShards(region: AdminClient): Promise<readonly ShardInfo[]> {
-  return (await region.get<{ readonly shards: readonly ShardInfo[] }>('/v1/admin/shards')).shards;
+  return (await region.request('GET /v1/admin/shards', {})).shards;
 }
 
 export async function readQuarantine(region: AdminClient): Promise<readonly UnappliedEvent[]> {
-  return (await region.get<{ readonly events: readonly UnappliedEvent[] }>('/v1/admin/quarantine?limit=1000'))
-    .events;
+  return (await region.request('GET /v1/admin/quarantine', { query: { limit: pageSizeMax } })).events;
 }
 
 export async function readDiscarded(region: AdminClient): Promise<readonly DiscardedEvent[]> {
-  return (await region.get<{ readonly events: readonly DiscardedEvent[] }>('/v1/admin/discarded?limit=1000'))
-    .events;
+  return (await region.request('GET /v1/admin/discarded', { query: { limit: pageSizeMax } })).events;
 }
 
 /**
@@ -78,34 +64,26 @@ export async function readDiscarded(region: AdminClient): Promise<readonly Disca
  */
 export function handOver(
   region: AdminClient,
-  request: {
-    readonly shard: number;
-    readonly to: string;
-    readonly force: boolean;
-    readonly dryRun?: boolean;
-  },
+  request: RequestOf<'HandOver'>['path'] & RequestOf<'HandOver'>['body'],
 ): Promise<HandoverResult> {
   const { shard, to, force, dryRun = false } = request;
-  return region.post<HandoverResult>(`/v1/admin/shards/${shard}/handover`, { to, force, dryRun });
+  return region.request('POST /v1/admin/shards/:shard/handover', {
+    path: { shard },
+    body: { to, force, dryRun },
+  });
 }
 
 export function readVoters(region: AdminClient): Promise<VoterStatus> {
-  return region.get<VoterStatus>('/v1/admin/voters');
+  return region.request('GET /v1/admin/voters', {});
 }
 
 /** Adds a voter of strong shards, or removes one. */
 export function changeVoters(
   region: AdminClient,
-  change: {
-    readonly change: 'add' | 'remove';
-    readonly region: string;
-    readonly witness?: boolean;
-    readonly stopped?: boolean;
-    readonly dryRun: boolean;
-  },
+  change: Decided<RequestOf<'ChangeVoters'>>,
   maxWaitMillis = 20_000,
 ): Promise<MembershipChangeResult> {
-  return region.post<MembershipChangeResult>('/v1/admin/voters', change, { maxWaitMillis });
+  return region.request('POST /v1/admin/voters', { body: change }, { maxWaitMillis });
 }
 
 /** Time for a region to notice that its database was replaced, and to start again. */
@@ -120,14 +98,14 @@ const joinPauseMillis = 500;
  */
 export async function joinRegion(
   region: AdminClient,
-  request: { readonly dryRun: boolean; readonly notRestored?: boolean },
+  request: Decided<RequestOf<'JoinRegion'>>,
   onWait: (reason: string) => void = () => undefined,
 ): Promise<RegionJoin> {
   let waitsFor = '';
   const untilMillis = performance.now() + joinMillisMax;
   for (;;) {
     try {
-      return await region.post<RegionJoin>('/v1/admin/region/join', request, { maxWaitMillis: 20_000 });
+      return await region.request('POST /v1/admin/region/join', { body: request }, { maxWaitMillis: 20_000 });
     } catch (error) {
       const isStarting =
         error instanceof NoResponse || (error instanceof RequestRejected && error.code === 'unavailable');
@@ -144,65 +122,52 @@ export async function joinRegion(
  */
 export function removeRegion(
   region: AdminClient,
-  request: { readonly region: string; readonly dryRun: boolean },
+  request: Decided<RequestOf<'RemoveRegion'>>,
 ): Promise<RegionRemoval> {
-  return region.post<RegionRemoval>('/v1/admin/region/remove', request, { maxWaitMillis: 20_000 });
+  return region.request('POST /v1/admin/region/remove', { body: request }, { maxWaitMillis: 20_000 });
 }
 
 export function readTypes(region: AdminClient): Promise<TypeModes> {
-  return region.get<TypeModes>('/v1/admin/types');
+  return region.request('GET /v1/admin/types', {});
 }
 
 /** Moves a type between strong and eventual, or cancels such a move. */
 export function moveType(
   region: AdminClient,
-  {
-    type,
-    ...move
-  }: {
-    readonly type: string;
-    readonly to: Consistency;
-    readonly abort: boolean;
-    readonly dryRun: boolean;
-  },
+  { type, ...body }: RequestOf<'MoveType'>['path'] & Decided<RequestOf<'MoveType'>>,
   maxWaitMillis = 20_000,
 ): Promise<TypeMoveResult> {
-  return region.post<TypeMoveResult>(`/v1/admin/types/${encodeURIComponent(type)}/move`, move, {
-    maxWaitMillis,
-  });
+  return region.request('POST /v1/admin/types/:type/move', { path: { type }, body }, { maxWaitMillis });
 }
 
 /** Transfers the escrow of a region to another region, before the region is taken down. */
 export function drainEscrow(
   region: AdminClient,
-  request: { readonly to: string; readonly dryRun: boolean },
+  request: Decided<RequestOf<'DrainEscrow'>>,
 ): Promise<EscrowOperationResult> {
-  return region.post<EscrowOperationResult>('/v1/admin/escrow/drain', request);
+  return region.request('POST /v1/admin/escrow/drain', { body: request });
 }
 
 /** Moves the escrow of the region `from` to `region`. All other regions must have removed `from` (`removeRegion`). */
 export function revokeEscrow(
   region: AdminClient,
-  request: { readonly from: string; readonly dryRun: boolean },
+  request: Omit<Decided<RequestOf<'RevokeEscrow'>>, 'databaseIsDestroyed'>,
 ): Promise<EscrowOperationResult> {
-  return region.post<EscrowOperationResult>('/v1/admin/escrow/revoke', {
-    ...request,
-    databaseIsDestroyed: true,
-  });
+  return region.request('POST /v1/admin/escrow/revoke', { body: { ...request, databaseIsDestroyed: true } });
 }
 
 /** Erases an entity in all regions, for example for the GDPR. docs/operating/erasure.md lists what remains. A retried request erases it again. */
 export function eraseEntity(
   region: AdminClient,
-  request: { readonly type: string; readonly id: string; readonly reason: string; readonly dryRun: boolean },
-): Promise<ErasureResponse> {
-  return region.post<ErasureResponse>('/v1/admin/erase', request);
+  request: Decided<RequestOf<'EraseEntity'>>,
+): Promise<ResponseOf<'EraseEntity'>> {
+  return region.request('POST /v1/admin/erase', { body: request });
 }
 
 /** The erasures of an entity that the region has applied. */
 export function readErasures(
   region: AdminClient,
-  { type, id }: { readonly type: string; readonly id: string },
-): Promise<ErasuresResponse> {
-  return region.get<ErasuresResponse>(`/v1/admin/erasures?${new URLSearchParams({ type, id })}`);
+  { type, id }: EntityRef,
+): Promise<ResponseOf<'GetErasures'>> {
+  return region.request('GET /v1/admin/erasures', { query: { type, id } });
 }

@@ -1,8 +1,7 @@
-import type { UnfinishedOperationResponse } from '@atoll/api/admin-responses.js';
 import type { Topology } from './operations.js';
 
 /** An operation of several regions or shards that has begun and not ended, with the steps that finish or undo it. */
-export type UnfinishedOperation = UnfinishedOperationResponse;
+export type UnfinishedOperation = Topology['operations'][number];
 
 /** Adds the operations that no region knows alone, because they show only when the settings of several are compared. */
 export function withSettingsCompared(topology: Topology, all: readonly Topology[]): Topology {

@@ -1,19 +1,15 @@
-import type {
-  LastVerificationResponse,
-  RepairResponse,
-  VerificationResponse,
-} from '@atoll/api/admin-responses.js';
+import type { RequestOf, ResponseOf } from '@atoll/api/operations.js';
 import { repairEventsMax } from '@atoll/api/limits.js';
 import { NoResponse, RequestRejected } from '../errors.js';
 import { pagesOf } from '../pages.js';
 import type { AdminClient } from './operations.js';
 
 /** An entity that is wrong in one region. `events`: those that are missing or damaged there. */
-export type VerificationFinding = Omit<VerificationResponse['findings'][number], 'event'> & {
+export type VerificationFinding = Omit<ResponseOf<'Verify'>['findings'][number], 'event'> & {
   readonly events: readonly string[];
 };
-export type RepairOutcome = RepairResponse;
-export type LastVerification = LastVerificationResponse;
+export type RepairOutcome = ResponseOf<'Repair'>;
+export type LastVerification = ResponseOf<'GetVerification'>;
 
 export interface VerificationResult {
   /** `incomplete`: nothing differs, but something was not compared. */
@@ -37,7 +33,7 @@ const maxWaitMillis = 30_000;
  */
 export async function verify(
   region: AdminClient,
-  request: { readonly type?: string | undefined; readonly id?: string | undefined; readonly deep: boolean },
+  request: Omit<RequestOf<'Verify'>['body'], 'after'>,
   onProgress?: (entities: number) => void,
 ): Promise<VerificationResult> {
   const findings = new Map<string, VerificationFinding>();
@@ -60,11 +56,11 @@ export async function verify(
 /** Retries each step but the first: the restart of a process must not cost a long verification. */
 async function takeStep(
   region: AdminClient,
-  request: { readonly after: string | undefined },
-): Promise<VerificationResponse> {
+  request: RequestOf<'Verify'>['body'],
+): Promise<ResponseOf<'Verify'>> {
   for (let attempt = 1; ; attempt += 1) {
     try {
-      return await region.post<VerificationResponse>('/v1/admin/verify', request, { maxWaitMillis });
+      return await region.request('POST /v1/admin/verify', { body: request }, { maxWaitMillis });
     } catch (error) {
       const mayPass = error instanceof NoResponse || (error instanceof RequestRejected && error.retryable);
       if (!mayPass || request.after === undefined || attempt === attemptsMax) throw error;
@@ -80,10 +76,10 @@ export function repair(
   options: { readonly from?: string | undefined; readonly dryRun: boolean },
 ): Promise<RepairOutcome> {
   const entity = type && id ? { type, id } : undefined;
-  return region.post('/v1/admin/repair', { entity, events, ...options }, { maxWaitMillis });
+  return region.request('POST /v1/admin/repair', { body: { entity, events, ...options } }, { maxWaitMillis });
 }
 
 /** The last verification of all types that a region has made, also in the background. */
 export function readLastVerification(region: AdminClient): Promise<LastVerification> {
-  return region.get('/v1/admin/verification');
+  return region.request('GET /v1/admin/verification', {});
 }

@@ -6,6 +6,7 @@ const field = (name: string, options: JsonObject = {}) => ({ policy: { name, ...
 const type: EntityTypeDescription = {
   name: 'doc',
   schemaVersion: 1,
+  onDelete: 'update-wins',
   consistency: 'eventual',
   indexes: {},
   fields: {

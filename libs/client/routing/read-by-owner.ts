@@ -1,5 +1,5 @@
 import { getManyIdsMax } from '@atoll/api/limits.js';
-import type { EntityPage, ListedEntity } from '@atoll/api/types.js';
+import type { EntitiesById, ListedEntity } from '@atoll/api/types.js';
 import { AtollError } from '../errors.js';
 import type { ShardRouter } from './shard-router.js';
 
@@ -8,7 +8,7 @@ interface ReadOptions {
   readonly consistency?: string | undefined;
 }
 
-type ReadMany = (type: string, ids: readonly string[], options?: ReadOptions) => Promise<EntityPage>;
+type ReadMany = (type: string, ids: readonly string[], options?: ReadOptions) => Promise<EntitiesById>;
 
 /** With fewer, the further requests cost more than a process that reads the shards of others from Postgres. */
 const idsPerRequestMin = 8;
@@ -45,10 +45,10 @@ function maySplit(ids: readonly string[], { consistency, session }: ReadOptions)
   return isEventual && ids.length >= 2 * idsPerRequestMin && ids.length <= getManyIdsMax;
 }
 
-function combine(ids: readonly string[], pages: readonly EntityPage[]): EntityPage {
+function combine(ids: readonly string[], pages: readonly EntitiesById[]): EntitiesById {
   const byId = new Map(pages.flatMap(({ entities }) => entities.map((entity) => [entity.id, entity])));
   return {
-    ...(pages[0] as EntityPage),
+    ...(pages[0] as EntitiesById),
     entities: ids.map((id) => byId.get(id) as ListedEntity),
     session: pages.map(({ session }) => session).join(),
   };

@@ -1,8 +1,8 @@
-import type { ChangeNotification } from '@atoll/api/types.js';
+import type { ChangeNotification, FeedQuery } from '@atoll/api/types.js';
 import { sleep } from '../clock.js';
 import { AtollError } from '../errors.js';
 import type { Failover } from '../failover.js';
-import type { Feed, FeedQuery } from '../feed.js';
+import type { Feed } from '../feed.js';
 import type { RegionClient } from '../region-client.js';
 
 /** A region that sends nothing for this time is asked whether it still serves. */

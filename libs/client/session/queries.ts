@@ -1,6 +1,7 @@
 import type * as api from '@atoll/api/types.js';
 import { AtollError } from '../errors.js';
-import type { CallOptions, RegionClient } from '../region-client.js';
+import type { CallOptions } from '../api-call.js';
+import type { RegionClient } from '../region-client.js';
 import { readOf, type Consistency, type EntityPage, type PageOptions, type ReadOptions } from './reads.js';
 import type { SessionContext } from './session-context.js';
 

@@ -1,7 +1,8 @@
 import { getManyIdsMax } from '@atoll/api/limits.js';
 import type * as api from '@atoll/api/types.js';
 import type { EntitySchema, EntityValue } from '@atoll/schema';
-import type { CallOptions, RegionClient } from '../region-client.js';
+import type { CallOptions } from '../api-call.js';
+import type { RegionClient } from '../region-client.js';
 import type { StrongInput } from './guard.js';
 import type { SessionContext } from './session-context.js';
 

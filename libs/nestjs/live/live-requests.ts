@@ -1,7 +1,8 @@
 /** Checks the bodies of both routes. A mistake in one entity, change or query is found later, and ends only that one. */
 import { z } from 'zod';
 import { jsonDepthMax, operationsMax, pageSizeMax } from '@atoll/api/limits.js';
-import { entityId, queryRequest } from '@atoll/api/requests.js';
+import { entityId } from '@atoll/api/operations/common.js';
+import { entityOperations } from '@atoll/api/operations/entities.js';
 import {
   syncChangesMax,
   watchedMax,
@@ -43,7 +44,7 @@ const watchRequest = z
     `a stream has at most ${watchedMax} entities and queries`,
   );
 
-const listQuery = queryRequest
+const listQuery = entityOperations.QueryEntities.body
   .pick({ index: true, where: true, range: true, order: true })
   .extend({ type: z.string(), limit: z.int().min(1).max(pageSizeMax).optional() });
 

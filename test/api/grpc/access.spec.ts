@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
-import { roles } from '@atoll/region/config/settings.js';
+import { roles } from '@atoll/api/operations/definition.js';
 import { GrpcTestClient } from '../grpc-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 

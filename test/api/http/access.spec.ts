@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { roles } from '@atoll/region/config/settings.js';
+import { roles } from '@atoll/api/operations/definition.js';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 

@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { errorCatalogue } from '@atoll/api/error-catalogue.js';
+import { operations as table } from '@atoll/api/operations.js';
+import { splitRoute, type OperationDefinition } from '@atoll/api/operations/definition.js';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 
@@ -29,11 +31,20 @@ beforeAll(async () => {
 afterAll(() => apiServers?.stop(), apiServerStartMillisMax);
 
 describe('the OpenAPI description', () => {
-  it('contains all operations', () => {
-    const operations = Object.entries(document.paths).flatMap(([path, methods]) =>
-      Object.keys(methods).map((method) => `${method.toUpperCase()} ${path}`),
-    );
-    expect(operations.sort()).toMatchSnapshot();
+  it('contains all operations of the table', () => {
+    const described = Object.values(document.paths).flatMap((methods) => Object.values(methods));
+    expect(described.map(({ operationId }) => operationId).sort()).toEqual(Object.keys(table).sort());
+  });
+
+  // The compiler does not notice further properties that a handler passes on from the engine.
+  it('describes each property in the responses of the reads without parameters', async () => {
+    const base = await apiServers.at('us').app.getUrl();
+    for (const { route, path, query, mediaType, response } of Object.values<OperationDefinition>(table)) {
+      const { method, pattern: url } = splitRoute(route);
+      if (method !== 'GET' || path || mediaType || query?.safeParse({}).error) continue;
+      const { body } = await sendRequest(base, { method, url });
+      expect.soft(response.safeParse(body).error?.issues, route).toBeUndefined();
+    }
   });
 
   it('contains only operations that the reference lists', () => {

@@ -8,10 +8,10 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { RegionService } from '@atoll/engine/ports/service.js';
 import { Signal } from '@atoll/engine/runtime/signal.js';
 import { LiveService } from '@atoll/nestjs/internal';
-import { createRegionApi, type RegionApi } from '@atoll/region/operations/region-api.js';
+import { readCall } from '@atoll/region/operations/call.js';
+import { createRegionApi, type RegionApi, type UnaryName } from '@atoll/region/operations/region-api.js';
 import { readRequestContext, type RequestContext } from '@atoll/region/operations/request-context.js';
-import { validate } from '@atoll/region/operations/validation.js';
-import { changeRequest, getManyRequest, queryRequest } from '@atoll/api/requests.js';
+import type { RequestOf, ResponseOf } from '@atoll/api/operations.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { readEvent } from '../checks/commit-checks.js';
 import { compactedFrom } from '../checks/compacted-events.js';
@@ -81,21 +81,19 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
   ) {}
 
   readonly types: RegionClient['types'] = async (options) =>
-    (await this.call<{ readonly types: never }>(options, (api) => api.describeTypes())).types;
+    (await this.execute('DescribeTypes', {}, options)).types;
 
   readonly readMany: RegionClient['readMany'] = (type, ids, options) =>
-    this.call(options, (api, request) =>
-      api.getMany(request, type, validate(getManyRequest, { ids, texts: options?.texts })),
-    );
+    this.execute('GetEntities', { path: { type }, body: { ids, texts: options?.texts } }, options);
 
   readonly query: RegionClient['query'] = (type, query, options) =>
-    this.call(options, (api, request) => api.query(request, type, validate(queryRequest, query)));
+    this.execute('QueryEntities', { path: { type }, body: query }, options);
 
-  readonly change: RegionClient['change'] = (entity, change, options) =>
-    this.call(options, (api, request) => api.change(request, entity, validate(changeRequest, change)));
+  readonly change: RegionClient['change'] = ({ type, id }, change, options) =>
+    this.execute('ChangeEntity', { path: { type, id }, body: change }, options);
 
-  readonly remove: RegionClient['remove'] = (entity, options) =>
-    this.call(options, (api, request) => api.remove(request, entity));
+  readonly remove: RegionClient['remove'] = ({ type, id }, options) =>
+    this.execute('DeleteEntity', { path: { type, id } }, options);
 
   readonly changes: RegionClient['changes'] = async (query = {}, options) => {
     const { world, faults } = this.surroundings;
@@ -109,9 +107,9 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
       changed.notify();
     };
     const opening = this.call<string>(options, async (api, request, process) => {
-      const feed = api.follow(request, query, async (notification) => {
+      const feed = api.follow(readCall('FollowChanges', request, { query }), async (notification) => {
         if (faults.unreachable.has(this.region)) return stop();
-        notifications.push(notification as ChangeNotification);
+        notifications.push(notification);
         changed.notify();
       });
       stopFeed = () => feed.stop();
@@ -145,6 +143,14 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
   };
 
   close(): void {}
+
+  private execute<Name extends UnaryName>(
+    name: Name,
+    parts: RequestOf<Name>,
+    options: Partial<Options> | undefined,
+  ): Promise<ResponseOf<Name>> {
+    return this.call(options, (api, request) => api.handlers[name](readCall(name, request, parts)));
+  }
 
   private async call<Body>(
     { session, maxWaitMillis = 5_000, mutationId, signal }: Partial<Options> = {},

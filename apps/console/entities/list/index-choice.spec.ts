@@ -10,6 +10,7 @@ function queryFor(search: string, policy = text) {
   const description: EntityTypeDescription = {
     name: 'card',
     schemaVersion: 1,
+    onDelete: 'update-wins',
     consistency: 'eventual',
     fields: { key: { policy, fallback: null }, rank: { policy, fallback: null } },
     indexes: { ranked: { by: ['key'], orderBy: 'rank' }, plain: { by: [], orderBy: null } },

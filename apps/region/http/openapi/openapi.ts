@@ -1,5 +1,4 @@
-import { RequestMethod, type Type } from '@nestjs/common';
-import { METHOD_METADATA, PATH_METADATA, ROUTE_ARGS_METADATA } from '@nestjs/common/constants.js';
+import type { z } from 'zod';
 import { entityIdLengthMax } from '@atoll/core/events/event-codec.js';
 import {
   batchBodyBytesMax,
@@ -10,12 +9,12 @@ import {
   jsonValuesMax,
   operationsMax,
 } from '@atoll/api/limits.js';
-import { problem } from '@atoll/api/responses.js';
-import type { Input } from '../pipeline/inputs.js';
+import { operations } from '@atoll/api/operations.js';
+import { problem } from '@atoll/api/operations/common.js';
+import { splitRoute, type OperationDefinition } from '@atoll/api/operations/definition.js';
+import { requestHeaders } from '@atoll/api/operations/request-headers.js';
 import { roleExtension, type DescribedOperation, type OpenApiDocument, type Parameter } from './document.js';
-import { operationOf, tagOf, type OperationOptions } from './operation.decorator.js';
-import { problemResponses, requestFormatErrors } from './problem-responses.js';
-import { requestHeaders } from './request-headers.js';
+import { commonErrors, problemResponses, requestFormatErrors } from './problem-responses.js';
 import { OpenApiSchemas } from './schemas.js';
 
 const mebibyte = 1024 * 1024;
@@ -47,24 +46,15 @@ const responseHeaders = {
   ETag: { description: 'Version of the entity, if the response concerns one entity', schema: text },
 };
 
-/** Describes each method of the controllers that has `@Operation`. Paths, parameters and bodies come from Nest's decorators. */
-export function describeApi(controllers: readonly Type[], version: string): OpenApiDocument {
+/** Describes the table of operations. */
+export function describeApi(version: string): OpenApiDocument {
   const schemas = new OpenApiSchemas();
   const paths: Record<string, Record<string, DescribedOperation>> = {};
-  for (const controller of controllers) {
-    for (const name of Object.getOwnPropertyNames(controller.prototype)) {
-      const handler = (controller.prototype as Readonly<Record<string, unknown>>)[name] as object;
-      const operation = operationOf(handler);
-      if (operation === undefined) continue;
-      const method = RequestMethod[Reflect.getMetadata(METHOD_METADATA, handler) as number]!.toLowerCase();
-      const path = pathOf(controller, handler);
-      const inputs = inputsOf(controller, name);
-      paths[path] ??= {};
-      paths[path][method] = describeOperation(
-        { ...operation, method, tag: tagOf(controller), inputs },
-        schemas,
-      );
-    }
+  for (const [name, operation] of Object.entries(operations)) {
+    const { method, pattern } = splitRoute(operation.route);
+    const path = pattern.replace(/:(\w+)/g, '{$1}');
+    paths[path] ??= {};
+    paths[path][method.toLowerCase()] = describeOperation(name, operation, schemas);
   }
   return {
     openapi: '3.0.3',
@@ -83,33 +73,16 @@ export function describeApi(controllers: readonly Type[], version: string): Open
   };
 }
 
-function pathOf(controller: object, handler: object): string {
-  const parts = [controller, handler].map((part) => Reflect.getMetadata(PATH_METADATA, part) as string);
-  const segments = parts.flatMap((part) => part.split('/')).filter((segment) => segment !== '');
-  return `/${segments.map((segment) => segment.replace(/^:(.+)$/, '{$1}')).join('/')}`;
-}
-
-function inputsOf(controller: object, name: string): readonly Input[] {
-  const declared = (Reflect.getMetadata(ROUTE_ARGS_METADATA, controller, name) ?? {}) as Readonly<
-    Record<string, { readonly index: number; readonly data?: Partial<Input> }>
-  >;
-  return Object.values(declared)
-    .sort((a, b) => a.index - b.index)
-    .flatMap(({ data }) => (data?.schema === undefined ? [] : [data as Input]));
-}
-
-interface OperationDetails extends OperationOptions {
-  readonly method: string;
-  readonly tag: string;
-  readonly inputs: readonly Input[];
-}
-
 function describeOperation(
-  { name, summary, role, response, errors, headers, mediaType, method, tag, inputs }: OperationDetails,
+  name: string,
+  operation: OperationDefinition,
   schemas: OpenApiSchemas,
 ): DescribedOperation {
+  const { route, tag, summary, role, path, query, body, response } = operation;
+  const { headers = [], errors = [], mediaType = 'application/json' } = operation;
   const parameters = [
-    ...inputs.flatMap((input) => parametersOf(input, schemas)),
+    ...parametersOf('path', path, schemas),
+    ...parametersOf('query', query, schemas),
     ...headers.map((header): Parameter => {
       const { description: purpose, ...example } = requestHeaders[header];
       return {
@@ -121,7 +94,6 @@ function describeOperation(
       };
     }),
   ];
-  const body = inputs.find(({ from }) => from === 'body');
   return {
     operationId: name,
     summary,
@@ -132,7 +104,7 @@ function describeOperation(
     ...(body !== undefined && {
       requestBody: {
         required: true,
-        content: { 'application/json': { schema: schemas.convert(body.schema, 'input') } },
+        content: { 'application/json': { schema: schemas.convert(body, 'input') } },
       },
     }),
     responses: {
@@ -142,21 +114,23 @@ function describeOperation(
         content: { [mediaType]: { schema: schemas.convert(response, 'output') } },
       },
       ...problemResponses(
-        [...errors, ...requestFormatErrors(method, parameters)],
+        [...commonErrors, ...errors, ...requestFormatErrors(splitRoute(route).method, parameters)],
         schemas.convert(problem, 'output'),
       ),
     },
   };
 }
 
-function parametersOf({ from, name, schema }: Input, schemas: OpenApiSchemas): readonly Parameter[] {
-  if (name !== undefined)
-    return [{ name, in: 'path', required: true, schema: schemas.convert(schema, 'input') }];
-  if (from !== 'query') return [];
+function parametersOf(
+  place: 'path' | 'query',
+  schema: z.ZodObject | undefined,
+  schemas: OpenApiSchemas,
+): readonly Parameter[] {
+  if (schema === undefined) return [];
   const { properties = {}, required = [] } = schemas.convert(schema, 'input');
   return Object.entries(properties).map(([name, { description: purpose, ...converted }]) => ({
     name,
-    in: 'query',
+    in: place,
     required: required.includes(name),
     ...(purpose !== undefined && { description: purpose }),
     schema: converted,

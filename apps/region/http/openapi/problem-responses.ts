@@ -3,6 +3,23 @@ import { errorCatalogue } from '@atoll/api/error-catalogue.js';
 import { problemMediaType } from '@atoll/api/problem.js';
 import type { DescribedResponse, Parameter } from './document.js';
 
+/** Errors of all operations. */
+export const commonErrors: readonly ErrorCode[] = [
+  'invalid_request',
+  'invalid_session',
+  'session_lost_writes',
+  'invalid_mutation_id',
+  'level_not_available',
+  'acks_not_available',
+  'unauthenticated',
+  'permission_denied',
+  'overloaded',
+  'deadline_exceeded',
+  'unavailable',
+  'database_replaced',
+  'internal',
+];
+
 /** One response per HTTP status of these errors. */
 export function problemResponses(
   codes: readonly ErrorCode[],
@@ -24,7 +41,7 @@ export function problemResponses(
 export function requestFormatErrors(method: string, parameters: readonly Parameter[]): readonly ErrorCode[] {
   const codes: ErrorCode[] = ['wrong_region'];
   // The service reads the body of any method except GET.
-  if (method !== 'get') codes.push('too_large', 'too_deep', 'invalid_value', 'out_of_range');
+  if (method !== 'GET') codes.push('too_large', 'too_deep', 'invalid_value', 'out_of_range');
   for (const parameter of parameters) {
     if (parameter.in === 'header') continue;
     codes.push('too_large');

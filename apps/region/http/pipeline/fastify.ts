@@ -11,18 +11,18 @@ import {
   requestReceiveMillisMax,
 } from '@atoll/api/limits.js';
 import type { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
+import { operations } from '@atoll/api/operations.js';
+import type { OperationDefinition } from '@atoll/api/operations/definition.js';
 import { problemMediaType, problemOf, type Problem } from '@atoll/api/problem.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { ApiAdapter } from './api-adapter.js';
+import type { RouteRules } from './route-rules.js';
 
 /** Percent-encoding makes path parameters up to 12 times longer. Barrier tokens are limited like headers. */
 const pathParameterLengthMax = headerBytesMax;
 
 /** How much later than `requestReceiveMillisMax` a slow request may be noticed. */
 const connectionsCheckMillis = 1_000;
-
-const batchRoute = '/v1/batch';
-const feedRoute = '/v1/changes';
 
 /** Fastify with the limits of the API. Requests that Node or Fastify rejects before any hook also get a problem as response. */
 export function createFastifyAdapter(region: string, usesTls: boolean): ApiAdapter {
@@ -58,9 +58,11 @@ export function createFastifyAdapter(region: string, usesTls: boolean): ApiAdapt
   const fastify = adapter.getInstance() as unknown as FastifyInstance;
   rejectUnsupportedHttp(fastify, region);
   fastify.addHook('onRoute', (route) => {
-    if (route.url !== batchRoute) route.bodyLimit = bodyBytesMax;
+    const { operation } = (route.config ?? {}) as Partial<RouteRules>;
+    const definition: OperationDefinition | undefined = operation && operations[operation];
+    route.bodyLimit = definition?.bodyBytesMax ?? bodyBytesMax;
     // The feed has no end, so HEAD cannot return the headers of a complete response.
-    if (route.url === feedRoute && route.method === 'HEAD')
+    if (definition?.mediaType === 'text/event-stream' && route.method === 'HEAD')
       route.handler = (_request, reply) => reply.callNotFound();
   });
   return adapter;

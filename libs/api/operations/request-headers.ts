@@ -1,4 +1,4 @@
-import { maxWaitMillisDefault, maxWaitMillisMax } from '@atoll/api/limits.js';
+import { maxWaitMillisDefault, maxWaitMillisMax } from '../limits.js';
 
 /** Request headers and their descriptions in OpenAPI. gRPC metadata has the same names. */
 export const requestHeaders = {
@@ -38,18 +38,3 @@ export const requestHeaders = {
 } as const;
 
 export type RequestHeaderName = keyof typeof requestHeaders;
-
-export const readHeaders: readonly RequestHeaderName[] = [
-  'Atoll-Session',
-  'Atoll-Consistency',
-  'Atoll-Max-Wait',
-];
-export const writeHeaders: readonly RequestHeaderName[] = [
-  'Idempotency-Key',
-  'If-Match',
-  'If-None-Match',
-  'Atoll-Session',
-  'Atoll-Consistency',
-  'Atoll-Acks',
-  'Atoll-Max-Wait',
-];

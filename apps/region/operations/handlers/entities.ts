@@ -1,3 +1,6 @@
+import type { ResponseOf } from '@atoll/api/operations.js';
+import type { entityOperations } from '@atoll/api/operations/entities.js';
+import type { ChangedPage, HistoryPage, ListedEntity, QueryPage } from '@atoll/api/types.js';
 import { formatDot, parseDot, regionOf } from '@atoll/core/clocks/dot.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import type { TextState } from '@atoll/core/crdt/text/text-state.js';
@@ -5,17 +8,9 @@ import { assert } from '@atoll/core/encoding/assert.js';
 import { decodeBase64, encodeBase64 } from '@atoll/core/encoding/base64.js';
 import { unknownField } from '@atoll/core/entity/decide-change.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
-import type {
-  ChangedRequest,
-  GetManyRequest,
-  HistoryQuery,
-  PointInTimeQuery,
-  QueryRequest,
-} from '@atoll/api/requests.js';
 import type { ChangeStamp } from '@atoll/core/entity/period-changes.js';
 import { isRemovedType, removedValues, shownChange, shownValue } from '@atoll/core/entity/removed-fields.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
 import type { EntityRef, FieldChange } from '@atoll/core/events/event.js';
 import type { ChangedEntity } from '@atoll/engine/ports/point-in-time.js';
 import {
@@ -25,42 +20,25 @@ import {
   type ReadOutcome,
 } from '@atoll/engine/ports/service.js';
 import { countedEntitiesMax, pageBytesMax } from '@atoll/api/limits.js';
-import type {
-  ChangedEntitiesResponse,
-  EntitiesResponse,
-  EntityResponse,
-  EntityTypesResponse,
-  HistoryResponse,
-  ListedEntity,
-  QueryResponse,
-} from '@atoll/api/responses.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
-import type { RequestContext } from './request-context.js';
-import { encodeVersion, epochField, vectorObject, type Result } from './result.js';
-import type { ApiContext } from './api-context.js';
+import type { RequestContext } from '../request-context.js';
+import { encodeVersion, epochField, vectorObject, type Result } from '../result.js';
+import type { ApiContext } from '../api-context.js';
+import type { Call, Handlers } from '../call.js';
 import { inCanonicalOrder } from './canonical-order.js';
 import { nextInRegion, readArrival } from './region-pages.js';
 
-export function entityOperations(context: ApiContext) {
+export function entityHandlers(context: ApiContext): Handlers<keyof typeof entityOperations> {
   const { service, region } = context;
 
   return {
-    async describeTypes(): Promise<Result<EntityTypesResponse>> {
-      const types = shownTypes(context).map(describeForClients);
-      return { body: { region, types } };
-    },
-
-    async get(request: RequestContext, ref: EntityRef): Promise<Result<EntityResponse>> {
+    async GetEntity({ request, path: ref }) {
       assertType(context, ref.type);
       const outcome = await service.read(ref, readOptions(request)).catch(throwTooStale);
       return entityResult(context, request, outcome);
     },
 
-    async getAt(
-      request: RequestContext,
-      ref: EntityRef,
-      query: PointInTimeQuery,
-    ): Promise<Result<EntityResponse>> {
+    async GetEntityAt({ request, path: ref, query }) {
       assertType(context, ref.type);
       const before = query.before === undefined ? undefined : parseDot(query.before);
       const moment = before ? { before } : { atMillis: Date.parse(query.at ?? '') };
@@ -68,11 +46,7 @@ export function entityOperations(context: ApiContext) {
       return entityResult(context, request, outcome, 'did not exist then.');
     },
 
-    async listChanged(
-      request: RequestContext,
-      type: string,
-      { since, until, caller, ...page }: ChangedRequest,
-    ): Promise<Result<ChangedEntitiesResponse>> {
+    async ListChangedEntities({ request, path: { type }, body: { since, until, caller, ...page } }) {
       assertType(context, type);
       const deadline = performance.now() + request.maxWaitMillis;
       await service.awaitLevel(type, readOptions(request)).catch(throwTooStale);
@@ -86,11 +60,7 @@ export function entityOperations(context: ApiContext) {
       };
     },
 
-    async getMany(
-      request: RequestContext,
-      type: string,
-      { ids, texts }: GetManyRequest,
-    ): Promise<Result<EntitiesResponse>> {
+    async GetEntities({ request, path: { type }, body: { ids, texts } }) {
       assertType(context, type);
       const refs = ids.map((id) => ({ type, id }));
       const outcomes = await service.readMany(refs, readOptions(request)).catch(throwTooStale);
@@ -104,22 +74,13 @@ export function entityOperations(context: ApiContext) {
       return { body, session, ...highestStaleness(outcomes) };
     },
 
-    async list(
-      request: RequestContext,
-      type: string,
-      page: {
-        readonly after?: string | undefined;
-        readonly limit: number;
-        readonly removed?: boolean;
-        readonly deleted?: boolean;
-      },
-    ): Promise<Result<EntitiesResponse>> {
+    async ListEntities({ request, path: { type }, query: page }) {
       const known = page.removed ? assertKnownType(context, type) : assertType(context, type);
       await waitForSession(context, request, type);
       const { outcomes, isLast } = await service.list(type, page.after, {
         limit: page.limit,
         bytesMax: pageBytesMax,
-        withDeleted: page.deleted === true,
+        withDeleted: page.deleted,
       });
       const next = isLast ? null : (outcomes.at(-1)?.entity.id ?? null);
       const entities = outcomes.map((outcome) => ({
@@ -133,14 +94,9 @@ export function entityOperations(context: ApiContext) {
       };
     },
 
-    query: (request: RequestContext, type: string, asked: QueryRequest) =>
-      query(context, request, type, asked),
+    QueryEntities: (call) => query(context, call),
 
-    async history(
-      _request: RequestContext,
-      ref: EntityRef,
-      { limit, after }: HistoryQuery,
-    ): Promise<Result<HistoryResponse>> {
+    async GetHistory({ path: ref, query: { limit, after } }) {
       const type = assertType(context, ref.type);
       const before = after === undefined ? {} : { before: readArrival(region, after) };
       const entries = await service.history(ref, { limit, bytesMax: pageBytesMax, ...before });
@@ -158,10 +114,10 @@ export function entityOperations(context: ApiContext) {
 
 async function query(
   context: ApiContext,
-  { level, session: before, maxWaitMillis }: RequestContext,
-  type: string,
-  { where, count: isCounted, ...page }: QueryRequest,
-): Promise<Result<QueryResponse>> {
+  { request, path: { type }, body }: Call<'QueryEntities'>,
+): Promise<Result<QueryPage>> {
+  const { level, session: before, maxWaitMillis } = request;
+  const { count: isCounted, ...page } = body;
   assertType(context, type);
   const limits = { bytesMax: pageBytesMax, countMax: isCounted ? countedEntitiesMax : undefined };
   const options = { level, maxWaitMillis, ...(before !== undefined && { session: before }) };
@@ -171,9 +127,7 @@ async function query(
     count,
     session,
     stalenessMillis,
-  } = await context.service
-    .query(type, { ...page, ...limits, where: where as JsonObject }, options)
-    .catch(throwTooStale);
+  } = await context.service.query(type, { ...page, ...limits }, options).catch(throwTooStale);
   const entities = outcomes.map((outcome) => listedEntity(context, outcome));
   return {
     body: { entities, next, ...(count !== undefined && { count }), region: context.region, session },
@@ -198,7 +152,7 @@ async function waitForSession(
 }
 
 /** The types that some release declares. */
-function shownTypes({ types }: Pick<ApiContext, 'types'>): readonly EntityType[] {
+export function shownTypes({ types }: Pick<ApiContext, 'types'>): readonly EntityType[] {
   return [...types.values()].filter((type) => !isRemovedType(type));
 }
 
@@ -316,7 +270,7 @@ function listedEntity(context: ApiContext, outcome: ReadOutcome): ListedEntity {
     value: valueForClients(context, entity, value),
     version: encodeVersion(seen),
     seen: vectorObject(seen),
-    conflicts: conflicts.map(({ field, path }) => ({ field, path: [...path] })),
+    conflicts: conflicts.map(({ field, path }) => ({ field, path })),
     ...(outcome.erasures && { erasureVersion: encodeVersion(outcome.erasures) }),
     quarantined,
     stalenessMs,
@@ -330,7 +284,7 @@ function entityResult(
   request: RequestContext,
   outcome: ReadOutcome,
   absence?: string,
-): Result<EntityResponse> {
+): Result<ResponseOf<'GetEntity'>> {
   const session = sessionAfter(context, request, [outcome]);
   const listed = listedEntity(context, outcome);
   const { value, version } = listed;
@@ -346,7 +300,7 @@ function entityResult(
 function changedEntity(
   context: ApiContext,
   { entity, shard, value, seen, inPeriod }: ChangedEntity,
-): ChangedEntitiesResponse['entities'][number] {
+): ChangedPage['entities'][number] {
   const present = { ...entity, value: valueForClients(context, entity, value), version: encodeVersion(seen) };
   if (inPeriod instanceof OperatingError)
     return { ...present, first: null, deleted: false, earlier: null, later: null, error: inPeriod.message };
@@ -388,7 +342,7 @@ function notFound(outcome: ReadOutcome, session: string, absence?: string): Oper
 function historyEntry(
   type: EntityType,
   { event, hash, bytes, state, reason, lost }: HistoryEntry,
-): HistoryResponse['entries'][number] {
+): HistoryPage['entries'][number] {
   return {
     dot: formatDot(event.dot, event.shard),
     origin: regionOf(event.dot.actor),
@@ -403,7 +357,7 @@ function historyEntry(
       .filter(({ field }) => !type.fields.get(field)?.isRemoved)
       .map((conflict) => ({
         field: conflict.field,
-        path: [...conflict.path],
+        path: conflict.path,
         kept: conflict.kept.map((dot) => formatDot(dot, event.shard)),
         lost: conflict.lost.map((dot) => formatDot(dot, event.shard)),
       })),

@@ -1,7 +1,8 @@
-import type { UnfinishedOperationResponse } from '@atoll/api/admin-responses.js';
+import type { ResponseOf } from '@atoll/api/operations.js';
 import type { VoterChange } from '@atoll/core/consensus/membership.js';
 import type { OperatorStep, UnfinishedOperation } from '@atoll/engine/ports/unfinished-operation.js';
 
+type UnfinishedOperationResponse = ResponseOf<'GetTopology'>['operations'][number];
 type Texts = Pick<UnfinishedOperationResponse, 'summary' | 'effect'>;
 type Step = UnfinishedOperationResponse['forward'][number];
 

@@ -1,8 +1,20 @@
 import { z } from 'zod';
 import { regionStates, standingSteps } from '@atoll/core/lifecycle/region-state.js';
+import { entityId, limit, typeName } from './common.js';
+import type { OperationTable } from './definition.js';
 
-/** Response bodies under /v1/admin. */
+const quarantineQuery = z.strictObject({ limit });
 
+const verifyRequest = z
+  .strictObject({
+    type: typeName.optional(),
+    id: entityId.optional(),
+    deep: z.boolean().default(false).meta({ description: 'Also check every event, and replay every entity' }),
+    after: z.string().max(32_768).optional().meta({ description: '`next` of the step before' }),
+  })
+  .meta({ id: 'VerifyRequest' });
+
+const erasuresQuery = z.strictObject({ type: typeName, id: entityId });
 const cursors = z.record(z.string(), z.strictObject({ stored: z.number().int(), applied: z.number().int() }));
 
 const operatorSteps = z.array(
@@ -57,7 +69,6 @@ const unfinishedOperation = z.strictObject({
   }),
   back: operatorSteps.meta({ description: 'The steps that undo it. Empty: there is no safe way back' }),
 });
-export type UnfinishedOperationResponse = z.output<typeof unfinishedOperation>;
 
 const eventCount = (description: string) =>
   z
@@ -70,10 +81,11 @@ const isolated = z.boolean().nullable().meta({
   description:
     'True while a process cannot read the local Kafka cluster; null while the region does not replicate, or a process has just started and still connects',
 });
+
 const pending = eventCount('Events of the whole region that wait for another event');
 const quarantined = eventCount('Events of the whole region that wait for an operator');
 
-export const topology = z
+const topology = z
   .strictObject({
     region: z.string(),
     actor: z.string(),
@@ -207,9 +219,8 @@ export const topology = z
       .meta({ description: 'The size of the database; null while it is not known' }),
   })
   .meta({ id: 'Topology' });
-export type TopologyResponse = z.output<typeof topology>;
 
-export const links = z
+const links = z
   .strictObject({
     region: z.string(),
     links: z.array(
@@ -243,9 +254,8 @@ export const links = z
     ),
   })
   .meta({ id: 'Links' });
-export type LinksResponse = z.output<typeof links>;
 
-export const shards = z
+const shards = z
   .strictObject({
     region: z.string(),
     shards: z.array(
@@ -266,9 +276,8 @@ export const shards = z
     ),
   })
   .meta({ id: 'Shards' });
-export type ShardsResponse = z.output<typeof shards>;
 
-export const quarantine = z
+const quarantine = z
   .strictObject({
     region: z.string(),
     events: z.array(
@@ -283,9 +292,8 @@ export const quarantine = z
     ),
   })
   .meta({ id: 'Quarantine' });
-export type QuarantineResponse = z.output<typeof quarantine>;
 
-export const discarded = z
+const discarded = z
   .strictObject({
     region: z.string(),
     events: z.array(
@@ -299,150 +307,6 @@ export const discarded = z
     ),
   })
   .meta({ id: 'Discarded' });
-export type DiscardedResponse = z.output<typeof discarded>;
-
-export const handover = z
-  .strictObject({
-    region: z.string(),
-    shard: z.number().int(),
-    applied: z
-      .boolean()
-      .meta({ description: 'false after a dry run; `leader` and `epoch` are then the current ones' }),
-    leader: z.string().nullable().meta({ description: 'null if unknown' }),
-    epoch: z.string(),
-  })
-  .meta({ id: 'Handover' });
-export type HandoverResponse = z.output<typeof handover>;
-
-const membership = z.strictObject({
-  number: z.number().int(),
-  voters: z.array(z.strictObject({ region: z.string(), witness: z.boolean() })),
-});
-
-export const voters = z
-  .strictObject({
-    region: z.string(),
-    ...membership.shape,
-    former: z
-      .array(z.strictObject({ region: z.string(), lastMembership: z.number().int(), retired: z.boolean() }))
-      .meta({
-        description:
-          'Former voters. A former voter must keep running until it is retired: it still takes part in votes',
-      }),
-    shards: z.array(
-      z.strictObject({
-        shard: z.number().int(),
-        leader: z.string().nullable(),
-        promised: z
-          .string()
-          .meta({ description: "Highest epoch promised, as `membership.counter`; '' for none" }),
-        decided: z.string().meta({ description: 'Newest epoch known here to be decided' }),
-      }),
-    ),
-  })
-  .meta({ id: 'Voters' });
-export type VotersResponse = z.output<typeof voters>;
-
-export const votersChange = z
-  .strictObject({ region: z.string(), applied: z.boolean(), before: membership, after: membership })
-  .meta({ id: 'VotersChange' });
-export type ChangeVotersResponse = z.output<typeof votersChange>;
-
-const consistency = z.enum(['eventual', 'strong']);
-
-const shardMode = z.strictObject({
-  shard: z.number().int(),
-  mode: z
-    .enum(['eventual', 'strong', 'closing', 'unknown'])
-    .meta({ description: '`closing`: moving to strong; `unknown`: the owner of the shard did not respond' }),
-  phase: z.number().int().meta({ description: 'Number of moves and aborts of the type in this shard' }),
-  closed: z
-    .array(z.string())
-    .meta({ description: 'Regions that have ended eventual writes; the move waits for all regions' }),
-  failure: z
-    .string()
-    .nullable()
-    .meta({ description: 'Error code, if the move could not start in this shard in time' }),
-});
-
-export const types = z
-  .strictObject({
-    region: z.string(),
-    types: z.array(z.strictObject({ type: z.string(), declared: consistency, shards: z.array(shardMode) })),
-  })
-  .meta({ id: 'Types' });
-export type TypesResponse = z.output<typeof types>;
-
-export const typeMove = z
-  .strictObject({
-    region: z.string(),
-    type: z.string(),
-    goal: consistency.meta({ description: 'Mode that all shards move to' }),
-    applied: z.boolean(),
-    done: z.boolean().meta({
-      description: 'True if all shards have reached the goal; otherwise the move continues in the background',
-    }),
-    shards: z.array(shardMode),
-  })
-  .meta({ id: 'TypeMove' });
-export type MoveTypeResponse = z.output<typeof typeMove>;
-
-export const escrowOperation = z
-  .strictObject({
-    region: z.string(),
-    applied: z.boolean().meta({ description: 'false after a dry run' }),
-    found: z
-      .number()
-      .int()
-      .meta({ description: 'Number of entities with escrow to move; one request handles the first 200' }),
-    counters: z.array(
-      z.strictObject({
-        type: z.string(),
-        id: z.string(),
-        actor: z.string(),
-        spend: z.number().int().meta({ description: 'Units that can be subtracted' }),
-        increment: z.number().int().meta({ description: 'Units that can be added below the maximum' }),
-        done: z
-          .boolean()
-          .meta({ description: 'True if the transfer had completed when the response was sent' }),
-      }),
-    ),
-  })
-  .meta({ id: 'EscrowOperation' });
-export type EscrowOperationResponse = z.output<typeof escrowOperation>;
-
-export const regionJoin = z
-  .strictObject({
-    region: z.string(),
-    applied: z
-      .boolean()
-      .meta({ description: 'Whether this request gave the region a new identity, or ended its wait' }),
-    state: z.enum(['stopped', 'removed', 'joining', 'joined']).meta({
-      description:
-        '`stopped`: the region waits for this request; `removed`: it runs, but another region has removed it; `joining`: it fetches what its database is missing; `joined`: it needs nothing',
-    }),
-    reason: z.string().nullable().meta({ description: 'Why the region does not serve' }),
-    missingEvents: z
-      .number()
-      .int()
-      .meta({ description: 'Events of this region that the others have and its database is missing' }),
-    eventsOnlyHere: z.number().int().meta({ description: 'Events that only this database has' }),
-  })
-  .meta({ id: 'RegionJoin' });
-export type RegionJoinResponse = z.output<typeof regionJoin>;
-
-export const regionRemoval = z
-  .strictObject({
-    region: z.string(),
-    applied: z.boolean().meta({ description: 'False for a dry run' }),
-    removed: z.string().meta({ description: 'The region that is removed' }),
-    state: z.enum(['running', 'not_removed', 'removing', 'removed']).meta({
-      description:
-        '`running`: it sends heartbeats, so it cannot be removed; `removing`: until all other regions have removed it too; `removed`: nothing waits for it any more',
-    }),
-  })
-  .meta({ id: 'RegionRemoval' });
-export type RegionRemovalResponse = z.output<typeof regionRemoval>;
 
 const quantiles = z.strictObject({
   count: z.number().int(),
@@ -451,7 +315,7 @@ const quantiles = z.strictObject({
   p999: z.number().nullable(),
 });
 
-export const slo = z
+const slo = z
   .strictObject({
     region: z.string(),
     process: z.string(),
@@ -485,9 +349,8 @@ export const slo = z
       .meta({ description: 'Time from the commit of a write to the last required acknowledgement' }),
   })
   .meta({ id: 'Slo' });
-export type SloResponse = z.output<typeof slo>;
 
-export const verification = z
+const verification = z
   .strictObject({
     region: z.string(),
     entities: z.number().int().meta({ description: 'Entities that this step has compared' }),
@@ -506,9 +369,8 @@ export const verification = z
     next: z.string().nullable().meta({ description: '`after` of the next step; null after the last one' }),
   })
   .meta({ id: 'Verification' });
-export type VerificationResponse = z.output<typeof verification>;
 
-export const lastVerification = z
+const lastVerification = z
   .strictObject({
     region: z.string(),
     last: z
@@ -524,31 +386,8 @@ export const lastVerification = z
     completeAt: z.string().nullable().meta({ description: 'The end of the last complete one' }),
   })
   .meta({ id: 'LastVerification' });
-export type LastVerificationResponse = z.output<typeof lastVerification>;
 
-export const repair = z
-  .strictObject({
-    region: z.string(),
-    state: z.enum(['sound', 'repairable', 'repaired', 'rejected']).meta({
-      description: '`sound`: nothing is wrong in this region; `repairable`: the result of a dry run',
-    }),
-    events: z.number().int().meta({ description: 'Events that were restored, or would be' }),
-    reason: z.string().nullable().meta({ description: 'Why the repair is rejected' }),
-  })
-  .meta({ id: 'Repair' });
-export type RepairResponse = z.output<typeof repair>;
-
-export const erasure = z
-  .strictObject({
-    region: z.string(),
-    applied: z.boolean(),
-    exists: z.boolean().meta({ description: 'Whether the entity had a value in this region before' }),
-    dot: z.string().nullable().meta({ description: 'The event of the erasure; null after a dry run' }),
-  })
-  .meta({ id: 'Erasure' });
-export type ErasureResponse = z.output<typeof erasure>;
-
-export const erasures = z
+const erasures = z
   .strictObject({
     region: z.string(),
     regions: z.array(z.string()).meta({ description: 'All regions. Each of them has to apply an erasure' }),
@@ -570,4 +409,76 @@ export const erasures = z
     ),
   })
   .meta({ id: 'Erasures' });
-export type ErasuresResponse = z.output<typeof erasures>;
+
+/** Operators' view of a region: state, lag, unapplied events. */
+export const statusOperations = {
+  GetTopology: {
+    route: 'GET /v1/admin/topology',
+    tag: 'admin',
+    summary: 'State of the region and of the process that responds',
+    role: 'observe',
+    response: topology,
+  },
+  GetLinks: {
+    route: 'GET /v1/admin/links',
+    tag: 'admin',
+    summary: 'Backlog and last heartbeat of every other region',
+    role: 'observe',
+    response: links,
+  },
+  GetShards: {
+    route: 'GET /v1/admin/shards',
+    tag: 'admin',
+    summary: 'Owner, leader and cursors of each shard',
+    role: 'observe',
+    response: shards,
+  },
+  GetQuarantine: {
+    route: 'GET /v1/admin/quarantine',
+    tag: 'admin',
+    summary: 'Events that are stored but cannot be applied until an operator acts',
+    role: 'observe',
+    query: quarantineQuery,
+    response: quarantine,
+  },
+  GetDiscarded: {
+    route: 'GET /v1/admin/discarded',
+    tag: 'admin',
+    summary: 'Strong events that a new leader excluded',
+    role: 'observe',
+    query: quarantineQuery,
+    response: discarded,
+  },
+  Verify: {
+    route: 'POST /v1/admin/verify',
+    tag: 'admin',
+    summary: 'One step of a comparison of all regions. Repeat it with `after` until `next` is null',
+    role: 'observe',
+    body: verifyRequest,
+    response: verification,
+    errors: ['unknown_type'],
+  },
+  GetVerification: {
+    route: 'GET /v1/admin/verification',
+    tag: 'admin',
+    summary: 'The last verification of all types that this region has made',
+    role: 'observe',
+    response: lastVerification,
+  },
+  GetErasures: {
+    route: 'GET /v1/admin/erasures',
+    tag: 'admin',
+    summary: 'The erasures of an entity, and whether this region has completed them',
+    role: 'observe',
+    query: erasuresQuery,
+    response: erasures,
+    errors: ['unknown_type'],
+  },
+  GetSlo: {
+    route: 'GET /v1/admin/slo',
+    tag: 'admin',
+    summary: 'Quantiles of lag, staleness, commits and acknowledgements',
+    role: 'observe',
+    response: slo,
+  },
+} satisfies OperationTable;

@@ -1,25 +1,18 @@
+import type { ResponseOf } from '@atoll/api/operations.js';
+import type { feedOperations } from '@atoll/api/operations/feed.js';
 import { isRemovedType } from '@atoll/core/entity/removed-fields.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { FairShare } from '@atoll/engine/overload/fair-share.js';
 import type { ChangeNotification, RunningFeed } from '@atoll/engine/ports/service.js';
-import type { ChangeNotificationResponse } from '@atoll/api/responses.js';
 import { feedClientsMax } from '@atoll/api/limits.js';
-import { encodeVersion, vectorObject } from './result.js';
+import { encodeVersion, vectorObject } from '../result.js';
 import { assertType, valueForClients } from './entities.js';
-import type { ApiContext } from './api-context.js';
-import type { RequestContext } from './request-context.js';
+import type { ApiContext } from '../api-context.js';
+import type { Call, Handlers } from '../call.js';
 
-export interface FeedQuery {
-  readonly type?: string | undefined;
-  readonly id?: string | undefined;
-  readonly after?: string | undefined;
-  /** Default: true. */
-  readonly values?: boolean | undefined;
-}
-
-/** The change feed, and barriers, which let a client wait until a region has caught up. */
-export function feedOperations(context: ApiContext) {
-  const { service, region } = context;
+/** The open change feeds of this process. */
+export function createFeeds(context: ApiContext) {
+  const { service } = context;
   const open = new Set<RunningFeed>();
   const shares = new FairShare(feedClientsMax);
 
@@ -30,9 +23,8 @@ export function feedOperations(context: ApiContext) {
      * @throws OperatingError unknown_type, overloaded
      */
     follow(
-      { caller }: RequestContext,
-      { type, id, after, values = true }: FeedQuery,
-      deliver: (notification: ChangeNotificationResponse) => Promise<void>,
+      { request: { caller }, query: { type, id, after, values = true } }: Call<'FollowChanges'>,
+      deliver: (notification: ResponseOf<'FollowChanges'>) => Promise<void>,
     ): RunningFeed {
       if (type !== undefined) assertType(context, type);
       const client = caller?.name ?? '';
@@ -65,18 +57,23 @@ export function feedOperations(context: ApiContext) {
     stopFeeds(): void {
       for (const feed of open) feed.stop();
     },
+  };
+}
 
-    async createBarrier() {
+export function feedHandlers({
+  service,
+  region,
+}: ApiContext): Handlers<Exclude<keyof typeof feedOperations, 'FollowChanges'>> {
+  return {
+    async CreateBarrier() {
       return { body: { token: await service.barrier(), region } };
     },
 
-    async awaitBarrier({ maxWaitMillis }: RequestContext, token: string) {
+    async AwaitBarrier({ request: { maxWaitMillis }, path: { token } }) {
       const { reached, missing, quarantined } = await service
         .awaitBarrier(token, { maxWaitMillis })
         .catch(throwBarrierNotFound);
-      return {
-        body: { reached, missing: [...missing], quarantined: [...quarantined], region },
-      };
+      return { body: { reached, missing, quarantined, region } };
     },
   };
 }
@@ -84,7 +81,7 @@ export function feedOperations(context: ApiContext) {
 function changeNotificationResponse(
   context: ApiContext,
   notification: ChangeNotification,
-): ChangeNotificationResponse {
+): ResponseOf<'FollowChanges'> {
   const { position, entity, value, seen, changedFields, cause, dot, time } = notification;
   const fields = context.types.get(entity.type)?.fields;
   return {

@@ -1,29 +1,30 @@
+import type { conflictOperations } from '@atoll/api/operations/conflicts.js';
+import type { Conflict, ConflictQuery } from '@atoll/api/types.js';
 import { pageBytesMax, summarizedEntitiesMax } from '@atoll/api/limits.js';
-import type { ConflictsQuery } from '@atoll/api/requests.js';
-import type { ConflictResponse, ConflictsResponse, ConflictSummaryResponse } from '@atoll/api/responses.js';
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { everyField } from '@atoll/core/conflicts/conflicts.js';
 import { unknownField } from '@atoll/core/entity/decide-change.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { ListedConflict } from '@atoll/engine/ports/conflicts.js';
-import type { ApiContext } from './api-context.js';
+import type { ApiContext } from '../api-context.js';
+import type { Handlers } from '../call.js';
 import { assertType, changesForClients, valueForClients } from './entities.js';
-import { encodeVersion, type Result } from './result.js';
+import { encodeVersion } from '../result.js';
 
-export function conflictOperations(context: ApiContext) {
+export function conflictHandlers(context: ApiContext): Handlers<keyof typeof conflictOperations> {
   const { service, region } = context;
 
   return {
-    async conflicts(query: ConflictsQuery): Promise<Result<ConflictsResponse>> {
+    async ListConflicts({ query }) {
       if (query.type !== undefined) assertField(assertType(context, query.type), query.field ?? everyField);
       const page = await service.conflicts({ ...query, bytesMax: pageBytesMax });
       const conflicts = page.conflicts.map((conflict) => conflictResponse(context, conflict, query));
-      return { body: { conflicts, skipped: [...page.skipped], next: page.next ?? null, region } };
+      return { body: { conflicts, skipped: page.skipped, next: page.next ?? null, region } };
     },
 
-    async conflictSummary(): Promise<Result<ConflictSummaryResponse>> {
-      return { body: { fields: [...(await service.conflictSummary(summarizedEntitiesMax))], region } };
+    async SummarizeConflicts() {
+      return { body: { fields: await service.conflictSummary(summarizedEntitiesMax), region } };
     },
   };
 }
@@ -36,11 +37,7 @@ function assertField(type: EntityType, name: string): void {
   throw new OperatingError(error.code, error.detail, { fields: [error] });
 }
 
-function conflictResponse(
-  context: ApiContext,
-  conflict: ListedConflict,
-  query: ConflictsQuery,
-): ConflictResponse {
+function conflictResponse(context: ApiContext, conflict: ListedConflict, query: ConflictQuery): Conflict {
   const { entity, shard, metBy, version } = conflict;
   const type = context.types.get(entity.type);
   const hasValues = conflict.field === everyField && query.state === 'open' && query.id !== undefined;
@@ -48,7 +45,7 @@ function conflictResponse(
     type: entity.type,
     entityId: entity.id,
     field: conflict.field,
-    path: [...conflict.path],
+    path: conflict.path,
     policy: conflict.policy,
     decision: conflict.decision,
     sides: conflict.sides.map((side) => ({

@@ -1,13 +1,7 @@
+import type { writeOperations } from '@atoll/api/operations/writes.js';
+import type { BatchOutcome, Change, TransactionResult, WriteResult } from '@atoll/api/types.js';
 import { problemOf, type Problem } from '@atoll/api/problem.js';
-import type {
-  BatchChange,
-  ChangeRequest,
-  TransactionChange,
-  TransactionRequest,
-} from '@atoll/api/requests.js';
-import type { TransactionResponse, WriteResponse } from '@atoll/api/responses.js';
 import { formatDot } from '@atoll/core/clocks/dot.js';
-import type { Json } from '@atoll/core/encoding/json.js';
 import { OperatingError, type FieldError } from '@atoll/core/errors.js';
 import { unknownField } from '@atoll/core/entity/decide-change.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
@@ -17,14 +11,14 @@ import {
   AcksIncomplete,
   type Command,
   type CommandPart,
-  type FieldOperation,
   type Precondition,
   type WriteOutcome,
 } from '@atoll/engine/ports/service.js';
-import type { ApiContext } from './api-context.js';
+import type { ApiContext } from '../api-context.js';
+import type { Call, Handlers } from '../call.js';
 import { assertKnownType, assertType } from './entities.js';
-import { escapePointer } from './parse-json-body.js';
-import { readMutationId, readPrecondition, type RequestContext } from './request-context.js';
+import { escapePointer } from '../parse-json-body.js';
+import { readMutationId, readPrecondition, type RequestContext } from '../request-context.js';
 import {
   encodeVersion,
   encodeWrittenVersion,
@@ -32,50 +26,32 @@ import {
   readVersion,
   vectorObject,
   type Result,
-} from './result.js';
-import { toAtollError } from './to-atoll-error.js';
+} from '../result.js';
+import { toAtollError } from '../to-atoll-error.js';
 
 /** Merge policies whose fields PATCH can set. */
 
-export type BatchOutcome =
-  { readonly ok: true; readonly write: WriteResponse } | { readonly ok: false; readonly error: Problem };
+type BatchChange = Call<'Batch'>['body']['changes'][number];
+type TransactionChange = Call<'Transact'>['body']['changes'][number];
 
-export interface BatchResponse {
-  readonly outcomes: readonly BatchOutcome[];
-  readonly region: string;
-  readonly session: string | null;
-}
-
-export function writeOperations(context: ApiContext) {
+export function writeHandlers(context: ApiContext): Handlers<keyof typeof writeOperations> {
   const { service, region } = context;
 
   const submitOne = async (
     request: RequestContext,
     command: CommandWithoutHeaders,
-  ): Promise<Result<WriteResponse>> =>
+  ): Promise<Result<WriteResult>> =>
     writeResult(context, command.entity, await submit(context, request, command));
 
   return {
-    async change(
-      request: RequestContext,
-      entity: EntityRef,
-      body: ChangeRequest,
-    ): Promise<Result<WriteResponse>> {
+    async ChangeEntity({ request, path: entity, body }) {
       return submitOne(request, { entity, kind: 'update', ...readChange(body) });
     },
 
-    async patch(
-      request: RequestContext,
-      entity: EntityRef,
-      fields: Readonly<Record<string, unknown>>,
-    ): Promise<Result<WriteResponse>> {
+    async PatchEntity({ request, path: entity, body: fields }) {
       assertType(context, entity.type);
       assertRegisters(context, entity.type, Object.keys(fields));
-      const operations = Object.entries(fields).map(([field, value]) => ({
-        field,
-        op: 'set',
-        value: value as Json,
-      }));
+      const operations = Object.entries(fields).map(([field, value]) => ({ field, op: 'set', value }));
       try {
         return await submitOne(request, { entity, kind: 'update', operations });
       } catch (error) {
@@ -84,7 +60,7 @@ export function writeOperations(context: ApiContext) {
       }
     },
 
-    async remove(request: RequestContext, entity: EntityRef): Promise<Result<WriteResponse>> {
+    async DeleteEntity({ request, path: entity }) {
       return submitOne(request, { entity, kind: 'delete', operations: [] });
     },
 
@@ -92,7 +68,7 @@ export function writeOperations(context: ApiContext) {
      * Submits all changes at once, so that they share commits. Changes of one entity keep their order. The session token of
      * the response covers all writes.
      */
-    async batch(request: RequestContext, changes: readonly BatchChange[]): Promise<Result<BatchResponse>> {
+    async Batch({ request, body: { changes } }) {
       if (request.mutationId !== undefined || request.ifMatch !== undefined)
         throw new OperatingError(
           'invalid_request',
@@ -113,10 +89,7 @@ export function writeOperations(context: ApiContext) {
       return { body: { outcomes, region, session: session ?? null }, ...omitUndefined({ session }) };
     },
 
-    async transact(
-      request: RequestContext,
-      { changes, note }: TransactionRequest,
-    ): Promise<Result<TransactionResponse>> {
+    async Transact({ request, body: { changes, note } }) {
       if (request.ifMatch !== undefined)
         throw new OperatingError(
           'invalid_request',
@@ -133,20 +106,19 @@ export function writeOperations(context: ApiContext) {
         .catch((error: unknown) => throwIncompleteTransaction(error, changes));
       const { mutationId, replayed, confirmed, session } = outcome;
       const changed = changedEntities(outcome, changes);
-      const write = { mutationId, changes: changed, replayed, confirmed: [...confirmed] };
+      const write = { mutationId, changes: changed, replayed, confirmed };
       return { body: { ...write, ...epochField(outcome), region, session }, session };
     },
 
     /** Writes of other access tokens are shown to operators only. */
-    async writeStatus({ caller }: RequestContext, mutationId: string) {
+    async GetWrite({ request: { caller }, path: { mutationId } }) {
       const isOperator = caller?.role === 'admin' || caller?.role === 'observe';
       const status =
         (await service.writeStatus(mutationId, caller?.name ?? '')) ??
         (isOperator ? await service.writeStatus(mutationId) : undefined);
       if (status === undefined)
         throw new OperatingError('write_not_found', `There is no write '${mutationId}' here.`);
-      const { entity, state, note = null } = status;
-      const attempts = status.attempts.map((attempt) => ({ ...attempt }));
+      const { entity, state, attempts, note = null } = status;
       return { body: { mutationId, state, type: entity.type, id: entity.id, attempts, note, region } };
     },
   };
@@ -168,12 +140,9 @@ function readChange({
   operations,
   observed,
   note,
-}: ChangeRequest): Pick<Command, 'operations' | 'observed' | 'note'> {
+}: Change): Pick<Command, 'operations' | 'observed' | 'note'> {
   const version = readVersion(observed, '/observed');
-  return {
-    operations: operations as readonly FieldOperation[],
-    ...omitUndefined({ observed: version, note }),
-  };
+  return { operations, ...omitUndefined({ observed: version, note }) };
 }
 
 async function submit(
@@ -227,7 +196,7 @@ function throwIncompleteTransaction(error: unknown, changes: readonly Transactio
   });
 }
 
-function writeResult(context: ApiContext, entity: EntityRef, outcome: WriteOutcome): Result<WriteResponse> {
+function writeResult(context: ApiContext, entity: EntityRef, outcome: WriteOutcome): Result<WriteResult> {
   const { session } = outcome;
   const body = writeResponse(context, entity, outcome, session);
   return { body, version: body.version, session };
@@ -238,7 +207,7 @@ function writeResponse(
   entity: EntityRef,
   outcome: WriteOutcome,
   session: string,
-): WriteResponse {
+): WriteResult {
   const { mutationId, replayed, confirmed } = outcome;
   return {
     ...entity,
@@ -248,7 +217,7 @@ function writeResponse(
     seen: vectorObject(outcome.seen),
     changed: outcome.changed,
     replayed,
-    confirmed: [...confirmed],
+    confirmed,
     ...epochField(outcome),
     region,
     session,
@@ -311,10 +280,12 @@ function readCondition(
   }
 }
 
-function commandPart({ type, id, kind, ...change }: TransactionChange, path: string): CommandPart {
+function commandPart(
+  { type, id, kind, operations, ...change }: TransactionChange,
+  path: string,
+): CommandPart {
   const observed = readVersion(change.observed, `${path}/observed`);
   const ifMatch = readCondition(change, path);
-  const operations = change.operations as readonly FieldOperation[];
   if (kind === 'update' && operations.length === 0) throw missingOperations(`${path}/operations`);
   return { entity: { type, id }, kind, operations, ...omitUndefined({ observed, ifMatch }) };
 }
@@ -322,7 +293,7 @@ function commandPart({ type, id, kind, ...change }: TransactionChange, path: str
 function changedEntities(
   outcome: WriteOutcome,
   changes: readonly TransactionChange[],
-): TransactionResponse['changes'] {
+): TransactionResult['changes'] {
   const parts = [outcome, ...(outcome.also ?? [])];
   return parts.flatMap(({ dot, seen, changed }, index) => {
     const change = changes[index];

@@ -1,0 +1,399 @@
+import { z } from 'zod';
+import { repairEventsMax } from '../limits.js';
+import { entityId, sentNote, typeName, typePath, wholeNumber } from './common.js';
+import type { OperationTable } from './definition.js';
+
+const shardNumber = wholeNumber(0, 1_023);
+
+/** Operator requests change something only with `dryRun: false`. */
+const dryRun = z.boolean().default(true).meta({ description: 'Nothing changes unless this is false' });
+
+const handoverRequest = z
+  .strictObject({
+    to: z.string().min(1).max(64).meta({ description: 'The region that becomes leader' }),
+    force: z
+      .boolean()
+      .default(false)
+      .meta({ description: 'Do not involve the current leader, because it does not respond' }),
+    dryRun,
+  })
+  .meta({ id: 'HandoverRequest' });
+
+const votersRequest = z
+  .strictObject({
+    change: z.enum(['add', 'remove']),
+    region: z.string().min(1).max(64),
+    witness: z
+      .boolean()
+      .optional()
+      .meta({ description: 'Add the region as a witness: it stores and votes, but never becomes leader' }),
+    stopped: z.boolean().optional().meta({
+      description:
+        'Confirms that all processes of the removed region are stopped for good or destroyed, so that it need not agree. Only with two voters',
+    }),
+    dryRun,
+  })
+  .refine(({ change, witness }) => change === 'add' || witness === undefined, {
+    path: ['witness'],
+    error: '`witness` is allowed only with `change: add`.',
+  })
+  .refine(({ change, stopped }) => change === 'remove' || stopped === undefined, {
+    path: ['stopped'],
+    error: '`stopped` is allowed only with `change: remove`.',
+  })
+  .meta({ id: 'VotersRequest' });
+
+const moveTypeRequest = z
+  .strictObject({
+    to: z.enum(['strong', 'eventual']),
+    abort: z.boolean().default(false).meta({ description: 'Cancel a move to `to` that has not finished' }),
+    dryRun,
+  })
+  .meta({ id: 'MoveTypeRequest' });
+
+const repairRequest = z
+  .strictObject({
+    // A damaged event may belong to an entity of the service itself.
+    entity: z.strictObject({ type: z.string().max(200), id: entityId }).optional(),
+    events: z
+      .array(z.string().max(200))
+      .max(repairEventsMax)
+      .default([])
+      .meta({ description: 'The events that a verification has named' }),
+    from: z
+      .string()
+      .min(1)
+      .max(64)
+      .optional()
+      .meta({ description: 'The region to trust where no hash proves an event or a base snapshot' }),
+    dryRun,
+  })
+  .meta({ id: 'RepairRequest' });
+
+const drainEscrowRequest = z
+  .strictObject({
+    to: z.string().min(1).max(64).meta({ description: 'The region that receives the escrow' }),
+    dryRun,
+  })
+  .meta({ id: 'DrainEscrowRequest' });
+
+const joinRegionRequest = z
+  .strictObject({
+    notRestored: z.boolean().optional().meta({
+      description:
+        'States that the database has all commits that it ever had. A region that waits for evidence of that continues under its identity',
+    }),
+    dryRun,
+  })
+  .meta({ id: 'JoinRegionRequest' });
+
+const removeRegionRequest = z
+  .strictObject({
+    region: z
+      .string()
+      .min(1)
+      .max(64)
+      .meta({ description: 'A region that will not return with the data that it had' }),
+    dryRun,
+  })
+  .meta({ id: 'RemoveRegionRequest' });
+
+const eraseRequest = z
+  .strictObject({
+    type: typeName,
+    id: entityId,
+    reason: sentNote
+      .refine((reason) => reason.trim() !== '', 'Give a reason.')
+      .meta({
+        description: 'It stays in the history, so it must have no personal data',
+        example: 'ticket 17',
+      }),
+    dryRun,
+  })
+  .meta({ id: 'EraseRequest' });
+
+const revokeEscrowRequest = z
+  .strictObject({
+    from: z
+      .string()
+      .min(1)
+      .max(64)
+      .meta({ description: 'The region that loses its escrow to the region that receives this request' }),
+    databaseIsDestroyed: z.literal(true).meta({
+      description:
+        'Confirms that the database of that region is destroyed. All other regions must have removed the region before',
+    }),
+    dryRun,
+  })
+  .meta({ id: 'RevokeEscrowRequest' });
+
+const handover = z
+  .strictObject({
+    region: z.string(),
+    shard: z.number().int(),
+    applied: z
+      .boolean()
+      .meta({ description: 'false after a dry run; `leader` and `epoch` are then the current ones' }),
+    leader: z.string().nullable().meta({ description: 'null if unknown' }),
+    epoch: z.string(),
+  })
+  .meta({ id: 'Handover' });
+
+const membership = z.strictObject({
+  number: z.number().int(),
+  voters: z.array(z.strictObject({ region: z.string(), witness: z.boolean() })),
+});
+
+const voters = z
+  .strictObject({
+    region: z.string(),
+    ...membership.shape,
+    former: z
+      .array(z.strictObject({ region: z.string(), lastMembership: z.number().int(), retired: z.boolean() }))
+      .meta({
+        description:
+          'Former voters. A former voter must keep running until it is retired: it still takes part in votes',
+      }),
+    shards: z.array(
+      z.strictObject({
+        shard: z.number().int(),
+        leader: z.string().nullable(),
+        promised: z
+          .string()
+          .meta({ description: "Highest epoch promised, as `membership.counter`; '' for none" }),
+        decided: z.string().meta({ description: 'Newest epoch known here to be decided' }),
+      }),
+    ),
+  })
+  .meta({ id: 'Voters' });
+
+const votersChange = z
+  .strictObject({ region: z.string(), applied: z.boolean(), before: membership, after: membership })
+  .meta({ id: 'VotersChange' });
+
+const consistency = z.enum(['eventual', 'strong']);
+
+const shardMode = z.strictObject({
+  shard: z.number().int(),
+  mode: z
+    .enum(['eventual', 'strong', 'closing', 'unknown'])
+    .meta({ description: '`closing`: moving to strong; `unknown`: the owner of the shard did not respond' }),
+  phase: z.number().int().meta({ description: 'Number of moves and aborts of the type in this shard' }),
+  closed: z
+    .array(z.string())
+    .meta({ description: 'Regions that have ended eventual writes; the move waits for all regions' }),
+  failure: z
+    .string()
+    .nullable()
+    .meta({ description: 'Error code, if the move could not start in this shard in time' }),
+});
+
+const types = z
+  .strictObject({
+    region: z.string(),
+    types: z.array(z.strictObject({ type: z.string(), declared: consistency, shards: z.array(shardMode) })),
+  })
+  .meta({ id: 'Types' });
+
+const typeMove = z
+  .strictObject({
+    region: z.string(),
+    type: z.string(),
+    goal: consistency.meta({ description: 'Mode that all shards move to' }),
+    applied: z.boolean(),
+    done: z.boolean().meta({
+      description: 'True if all shards have reached the goal; otherwise the move continues in the background',
+    }),
+    shards: z.array(shardMode),
+  })
+  .meta({ id: 'TypeMove' });
+
+const escrowOperation = z
+  .strictObject({
+    region: z.string(),
+    applied: z.boolean().meta({ description: 'false after a dry run' }),
+    found: z
+      .number()
+      .int()
+      .meta({ description: 'Number of entities with escrow to move; one request handles the first 200' }),
+    counters: z.array(
+      z.strictObject({
+        type: z.string(),
+        id: z.string(),
+        actor: z.string(),
+        spend: z.number().int().meta({ description: 'Units that can be subtracted' }),
+        increment: z.number().int().meta({ description: 'Units that can be added below the maximum' }),
+        done: z
+          .boolean()
+          .meta({ description: 'True if the transfer had completed when the response was sent' }),
+      }),
+    ),
+  })
+  .meta({ id: 'EscrowOperation' });
+
+const regionJoin = z
+  .strictObject({
+    region: z.string(),
+    applied: z
+      .boolean()
+      .meta({ description: 'Whether this request gave the region a new identity, or ended its wait' }),
+    state: z.enum(['stopped', 'removed', 'joining', 'joined']).meta({
+      description:
+        '`stopped`: the region waits for this request; `removed`: it runs, but another region has removed it; `joining`: it fetches what its database is missing; `joined`: it needs nothing',
+    }),
+    reason: z.string().nullable().meta({ description: 'Why the region does not serve' }),
+    missingEvents: z
+      .number()
+      .int()
+      .meta({ description: 'Events of this region that the others have and its database is missing' }),
+    eventsOnlyHere: z.number().int().meta({ description: 'Events that only this database has' }),
+  })
+  .meta({ id: 'RegionJoin' });
+
+const regionRemoval = z
+  .strictObject({
+    region: z.string(),
+    applied: z.boolean().meta({ description: 'False for a dry run' }),
+    removed: z.string().meta({ description: 'The region that is removed' }),
+    state: z.enum(['running', 'not_removed', 'removing', 'removed']).meta({
+      description:
+        '`running`: it sends heartbeats, so it cannot be removed; `removing`: until all other regions have removed it too; `removed`: nothing waits for it any more',
+    }),
+  })
+  .meta({ id: 'RegionRemoval' });
+
+const repair = z
+  .strictObject({
+    region: z.string(),
+    state: z.enum(['sound', 'repairable', 'repaired', 'rejected']).meta({
+      description: '`sound`: nothing is wrong in this region; `repairable`: the result of a dry run',
+    }),
+    events: z.number().int().meta({ description: 'Events that were restored, or would be' }),
+    reason: z.string().nullable().meta({ description: 'Why the repair is rejected' }),
+  })
+  .meta({ id: 'Repair' });
+
+const erasure = z
+  .strictObject({
+    region: z.string(),
+    applied: z.boolean(),
+    exists: z.boolean().meta({ description: 'Whether the entity had a value in this region before' }),
+    dot: z.string().nullable().meta({ description: 'The event of the erasure; null after a dry run' }),
+  })
+  .meta({ id: 'Erasure' });
+
+/** How the regions work together. All changes are audited, and dry runs by default. */
+export const clusterOperations = {
+  GetVoters: {
+    route: 'GET /v1/admin/voters',
+    tag: 'admin',
+    summary: 'Voters of strong shards, and the leader of each shard',
+    role: 'observe',
+    response: voters,
+  },
+  ChangeVoters: {
+    route: 'POST /v1/admin/voters',
+    tag: 'admin',
+    summary: 'Add or remove a voter of strong shards; a dry run unless `dryRun` is false',
+    role: 'admin',
+    body: votersRequest,
+    response: votersChange,
+    headers: ['Atoll-Max-Wait'],
+    errors: ['precondition_failed', 'not_leader', 'no_majority', 'owner_moved', 'clock_out_of_bounds'],
+  },
+  HandOver: {
+    route: 'POST /v1/admin/shards/:shard/handover',
+    tag: 'admin',
+    summary: 'Make another region the leader of a shard; a dry run unless `dryRun` is false',
+    role: 'admin',
+    path: z.strictObject({ shard: shardNumber }),
+    body: handoverRequest,
+    response: handover,
+    errors: ['not_leader', 'no_majority', 'owner_moved'],
+  },
+  JoinRegion: {
+    route: 'POST /v1/admin/region/join',
+    tag: 'admin',
+    summary:
+      'Let this region continue with a database that is missing commits, or is new; a dry run unless `dryRun` is false',
+    role: 'admin',
+    body: joinRegionRequest,
+    response: regionJoin,
+    headers: ['Atoll-Max-Wait'],
+    errors: ['precondition_failed', 'database_replaced'],
+  },
+  RemoveRegion: {
+    route: 'POST /v1/admin/region/remove',
+    tag: 'admin',
+    summary:
+      'Continue without another region, which will not return with the data that it had; a dry run unless `dryRun` is false',
+    role: 'admin',
+    body: removeRegionRequest,
+    response: regionRemoval,
+    headers: ['Atoll-Max-Wait'],
+    errors: ['precondition_failed', 'owner_moved'],
+  },
+  GetTypes: {
+    route: 'GET /v1/admin/types',
+    tag: 'admin',
+    summary: 'Replication mode of each type in each shard: eventual, strong, or moving',
+    role: 'observe',
+    response: types,
+  },
+  MoveType: {
+    route: 'POST /v1/admin/types/:type/move',
+    tag: 'admin',
+    summary: 'Move a type between strong and eventual, or cancel a move; a dry run unless `dryRun` is false',
+    role: 'admin',
+    path: typePath,
+    body: moveTypeRequest,
+    response: typeMove,
+    headers: ['Atoll-Max-Wait'],
+    errors: ['unknown_type', 'precondition_failed'],
+  },
+  DrainEscrow: {
+    route: 'POST /v1/admin/escrow/drain',
+    tag: 'admin',
+    summary: 'Transfer the escrow of this region to another region; a dry run unless `dryRun` is false',
+    role: 'admin',
+    body: drainEscrowRequest,
+    response: escrowOperation,
+  },
+  RevokeEscrow: {
+    route: 'POST /v1/admin/escrow/revoke',
+    tag: 'admin',
+    summary:
+      'Take over the escrow of a region whose database is destroyed; a dry run unless `dryRun` is false',
+    role: 'admin',
+    body: revokeEscrowRequest,
+    response: escrowOperation,
+    errors: ['precondition_failed'],
+  },
+  Repair: {
+    route: 'POST /v1/admin/repair',
+    tag: 'admin',
+    summary: 'Repair in this region what a verification has found; a dry run unless `dryRun` is false',
+    role: 'admin',
+    body: repairRequest,
+    response: repair,
+    errors: ['unknown_type', 'precondition_failed'],
+  },
+  EraseEntity: {
+    route: 'POST /v1/admin/erase',
+    tag: 'admin',
+    summary: 'Delete an entity with its conflicts, and end its history; a dry run unless `dryRun` is false',
+    role: 'admin',
+    body: eraseRequest,
+    response: erasure,
+    headers: ['Atoll-Max-Wait'],
+    errors: [
+      'unknown_type',
+      'not_caught_up',
+      'entity_quarantined',
+      'not_leader',
+      'no_majority',
+      'owner_moved',
+      'clock_out_of_bounds',
+    ],
+  },
+} satisfies OperationTable;

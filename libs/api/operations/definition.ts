@@ -1,0 +1,49 @@
+import type { z } from 'zod';
+import type { ErrorCode } from '@atoll/core/errors.js';
+import type { RequestHeaderName } from './request-headers.js';
+
+export const roles = ['metrics', 'read', 'observe', 'write', 'admin'] as const;
+/** `metrics` ⊂ `read` ⊂ `write` ⊂ `admin`; `observe`: `read`, and everything that operators can read */
+export type Role = (typeof roles)[number];
+/** Role that a caller needs; `none` for public operations. */
+export type RequiredRole = Role | 'none';
+
+export type HttpMethod = 'GET' | 'POST' | 'PATCH' | 'DELETE';
+
+/** One entry of the table of operations. In a request, an unknown key is an error, so use `z.strictObject`. */
+export interface OperationDefinition {
+  /** For example `GET /v1/entities/:type/:id`. */
+  readonly route: `${HttpMethod} /${string}`;
+  /** The group in OpenAPI. */
+  readonly tag: string;
+  readonly summary: string;
+  readonly role: RequiredRole;
+  /** The parameters that the route names. */
+  readonly path?: z.ZodObject;
+  /** Absent: query parameters are rejected. */
+  readonly query?: z.ZodObject;
+  readonly body?: z.ZodType;
+  /** Default: `bodyBytesMax` of the limits. */
+  readonly bodyBytesMax?: number;
+  /** The body of the response, or one event of a stream. */
+  readonly response: z.ZodType;
+  /** Of the response. Default: JSON. */
+  readonly mediaType?: 'text/plain' | 'text/event-stream';
+  /** Supported request headers. They also decide which consistency levels and acknowledgements are accepted. */
+  readonly headers?: readonly RequestHeaderName[];
+  /** Possible errors, without those of all operations and those that depend on the format of the request. */
+  readonly errors?: readonly ErrorCode[];
+  /** Marks an application operation that gRPC does not have. */
+  readonly isHttpOnly?: true;
+}
+
+/** By the name in gRPC and OpenAPI. */
+export type OperationTable = Readonly<Record<string, OperationDefinition>>;
+
+export function splitRoute(route: OperationDefinition['route']): {
+  readonly method: HttpMethod;
+  readonly pattern: string;
+} {
+  const space = route.indexOf(' ');
+  return { method: route.slice(0, space) as HttpMethod, pattern: route.slice(space + 1) };
+}

@@ -1,0 +1,94 @@
+import { z } from 'zod';
+import { json, region } from './common.js';
+import { roles, type OperationTable } from './definition.js';
+
+const caller = z
+  .strictObject({
+    name: z.string().meta({ description: '`local` if the region has no access tokens' }),
+    role: z.enum(roles),
+    region,
+  })
+  .meta({ id: 'Caller' });
+
+const routes = z
+  .strictObject({
+    region,
+    version: z
+      .string()
+      .meta({ description: 'Equal to the header Atoll-Routes while `processes` is current' }),
+    shards: z.number().int(),
+    partitionKeys: z.record(z.string(), z.string()).meta({
+      description: 'By type with a partition key: the text before which the key of an id ends',
+    }),
+    processes: z
+      .array(
+        z.strictObject({
+          id: z.string().meta({ description: 'As `/livez` of the process returns it' }),
+          address: z.string().meta({ description: '`host:port` of its HTTP server' }),
+          shards: z.array(z.number().int()).readonly(),
+        }),
+      )
+      .readonly()
+      .meta({ description: 'Empty if the region has one process, or names no addresses' }),
+  })
+  .meta({ id: 'Routes' });
+
+const entityTypes = z
+  .strictObject({
+    region,
+    types: z.array(
+      z.strictObject({
+        name: z.string(),
+        schemaVersion: z.number().int(),
+        onDelete: z.string(),
+        consistency: z
+          .string()
+          .meta({ description: 'As declared; `GET /v1/admin/types` has the present one' }),
+        partitionBy: z.strictObject({ idBefore: z.string() }).optional(),
+        fields: z.record(
+          z.string(),
+          z.strictObject({
+            policy: json.meta({
+              description:
+                'Name, version and options of the merge policy. `schema` is the JSON Schema of a value, or of an element of a set',
+            }),
+            fallback: json.meta({ description: 'Value while the field has none' }),
+            declaredIn: z.array(z.string()).optional().meta({
+              description:
+                'Absent if the release in this region declares the field. Otherwise clients can only read it here; these regions accept writes',
+            }),
+          }),
+        ),
+        indexes: z
+          .record(z.string(), z.strictObject({ by: z.array(z.string()), orderBy: z.string().nullable() }))
+          .meta({ description: 'By name: the indexes that the release of this process declares' }),
+      }),
+    ),
+  })
+  .meta({ id: 'EntityTypes' });
+
+/** What a client can learn about its token, the schema and the processes. */
+export const discoveryOperations = {
+  GetCaller: {
+    route: 'GET /v1/caller',
+    tag: 'access',
+    summary: 'The name and the role of the access token of this request',
+    role: 'read',
+    response: caller,
+  },
+  DescribeTypes: {
+    route: 'GET /v1/types',
+    tag: 'entities',
+    summary: 'The declared entity types, with the merge policy and the value schema of each field',
+    role: 'read',
+    response: entityTypes,
+  },
+  GetRoutes: {
+    route: 'GET /v1/routes',
+    tag: 'entities',
+    summary: 'The address and the shards of each process, for clients that call the owner of an entity',
+    role: 'read',
+    response: routes,
+    isHttpOnly: true,
+  },
+} satisfies OperationTable;

@@ -1,0 +1,422 @@
+import { z } from 'zod';
+import { parseDot } from '@atoll/core/clocks/dot.js';
+import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
+import type { ErrorCode } from '@atoll/core/errors.js';
+import { callerLengthMax, fieldNameLengthMax } from '@atoll/core/events/event.js';
+import { countedEntitiesMax, getManyIdsMax, pageSizeDefault, pageSizeMax } from '../limits.js';
+import {
+  badText,
+  booleanParameter,
+  callerName,
+  dot,
+  entityId,
+  entityPath,
+  epoch,
+  id,
+  json,
+  limit,
+  next,
+  note,
+  place,
+  region,
+  session,
+  text,
+  time,
+  type,
+  typePath,
+  vector,
+  version,
+} from './common.js';
+import type { OperationTable } from './definition.js';
+import type { RequestHeaderName } from './request-headers.js';
+
+const getManyRequest = z
+  .strictObject({
+    ids: z.array(entityId).min(1).max(getManyIdsMax),
+    texts: z
+      .record(text(fieldNameLengthMax), z.base64())
+      .optional()
+      .meta({
+        description:
+          'For one id: text fields, each with the Yjs state vector of the client as base64, or "" if it has no document. The answer has what the client is missing',
+        example: { body: '' },
+      }),
+  })
+  .refine(({ ids, texts }) => texts === undefined || ids.length === 1, {
+    message: 'texts needs exactly one id.',
+    path: ['texts'],
+  })
+  .meta({ id: 'GetManyRequest' });
+
+const flag = booleanParameter.default(false).meta({ type: 'boolean', default: false });
+
+const listQuery = z.strictObject({
+  after: entityId.optional().meta({ description: 'Last id of the previous page' }),
+  limit,
+  removed: flag.meta({ description: 'Adds `removed` to each entity. Also lists a removed type' }),
+  deleted: flag.meta({ description: 'Also lists deleted entities, with the value null' }),
+});
+
+const bound = z
+  .union([z.string(), z.number(), z.boolean()], { error: 'It must be a string, a number or a boolean.' })
+  .optional();
+
+const queryRequest = z
+  .strictObject({
+    index: text(64).min(1).refine(isWellFormed, badText).meta({ example: 'byCustomer' }),
+    where: z
+      .record(text(256), z.unknown())
+      .default({})
+      .meta({
+        description: 'A value, or null, for each field in `by` of the index. For a set: one element',
+        example: { customer: 'c17' },
+      }),
+    range: z.strictObject({ gt: bound, gte: bound, lt: bound, lte: bound }).optional().meta({
+      description:
+        'Bounds for the field `orderBy` of the index. They have one JSON type, and match only values of it',
+    }),
+    order: z.enum(['asc', 'desc']).default('asc'),
+    after: text(4_096)
+      .min(1)
+      .optional()
+      .meta({ description: '`next` of the previous page, from any region' }),
+    limit: z.number().int().min(1).max(pageSizeMax).default(pageSizeDefault),
+    count: z
+      .boolean()
+      .default(false)
+      .meta({ description: `Also count the entities of all pages, up to ${countedEntitiesMax}` }),
+  })
+  .meta({ id: 'QueryRequest' });
+
+const pageOfRegion = text(512)
+  .refine(isWellFormed, badText)
+  .optional()
+  .meta({ description: '`next` of the previous page, in the same region' });
+
+const historyQuery = z.strictObject({
+  after: pageOfRegion,
+  limit,
+});
+
+/** A time with its zone, because client and region may be in different ones. */
+const zonedTime = z.iso
+  .datetime({
+    offset: true,
+    error: 'It must be a time with a zone, such as 2026-03-01T14:30:00Z. In a URL, write + as %2B.',
+  })
+  .meta({ example: '2026-03-01T14:30:00Z' });
+
+const pointInTimeQuery = z
+  .strictObject({
+    at: zonedTime
+      .optional()
+      .meta({ description: 'After the applied events with a timestamp up to this time' }),
+    before: text(256)
+      .refine((dot) => parseDot(dot) !== undefined, 'It must be the `dot` of an event, such as eu~3k2:7:42.')
+      .optional()
+      .meta({
+        description: 'The `dot` of an event of the entity: after the events that this event had seen',
+      }),
+  })
+  .refine(({ at, before }) => (at === undefined) !== (before === undefined), {
+    message: 'Give either at or before.',
+    path: ['at'],
+  });
+
+const changedRequest = z
+  .strictObject({
+    since: zonedTime.meta({ description: 'The first moment of the period' }),
+    until: zonedTime.optional().meta({ description: 'Its last moment. Default: no end' }),
+    caller: text(callerLengthMax).min(1).optional().meta({
+      description:
+        'Name of an access token. Default: for each entity, the one that changed it first in the period',
+    }),
+    id: entityId.optional().meta({ description: 'Only this entity' }),
+    after: entityId.optional().meta({ description: '`next` of the previous page, from any region' }),
+    limit,
+  })
+  .refine(({ since, until }) => until === undefined || !(Date.parse(until) < Date.parse(since)), {
+    message: 'until must not be before since.',
+    path: ['until'],
+  })
+  .meta({ id: 'ChangedRequest' });
+
+const entity = z
+  .strictObject({
+    type,
+    id,
+    value: z.record(z.string(), json),
+    version,
+    seen: vector,
+    conflicts: z
+      .array(z.strictObject(place).meta({ id: 'ConflictPlace' }))
+      .meta({ description: 'The places of open conflicts that a user decides; at most 100' }),
+    quarantined: z.boolean().meta({ description: 'An event of the entity is stored but cannot be applied' }),
+    stalenessMs: z.number().int().nullable().meta({
+      description:
+        'Upper bound on the age of changes that the value is missing, in milliseconds; null if unknown',
+    }),
+    erasureVersion: z.string().optional().meta({
+      description:
+        'Only if the entity was erased, and not for strong reads. A value whose version does not cover this version is erased',
+    }),
+    epoch,
+    region,
+    session,
+  })
+  .meta({ id: 'Entity' });
+
+const listed = entity
+  .omit({ region: true, session: true })
+  .extend({
+    value: z
+      .record(z.string(), json)
+      .nullable()
+      .meta({ description: 'null if the entity was never written or is deleted' }),
+    removed: z.record(z.string(), json).optional().meta({
+      description:
+        'Only if a list asks for it: the stored values of removed fields, and of fields with removed properties',
+    }),
+    texts: z
+      .record(
+        z.string(),
+        z.strictObject({
+          update: z
+            .string()
+            .meta({ description: 'What the client is missing: a Yjs update (version 1), as base64' }),
+          stateVector: z.string().meta({ description: 'Of the text in this region, as base64' }),
+        }),
+      )
+      .optional()
+      .meta({ description: 'The text fields that the request named, also of a deleted entity' }),
+  })
+  .meta({ id: 'ListedEntity' });
+
+const entities = z
+  .strictObject({
+    entities: z.array(listed),
+    next,
+    region,
+    session: session
+      .nullable()
+      .meta({ description: 'The session token of the request; null if it had none' }),
+  })
+  .meta({ id: 'Entities' });
+
+const entitiesById = entities
+  .extend({ session })
+  .meta({ id: 'EntitiesById', description: 'One entity per id, in the order of the request' });
+
+const queryPage = entities
+  .extend({
+    session,
+    count: z
+      .number()
+      .int()
+      .optional()
+      .meta({
+        description: `Only on request: the entities of all pages. ${countedEntitiesMax} means at least so many`,
+      }),
+  })
+  .meta({ id: 'QueryPage' });
+
+const history = z
+  .strictObject({
+    type,
+    id,
+    entries: z.array(
+      z
+        .strictObject({
+          dot,
+          origin: z.string(),
+          kind: z.enum(['update', 'delete', 'erase']),
+          changes: z.array(
+            z.strictObject({ field: z.string(), policyVersion: z.number().int(), change: json }),
+          ),
+          context: vector,
+          observed: vector.nullable(),
+          time,
+          schemaVersion: z.number().int(),
+          mutationId: z.string(),
+          met: z
+            .array(z.strictObject({ ...place, kept: z.array(dot), lost: z.array(dot) }))
+            .meta({ description: 'The conflicts that were open where the event wrote' }),
+          metOmitted: z
+            .number()
+            .int()
+            .meta({ description: 'The number of sides that did not fit into `met`' }),
+          lost: z
+            .boolean()
+            .meta({ description: 'The event, or a part of it, lost against a concurrent delete or removal' }),
+          hash: z.string(),
+          prev: z.string(),
+          bytes: z.number().int(),
+          trace: z.string().nullable(),
+          caller: callerName,
+          note,
+          state: z
+            .enum(['applied', 'pending', 'quarantined', 'duplicate', 'discarded', 'erased'])
+            .meta({ description: 'State in this region; `discarded`: a new leader excluded it for good' }),
+          reason: z.string().nullable(),
+        })
+        .meta({ id: 'HistoryEntry' }),
+    ),
+    next,
+    compactedUntil: z.string().nullable().meta({
+      description:
+        'Events up to this time may be missing, because they were compacted or erased; null if none were',
+    }),
+    region,
+  })
+  .meta({ id: 'History', description: 'Events of the entity, newest first' });
+
+const changeStamp = z
+  .strictObject({ dot, time, caller: z.string().meta({ description: 'Name of the access token' }) })
+  .meta({ id: 'ChangeStamp' });
+
+const changedEntities = z
+  .strictObject({
+    entities: z.array(
+      listed
+        .pick({ type: true, id: true, value: true, version: true })
+        .extend({
+          first: changeStamp
+            .nullable()
+            .meta({ description: 'The first change in the period; null with `error`' }),
+          deleted: z
+            .boolean()
+            .meta({ description: 'The caller of `first` deleted the entity in the period' }),
+          earlier: z.record(z.string(), json).nullable().meta({
+            description: 'The value before `first`; null if the entity did not exist, and with `error`',
+          }),
+          later: changeStamp.nullable().meta({
+            description:
+              'The last change by another caller after `first`, or by any caller after the period. Changes of `atoll undo` do not count',
+          }),
+          error: z
+            .string()
+            .nullable()
+            .meta({ description: 'Why the history of the entity could not be read' }),
+        })
+        .meta({ id: 'ChangedInPeriod' }),
+    ),
+    next,
+    region,
+  })
+  .meta({
+    id: 'ChangedEntities',
+    description: 'In id order. A page can be empty although further ones follow',
+  });
+
+const readErrors: readonly ErrorCode[] = [
+  'unknown_type',
+  'not_caught_up',
+  'entity_quarantined',
+  'too_stale',
+  'read_redirected',
+  'no_quorum',
+  'owner_moved',
+  'not_leader',
+  'type_moving',
+  'no_majority',
+];
+
+const readHeaders: readonly RequestHeaderName[] = ['Atoll-Session', 'Atoll-Consistency', 'Atoll-Max-Wait'];
+
+/** Reads of entities, and of their history. */
+export const entityOperations = {
+  ListEntities: {
+    route: 'GET /v1/entities/:type',
+    tag: 'entities',
+    summary: 'List the entities of a type in id order, from local data',
+    role: 'read',
+    path: typePath,
+    query: listQuery,
+    response: entities,
+    headers: ['Atoll-Session', 'Atoll-Max-Wait'],
+    errors: ['unknown_type', 'not_caught_up'],
+  },
+  GetEntities: {
+    route: 'POST /v1/entities/:type/get',
+    tag: 'entities',
+    summary: 'Read several entities of a type',
+    role: 'read',
+    path: typePath,
+    body: getManyRequest,
+    response: entitiesById,
+    headers: readHeaders,
+    errors: readErrors,
+  },
+  ListChangedEntities: {
+    route: 'POST /v1/entities/:type/changed',
+    tag: 'entities',
+    summary:
+      'List the entities of a type that were changed or deleted in a period, with their earlier values',
+    role: 'read',
+    path: typePath,
+    body: changedRequest,
+    response: changedEntities,
+    headers: readHeaders,
+    errors: readErrors,
+  },
+  QueryEntities: {
+    route: 'POST /v1/entities/:type/query',
+    tag: 'entities',
+    summary: 'Find entities of a type by one of its indexes, from local data',
+    role: 'read',
+    path: typePath,
+    body: queryRequest,
+    response: queryPage,
+    headers: readHeaders,
+    errors: [
+      'unknown_type',
+      'unknown_index',
+      'invalid_value',
+      'index_not_ready',
+      'not_caught_up',
+      'entity_quarantined',
+      'too_stale',
+      'read_redirected',
+      'no_quorum',
+    ],
+  },
+  GetEntity: {
+    route: 'GET /v1/entities/:type/:id',
+    tag: 'entities',
+    summary: 'Read an entity; fails with `not_found` if it was never written or is deleted',
+    role: 'read',
+    path: entityPath,
+    response: entity,
+    headers: ['If-None-Match', ...readHeaders],
+    errors: ['not_found', ...readErrors],
+  },
+  GetEntityAt: {
+    route: 'GET /v1/entities/:type/:id/point-in-time',
+    tag: 'entities',
+    summary:
+      'Read an entity as it was at a time, or before an event; fails with `not_found` if it did not exist then',
+    role: 'read',
+    path: entityPath,
+    query: pointInTimeQuery,
+    response: entity,
+    headers: readHeaders,
+    errors: [
+      'not_found',
+      'event_not_found',
+      'history_compacted',
+      'entity_damaged',
+      'too_large',
+      ...readErrors,
+    ],
+  },
+  GetHistory: {
+    route: 'GET /v1/entities/:type/:id/history',
+    tag: 'entities',
+    summary: 'Events of an entity, newest first, with their state in this region',
+    role: 'read',
+    path: entityPath,
+    query: historyQuery,
+    response: history,
+    errors: ['unknown_type', 'page_of_other_region', 'entity_quarantined', 'entity_damaged'],
+  },
+} satisfies OperationTable;

@@ -1,0 +1,290 @@
+import { z } from 'zod';
+import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
+import type { ErrorCode } from '@atoll/core/errors.js';
+import { groupSizeMax } from '@atoll/core/events/event.js';
+import { mutationIdLengthMax } from '@atoll/core/events/mutation-id.js';
+import { versionLengthMax } from '../etag.js';
+import { batchBodyBytesMax, batchChangesMax, operationsMax, sessionLengthMax } from '../limits.js';
+import {
+  badText,
+  dot,
+  entityId,
+  entityPath,
+  epoch,
+  id,
+  problem,
+  region,
+  sentNote,
+  session,
+  text,
+  type,
+  typeName,
+  vector,
+  version,
+} from './common.js';
+import type { OperationTable } from './definition.js';
+import type { RequestHeaderName } from './request-headers.js';
+
+const writeId = text(mutationIdLengthMax).min(1).refine(isWellFormed, badText);
+
+const sentVersion = z
+  .string()
+  .min(1)
+  .max(versionLengthMax)
+  .meta({ description: 'The ETag of a read or write, with or without its quotes', example: 'ZXV-MSAz' });
+
+const missingField =
+  "Missing. A change has operations, such as { field: 'title', op: 'set', value: 'Plan' }.";
+
+const fieldOperation = z.looseObject({ field: text(256, missingField).min(1), op: text(64).min(1) }).meta({
+  id: 'Operation',
+  description:
+    'One operation on one field: `{ field, op, … }`; the merge policy of the field defines `op` and its arguments. Registers: `set` value. Counters: `increment` by. Sets: `add`, `remove` element. Flag: `enable`, `disable`. Max, min: `raise`, `lower` value. Ordered status: `advance` to. Map: `at` key then `{ op, … }`, `remove` key. Text: `splice` index, delete, insert; `update` update (base64).',
+  example: { field: 'lines', op: 'at', key: 'sku-1', then: { op: 'increment', by: 2 } },
+});
+
+const changeRequest = z
+  .strictObject({
+    operations: z.array(fieldOperation).min(1).max(operationsMax),
+    observed: sentVersion.optional(),
+    note: sentNote.optional(),
+  })
+  .meta({
+    id: 'ChangeRequest',
+    description:
+      'One atomic change. `observed` is the version that the client read; a field with siblings requires it. A `splice` is rejected if its text has changed since. For a strong type the leader rejects the change if the entity has changed since that version.',
+  });
+
+const patchRequest = z
+  .record(text(256), z.unknown())
+  .refine((fields) => Object.keys(fields).length > 0, 'Name at least one field.')
+  .refine((fields) => Object.keys(fields).length <= operationsMax, 'Too many fields.')
+  .meta({
+    id: 'PatchRequest',
+    description: '`{ field: value, … }` for register fields; other fields stay unchanged',
+    example: { name: 'Ada' },
+  });
+
+const batchChange = z
+  .strictObject({
+    type: typeName,
+    id: entityId,
+    kind: z.enum(['update', 'delete']).default('update'),
+    operations: z.array(fieldOperation).max(operationsMax).default([]),
+    observed: sentVersion.optional(),
+    ifMatch: sentVersion.optional().meta({ description: 'As the header If-Match' }),
+    ifNoneMatch: z.literal('*').optional().meta({ description: 'The entity must not exist' }),
+    mutationId: z
+      .string()
+      .max(mutationIdLengthMax)
+      .optional()
+      .meta({ description: 'As the header Idempotency-Key' }),
+    session: z.string().max(sessionLengthMax).optional().meta({ description: 'As the header Atoll-Session' }),
+    note: sentNote.optional(),
+  })
+  .meta({ id: 'BatchChange' });
+
+const batchRequest = z
+  .strictObject({ changes: z.array(batchChange).min(1).max(batchChangesMax) })
+  .meta({ id: 'BatchRequest', description: 'Not atomic: each change has its own outcome' });
+
+const transactionChange = batchChange
+  .omit({ mutationId: true, session: true, note: true })
+  .meta({ id: 'TransactionChange', description: 'Part of an atomic change that concerns one entity' });
+
+const transactionRequest = z
+  .strictObject({ changes: z.array(transactionChange).min(1).max(groupSizeMax), note: sentNote.optional() })
+  .meta({
+    id: 'TransactionRequest',
+    description:
+      'All changes are made or none. The entities belong to strong types, share a partition key, and are each named once. Every `ifMatch` and `ifNoneMatch` must hold',
+  });
+
+const changed = z.boolean().meta({
+  description: 'False if the entity had the same values before, in the region that executed the write',
+});
+
+const write = z
+  .strictObject({
+    type,
+    id,
+    mutationId: z.string(),
+    dot,
+    version,
+    seen: vector,
+    changed,
+    replayed: z
+      .boolean()
+      .meta({ description: 'The command was executed before; this is the result of that execution' }),
+    confirmed: z.array(z.string()).meta({
+      description:
+        'Other regions that have confirmed the write; complete only up to what `Atoll-Acks` asked for',
+    }),
+    epoch,
+    region,
+    session,
+  })
+  .meta({ id: 'Write' });
+
+const transaction = z
+  .strictObject({
+    mutationId: z.string(),
+    changes: z
+      .array(z.strictObject({ type, id, dot, version, seen: vector, changed }))
+      .meta({ description: 'Result for each entity, in the order of the request' }),
+    replayed: z
+      .boolean()
+      .meta({ description: 'The change was executed before; this is the result of that execution' }),
+    confirmed: z.array(z.string()).meta({
+      description:
+        'Other regions that have confirmed the write; complete only up to what `Atoll-Acks` asked for',
+    }),
+    epoch,
+    region,
+    session,
+  })
+  .meta({ id: 'Transaction', description: 'Result of an atomic change of several entities' });
+
+const batch = z
+  .strictObject({
+    outcomes: z.array(
+      z.union([
+        z.strictObject({ ok: z.literal(true), write: write }),
+        z.strictObject({ ok: z.literal(false), error: problem }),
+      ]),
+    ),
+    region,
+    session: session.nullable(),
+  })
+  .meta({ id: 'Batch', description: 'One outcome per change, in the order of the request' });
+
+const writeState = z.enum([
+  'stored',
+  'pending',
+  'quarantined',
+  'applied',
+  'superseded',
+  'duplicate',
+  'discarded',
+  'erased',
+  'converged',
+]);
+
+const writeStatus = z
+  .strictObject({
+    mutationId: z.string(),
+    state: writeState,
+    type,
+    id,
+    attempts: z.array(z.strictObject({ dot, region: z.string(), state: writeState })),
+    note: z.string().nullable(),
+    region,
+  })
+  .meta({ id: 'WriteStatus' });
+
+/** Errors of all operations that submit a command. */
+const writeErrors: readonly ErrorCode[] = [
+  'unknown_type',
+  'unknown_field',
+  'disputed_field',
+  'unknown_operation',
+  'invalid_value',
+  'out_of_range',
+  'observed_required',
+  'precondition_failed',
+  'insufficient_escrow',
+  'not_yet_stable',
+  'reservation_not_found',
+  'reservation_in_other_region',
+  'escrow_lapsed',
+  'escrow_revoked',
+  'mutation_id_of_other_region',
+  'too_large',
+  'mutation_reused',
+  'mutation_expired',
+  'not_caught_up',
+  'entity_quarantined',
+  'entity_damaged',
+  'acks_incomplete',
+  'owner_moved',
+  'not_leader',
+  'type_moving',
+  'no_majority',
+  'clock_out_of_bounds',
+];
+
+const writeHeaders: readonly RequestHeaderName[] = [
+  'Idempotency-Key',
+  'If-Match',
+  'If-None-Match',
+  'Atoll-Session',
+  'Atoll-Consistency',
+  'Atoll-Acks',
+  'Atoll-Max-Wait',
+];
+
+/** Writes of entities. The merge policy of a field checks the arguments of its operations. */
+export const writeOperations = {
+  ChangeEntity: {
+    route: 'POST /v1/entities/:type/:id/changes',
+    tag: 'entities',
+    summary: 'Change an entity atomically',
+    role: 'write',
+    path: entityPath,
+    body: changeRequest,
+    response: write,
+    headers: writeHeaders,
+    errors: writeErrors,
+  },
+  PatchEntity: {
+    route: 'PATCH /v1/entities/:type/:id',
+    tag: 'entities',
+    summary: 'Set register fields; other fields stay unchanged',
+    role: 'write',
+    path: entityPath,
+    body: patchRequest,
+    response: write,
+    headers: writeHeaders,
+    errors: writeErrors,
+  },
+  DeleteEntity: {
+    route: 'DELETE /v1/entities/:type/:id',
+    tag: 'entities',
+    summary: 'Delete an entity, by the delete rule of its type',
+    role: 'write',
+    path: entityPath,
+    response: write,
+    headers: writeHeaders,
+    errors: writeErrors,
+  },
+  Batch: {
+    route: 'POST /v1/batch',
+    tag: 'entities',
+    summary: 'Change many entities in one request; not atomic, one outcome per change',
+    role: 'write',
+    body: batchRequest,
+    bodyBytesMax: batchBodyBytesMax,
+    response: batch,
+    headers: ['Atoll-Session', 'Atoll-Consistency', 'Atoll-Acks', 'Atoll-Max-Wait'],
+  },
+  Transact: {
+    route: 'POST /v1/transactions',
+    tag: 'entities',
+    summary: 'Change several strong entities that share a partition key atomically',
+    role: 'write',
+    body: transactionRequest,
+    response: transaction,
+    headers: ['Idempotency-Key', 'Atoll-Session', 'Atoll-Consistency', 'Atoll-Acks', 'Atoll-Max-Wait'],
+    errors: [...writeErrors, 'cross_partition', 'duplicate_entity'],
+  },
+  GetWrite: {
+    route: 'GET /v1/writes/:mutationId',
+    tag: 'writes',
+    summary:
+      'State of a write in this region, by its mutation id; the roles observe and admin see the writes of all tokens',
+    role: 'read',
+    path: z.strictObject({ mutationId: writeId }),
+    response: writeStatus,
+    errors: ['write_not_found', 'entity_quarantined', 'entity_damaged'],
+  },
+} satisfies OperationTable;

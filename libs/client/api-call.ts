@@ -1,0 +1,142 @@
+import type { OperationName, Operations, RequestOf, ResponseOf } from '@atoll/api/operations.js';
+import { splitRoute, type HttpMethod } from '@atoll/api/operations/definition.js';
+import type { EntityRef, Problem } from '@atoll/api/types.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { NoResponse, RequestRejected } from './errors.js';
+
+/** A client names an operation by its route. So it needs only the types of the table of operations, and does not load zod. */
+type NameByRoute = { readonly [Name in OperationName as Operations[Name]['route']]: Name };
+type Route = keyof NameByRoute;
+export type JsonRoute = Exclude<Operations[OperationName], { mediaType: string }>['route'];
+export type RequestAt<R extends Route> = RequestOf<NameByRoute[R]>;
+export type ResponseAt<R extends Route> = ResponseOf<NameByRoute[R]>;
+
+export interface CallOptions {
+  /** Session token of the last response. The region waits until it has applied everything that the token covers. */
+  readonly session?: string | undefined;
+  /** Maximum wait in the region. Default: that of the region, 5 s. */
+  readonly maxWaitMillis?: number | undefined;
+  /** Ends the call, which then fails with NoResponse. */
+  readonly signal?: AbortSignal | undefined;
+  /** `Atoll-Consistency`, for example `bounded;max=2000ms;else=reject`. Default: `session` with a token, else `eventual`. */
+  readonly consistency?: string | undefined;
+}
+
+export interface AcksOptions extends CallOptions {
+  /**
+   * `Atoll-Acks`: `local`, `1`, `majority` or `all`. Default: `local`, and `majority` for strong types. If the acknowledgements
+   * do not arrive in time, the call fails with `acks_incomplete` (see `incompleteWrite`).
+   */
+  readonly acks?: string | undefined;
+}
+
+export interface WriteOptions extends AcksOptions {
+  /** Created once per command and sent with every attempt. */
+  readonly mutationId: string;
+  /** The write fails unless the entity has this version, or with `*` unless it exists. */
+  readonly ifMatch?: string | undefined;
+  /** `*`: the write fails if the entity exists. */
+  readonly ifNoneMatch?: '*' | undefined;
+}
+
+/** The HTTP request for an operation. */
+export interface ApiCall extends Pick<CallOptions, 'maxWaitMillis' | 'signal'> {
+  readonly method: HttpMethod;
+  /** Including the query. */
+  readonly path: string;
+  readonly headers: Readonly<Record<string, string>>;
+  /** Sent as JSON. */
+  readonly body?: unknown;
+  /** The owner of this entity serves the call best. */
+  readonly entity?: EntityRef | undefined;
+}
+
+type UrlValues = Readonly<Record<string, string | number | boolean | undefined>>;
+
+export function buildCall<R extends Route>(
+  route: R,
+  parts: RequestAt<R>,
+  options: Partial<WriteOptions> = {},
+  entity?: EntityRef,
+): ApiCall {
+  const { path, query, body } = parts as { path?: UrlValues; query?: UrlValues; body?: unknown };
+  const { method, pattern } = splitRoute(route);
+  const filled = pattern.replace(/:(\w+)/g, (_, name: string) => encodeURIComponent(String(path?.[name])));
+  return {
+    method,
+    path: query ? `${filled}?${queryOf(query)}` : filled,
+    headers: headersOf(options),
+    body,
+    maxWaitMillis: options.maxWaitMillis,
+    signal: options.signal,
+    entity,
+  };
+}
+
+function queryOf(parameters: UrlValues): string {
+  const query = new URLSearchParams();
+  for (const [name, value] of Object.entries(parameters))
+    if (value !== undefined) query.set(name, String(value));
+  return query.toString();
+}
+
+function headersOf(options: Partial<WriteOptions>): ApiCall['headers'] {
+  const { acks, session, consistency, maxWaitMillis, mutationId, ifMatch, ifNoneMatch } = options;
+  const headers: Record<string, string> = {};
+  if (acks !== undefined) headers['atoll-acks'] = acks;
+  if (session !== undefined) headers['atoll-session'] = session;
+  if (consistency !== undefined) headers['atoll-consistency'] = consistency;
+  if (maxWaitMillis !== undefined) headers['atoll-max-wait'] = String(maxWaitMillis);
+  if (mutationId !== undefined) headers['idempotency-key'] = mutationId;
+  if (ifMatch !== undefined) headers['if-match'] = ifMatch === '*' ? '*' : `"${ifMatch}"`;
+  if (ifNoneMatch !== undefined) headers['if-none-match'] = ifNoneMatch;
+  return headers;
+}
+
+interface ApiResponse {
+  readonly status: number;
+  readonly text: string;
+}
+
+/** @param name of the sender, for error messages @throws RequestRejected, NoResponse */
+export function bodyOf(response: ApiResponse, name: string): unknown {
+  if (response.status >= 400) throw errorOf(response, name);
+  try {
+    return parseJson(response.text);
+  } catch (error) {
+    throw new NoResponse(`${name}: the response is not JSON`, true, { cause: error });
+  }
+}
+
+/** Statuses with which a proxy rejects a request for its size. Those of the other regions would do the same. */
+const tooLargeStatuses = [413, 414, 431];
+
+export function errorOf({ status, text }: ApiResponse, name: string): Error {
+  try {
+    const problem = parseJson(text) as Problem;
+    // The JSON of a gateway can have a code too.
+    if (typeof problem.code === 'string' && typeof problem.retryable === 'boolean')
+      return new RequestRejected({ ...problem, status });
+  } catch {
+    // Not JSON: a proxy sent the response.
+  }
+  const detail = `${name}: a load balancer or proxy has responded with status ${status}`;
+  if (tooLargeStatuses.includes(status)) {
+    const rejection = { status, code: 'too_large', title: 'The request is too large', retryable: false };
+    return new RequestRejected({
+      ...rejection,
+      detail: `${detail}; raise its limit`,
+      requestId: '',
+      region: '',
+      errors: [],
+    });
+  }
+  return new NoResponse(
+    `${detail}: ${text
+      .replaceAll(/<[^>]*>|\s+/g, ' ')
+      .trim()
+      .slice(0, 200)}`,
+    true,
+    { proxyStatus: status },
+  );
+}

@@ -1,0 +1,170 @@
+import type { RequestOf } from '@atoll/api/operations.js';
+import type {
+  BarrierState,
+  BatchChange,
+  BatchResult,
+  Change,
+  ChangedPage,
+  ChangedQuery,
+  ConflictCount,
+  ConflictPage,
+  ConflictQuery,
+  EntitiesById,
+  EntityPage,
+  EntityQuery,
+  EntityRead,
+  EntityRef,
+  EntityTypeDescription,
+  HistoryPage,
+  Moment,
+  Problem,
+  QueryPage,
+  TransactionChange,
+  TransactionResult,
+  WriteResult,
+  WriteStatus,
+} from '@atoll/api/types.js';
+import {
+  buildCall,
+  type AcksOptions,
+  type ApiCall,
+  type CallOptions,
+  type JsonRoute,
+  type RequestAt,
+  type ResponseAt,
+  type WriteOptions,
+} from './api-call.js';
+import { RequestRejected } from './errors.js';
+
+export interface ReadManyOptions extends CallOptions {
+  /**
+   * For one id: text fields, each with the Yjs state vector of the caller's document as base64, or '' if it has none. The entity
+   * then has `texts` with what these documents do not have.
+   */
+  readonly texts?: Readonly<Record<string, string>> | undefined;
+}
+
+/** The calls to one region that return JSON. They also work in a browser. Every method throws RequestRejected or NoResponse. */
+export interface RegionCalls {
+  readonly region: string;
+  /**
+   * Calls any operation by its route, such as `request('GET /v1/admin/quarantine', { query: { limit: 10 } })`. The types come from
+   * the table of operations. The other methods are short forms of this one.
+   */
+  request<R extends JsonRoute>(
+    route: R,
+    parts: RequestAt<R>,
+    options?: Partial<WriteOptions>,
+  ): Promise<ResponseAt<R>>;
+  read(entity: EntityRef, options?: CallOptions): Promise<EntityRead>;
+  /** At most 500 ids. One entry per id, in the same order. */
+  readMany(type: string, ids: readonly string[], options?: ReadManyOptions): Promise<EntitiesById>;
+  /** With `removed`, each entity also has the values that reads do not show any more. With `deleted`, deleted entities are listed too. */
+  list(type: string, page: RequestOf<'ListEntities'>['query'], options?: CallOptions): Promise<EntityPage>;
+  query(type: string, query: EntityQuery, options?: CallOptions): Promise<QueryPage>;
+  change(entity: EntityRef, change: Change, options: WriteOptions): Promise<WriteResult>;
+  remove(entity: EntityRef, options: WriteOptions): Promise<WriteResult>;
+  /** Not atomic. One outcome per change, in the same order. */
+  batch(changes: readonly BatchChange[], options?: AcksOptions): Promise<BatchResult>;
+  /** Atomic. At most 100 entities of strong types that share a partition key. */
+  transact(
+    changes: readonly TransactionChange[],
+    options: Omit<WriteOptions, 'ifMatch' | 'ifNoneMatch'> & { readonly note?: string | undefined },
+  ): Promise<TransactionResult>;
+  /** The entity as it was. `value` is `null` if it did not exist then. */
+  readAt(entity: EntityRef, moment: Moment, options?: CallOptions): Promise<EntityRead>;
+  /** Entities that were changed or deleted in a period, with their earlier values. */
+  listChanged(type: string, query: ChangedQuery, options?: CallOptions): Promise<ChangedPage>;
+  /** Newest first. */
+  history(
+    entity: EntityRef,
+    page: RequestOf<'GetHistory'>['query'],
+    options?: Pick<CallOptions, 'signal'>,
+  ): Promise<HistoryPage>;
+  /** The declared entity types. */
+  types(options?: Pick<CallOptions, 'signal'>): Promise<readonly EntityTypeDescription[]>;
+  conflicts(query: ConflictQuery, options?: Pick<CallOptions, 'signal'>): Promise<ConflictPage>;
+  /** Open conflicts of each field that has some, most entities first. */
+  conflictSummary(): Promise<readonly ConflictCount[]>;
+  writeStatus(mutationId: string, options?: CallOptions): Promise<WriteStatus>;
+  /** A token that covers everything the region has stored. */
+  barrier(options?: Pick<CallOptions, 'signal'>): Promise<string>;
+  /** Waits until the region has applied everything that the token covers. */
+  awaitBarrier(token: string, maxWaitMillis: number): Promise<BarrierState>;
+}
+
+/** @param send returns the parsed body of the response, see `bodyOf` */
+export function createRegionCalls(region: string, send: (call: ApiCall) => Promise<unknown>): RegionCalls {
+  function request<R extends JsonRoute>(
+    route: R,
+    parts: RequestAt<R>,
+    options?: Partial<WriteOptions>,
+    entity?: EntityRef,
+  ): Promise<ResponseAt<R>> {
+    return send(buildCall(route, parts, options, entity)) as Promise<ResponseAt<R>>;
+  }
+
+  return {
+    region,
+    request,
+    read: (entity, options) =>
+      orMissing(entity, request('GET /v1/entities/:type/:id', { path: entity }, options, entity)),
+    readMany(type, ids, options) {
+      const parts = { path: { type }, body: { ids, texts: options?.texts } };
+      return request('POST /v1/entities/:type/get', parts, options, { type, id: ids[0] ?? '' });
+    },
+    list: (type, query, options) => request('GET /v1/entities/:type', { path: { type }, query }, options),
+    query: (type, body, options) =>
+      request('POST /v1/entities/:type/query', { path: { type }, body }, options),
+    change: (entity, body, options) =>
+      request('POST /v1/entities/:type/:id/changes', { path: entity, body }, options, entity),
+    remove: (entity, options) => request('DELETE /v1/entities/:type/:id', { path: entity }, options, entity),
+    batch: (changes, options) => request('POST /v1/batch', { body: { changes } }, options, changes[0]),
+    transact: (changes, options) =>
+      request('POST /v1/transactions', { body: { changes, note: options.note } }, options, changes[0]),
+    readAt: (entity, query, options) =>
+      orMissing(
+        entity,
+        request('GET /v1/entities/:type/:id/point-in-time', { path: entity, query }, options),
+      ),
+    listChanged: (type, body, options) =>
+      request('POST /v1/entities/:type/changed', { path: { type }, body }, options),
+    history: (entity, query, options) =>
+      request('GET /v1/entities/:type/:id/history', { path: entity, query }, options),
+    types: async (options) => (await request('GET /v1/types', {}, options)).types,
+    conflicts: (query, options) => request('GET /v1/conflicts', { query }, options),
+    conflictSummary: async () => (await request('GET /v1/conflicts/summary', {})).fields,
+    writeStatus: (mutationId, options) =>
+      request('GET /v1/writes/:mutationId', { path: { mutationId } }, options),
+    barrier: async (options) => (await request('POST /v1/barriers', {}, options)).token,
+    awaitBarrier: (token, maxWaitMillis) =>
+      request('GET /v1/barriers/:token', { path: { token } }, { maxWaitMillis }),
+  };
+}
+
+async function orMissing(entity: EntityRef, reading: Promise<EntityRead>): Promise<EntityRead> {
+  try {
+    return await reading;
+  } catch (error) {
+    if (error instanceof RequestRejected && error.code === 'not_found') return missing(entity, error.problem);
+    throw error;
+  }
+}
+
+/** The result of a read, from the properties of the problem `not_found`. */
+function missing(entity: EntityRef, problem: Problem): EntityRead {
+  const { seen, version, session, region, quarantined, stalenessMs, epoch } = problem as Problem &
+    Partial<EntityRead>;
+  return {
+    ...entity,
+    value: null,
+    seen: seen ?? {},
+    version: version ?? '-',
+    conflicts: [],
+    quarantined: quarantined ?? false,
+    stalenessMs: stalenessMs ?? null,
+    ...(epoch === undefined ? {} : { epoch }),
+    region: region ?? '',
+    session: session ?? '',
+  };
+}
