@@ -1,3 +1,6 @@
+import { RequestRejected } from '@atoll/client/admin';
+import { messageOf } from '@atoll/core/errors.js';
+
 /** Numbers, durations and texts for display. */
 
 /** A shorter wait needs no explanation. */
@@ -33,4 +36,9 @@ export function formatMoment(moment: number | string): string {
 /** Empty if the regions have no access tokens, and thus no names. */
 export function callerName(caller: string | null): string {
   return caller === 'local' ? '' : (caller ?? 'the region itself');
+}
+
+/** For a visitor: without the error code. */
+export function formatError(error: unknown): string {
+  return error instanceof RequestRejected ? error.problem.detail : messageOf(error);
 }

@@ -3,15 +3,16 @@ import { render } from 'preact';
 import { useEffect, useMemo } from 'preact/hooks';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import type { ConsoleInfo } from '@atoll/cli/console/console-api.js';
+import { readInfo } from './cli-requests.js';
 import { ConflictCounts } from './conflicts/conflict-counts.js';
 import { ConflictsScreen } from './conflicts/conflicts-screen.js';
-import { keepLinks, readAnywhere, readInfo } from './console-client.js';
 import { EntitiesScreen } from './entities/entities-screen.js';
-import { formatCount } from './format.js';
+import { formatCount, formatError } from './format.js';
 import { KeysDialog } from './keys-dialog.js';
 import { Link, path, segmentsOf } from './navigation.js';
-import { typesRevision } from './open-changes.js';
+import { keepLinks, typesRevision } from './open-changes.js';
 import { PlayScreen } from './play/play-screen.js';
+import { readAnywhere } from './region-reads.js';
 import { RegionsScreen } from './regions/regions-screen.js';
 
 interface Known extends ConsoleInfo {
@@ -23,8 +24,8 @@ interface Known extends ConsoleInfo {
 async function readKnown(): Promise<Known> {
   const info = await readInfo();
   const [{ types }, { role }] = await Promise.all([
-    readAnywhere<{ readonly types: readonly EntityTypeDescription[] }>(info.regions, 'types'),
-    readAnywhere<{ readonly role: string }>(info.regions, 'caller'),
+    readAnywhere(info.regions, (client, signal) => client.request('GET /v1/types', {}, { signal })),
+    readAnywhere(info.regions, (client, signal) => client.request('GET /v1/caller', {}, { signal })),
   ]);
   return { ...info, types, role };
 }
@@ -39,7 +40,7 @@ function Console() {
         known.value = { ...(known.value ?? found), types: found.types };
         problem.value = undefined;
       },
-      (error: Error) => (problem.value = error.message),
+      (error: unknown) => (problem.value = formatError(error)),
     );
   }, [typesRevision.value]);
   const regions = known.value?.regions;

@@ -1,5 +1,6 @@
 import { batch, computed, signal } from '@preact/signals';
-import { RequestFailed } from './console-client.js';
+import { AtollError } from '@atoll/client/admin';
+import { formatError } from './format.js';
 
 /** A region that does not answer. */
 export interface RegionFailure {
@@ -69,9 +70,9 @@ export class RegionPoll<Answer> {
         this.setFailure(region, undefined);
       });
     } catch (error) {
-      if (!(error instanceof RequestFailed)) throw error;
+      if (!(error instanceof AtollError)) throw error;
       const sinceMillis = this.failures.value.get(region)?.sinceMillis ?? Date.now();
-      this.setFailure(region, { sinceMillis, reason: error.message });
+      this.setFailure(region, { sinceMillis, reason: formatError(error) });
     }
     this.atMillis.value = Date.now();
   }

@@ -1,6 +1,7 @@
 export { connectAtoll, type AtollClient, type AtollOptions } from './connect-atoll.js';
 export * from './errors.js';
-export { newMutationId, type RetryableRequest } from './mutation-id.js';
+export { newMutationId } from './mutation-id.js';
+export type { RetryableRequest } from './request-ids.js';
 export type { BatchOutcome } from './session/batch.js';
 export type { Written } from './session/changes.js';
 export type { Changed, EntityApi, Restored } from './session/entities.js';

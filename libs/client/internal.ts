@@ -12,7 +12,7 @@ export {
 } from './live/environment.js';
 export type { EntityRecord } from './live/record.js';
 export * from './live/wire.js';
-export { digestOf, RequestIds } from './mutation-id.js';
+export { digestOf, RequestIds } from './request-ids.js';
 export { pagesOf, readAllConflicts } from './pages.js';
 export { backoffMillis, classifyFailure, retryCall } from './retry.js';
 export type { Failover } from './failover.js';

@@ -15,6 +15,8 @@ export interface RetryOptions {
   readonly timeoutMillis?: number | undefined;
   /** Whether the caller handles an error that could pass. */
   readonly isFinal?: ((error: AtollError) => boolean) | undefined;
+  /** Receives the error of each attempt that is followed by another attempt. */
+  readonly onRetry?: (error: AtollError) => void;
   /** Absent: `send` knows its region, and each failure is followed by a pause. */
   readonly choice?: RegionChoice;
   readonly clock?: Clock;
@@ -52,6 +54,7 @@ export async function retryCall<T>(
   {
     timeoutMillis = timeoutMillisDefault,
     isFinal,
+    onRetry,
     choice = noChoice,
     clock = systemClock,
   }: RetryOptions = {},
@@ -75,6 +78,7 @@ export async function retryCall<T>(
         ...choice.health(),
       });
       if (decision.kind === 'fail') throw decision.error;
+      onRetry?.(error);
       if (decision.kind === 'pause')
         await sleep(clock, backoffMillis(tries, pauseMillisMax, clock.fraction()));
       next = decision;

@@ -74,7 +74,8 @@ const client: Reference = {
       title: 'Sessions',
       names: {
         'libs/client/session/session-context.ts': ['SessionOptions'],
-        'libs/client/mutation-id.ts': ['RetryableRequest', 'newMutationId'],
+        'libs/client/request-ids.ts': ['RetryableRequest'],
+        'libs/client/mutation-id.ts': ['newMutationId'],
         'libs/client/session/session.ts': ['Session', 'SessionApi', 'guard', 'GuardedSession'],
       },
     },

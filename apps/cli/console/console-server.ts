@@ -77,6 +77,8 @@ const securityHeaders = {
 const requestHeaders = [
   'idempotency-key',
   'if-match',
+  'if-none-match',
+  'atoll-acks',
   'atoll-session',
   'atoll-consistency',
   'atoll-max-wait',

@@ -208,13 +208,11 @@ export class ValueWriter {
   }
 
   private async retry<Result>(request: () => Promise<Result>): Promise<Result> {
-    const attempt = (): Promise<Result> =>
-      request().catch((error: unknown) => {
-        this.waitingFor = (error as Error).message;
-        throw error;
-      });
     try {
-      return await retryCall(attempt, { timeoutMillis: this.options.maxWaitMillis });
+      return await retryCall(request, {
+        timeoutMillis: this.options.maxWaitMillis,
+        onRetry: ({ message }) => (this.waitingFor = message),
+      });
     } finally {
       this.waitingFor = undefined;
     }

@@ -1,15 +1,11 @@
 import { computed, signal } from '@preact/signals';
 import type { ConflictCount } from '@atoll/api/types.js';
-import { readOf } from '../console-client.js';
+import { clientOf } from '../cli-requests.js';
 import { RegionPoll } from '../region-poll.js';
 
 const pauseMillis = 10_000;
 /** Counting 100,000 conflicts takes a region a tenth of a second. */
 const restFactor = 20;
-
-async function readCounts(region: string): Promise<readonly ConflictCount[]> {
-  return (await readOf<{ readonly fields: readonly ConflictCount[] }>(region, 'conflicts/summary')).fields;
-}
 
 /** Conflicts that a user must decide. */
 const countForUsers = (counts: readonly ConflictCount[]): number =>
@@ -38,6 +34,6 @@ export class ConflictCounts extends RegionPoll<readonly ConflictCount[]> {
   );
 
   constructor(regions: readonly string[]) {
-    super(regions, readCounts, pauseMillis, restFactor);
+    super(regions, (region) => clientOf(region).conflictSummary(), pauseMillis, restFactor);
   }
 }

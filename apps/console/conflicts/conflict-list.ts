@@ -1,7 +1,9 @@
 import { computed, signal } from '@preact/signals';
 import type { Conflict, ConflictQuery } from '@atoll/api/types.js';
-import { readConflicts, RequestFailed } from '../console-client.js';
+import { AtollError } from '@atoll/client/admin';
+import { formatError } from '../format.js';
 import { NewestResponses } from '../newest-responses.js';
+import { readConflicts } from '../region-reads.js';
 import { addressOf, keyOf } from './describe-conflict.js';
 
 const conflictsPerPage = 50;
@@ -55,8 +57,8 @@ export class ConflictList {
       this.next.value = page.next;
       this.problem.value = undefined;
     } catch (error) {
-      if (!(error instanceof RequestFailed)) throw error;
-      this.problem.value = error.message;
+      if (!(error instanceof AtollError)) throw error;
+      this.problem.value = formatError(error);
     }
   }
 }

@@ -1,10 +1,10 @@
 import { useSignal } from '@preact/signals';
 import type { Conflict, ConflictSide, EntityTypeDescription } from '@atoll/api/types.js';
-import { restoreSide } from '@atoll/client/admin';
-import { readEntity, RequestFailed, type EntityHere } from '../console-client.js';
-import { callerName, formatCount, formatMoment, shorten } from '../format.js';
+import { AtollError, restoreSide } from '@atoll/client/admin';
+import { callerName, formatCount, formatError, formatMoment, shorten } from '../format.js';
 import { LongText } from '../long-text.js';
 import { Link, pathTo } from '../navigation.js';
+import { readEntity, type EntityHere } from '../region-reads.js';
 import { Scrolling } from '../scrolling.js';
 import {
   addressOf,
@@ -215,7 +215,7 @@ async function restore(
     const { warning } = await sendRestoration(region, conflict, restoration, present.version);
     return { isRestored: true, text: `Restored: ${shorten(describeSide(side, conflict))}. ${warning}` };
   } catch (error) {
-    if (!(error instanceof RequestFailed)) throw error;
-    return { isRestored: false, text: error.message };
+    if (!(error instanceof AtollError)) throw error;
+    return { isRestored: false, text: formatError(error) };
   }
 }

@@ -6,10 +6,12 @@ import type {
   HistoryEntry,
   JsonObject,
 } from '@atoll/api/types.js';
-import { keepPresent, restoreSide, type Restoration } from '@atoll/client/admin';
-import { readEntity, readHistory, RequestFailed, type EntityHere } from '../console-client.js';
+import { AtollError, keepPresent, restoreSide, type Restoration } from '@atoll/client/admin';
+import { clientOf } from '../cli-requests.js';
 import { describeChange, formatFields } from '../entities/describe-change.js';
 import { hasSeen, newestFirst } from '../entities/merge-histories.js';
+import { formatError } from '../format.js';
+import { readEntity, type EntityHere } from '../region-reads.js';
 import { describeSide, sidesOf, type EntityPlace } from './describe-conflict.js';
 import { readOpen, sendRestoration } from './restore.js';
 
@@ -89,11 +91,11 @@ export class DecisionView {
       this.decided.value = { text, version: write.version };
       this.problem.value = warning;
     } catch (error) {
-      if (!(error instanceof RequestFailed)) throw error;
+      if (!(error instanceof AtollError)) throw error;
       const hasChanged = restoration.kind === 'outdated' || error.code === 'precondition_failed';
       this.problem.value = hasChanged
         ? 'Nothing was written, because the entity has changed meanwhile.'
-        : error.message;
+        : formatError(error);
       if (hasChanged) await this.read();
     } finally {
       this.isDeciding = false;
@@ -107,13 +109,13 @@ export class DecisionView {
       const [conflict, entity, { entries }] = await Promise.all([
         readOpen(region, place),
         readEntity(region, named),
-        readHistory(region, named, entriesMax),
+        clientOf(region).history(named, { limit: entriesMax }),
       ]);
       this.loaded.value = conflict?.decision === 'user' ? { conflict, entity, entries } : null;
       this.decided.value = undefined;
     } catch (error) {
-      if (!(error instanceof RequestFailed)) throw error;
-      this.problem.value = error.message;
+      if (!(error instanceof AtollError)) throw error;
+      this.problem.value = formatError(error);
     }
   }
 

@@ -1,6 +1,7 @@
 import type { Conflict, WriteResult } from '@atoll/api/types.js';
-import type { Restoration } from '@atoll/client/admin';
-import { changeEntity, deleteEntity, readConflicts, RequestFailed } from '../console-client.js';
+import { AtollError, newMutationId, type Restoration } from '@atoll/client/admin';
+import { clientOf } from '../cli-requests.js';
+import { readConflicts } from '../region-reads.js';
 import { addressOf, type EntityPlace } from './describe-conflict.js';
 
 /** The open conflict of a place. Unlike in a list of many entities, it includes what a delete removed. */
@@ -19,7 +20,7 @@ export async function readOpen(
  * Writes if the entity still has this version.
  *
  * @returns `warning` names the fields that were not restored; it is empty if there are none
- * @throws RequestFailed also if the restoration has no write
+ * @throws AtollError also if the restoration has no write
  */
 export async function sendRestoration(
   region: string,
@@ -28,16 +29,15 @@ export async function sendRestoration(
   version: string,
 ): Promise<{ readonly write: WriteResult; readonly warning: string }> {
   if ('reason' in restoration)
-    throw new RequestFailed('invalid_request', `Nothing was written: ${restoration.reason}.`);
-  const { kind, operations, left, mutationId } = restoration;
+    throw new AtollError('invalid_request', `Nothing was written: ${restoration.reason}.`, {
+      retryable: false,
+    });
+  const client = clientOf(restoration.region ?? region);
+  const { kind, operations, left, mutationId = newMutationId(client.region) } = restoration;
+  const options = { ifMatch: version, mutationId };
   const write = await (kind === 'delete'
-    ? deleteEntity(region, { type, id }, version)
-    : changeEntity(
-        restoration.region ?? region,
-        { type, id },
-        { operations, observed: version },
-        { ifMatch: version, mutationId },
-      ));
+    ? client.remove({ type, id }, options)
+    : client.change({ type, id }, { operations, observed: version }, options));
   return {
     write,
     warning: left

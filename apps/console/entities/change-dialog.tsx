@@ -1,7 +1,9 @@
 import { useSignal } from '@preact/signals';
 import { useRef } from 'preact/hooks';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
-import { changeEntity, RequestFailed } from '../console-client.js';
+import { AtollError, newMutationId } from '@atoll/client/admin';
+import { clientOf } from '../cli-requests.js';
+import { formatError } from '../format.js';
 import type { EntityView } from './entity-view.js';
 import { buildOperation, formsOf, type OperationForm } from './operation-forms.js';
 
@@ -35,13 +37,13 @@ export function ChangeDialog({ view, description }: ChangeDialogProps) {
       const observed = view.answers.value.get(region)?.entity.version;
       const isNew = observed === undefined || observed === '-';
       const body = { operations: [operation], ...(!isNew && { observed }), ...(note !== '' && { note }) };
-      await changeEntity(region, view.entity, body);
+      await clientOf(region).change(view.entity, body, { mutationId: newMutationId(region) });
       message.value = '';
       dialog.current?.close();
     } catch (error) {
       if (error instanceof SyntaxError)
         message.value = 'The value must be JSON, such as "text", 1 or {"a":1}.';
-      else if (error instanceof RequestFailed) message.value = error.message;
+      else if (error instanceof AtollError) message.value = formatError(error);
       else throw error;
     } finally {
       isSending.value = false;

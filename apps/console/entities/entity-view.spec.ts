@@ -17,7 +17,8 @@ beforeEach(() => {
     return new Promise((resolve) =>
       reads.push({
         respond: (coupon) => resolve(json({ entities: [{ value: { coupon }, version: coupon }] })),
-        fail: () => resolve(json({ code: 'unavailable', detail: 'us does not respond' }, 502)),
+        fail: () =>
+          resolve(json({ code: 'unavailable', detail: 'us does not respond', retryable: false }, 502)),
       }),
     );
   });

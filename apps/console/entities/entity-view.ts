@@ -1,15 +1,12 @@
 import { computed, signal } from '@preact/signals';
 import type { Conflict, EntityRef, HistoryEntry } from '@atoll/api/types.js';
+import { AtollError } from '@atoll/client/admin';
+import { clientOf } from '../cli-requests.js';
 import { keyOf } from '../conflicts/describe-conflict.js';
-import {
-  followChanges,
-  readConflicts,
-  readEntity,
-  readHistory,
-  RequestFailed,
-  type EntityHere,
-} from '../console-client.js';
+import { formatError } from '../format.js';
 import { NewestResponses } from '../newest-responses.js';
+import { followChanges } from '../open-changes.js';
+import { readConflicts, readEntity, type EntityHere } from '../region-reads.js';
 import { mergeHistories } from './merge-histories.js';
 
 /** What one region answered last. */
@@ -99,7 +96,7 @@ export class EntityView {
       Array.from(this.answers.value, async ([region, { next }]) => {
         if (next === null) return;
         await this.attempt(region, async () => {
-          const older = await readHistory(region, this.entity, entriesPerPage, next);
+          const older = await clientOf(region).history(this.entity, { limit: entriesPerPage, after: next });
           return () => {
             const answer = this.answers.value.get(region);
             if (answer?.next !== next) return;
@@ -127,7 +124,7 @@ export class EntityView {
   private async read(region: string): Promise<void> {
     const request = async (): Promise<() => void> => {
       // One after another, so that a silent region holds only one of the six connections of the browser.
-      const newest = await readHistory(region, this.entity, entriesPerPage);
+      const newest = await clientOf(region).history(this.entity, { limit: entriesPerPage });
       const entity = await readEntity(region, this.entity);
       const open = await readConflicts(region, { ...this.entity, limit: conflictsMax });
       const past = await readConflicts(region, { ...this.entity, state: 'past', limit: conflictsMax });
@@ -167,8 +164,8 @@ export class EntityView {
     try {
       accept = await request();
     } catch (error) {
-      if (!(error instanceof RequestFailed)) throw error;
-      failure = error.message;
+      if (!(error instanceof AtollError)) throw error;
+      failure = formatError(error);
     }
     if (!isNewest()) return;
     accept?.();

@@ -1,8 +1,8 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useMemo } from 'preact/hooks';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
-import { keepLinks } from '../console-client.js';
 import { go, Link } from '../navigation.js';
+import { keepLinks } from '../open-changes.js';
 import { Diagram } from './diagram.js';
 import { formatDelay, LinkLine } from './link-line.js';
 import { PlaySession } from './play-session.js';

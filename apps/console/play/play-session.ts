@@ -1,17 +1,12 @@
 import { batch, computed, effect, signal } from '@preact/signals';
 import type { EntityRef } from '@atoll/api/types.js';
 import type { LinksState, LinkState, RegionChange, RegionPair } from '@atoll/cli/console/console-api.js';
-import {
-  changeEntity,
-  changeLinks,
-  followChanges,
-  readEntity,
-  readStrong,
-  RequestFailed,
-  type EntityHere,
-} from '../console-client.js';
-import { noticeableMillis } from '../format.js';
+import { AtollError, newMutationId, RequestRejected } from '@atoll/client/admin';
+import { changeLinks, clientOf } from '../cli-requests.js';
+import { formatError, noticeableMillis } from '../format.js';
 import { NewestResponses } from '../newest-responses.js';
+import { followChanges } from '../open-changes.js';
+import { readEntity, type EntityHere } from '../region-reads.js';
 import type { Action, Phase, Row, Situation } from './situation.js';
 import type { ChangeOnItsWay, CutPeriod, RejectedChange } from './diagram-layout.js';
 
@@ -218,8 +213,8 @@ export class PlaySession {
       this.problem.value = undefined;
     } catch (error) {
       // The screen says by itself that the links are in use.
-      if (error instanceof RequestFailed && error.code === 'in_use') return;
-      this.problem.value = error instanceof Error ? error.message : String(error);
+      if (error instanceof RequestRejected && error.problem.code === 'in_use') return;
+      this.problem.value = formatError(error);
     }
   }
 
@@ -233,10 +228,14 @@ export class PlaySession {
     );
     try {
       const shown = this.values.value.get(region)?.get(type);
-      const replaced = replaces === 'agreed' ? await readStrong(region, entity, maxWaitMillis) : shown;
+      const replaced =
+        replaces === 'agreed'
+          ? await readEntity(region, entity, { consistency: 'strong', maxWaitMillis })
+          : shown;
       const observed = replaces === undefined ? undefined : replaced?.version;
       const change = { operations, ...(observed !== undefined && { observed }) };
-      const { dot } = await changeEntity(region, entity, change, { maxWaitMillis });
+      const mutationId = newMutationId(region);
+      const { dot } = await clientOf(region).change(entity, change, { mutationId, maxWaitMillis });
       this.labels.set(dot, label);
       this.add(dot, region);
       this.hasStory.value ||= this.isStarted.value && (this.isCut.value || done !== undefined);
@@ -244,8 +243,9 @@ export class PlaySession {
       await this.read(region, entity);
       this.setOutcome(region, done === undefined ? undefined : { text: done, code: undefined });
     } catch (error) {
-      if (!(error instanceof RequestFailed)) throw error;
-      const { code, message } = error;
+      if (!(error instanceof AtollError)) throw error;
+      const { code } = error;
+      const message = formatError(error);
       this.rejected.value = [...this.rejected.value, { region, label, at: this.now() }];
       this.setOutcome(region, { text: 'Rejected', code, message });
     } finally {
@@ -300,8 +300,8 @@ export class PlaySession {
       const values = new Map(this.values.value.get(region)).set(type, found);
       this.values.value = new Map(this.values.value).set(region, values);
     } catch (error) {
-      if (!(error instanceof RequestFailed)) throw error;
-      this.problem.value = error.message;
+      if (!(error instanceof AtollError)) throw error;
+      this.problem.value = formatError(error);
     }
   }
 

@@ -1,7 +1,8 @@
 import { useSignal } from '@preact/signals';
 import { useMemo, useRef } from 'preact/hooks';
 import { handOverAll, type HandoverResult } from '@atoll/client/admin';
-import { adminOf } from '../console-client.js';
+import { clientOf } from '../cli-requests.js';
+import { formatError } from '../format.js';
 import { NewestResponses } from '../newest-responses.js';
 
 /** Makes one region the leader of all strong shards. What would change is shown before anything does. */
@@ -22,10 +23,10 @@ export function MoveLeaders({ regions }: { readonly regions: readonly string[] }
     let text: string;
     let shards: readonly HandoverResult[] | undefined;
     try {
-      shards = await handOverAll(adminOf(region), regions.map(adminOf), { dryRun });
+      shards = await handOverAll(clientOf(region), regions.map(clientOf), { dryRun });
       text = dryRun ? describePlan(region, shards) : `${region} leads all strong shards.`;
     } catch (error) {
-      text = error instanceof Error ? error.message : String(error);
+      text = formatError(error);
     }
     // The visitor may have chosen another region meanwhile.
     if (!isNewest() || region !== to.value) return;

@@ -1,23 +1,24 @@
 import { computed } from '@preact/signals';
-import type { ResponseOf } from '@atoll/api/operations.js';
 import {
+  AtollError,
   noResponseOf,
   problemsOf,
   readLastVerification,
   readLinks,
-  readVoters,
   readShards,
   readTopology,
+  readVoters,
   warningsOf,
   withSettingsCompared,
   type HealthProblem,
   type LastVerification,
   type LinkInfo,
   type RecentLag,
+  type RegionCalls,
   type ShardInfo,
   type Topology,
 } from '@atoll/client/admin';
-import { adminOf, readOf, RequestFailed } from '../console-client.js';
+import { clientOf } from '../cli-requests.js';
 import { RegionPoll } from '../region-poll.js';
 
 /** What one region said last about itself. */
@@ -44,32 +45,33 @@ const pauseMillis = 2_000;
 
 /** One request after another: a browser opens only six connections, and a silent region holds each one until its timeout. */
 async function readStatus(region: string): Promise<RegionStatus> {
-  const topology = await readTopology(adminOf(region));
-  const links = await readLinks(adminOf(region));
-  const { recentLagMillis: lags } = await readOf<ResponseOf<'GetSlo'>>(region, 'admin/slo');
-  const shards = await countShards(region);
+  const client = clientOf(region);
+  const topology = await readTopology(client);
+  const links = await readLinks(client);
+  const { recentLagMillis: lags } = await client.request('GET /v1/admin/slo', {});
+  const shards = await countShards(client);
   const verification =
     shards &&
-    (await readLastVerification(adminOf(region)).catch((error: unknown) => {
-      if (error instanceof RequestFailed) return undefined;
+    (await readLastVerification(client).catch((error: unknown) => {
+      if (error instanceof AtollError) return undefined;
       throw error;
     }));
   return { topology, links, lags, shards, verification };
 }
 
-async function countShards(region: string): Promise<ShardCounts | undefined> {
+async function countShards(client: RegionCalls): Promise<ShardCounts | undefined> {
   try {
-    const all = await readShards(adminOf(region));
+    const all = await readShards(client);
     // `all` names the leaders only of the shards of the process that responds.
-    const voters = await readVoters(adminOf(region));
-    const led = voters.shards.filter(({ leader }) => leader === region).length;
+    const voters = await readVoters(client);
+    const led = voters.shards.filter(({ leader }) => leader === client.region).length;
     return {
       led: voters.shards.length < all.length ? undefined : led,
       hasElected: voters.shards.some(({ promised }) => promised !== ''),
       all,
     };
   } catch (error) {
-    if (error instanceof RequestFailed) return undefined;
+    if (error instanceof AtollError) return undefined;
     throw error;
   }
 }

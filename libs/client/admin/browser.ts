@@ -1,5 +1,7 @@
 /** The part of `@atoll/client/admin` that needs no module of Node. The console uses it. */
 export { bodyOf, type AcksOptions, type ApiCall, type CallOptions, type WriteOptions } from '../api-call.js';
+export { AtollError, NoResponse, RequestRejected } from '../errors.js';
+export { newMutationId } from '../mutation-id.js';
 export * from '../region-calls.js';
 export * from './operations.js';
 export * from './health.js';

@@ -1,8 +1,8 @@
 import { pageSizeMax } from '@atoll/api/limits.js';
 import type { RequestOf, ResponseOf } from '@atoll/api/operations.js';
 import type { EntityRef } from '@atoll/api/types.js';
-import { NoResponse, RequestRejected } from '../errors.js';
 import type { RegionCalls } from '../region-calls.js';
+import { retryCall } from '../retry.js';
 
 /** The operators' API under /v1/admin. Changes are dry runs if `dryRun` is true. */
 
@@ -88,7 +88,6 @@ export function changeVoters(
 
 /** Time for a region to notice that its database was replaced, and to start again. */
 const joinMillisMax = 60_000;
-const joinPauseMillis = 500;
 
 /**
  * Lets a region continue with a database that is missing commits, or is new. The caller confirms that the earlier database is out of use.
@@ -96,24 +95,23 @@ const joinPauseMillis = 500;
  *
  * @param onWait is called with the reason when that changes
  */
-export async function joinRegion(
+export function joinRegion(
   region: AdminClient,
   request: Decided<RequestOf<'JoinRegion'>>,
   onWait: (reason: string) => void = () => undefined,
 ): Promise<RegionJoin> {
   let waitsFor = '';
-  const untilMillis = performance.now() + joinMillisMax;
-  for (;;) {
-    try {
-      return await region.request('POST /v1/admin/region/join', { body: request }, { maxWaitMillis: 20_000 });
-    } catch (error) {
-      const isStarting =
-        error instanceof NoResponse || (error instanceof RequestRejected && error.code === 'unavailable');
-      if (!isStarting || performance.now() > untilMillis) throw error;
-      if (error.message !== waitsFor) onWait((waitsFor = error.message));
-      await new Promise((resolve) => setTimeout(resolve, joinPauseMillis));
-    }
-  }
+  return retryCall(
+    () => region.request('POST /v1/admin/region/join', { body: request }, { maxWaitMillis: 20_000 }),
+    {
+      timeoutMillis: joinMillisMax,
+      isFinal: ({ code }) => code !== 'unavailable',
+      onRetry({ message }) {
+        if (message !== waitsFor) onWait(message);
+        waitsFor = message;
+      },
+    },
+  );
 }
 
 /**

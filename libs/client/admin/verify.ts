@@ -1,7 +1,7 @@
 import type { RequestOf, ResponseOf } from '@atoll/api/operations.js';
 import { repairEventsMax } from '@atoll/api/limits.js';
-import { NoResponse, RequestRejected } from '../errors.js';
 import { pagesOf } from '../pages.js';
+import { retryCall } from '../retry.js';
 import type { AdminClient } from './operations.js';
 
 /** An entity that is wrong in one region. `events`: those that are missing or damaged there. */
@@ -21,8 +21,8 @@ export interface VerificationResult {
 }
 
 const skippedMax = 100;
-const attemptsMax = 10;
-const attemptPauseMillis = 1_000;
+/** Long enough to retry a step that has timed out. */
+const stepMillisMax = 60_000;
 /** The longest wait that a region accepts. */
 const maxWaitMillis = 30_000;
 
@@ -54,19 +54,9 @@ export async function verify(
 }
 
 /** Retries each step but the first: the restart of a process must not cost a long verification. */
-async function takeStep(
-  region: AdminClient,
-  request: RequestOf<'Verify'>['body'],
-): Promise<ResponseOf<'Verify'>> {
-  for (let attempt = 1; ; attempt += 1) {
-    try {
-      return await region.request('POST /v1/admin/verify', { body: request }, { maxWaitMillis });
-    } catch (error) {
-      const mayPass = error instanceof NoResponse || (error instanceof RequestRejected && error.retryable);
-      if (!mayPass || request.after === undefined || attempt === attemptsMax) throw error;
-    }
-    await new Promise((resolve) => setTimeout(resolve, attemptPauseMillis));
-  }
+function takeStep(region: AdminClient, request: RequestOf<'Verify'>['body']): Promise<ResponseOf<'Verify'>> {
+  const send = () => region.request('POST /v1/admin/verify', { body: request }, { maxWaitMillis });
+  return request.after === undefined ? send() : retryCall(send, { timeoutMillis: stepMillisMax });
 }
 
 /** Repairs a finding. `region` must be the one that it names. */

@@ -1,7 +1,7 @@
 import type { WriteResult } from '@atoll/api/types.js';
 import { messageOf } from '@atoll/core/errors.js';
 import { AtollError } from '../errors.js';
-import { digestOf } from '../mutation-id.js';
+import { digestOf } from '../request-ids.js';
 import { checkKeyAge, checkPurpose, failureIn, findWrite, noteOf, otherUnits } from './earlier-attempt.js';
 import type { SessionContext } from './session-context.js';
 

@@ -2,7 +2,7 @@ import type { FieldOperation, WriteResult } from '@atoll/api/types.js';
 import { parseDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
 import { AtollError } from '../errors.js';
-import { digestOf } from '../mutation-id.js';
+import { digestOf } from '../request-ids.js';
 import {
   checkKeyAge,
   checkPurpose,

@@ -1,9 +1,10 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import { countedEntitiesMax } from '@atoll/api/limits.js';
-import type { EntityQuery, EntityTypeDescription } from '@atoll/api/types.js';
-import { listEntities, queryEntities, RequestFailed, type ListedPage } from '../../console-client.js';
-import { formatCount, formatEntities } from '../../format.js';
+import type { EntityQuery, EntityTypeDescription, QueryPage } from '@atoll/api/types.js';
+import { AtollError, RequestRejected } from '@atoll/client/admin';
+import { formatCount, formatEntities, formatError, noticeableMillis } from '../../format.js';
+import { readAnywhere } from '../../region-reads.js';
 import { Scrolling } from '../../scrolling.js';
 import { EntityTable } from './entity-table.js';
 
@@ -27,17 +28,28 @@ interface EntityListProps {
   readonly from?: string;
 }
 
+/** A page of a list or of a query, and the region that sent it. */
+interface ListedPage extends Omit<QueryPage, 'region' | 'session'> {
+  readonly source: string;
+}
+
 /** Pages of entities, from the first region that answers. */
 export function EntityList({ description, regions, query, from = '' }: EntityListProps) {
   const type = description.name;
   const list = useSignal<ListedPage | undefined>(undefined);
-  const failure = useSignal<RequestFailed | undefined>(undefined);
+  const failure = useSignal<AtollError | undefined>(undefined);
   const readPage = (known: ListedPage | undefined): Promise<ListedPage> => {
     const asked = known === undefined ? regions : [known.source];
     const after = known?.next ?? undefined;
-    return query === undefined
-      ? listEntities(asked, type, after ?? justBefore(from), entitiesPerPage)
-      : queryEntities(asked, type, { ...query, after, limit: entitiesPerPage, count: known === undefined });
+    if (query === undefined) {
+      const page = { after: after ?? (justBefore(from) || undefined), limit: entitiesPerPage };
+      return readAnywhere(asked, (client, signal) => client.list(type, page, { signal }));
+    }
+    const page = { ...query, after, limit: entitiesPerPage, count: known === undefined };
+    // It does not wait for the build of an index, whose progress the screen shows.
+    return readAnywhere(asked, (client, signal) =>
+      client.query(type, page, { signal, maxWaitMillis: noticeableMillis }),
+    );
   };
   const readMore = async (): Promise<void> => {
     const known = list.value;
@@ -51,7 +63,7 @@ export function EntityList({ description, regions, query, from = '' }: EntityLis
       list.value = { ...known, ...page, entities: [...earlier, ...page.entities] };
       failure.value = undefined;
     } catch (error) {
-      if (!(error instanceof RequestFailed)) throw error;
+      if (!(error instanceof AtollError)) throw error;
       failure.value = error;
     }
   };
@@ -95,9 +107,10 @@ export function EntityList({ description, regions, query, from = '' }: EntityLis
 const describeCount = (count: number): string =>
   `${count < countedEntitiesMax ? '' : 'At least '}${formatEntities(count)}`;
 
-function Failure({ failure: { code, message, problem } }: { readonly failure: RequestFailed }) {
-  if (code !== 'index_not_ready') return <p role="alert">{message}</p>;
-  const { region, progress: { done = 0, total = 0 } = {} } = problem;
+function Failure({ failure }: { readonly failure: AtollError }) {
+  if (!(failure instanceof RequestRejected) || failure.code !== 'index_not_ready')
+    return <p role="alert">{formatError(failure)}</p>;
+  const { region, progress: { done = 0, total = 0 } = {} } = failure.problem;
   return (
     <div class="building">
       <p class="lead" role="status">

@@ -1,0 +1,89 @@
+import { createHash } from 'node:crypto';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import type { Json } from '@atoll/core/encoding/json.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { mutationIdLengthMax, originOf } from '@atoll/core/events/mutation-id.js';
+import { AtollError } from './errors.js';
+
+/** Characters that a derived id adds to a bare key: a dot and the hash of the step. */
+const stepLength = 23;
+const keyLengthMax = mutationIdLengthMax - stepLength;
+const uuidLength = 36;
+
+/**
+ * A request that counts once when it is retried. Users choose their keys, so a key says nothing alone: two requests are the same
+ * only if the key, the user and the content are.
+ */
+export interface RetryableRequest {
+  /** The header `Idempotency-Key`. Without it, every command is new. Use a new key for each action of a user, and the same key for its retries. */
+  readonly key: string | undefined;
+  /** Who sent the request: the id of the user or service that you have authenticated. */
+  readonly user: string | number;
+  /**
+   * What the request asks for, as JSON: `[request.method, request.url, request.body]`. A request with the same key and another
+   * content is executed as a new one.
+   */
+  readonly content: unknown;
+}
+
+/** Derives the mutation ids of the steps of one request. */
+export class RequestIds {
+  private constructor(
+    private readonly key: string,
+    private readonly scope: string,
+  ) {}
+
+  /**
+   * @returns `undefined` if the request has no key
+   * @throws AtollError `invalid_mutation_id` if no header can carry the key; `invalid_request`
+   */
+  static of({ key, user, content }: RetryableRequest): RequestIds | undefined {
+    if (key === undefined) return undefined;
+    if (key.length > keyLengthMax || !/^[\x21-\x7e]+$/.test(key))
+      throw new AtollError(
+        'invalid_mutation_id',
+        `an idempotency key has 1 to ${keyLengthMax} printable ASCII characters without spaces`,
+        { retryable: false },
+      );
+    if ((typeof user !== 'string' && typeof user !== 'number') || user === '')
+      throw new TypeError(
+        `expected the id of the user who sent the request, got ${JSON.stringify(user)}; without it, the idempotency key of one user would affect others`,
+      );
+    return new RequestIds(key, digestOf([String(user), jsonOf(content)]));
+  }
+
+  /** Always the same id for the same request and step. */
+  idOf(step: string): string {
+    return mutationIdOfStep(this.key, `${this.scope}\n${step}`);
+  }
+}
+
+function jsonOf(content: unknown): Json {
+  try {
+    return parseJson(JSON.stringify(content) ?? 'null') as Json;
+  } catch (cause) {
+    const detail = `the content of a request with an idempotency key must be JSON: ${(cause as Error).message}`;
+    throw new AtollError('invalid_request', detail, { retryable: false, cause });
+  }
+}
+
+/** 22 characters. Equal JSON has the same digest, whatever the order of its keys is. */
+export function digestOf(json: Json): string {
+  return createHash('sha256').update(canonicalText(json)).digest('base64url').slice(0, 22);
+}
+
+/**
+ * A key of the form `<region>.<uuid version 7>` gives ids of that form, with the region and the time of the key. Regions recognise
+ * them everywhere. Ids of other keys have neither, and are recognised as docs/guides/services.md explains.
+ */
+function mutationIdOfStep(key: string, step: string): string {
+  const hash = createHash('sha256').update(`${key}\n${step}`).digest();
+  if (originOf(key) === undefined) return `${key}.${hash.toString('base64url').slice(0, stepLength - 1)}`;
+  const start = key.length - uuidLength;
+  // The time and the version stay: `tttttttt-tttt-7`. So do the two bits of the variant.
+  const digits = hash.toString('hex');
+  const variant = '89ab'[(hash[16] ?? 0) % 4];
+  return (
+    key.slice(0, start + 15) + `${digits.slice(0, 3)}-${variant}${digits.slice(3, 6)}-${digits.slice(6, 18)}`
+  );
+}
