@@ -56,7 +56,12 @@ export const noEntityEventReads = [
 export const noStreamReads = [
   {
     selector:
-      'MemberExpression[property.name=/^(range|rangeBytes|eventRows)$/]:matches([object.name="log"], [object.property.name="log"])',
+      'MemberExpression[property.name="events"]:matches([object.name="log"], [object.property.name="log"])',
+    message: useEntityLog,
+  },
+  {
+    selector:
+      ':matches([init.name="log"], [init.property.name="log"], Property[key.name="log"]) > ObjectPattern > Property[key.name="events"]',
     message: useEntityLog,
   },
 ];

@@ -20,6 +20,10 @@ export const REPORT_ERROR = Symbol('ReportError');
 /** `Audit` */
 export const AUDIT = Symbol('Audit');
 
+// PostgresModule
+/** `PostgresEventLog` */
+export const EVENT_LOG = Symbol('EventLog');
+
 // EngineModule
 /** `GuardedPorts` */
 export const ENGINE_PORTS = Symbol('EnginePorts');

@@ -65,7 +65,7 @@ export async function startRegion(
     async stop() {
       // First, because other processes cannot forward commands to this process when its port is closed.
       await Promise.race([
-        app.get<Region>(ENGINE).process.leave(),
+        app.get<Region>(ENGINE).process.executor.leave(),
         pause(leaveMillisMax, undefined, { ref: false }),
       ]);
       await app.close();

@@ -1,7 +1,6 @@
 import { assert } from '@atoll/core/encoding/assert.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Clock } from '@atoll/engine/ports/clock.js';
-import type { EventRange } from '@atoll/engine/ports/event-log.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import {
   PeerUnavailable,
@@ -14,6 +13,7 @@ import {
   type EscrowRequest,
   type LocalProcesses,
 } from '@atoll/engine/ports/peers.js';
+import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
 import { FixedLinks, type Links } from './links.js';
 
 export interface MemoryNetworkOptions {

@@ -5,6 +5,7 @@ import type { JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityTypes, Field } from '@atoll/core/entity/entity-type.js';
 import type { Memberships } from '@atoll/core/consensus/membership.js';
 import { sleep } from '@atoll/engine/ports/clock.js';
+import type { Command } from '@atoll/engine/ports/commands.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { limitsDefault, timingDefault, type Limits, type Timing } from '@atoll/engine/ports/limits.js';
 import type { ProtocolRange } from '@atoll/engine/ports/peers.js';
@@ -12,7 +13,6 @@ import type { RegionPorts, RegionProcessConfig } from '@atoll/engine/ports/regio
 import type { CounterName } from '@atoll/engine/ports/telemetry.js';
 import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
 import { createRegionProcess, type RegionProcess } from '@atoll/engine/region/region-process.js';
-import type { Command } from '@atoll/engine/ports/service.js';
 import { decodeRequest, type Request } from '@atoll/engine/protocol/messages.js';
 import { FixedLinks } from './links.js';
 import { ManualClock } from './manual-clock.js';
@@ -25,6 +25,7 @@ import { MemoryRegionDatabase } from './memory-region-database.js';
 import { MemoryTelemetry } from './memory-telemetry.js';
 import { SeededRandom } from './seeded-random.js';
 import { MemoryTransport } from './memory-transport.js';
+import { wrapStores } from './stores/wrap-stores.js';
 
 export interface MemoryWorldOptions {
   readonly regions: readonly string[];
@@ -113,7 +114,7 @@ export class MemoryWorld {
   readonly fullDisks = new Set<string>();
   private readonly pausedReads = new Map<string, Promise<void>>();
   private readonly pausedHistories = new Map<string, Promise<void>>();
-  /** Number of `EventLog.prepare` calls per region. */
+  /** Number of `EntityStore.prepare` calls per region. */
   readonly prepareCalls = new Map<string, number>();
   /** Consensus requests that arrived in another region, in order. */
   readonly requests: { readonly from: string; readonly to: string; readonly request: Request }[] = [];
@@ -231,7 +232,7 @@ export class MemoryWorld {
     const log = new MemoryEventLog(database);
     log.bootstrapSource.isAlive = () => this.telemetry.get(name) === telemetry;
     const ports = observe(region, {
-      log: this.withOutages(region, this.withPausableReads(region, log)),
+      log: wrapStores(this.withPausableReads(region, log), (store) => this.withOutages(region, store)),
       transport: this.withPausableDeliveries(region, new MemoryTransport(this.clusters, region)),
       peers,
       localProcesses: peers,
@@ -288,10 +289,10 @@ export class MemoryWorld {
     await this.join(region, place).start();
   }
 
-  /** Event log whose calls fail while its database is stopped. */
-  private withOutages(region: string, log: MemoryEventLog): MemoryEventLog {
-    return new Proxy(log, {
-      get: (target, key: keyof MemoryEventLog) => {
+  /** Store whose calls fail while its database is stopped. */
+  private withOutages<Store extends object>(region: string, store: Store): Store {
+    return new Proxy(store, {
+      get: (target, key: keyof Store & string) => {
         const property: unknown = target[key];
         if (typeof property !== 'function') return property;
         if (this.fullDisks.has(region) && (key === 'commit' || key === 'checkWritable'))
@@ -304,14 +305,14 @@ export class MemoryWorld {
 
   /** Event log whose `prepare` and `entityEventRows` wait while they are paused. */
   private withPausableReads(region: string, log: MemoryEventLog): MemoryEventLog {
-    const prepare = log.prepare.bind(log);
-    log.prepare = async (wanted) => {
+    const prepare = log.entities.prepare.bind(log.entities);
+    log.entities.prepare = async (wanted) => {
       await this.pausedReads.get(region);
       this.prepareCalls.set(region, (this.prepareCalls.get(region) ?? 0) + 1);
       return prepare(wanted);
     };
-    const entityEventRows = log.entityEventRows.bind(log);
-    log.entityEventRows = async (ranges, size) => {
+    const entityEventRows = log.events.entityEventRows.bind(log.events);
+    log.events.entityEventRows = async (ranges, size) => {
       const keys = [region, ...ranges.map(({ entity }) => `${region} ${entity.id}`)];
       await keys.map((key) => this.pausedHistories.get(key)).find((paused) => paused !== undefined);
       return entityEventRows(ranges, size);

@@ -11,9 +11,9 @@ export async function storedEventsOf(
   entity: EntityRef,
   shard: number,
 ): Promise<readonly Event[]> {
-  const cursors = (await log.cursors()).get(shard) ?? [];
+  const cursors = (await log.shards.cursors()).get(shard) ?? [];
   const ranges = cursors.map(({ actor }) => ({ entity, shard, actor, from: 1, to: all, limit: all }));
-  const rows = await log.entityEventRows(ranges, { limit: all, bytesMax: all });
+  const rows = await log.events.entityEventRows(ranges, { limit: all, bytesMax: all });
   return rows
     .flatMap(({ bytes }) => decodeStoredEvent(Buffer.from(bytes).toString()) ?? [])
     .sort((a, b) => compareDots(a.dot, b.dot));

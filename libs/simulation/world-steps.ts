@@ -1,5 +1,5 @@
-import type { Command, WriteOutcome } from '@atoll/engine/ports/service.js';
 import { assert } from '@atoll/core/encoding/assert.js';
+import type { Command, WriteOutcome } from '@atoll/engine/ports/commands.js';
 import type { MemoryDatabase } from './memory-database.js';
 import type { MemoryWorld } from './memory-world.js';
 
@@ -13,12 +13,12 @@ export function like(
   more: Partial<Command> = {},
 ): Promise<WriteOutcome> {
   const command = { ...world.incrementCommand('likes', id, 1), ...more };
-  return world.run(world.region(region).submit(command, { maxWaitMillis }));
+  return world.run(world.region(region).commands.handle(command, { maxWaitMillis }));
 }
 
 /** The count that a region reads; `undefined` if it does not find the entity. */
 export async function likesIn(world: MemoryWorld, region: string, id = 'a'): Promise<unknown> {
-  const read = world.region(region).read({ type: 'likes', id }, { maxWaitMillis });
+  const read = world.region(region).reader.read({ type: 'likes', id }, { maxWaitMillis });
   return (await world.run(read)).value?.['count'];
 }
 
@@ -41,7 +41,8 @@ export async function removeIn(
   remaining: readonly string[],
   lost: string,
 ): Promise<void> {
-  for (const region of remaining) await world.run(world.region(region).removeRegion(lost, true, 15_000));
+  for (const region of remaining)
+    await world.run(world.region(region).removalAdmin.remove(lost, { apply: true, waitMillis: 15_000 }));
   const shards = remaining.flatMap((region) => world.databases.get(region)?.shards ?? []);
   await world.clock.until(
     () => shards.every(({ actors }) => actors.removed.get(lost)?.isComplete === true),

@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import type { LinksState } from '@atoll/cli/console/console-api.js';
 import { serveConsole, type ConsoleServer } from '@atoll/cli/console/console-server.js';
-import type { RunningFeed } from '@atoll/engine/ports/service.js';
+import type { RunningFeed } from '@atoll/engine/feed/change-feeds.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
 
 const token = 'the-write-token-of-the-console';

@@ -19,7 +19,6 @@ import { ExternalContextCreator, NestFactory } from '@nestjs/core';
 import { GrpcMethod, Payload, Transport, type GrpcOptions } from '@nestjs/microservices';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import type { RunningFeed } from '@atoll/engine/ports/service.js';
 import {
   AtollError,
   connectAtoll,
@@ -28,6 +27,7 @@ import {
   type Changed,
   type Session,
 } from '@atoll/client';
+import type { RunningFeed } from '@atoll/engine/feed/change-feeds.js';
 import { AtollHealthIndicator, AtollModule, AtollSession, InjectAtoll, OnChange, sse } from '@atoll/nestjs';
 import type { apiSchema } from './schema.js';
 import { freePort } from './free-port.js';

@@ -53,8 +53,8 @@ it('a process that is about to stop fails its health checks, serves on, and ends
 it('a process that stops finishes the gRPC calls in progress', async () => {
   const { app, process } = servers.at('us');
   const [begun, mayEnd] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-  const barrier = process.barrier.bind(process);
-  process.barrier = () => (begun.resolve(), mayEnd.promise.then(barrier));
+  const barrier = process.barriers.create.bind(process.barriers);
+  process.barriers.create = () => (begun.resolve(), mayEnd.promise.then(barrier));
   const response = client.call('createBarrier', {});
   await begun.promise;
   const closing = app.close();

@@ -44,7 +44,7 @@ describe('one quarantined event', () => {
     world = await MemoryWorld.started({ regions: ['us', 'eu'], types, shards: 1, releases });
     const change = async (type: string, before?: string): Promise<string> => {
       const command = { ...world.incrementCommand(type, '1', 1), ...(before && { session: before }) };
-      return (await world.run(world.region('us').submit(command, { maxWaitMillis: 1_000 }))).session;
+      return (await world.run(world.region('us').commands.handle(command, { maxWaitMillis: 1_000 }))).session;
     };
     session = await change('likes', await change('votes'));
     await world.clock.until(() => world.storedOf('eu', 'us', 'likes', '1') === 2, 'eu stores both events');
@@ -68,8 +68,8 @@ describe('one quarantined event', () => {
   });
 
   it('ends no barrier, which names it as quarantined', async () => {
-    const barrier = await world.run(world.region('us').barrier());
-    const state = await world.run(world.region('eu').awaitBarrier(barrier, { maxWaitMillis: 60_000 }));
+    const barrier = await world.run(world.region('us').barriers.create());
+    const state = await world.run(world.region('eu').barriers.wait(barrier, { maxWaitMillis: 60_000 }));
     expect(state).toEqual({
       reached: true,
       missing: [],
@@ -88,10 +88,11 @@ describe('an undecided event in a partitioned region', () => {
     });
     const change = async (type: string, acks: 'local' | 'majority'): Promise<string> => {
       const command = world.incrementCommand(type, '1', 1);
-      return (await world.run(world.region('us').submit(command, { maxWaitMillis: 10_000, acks }))).session;
+      return (await world.run(world.region('us').commands.handle(command, { maxWaitMillis: 10_000, acks })))
+        .session;
     };
     await change('votes', 'majority');
-    await world.run(world.region('us').handover(0, 'us', false));
+    await world.run(world.region('us').leaderAdmin.handover(0, 'us', false));
     world.links.isolate('us', ['eu']);
     await change('votes', 'local');
     const session = await change('likes', 'local');

@@ -40,7 +40,7 @@ describe('a removal that has reached only one region', () => {
     await vi.waitFor(async () => expect((await atoll('status')).code).toBe(0), apiServerStartMillisMax);
     servers.cut();
     await vi.waitFor(
-      () => servers.at('us').process.removeRegion('eu', true, 10_000),
+      () => servers.at('us').process.removalAdmin.remove('eu', { apply: true, waitMillis: 10_000 }),
       apiServerStartMillisMax,
     );
     servers.heal();

@@ -108,13 +108,13 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
       const range = { shard: 0, actor: us.log.identity.actor, from: 1, ...everything };
       const carts = Array.from({ length: 40 }, (_, at) => cart(`${awkward}${at}`));
       return {
-        events: (await log.range(range)).map(plainEvent),
-        states: await log.states(carts, 1e6),
-        baseSnapshots: await log.baseSnapshots(carts, 1e6),
-        lastCompacted: await log.lastCompacted(),
-        cursors: await log.cursors(),
-        openConflicts: await log.entitiesWithConflicts({ ...allCarts, needsDecision: true }),
-        pastConflicts: await log.entitiesWithMet(allCarts),
+        events: (await log.events.range(range)).map(plainEvent),
+        states: await log.entities.states(carts, 1e6),
+        baseSnapshots: await log.compaction.baseSnapshots(carts, 1e6),
+        lastCompacted: await log.compaction.lastCompacted(),
+        cursors: await log.shards.cursors(),
+        openConflicts: await log.conflicts.entitiesWithConflicts({ ...allCarts, needsDecision: true }),
+        pastConflicts: await log.conflicts.entitiesWithMet(allCarts),
       };
     }
 
@@ -128,13 +128,13 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
       await write(5);
       await copyEvents(21, snapshot.id, Uint8Array.of(1, 2));
       expect(await copyTables(snapshot.id, await regions.start('us'))).toBeGreaterThan(3);
-      expect([...(await eu.log.cursors()).values()].flat()).toEqual([]);
+      expect([...(await eu.log.shards.cursors()).values()].flat()).toEqual([]);
       expect(await eu.database.bootstrap.finish(steps, ['eu~old'])).toBe(true);
 
       const { log, database } = await regions.start('eu');
       const { actor } = log.identity;
       expect(await contentOf(log)).toEqual(expected);
-      const [last] = await log.rangeBytes({
+      const [last] = await log.events.rangeBytes({
         shard: 0,
         actor: us.log.identity.actor,
         from: 30,
@@ -148,7 +148,7 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
         isBootstrapping: false,
         loss: undefined,
       });
-      const { actors } = await log.loadShard(0);
+      const { actors } = await log.shards.loadShard(0);
       expect(actors.isJoined).toBe(false);
       expect(actors.replacementRecords.get('eu')).toMatchObject({ actor, replaces: ['eu~old'] });
       seq = 100;
@@ -189,7 +189,7 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
         return { ...baseSnapshot, entity: cart(`${awkward}${one}`), upTo: new Map([[actor, one]]) };
       });
       const { ownerEpoch } = writer.next({}).fence;
-      expect(await us.log.compactEvents({ shard: 0, ownerEpoch }, changes)).toBe(4);
+      expect(await us.log.compaction.compactEvents({ shard: 0, ownerEpoch }, changes)).toBe(4);
       await copyTables((await us.log.bootstrapSource.openSnapshot('eu')).id);
       await eu.database.bootstrap.finish(steps, undefined);
       expect(await contentOf((await regions.start('eu')).log)).toEqual(await contentOf(us.log));
@@ -199,7 +199,7 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
       await write(10);
       const range = { shard: 0, actor: us.log.identity.actor, from: 3, upTo: 8, ...everything };
       const page = (limits: object) => read(undefined, (reader) => reader.events({ ...range, ...limits }));
-      const [before] = await us.log.rangeBytes({ ...range, from: 2 });
+      const [before] = await us.log.events.rangeBytes({ ...range, from: 2 });
       expect(await page({})).toMatchObject({ count: 6, last: { seq: 8 }, previousHash: before?.hash });
       expect(await page({ limit: 2 })).toMatchObject({ count: 2, last: { seq: 4 } });
       expect(await page({ bytesMax: 1 })).toMatchObject({ count: 1, last: { seq: 3 } });
@@ -219,7 +219,7 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
       expect(await bootstrap.read()).toEqual({ steps: 1, progress });
       expect(await eu.database.read()).toMatchObject({ isBootstrapping: true });
       expect(await eu.database.replaceActor([])).toBe(false);
-      expect(await eu.log.takeOver(0, processA, longLeaseMillis)).toMatchObject({ kind: 'held' });
+      expect(await eu.log.ownership.takeOver(0, processA, longLeaseMillis)).toMatchObject({ kind: 'held' });
     });
 
     test('is not read from a database that is missing commits', async () => {

@@ -11,9 +11,9 @@ import { storedEventsOf } from '@atoll/simulation/stored-events.js';
  * @returns the number of compacted events
  */
 export async function compactAppliedEvents(log: EventLog, type: string): Promise<number> {
-  const cursors = await log.cursors();
+  const cursors = await log.shards.cursors();
   let compacted = 0;
-  for (const owner of await log.owners()) {
+  for (const owner of await log.ownership.owners()) {
     const { shard } = owner;
     const streams = (cursors.get(shard) ?? []).map(({ actor, stored }) => ({
       shard,
@@ -21,17 +21,17 @@ export async function compactAppliedEvents(log: EventLog, type: string): Promise
       from: 1,
       to: stored,
     }));
-    const ids = await Promise.all(streams.map((stream) => log.entitiesIn(stream, type)));
+    const ids = await Promise.all(streams.map((stream) => log.retention.entitiesIn(stream, type)));
     const changes = [...new Set(ids.flat())].map(async (id) => {
       const entity = { type, id };
-      const state = parseJson((await log.states([entity], 1e9))[0]?.state ?? '') as JsonObject;
+      const state = parseJson((await log.entities.states([entity], 1e9))[0]?.state ?? '') as JsonObject;
       const known = state['seen'] as Json;
       const { length: events } = await storedEventsOf(log, entity, shard);
       const baseSnapshot = canonicalText({ known, state, untilMillis: 1 });
       const upTo = decodeVector(known) ?? emptyVector;
       return { entity, baseSnapshot, events, eventsBefore: 0, upTo, kept: [], untilMillis: 1 };
     });
-    compacted += await log.compactEvents(owner, await Promise.all(changes));
+    compacted += await log.compaction.compactEvents(owner, await Promise.all(changes));
   }
   return compacted;
 }

@@ -1,6 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { EventRange } from '@atoll/engine/ports/event-log.js';
 import {
   PeerUnavailable,
   type Ack,
@@ -9,6 +8,7 @@ import {
   type ProvenEvents,
   type ShardCursors,
 } from '@atoll/engine/ports/peers.js';
+import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
 import { PeersTest, type PeersHarness } from './peers-harness.js';
 
 /** The tests that every implementation of `Peers` and `LocalProcesses` must pass. */

@@ -106,6 +106,7 @@ describe('lint', () => {
     ['libs/engine/protocol/casts-a-message.ts', 'no-restricted-syntax'],
     ['libs/engine/reads-entity-events.ts', 'no-restricted-syntax'],
     ['libs/engine/reads-a-stream.ts', 'no-restricted-syntax'],
+    ['libs/engine/takes-the-event-store.ts', 'no-restricted-syntax'],
     ['libs/engine/says-later.ts', 'no-warning-comments'],
   ])('reports %s as %s', (file, rule) => {
     expect(reported).toContain(`${file}: ${rule}`);

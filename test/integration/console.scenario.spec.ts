@@ -556,7 +556,7 @@ it('offers only what the access token allows, and names the role that is missing
     await page
       .getByText('needs a token with the role observe or admin, and this token has the role read')
       .waitFor();
-    await memory.at('us').process.submit(
+    await memory.at('us').process.commands.handle(
       {
         entity: { type: 'cart', id: '1' },
         kind: 'update',
@@ -581,7 +581,7 @@ it('`atoll console` shows regions with a token that only observes, and keeps it 
   const memory = await MemoryApiServers.started([{ role: 'observe', name: 'on call', token }]);
   onTestFinished(() => memory.stop());
   const [us, eu] = [await memory.listen('us'), await memory.listen('eu')];
-  await memory.at('us').process.submit(
+  await memory.at('us').process.commands.handle(
     {
       entity: { type: 'cart', id: '1' },
       kind: 'update',

@@ -8,7 +8,6 @@ import { Fifo } from '@atoll/engine/executor/work-items.js';
 import { WorkQueue } from '@atoll/engine/executor/work-queue.js';
 import { memoryOfSkipped, pendingChange } from '@atoll/engine/feed/change-feed.js';
 import { FeedEventCache } from '@atoll/engine/feed/feed-event-cache.js';
-import type { UnappliedRow } from '@atoll/engine/ports/event-log.js';
 import {
   heapBytesMin,
   limitsDefault,
@@ -27,6 +26,7 @@ import { memoryOfUndecided, StrongShard, toUndecided } from '@atoll/engine/shard
 import { UnappliedIndex } from '@atoll/engine/shard/unapplied-index.js';
 import { toStored } from '@atoll/engine/batch/create-events.js';
 import { messageBytesMax } from '@atoll/api/limits.js';
+import type { UnappliedRow } from '@atoll/engine/ports/stores/shard-store.js';
 import { ManualClock } from '@atoll/simulation/manual-clock.js';
 import { contents, schema, operationOf, receivedEvents, writeEntity, type Content } from './contents.js';
 import { factorMax, realPerCounted, type Filled } from './measure.js';

@@ -115,7 +115,9 @@ async function measure({ requests, expected, disconnects = false }: Case) {
   servers.cut();
   const operations = [contents['small carts'].operation(0)];
   const command = { entity: { type: 'cart', id: '1' }, kind: 'update', operations } as const;
-  const { session } = await servers.at('eu').process.submit(command, { maxWaitMillis: maxWaitMillisMax });
+  const { session } = await servers
+    .at('eu')
+    .process.commands.handle(command, { maxWaitMillis: maxWaitMillisMax });
   const headers = {
     ...(requests.protocol === 'http' && requests.bodies[0] && { 'content-type': 'application/json' }),
     'atoll-session': session,
@@ -134,7 +136,7 @@ async function measure({ requests, expected, disconnects = false }: Case) {
   servers.heal();
   await expect.poll(inProgress).toEqual({ requests: 0, bytes: 0, commands: 0, commandBytes: 0 });
   // Waits as the reads did, so they have ended too.
-  await servers.at('us').process.read(command.entity, { session, maxWaitMillis: maxWaitMillisMax });
+  await servers.at('us').process.reader.read(command.entity, { session, maxWaitMillis: maxWaitMillisMax });
   return { counts, realBytes: full - (await liveBytes()) };
 }
 

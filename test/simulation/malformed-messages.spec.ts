@@ -60,7 +60,7 @@ const wait = { maxWaitMillis: 10_000 };
 async function started(): Promise<MemoryWorld> {
   const world = await MemoryWorld.started({ regions, types, shards });
   for (let shard = 0; shard < shards; shard += 1)
-    await world.run(world.region('us').handover(shard, 'us', false));
+    await world.run(world.region('us').leaderAdmin.handover(shard, 'us', false));
   return world;
 }
 
@@ -78,9 +78,11 @@ async function expectWorking(world: MemoryWorld): Promise<void> {
         for (const id of idsOf(world, type)) {
           const operations = [{ field: 'state', op: 'set', value: `${round} ${region}` }];
           const command = { entity: { type, id }, kind: 'update' as const, operations };
-          const { session } = await world.run(world.region(region).submit(command, wait));
+          const { session } = await world.run(world.region(region).commands.handle(command, wait));
           for (const reader of regions) {
-            const { value } = await world.run(world.region(reader).read({ type, id }, { ...wait, session }));
+            const { value } = await world.run(
+              world.region(reader).reader.read({ type, id }, { ...wait, session }),
+            );
             expect(value).toMatchObject({ state: `${round} ${region}` });
           }
         }
@@ -380,7 +382,8 @@ it('requests for escrow', async () => {
 it('responses', async () => {
   const world = await started();
   const us = world.region('us');
-  for (let shard = 0; shard < shards; shard += 1) await world.run(us.handover(shard, 'eu', false));
+  for (let shard = 0; shard < shards; shard += 1)
+    await world.run(us.leaderAdmin.handover(shard, 'eu', false));
   const payloads = [
     ...Object.values(responses).map((response) => encodeResponse(response, testHashing)),
     encodeRejection(rejection, testHashing),
@@ -393,10 +396,10 @@ it('responses', async () => {
   while (sent < payloads.length)
     await world.run(
       Promise.allSettled([
-        us.submit({ entity, kind: 'update', operations }, short),
-        us.read(entity, { ...short, level: { kind: 'strong' } }),
-        us.handover(0, 'us', false),
-        us.handover(0, 'eu', false),
+        us.commands.handle({ entity, kind: 'update', operations }, short),
+        us.reader.read(entity, { ...short, level: { kind: 'strong' } }),
+        us.leaderAdmin.handover(0, 'us', false),
+        us.leaderAdmin.handover(0, 'eu', false),
       ]),
     );
   world.changedResponses.clear();
@@ -452,13 +455,13 @@ it('conflicts that events name', async () => {
   );
 
   const us = world.region('us');
-  const { conflicts, skipped, next } = await world.run(us.conflicts({ state: 'past', limit: 1_000 }));
+  const { conflicts, skipped, next } = await world.run(us.conflicts.page({ state: 'past', limit: 1_000 }));
   expect({ skipped, next }).toEqual({ skipped: [], next: undefined });
   expect(conflicts[0]?.sides).toMatchObject([{ changes: [{ change: { value: 'e0' } }] }]);
   expect(JSON.stringify(conflicts)).not.toContain('secret');
   for (const id of ids) {
-    await world.run(us.submit(world.incrementCommand('likes', id, 1), wait));
-    expect(await world.run(us.history({ type: 'likes', id }, { limit: 10 }))).toHaveLength(3);
+    await world.run(us.commands.handle(world.incrementCommand('likes', id, 1), wait));
+    expect(await world.run(us.history.ofEntity({ type: 'likes', id }, { limit: 10 }))).toHaveLength(3);
   }
   expect(world.count('events_quarantined_total')).toBeGreaterThan(20);
   expect(world.count('unexpected_errors_total')).toBe(0);

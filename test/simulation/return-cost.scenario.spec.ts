@@ -14,7 +14,7 @@ async function write(world: MemoryWorld, events: number, writers = regions): Pro
   for (let round = 0; round < events / perRound; round += 1) {
     const region = world.region(writers[round % writers.length] ?? '');
     const submit = (_: unknown, id: number) =>
-      region.submit(world.incrementCommand('likes', `${id}`, 1), { maxWaitMillis: 5_000 });
+      region.commands.handle(world.incrementCommand('likes', `${id}`, 1), { maxWaitMillis: 5_000 });
     await world.run(Promise.all(Array.from({ length: perRound }, submit)));
     await world.clock.advance(30);
   }
@@ -39,11 +39,14 @@ it('a restored region receives what it is missing, and the number of missing eve
   const resume = world.pauseDeliveries('eu');
   await returnTo(world, snapshot);
   const missing = (): number =>
-    Number(/is missing (\d+)/.exec(world.region('eu').rejection?.message ?? '')?.[1] ?? 0);
+    Number(/is missing (\d+)/.exec(world.region('eu').lifecycle.rejection?.message ?? '')?.[1] ?? 0);
   await world.clock.until(() => missing() >= missed, 'eu knows what it is missing');
   resume();
   const shown: number[] = [];
-  await world.clock.until(() => shown.push(missing()) > 0 && !world.region('eu').rejection, 'eu serves');
+  await world.clock.until(
+    () => shown.push(missing()) > 0 && !world.region('eu').lifecycle.rejection,
+    'eu serves',
+  );
   expect(shown[0]).toBe(missed);
   expect(shown).toEqual(shown.toSorted((a, b) => b - a));
   expect(countIn(world, 'eu', 'events_received_total')).toBe(missed);
@@ -67,8 +70,8 @@ it('a batch reads the pending events that it applies at once, when the backlogs 
     shards: 1,
     limits: { bufferedEventsBytesMax: 0 },
     observe(region, ports) {
-      const eventRows = ports.log.eventRows.bind(ports.log);
-      if (region === 'ap') ports.log.eventRows = (query) => ((reads += 1), eventRows(query));
+      const eventRows = ports.log.events.eventRows.bind(ports.log.events);
+      if (region === 'ap') ports.log.events.eventRows = (query) => ((reads += 1), eventRows(query));
       return ports;
     },
   });
@@ -77,7 +80,7 @@ it('a batch reads the pending events that it applies at once, when the backlogs 
   const ids = Array.from({ length: 1_000 }, (_, id) => `${id}`);
   for (const writer of [...regions, 'us']) {
     const submit = (id: string) =>
-      world.region(writer).submit(world.incrementCommand('likes', id, 1), { maxWaitMillis: 5_000 });
+      world.region(writer).commands.handle(world.incrementCommand('likes', id, 1), { maxWaitMillis: 5_000 });
     await world.run(Promise.all(ids.map(submit)));
     await world.clock.advance(500);
   }

@@ -5,9 +5,16 @@ import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { firstActors, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { Position } from '@atoll/core/consensus/strong-log.js';
-import { undecidedReason, type EventLog, type ShardCommit } from '@atoll/engine/ports/event-log.js';
+import type { EventLog } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable, type Peers } from '@atoll/engine/ports/peers.js';
 import type { RegionPorts } from '@atoll/engine/ports/region-ports.js';
+import type { OwnershipStore } from '@atoll/engine/ports/stores/ownership-store.js';
+import {
+  type ShardStore,
+  undecidedReason,
+  type ShardCommit,
+} from '@atoll/engine/ports/stores/shard-store.js';
+import type { TypeStore } from '@atoll/engine/ports/stores/type-store.js';
 import {
   decodeNotification,
   decodeRequest,
@@ -34,26 +41,31 @@ export function observeRegion(
 function observeLog(log: EventLog, say: (what: string) => void): EventLog {
   /** The first event of each command that this region has stored. */
   const commands = new Map<string, Dot>();
-  const commit: EventLog['commit'] = async (shards, isAllOrNone) => {
-    const result = await log.commit(shards, isAllOrNone);
+  const commit: ShardStore['commit'] = async (shards, isAllOrNone) => {
+    const result = await log.shards.commit(shards, isAllOrNone);
     for (const part of shards)
       if (!result.fenced.includes(part.shard)) for (const line of describe(part, log, commands)) say(line);
     return result;
   };
-  const saveActors: EventLog['saveActors'] = async (shard, ownerEpoch, actors) => {
-    const before = (await log.owners())[shard]?.actors ?? firstActors;
-    const isSaved = await log.saveActors(shard, ownerEpoch, actors);
+  const saveActors: OwnershipStore['saveActors'] = async (shard, ownerEpoch, actors) => {
+    const before = (await log.ownership.owners())[shard]?.actors ?? firstActors;
+    const isSaved = await log.ownership.saveActors(shard, ownerEpoch, actors);
     if (isSaved) for (const line of describeActors(before, actors)) say(line);
     return isSaved;
   };
-  const learnTypes: EventLog['learnTypes'] = async (descriptions) => {
-    const known = fieldsOf(await log.learnTypes([]));
-    const stored = await log.learnTypes(descriptions);
+  const learnTypes: TypeStore['learnTypes'] = async (descriptions) => {
+    const known = fieldsOf(await log.types.learnTypes([]));
+    const stored = await log.types.learnTypes(descriptions);
     for (const field of fieldsOf(stored))
       if (!known.includes(field)) say(`stores the description of ${field}`);
     return stored;
   };
-  return override(log, { commit, saveActors, learnTypes });
+  return {
+    ...log,
+    shards: override(log.shards, { commit }),
+    ownership: override(log.ownership, { saveActors }),
+    types: override(log.types, { learnTypes }),
+  };
 }
 
 function fieldsOf(types: readonly TypeDescription[]): readonly string[] {

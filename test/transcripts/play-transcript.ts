@@ -84,7 +84,7 @@ export async function playTranscript(transcript: string): Promise<string> {
     observe: (region, ports) =>
       observeRegion(region, ports, {
         tell: (...line) => record(ports.clock.monotonicMillis(), line),
-        isServing: () => hasBegun && world.guarded(region).process.rejection === undefined,
+        isServing: () => hasBegun && world.guarded(region).process.lifecycle.rejection === undefined,
       }),
   });
   const tell: Tell = (...line) => record(world.clock.monotonicMillis(), line);
@@ -158,7 +158,7 @@ async function follow({ world, tell }: Stage, region: string, state: string): Pr
 
 /** The state of a region, and what it waits for. */
 function statusOf(region: Region): string {
-  const rejection = region.process.rejection;
+  const rejection = region.process.lifecycle.rejection;
   if (!rejection) return 'serving';
   const { state, step, waitsFor } = rejection.properties as Partial<RegionStanding>;
   const atStep = step ? `, at the step ${step}` : '';
@@ -173,7 +173,9 @@ function operate(region: Region, [action, other = '']: readonly string[]): Promi
     case 'join':
       return region.join(true).then(({ state, missing }) => `${state}; own events to fetch: ${missing}`);
     case 'remove':
-      return region.process.removeRegion(other, true, options.maxWaitMillis).then(({ state }) => state);
+      return region.process.removalAdmin
+        .remove(other, { apply: true, waitMillis: options.maxWaitMillis })
+        .then(({ state }) => state);
     default:
       return undefined;
   }
@@ -188,19 +190,19 @@ async function request(
     case 'read':
     case 'strong-read': {
       const level = { kind: action === 'read' ? 'eventual' : 'strong' } as const;
-      return JSON.stringify((await region.read(entityOf(target), { ...options, level })).value);
+      return JSON.stringify((await region.reader.read(entityOf(target), { ...options, level })).value);
     }
     case 'conflicts':
     case 'past-conflicts': {
       const state = action === 'conflicts' ? 'open' : 'past';
-      const { conflicts } = await region.conflicts({ ...entityOf(target), state, limit: 10 });
+      const { conflicts } = await region.conflicts.page({ ...entityOf(target), state, limit: 10 });
       return conflicts.map(conflictText).join('; ') || 'none';
     }
     case 'lead':
-      return `${(await region.handover(0, target, false)).region} leads`;
+      return `${(await region.leaderAdmin.handover(0, target, false)).region} leads`;
     case 'move': {
       const to = rest[0] === 'strong' ? 'strong' : 'eventual';
-      const move = await region.moveType({ type: target, to, dryRun: false, isAbort: false }, options);
+      const move = await region.typeAdmin.move({ type: target, to, dryRun: false, isAbort: false }, options);
       return move.isDone ? `${target} is ${to}` : `${target} is being moved`;
     }
     default: {
@@ -212,7 +214,7 @@ async function request(
         operations: [{ field, op: action, ...argument }],
         ...(key !== undefined && { mutationId: key.replace('key=', '') }),
       };
-      const { dot, replayed } = await region.submit(command, options);
+      const { dot, replayed } = await region.commands.handle(command, options);
       return `${replayed ? 'known already, ' : ''}version ${name(dot)}`;
     }
   }

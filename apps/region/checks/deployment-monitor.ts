@@ -6,10 +6,10 @@ import type { Region } from '@atoll/engine/region/build-region.js';
 import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { checkPeer } from '@atoll/adapters/grpc/check-peer.js';
 import type { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
-import { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
+import type { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import type { Settings } from '../config/settings.js';
 import type { ProcessHost } from '../config/settings.module.js';
-import { CERTIFICATES, ENGINE, HOST, SETTINGS, TELEMETRY } from '../injection-tokens.js';
+import { CERTIFICATES, ENGINE, EVENT_LOG, HOST, SETTINGS, TELEMETRY } from '../injection-tokens.js';
 import { PeerKeys } from '../peers/peer-keys.js';
 import { expiryProblems, usedCertificates } from './check-certificates.js';
 
@@ -34,7 +34,7 @@ export class DeploymentMonitor implements OnApplicationBootstrap, OnModuleDestro
     @Inject(CERTIFICATES) private readonly certificates: TlsCertificates | undefined,
     @Inject(ENGINE) private readonly engine: Region,
     @Inject(HOST) private readonly host: ProcessHost,
-    private readonly log: PostgresEventLog,
+    @Inject(EVENT_LOG) private readonly log: PostgresEventLog,
     private readonly keys: PeerKeys,
   ) {}
 
@@ -72,7 +72,7 @@ export class DeploymentMonitor implements OnApplicationBootstrap, OnModuleDestro
     for (let seconds = 0; seconds < aloneSecondsMax;) {
       await pause(1_000, undefined, { signal, ref: false }).catch(() => undefined);
       if (signal.aborted) return;
-      seconds = (await this.engine.process.hasLostDatabaseAlone()) ? seconds + 1 : 0;
+      seconds = (await this.engine.process.status.hasLostDatabaseAlone()) ? seconds + 1 : 0;
     }
     this.host.restart('only other processes of the region reach its database');
   }

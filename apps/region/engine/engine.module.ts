@@ -6,7 +6,7 @@ import { GrpcPeers } from '@atoll/adapters/grpc/grpc-peers.js';
 import { CallAuthenticator } from '@atoll/adapters/grpc/peer-authentication.js';
 import type { PeerServiceOptions } from '@atoll/adapters/grpc/peer-service.js';
 import { KafkaTransport } from '@atoll/adapters/kafka/kafka-transport.js';
-import { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
+import type { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import { nodeHashing } from '@atoll/adapters/system/hashing.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 import { systemRandom } from '@atoll/adapters/system/system-random.js';
@@ -17,6 +17,7 @@ import {
   ENGINE,
   ENGINE_CONFIG,
   ENGINE_PORTS,
+  EVENT_LOG,
   HOST,
   KEY_FINGERPRINTS,
   PEER_SERVICE,
@@ -45,7 +46,7 @@ import { ReplicatorStrategy } from './replicator.strategy.js';
   providers: [
     {
       provide: ENGINE_PORTS,
-      inject: [PostgresEventLog, KafkaTransport, GrpcPeers, PeerKeys, TELEMETRY, HOST],
+      inject: [EVENT_LOG, KafkaTransport, GrpcPeers, PeerKeys, TELEMETRY, HOST],
       useFactory: portsOf,
     },
     { provide: ENGINE_CONFIG, inject: [SETTINGS, DECLARED_TYPES, PROCESS_ID], useFactory: engineConfigOf },

@@ -11,7 +11,7 @@ import {
   jsonValuesMax,
 } from '@atoll/api/limits.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { RunningFeed } from '@atoll/engine/ports/service.js';
+import type { RunningFeed } from '@atoll/engine/feed/change-feeds.js';
 import type { RegionApi } from '../operations/region-api.js';
 import { readCall } from '../operations/call.js';
 import { REGION_API } from '../injection-tokens.js';

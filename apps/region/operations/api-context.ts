@@ -2,14 +2,15 @@ import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { Audit } from '@atoll/engine/runtime/audited.js';
 import type { HistogramName } from '@atoll/engine/ports/telemetry.js';
 import type { PrometheusTelemetry, Quantiles } from '@atoll/adapters/metrics/prometheus.js';
-import type { JoinReport, JoinStatement, RegionService } from '@atoll/engine/ports/service.js';
 import type { Storage } from '@atoll/adapters/postgres/sizes/measure-storage.js';
 import type { KeyFingerprints } from '@atoll/adapters/system/key-fingerprints.js';
+import type { JoinReport, JoinStatement } from '@atoll/engine/lifecycle/join-command.js';
+import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import type { ReportError } from './to-atoll-error.js';
 
 /** Dependencies of the operations. */
 export interface ApiContext {
-  readonly service: RegionService;
+  readonly service: RegionProcess;
   /** Lets the region continue with a database that is missing commits, see `JoinCommand`. Absent: its database is never replaced. */
   readonly join?: (apply: boolean, statement: JoinStatement) => Promise<JoinReport>;
   readonly types: EntityTypes;

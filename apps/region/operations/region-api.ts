@@ -27,7 +27,9 @@ export function createRegionApi(context: ApiContext) {
   const { region, service, report } = context;
   let isStopping = false;
   const whyNotReady = async (): Promise<OperatingError | undefined> =>
-    isStopping ? new OperatingError('unavailable', 'this process is about to stop') : service.whyNotReady();
+    isStopping
+      ? new OperatingError('unavailable', 'this process is about to stop')
+      : service.readiness.whyNotReady();
   const handlers: Handlers<UnaryName> = {
     ...entityHandlers(context),
     ...writeHandlers(context),
@@ -51,7 +53,7 @@ export function createRegionApi(context: ApiContext) {
     /** Updates the gauges that are computed for a scrape. A database that does not respond must not delay the metrics. */
     async refreshGauges(telemetry: Pick<Telemetry, 'gauge'>): Promise<void> {
       const refresh = Promise.all([
-        service.localStatus(),
+        service.status.readLocal(),
         whyNotReady().then((problem) => telemetry.gauge('ready', problem ? 0 : 1)),
       ]).catch((error: unknown) => toAtollError(error, report));
       await Promise.race([refresh, pause(gaugesMillisMax)]);

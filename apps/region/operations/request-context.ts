@@ -2,7 +2,6 @@ import { parseAcks, type Acks } from '@atoll/core/sessions/acks.js';
 import { eventual, parseLevel, session as sessionLevel, type Level } from '@atoll/core/sessions/level.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { mutationIdLengthMax } from '@atoll/core/events/mutation-id.js';
-import type { Precondition } from '@atoll/engine/ports/service.js';
 import { parseETags } from '@atoll/api/etag.js';
 import type { Caller } from './bearer-tokens.js';
 import { isDotSegment } from '@atoll/api/operations/common.js';
@@ -13,6 +12,7 @@ import {
   responseReserveMillis,
   sessionLengthMax,
 } from '@atoll/api/limits.js';
+import type { Precondition } from '@atoll/engine/ports/commands.js';
 
 /** What a request asks for besides its body: its HTTP headers, or its gRPC metadata. */
 export interface RequestContext {

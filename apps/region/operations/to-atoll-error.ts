@@ -1,7 +1,7 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import { InvariantViolation } from '@atoll/core/encoding/assert.js';
-import { LogUnavailable, ServerUnchecked } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable } from '@atoll/engine/ports/peers.js';
+import { toClientError } from '@atoll/engine/runtime/errors.js';
 
 /** Logs an error that the client sees only as `internal`. */
 export type ReportError = (error: unknown) => void;
@@ -11,10 +11,8 @@ export type ReportError = (error: unknown) => void;
  * contain internals.
  */
 export function toAtollError(thrown: unknown, report: ReportError): OperatingError {
-  if (thrown instanceof OperatingError) return thrown;
-  if (thrown instanceof ServerUnchecked) return new OperatingError('unavailable', `${thrown.message}.`);
-  if (thrown instanceof LogUnavailable)
-    return new OperatingError('unavailable', 'The database of this region is unreachable.');
+  const error = toClientError(thrown);
+  if (error instanceof OperatingError) return error;
   if (thrown instanceof PeerUnavailable)
     return new OperatingError('unavailable', 'The process that owns the shard is unreachable.');
   report(thrown);

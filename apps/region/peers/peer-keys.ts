@@ -1,12 +1,12 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import type { RecordAuth, TokenAuth } from '@atoll/engine/ports/record-auth.js';
 import type { CallSecrets } from '@atoll/adapters/grpc/peer-authentication.js';
-import { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
+import type { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import { keyFingerprints, type KeyFingerprints } from '@atoll/adapters/system/key-fingerprints.js';
 import { createRecordAuth, createTokenAuth } from '@atoll/adapters/system/record-auth.js';
 import { sharedSecrets } from '@atoll/adapters/system/shared-secrets.js';
 import type { Settings } from '../config/settings.js';
-import { SETTINGS } from '../injection-tokens.js';
+import { EVENT_LOG, SETTINGS } from '../injection-tokens.js';
 
 interface Keys {
   readonly records: RecordAuth;
@@ -38,7 +38,7 @@ export class PeerKeys implements OnModuleInit {
 
   constructor(
     @Inject(SETTINGS) private readonly settings: Settings,
-    private readonly log: PostgresEventLog,
+    @Inject(EVENT_LOG) private readonly log: PostgresEventLog,
   ) {
     this.keys = keysOf(settings, settings, []);
   }

@@ -4,10 +4,10 @@ import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { withDescriptions } from '@atoll/core/entity/known-types.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
-import { openPostgresEventLog, PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
+import { openPostgresEventLog, type PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import type { Settings } from '../config/settings.js';
 import type { ProcessHost } from '../config/settings.module.js';
-import { DECLARED_TYPES, HOST, PROCESS_ID, SETTINGS, TELEMETRY } from '../injection-tokens.js';
+import { DECLARED_TYPES, EVENT_LOG, HOST, PROCESS_ID, SETTINGS, TELEMETRY } from '../injection-tokens.js';
 import { StorageMeter } from './storage-meter.js';
 import { TypeViewUpdates } from './type-view-updates.js';
 
@@ -18,23 +18,23 @@ const databaseRetryMillis = 250;
 /** The event log of the region, and the SQL views of its entity types. */
 @Module({
   providers: [
-    { provide: PostgresEventLog, inject: [SETTINGS, DECLARED_TYPES, PROCESS_ID, HOST], useFactory: openLog },
+    { provide: EVENT_LOG, inject: [SETTINGS, DECLARED_TYPES, PROCESS_ID, HOST], useFactory: openLog },
     {
       provide: TypeViewUpdates,
-      inject: [PostgresEventLog, TELEMETRY],
+      inject: [EVENT_LOG, TELEMETRY],
       useFactory: (log: PostgresEventLog, telemetry: Telemetry) => new TypeViewUpdates(log, telemetry),
     },
     {
       provide: StorageMeter,
-      inject: [PostgresEventLog],
+      inject: [EVENT_LOG],
       useFactory: (log: PostgresEventLog) => new StorageMeter(log),
     },
   ],
-  exports: [PostgresEventLog, StorageMeter, TypeViewUpdates],
+  exports: [EVENT_LOG, StorageMeter, TypeViewUpdates],
 })
 export class PostgresModule implements OnModuleInit, OnApplicationShutdown {
   constructor(
-    private readonly log: PostgresEventLog,
+    @Inject(EVENT_LOG) private readonly log: PostgresEventLog,
     private readonly views: TypeViewUpdates,
     private readonly storage: StorageMeter,
     @Inject(DECLARED_TYPES) private readonly types: EntityTypes,
@@ -42,7 +42,7 @@ export class PostgresModule implements OnModuleInit, OnApplicationShutdown {
 
   /** @throws LogUnavailable */
   async onModuleInit(): Promise<void> {
-    await this.views.start(withDescriptions(this.types, await this.log.learnTypes([])));
+    await this.views.start(withDescriptions(this.types, await this.log.types.learnTypes([])));
     this.storage.start();
   }
 

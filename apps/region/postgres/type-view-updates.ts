@@ -1,11 +1,11 @@
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
-import type { RegionService } from '@atoll/engine/ports/service.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { Interval } from '@atoll/engine/runtime/interval.js';
 import type { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import { viewedType, type ViewedType } from '@atoll/adapters/postgres/views/type-views.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
+import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 
 const roundMillis = 1_000;
 const retryMillis = 10_000;
@@ -13,10 +13,7 @@ const retryMillis = 10_000;
 const settleMillis = 5_000;
 
 /** What the views show of the engine. */
-export interface ViewedRegion extends Pick<RegionService, 'stalenessOfShards'> {
-  /** Changes while the process learns from other regions. */
-  readonly types: EntityTypes;
-}
+type ViewedRegion = Pick<RegionProcess, 'status' | 'types'>;
 
 /**
  * Brings the SQL views in line with the types that the region knows, and stores how stale their data is. A view that an open
@@ -53,7 +50,7 @@ export class TypeViewUpdates {
   }
 
   private async round(region: ViewedRegion): Promise<void> {
-    const staleness = region.stalenessOfShards();
+    const staleness = region.status.stalenessOfShards();
     // The engine has read the stored types before it takes a shard over.
     if (staleness.size === 0) return;
     const types = [...region.types.values()];

@@ -1,6 +1,5 @@
 import { status, type ServiceError } from '@grpc/grpc-js';
 import { assert } from '@atoll/core/encoding/assert.js';
-import type { EventRange } from '@atoll/engine/ports/event-log.js';
 import {
   PeerUnavailable,
   type Ack,
@@ -12,6 +11,7 @@ import {
   type ShardCursors,
   type LocalProcesses,
 } from '@atoll/engine/ports/peers.js';
+import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
 import { MessageStream } from './message-stream.js';
 import {
   decodeCursors,

@@ -11,9 +11,10 @@ import {
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
-import { CommitUnknown, LogUnavailable, type EventRange } from '@atoll/engine/ports/event-log.js';
+import { CommitUnknown, LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable, type Ack, type Heartbeat } from '@atoll/engine/ports/peers.js';
 import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
+import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
 import type { KeyFingerprints } from '../system/key-fingerprints.js';
 import { createCallGuard } from './call-guard.js';
 import { describeTo } from './check-peer.js';

@@ -131,20 +131,20 @@ test('no shard is taken over before a server that was started is checked (INV-8)
   const log = await open();
   const process = { id: 'p', address: '' };
   await sql.query(`update atoll.region_identity set server_started_at = now() - interval '1 year'`);
-  expect(await log.takeOver(0, process, 1_000)).toMatchObject({ kind: 'held' });
+  expect(await log.ownership.takeOver(0, process, 1_000)).toMatchObject({ kind: 'held' });
   await log.database.confirm((await log.database.read()).serverStart, true, 0);
-  expect(await log.takeOver(0, process, 1_000)).toMatchObject({ kind: 'taken' });
+  expect(await log.ownership.takeOver(0, process, 1_000)).toMatchObject({ kind: 'taken' });
 });
 
 test('no checkpoint is saved before a server that was started is checked', async () => {
   const log = await open();
   const checkpoint = { entity: { type: 'cart', id: '1' }, shard: 0, events: 1, state: '{}' };
   await sql.query(`update atoll.region_identity set server_started_at = now() - interval '1 year'`);
-  await log.saveCheckpoint(checkpoint);
-  expect(await log.checkpoint(checkpoint.entity)).toBeUndefined();
+  await log.entities.saveCheckpoint(checkpoint);
+  expect(await log.entities.checkpoint(checkpoint.entity)).toBeUndefined();
   await log.database.confirm((await log.database.read()).serverStart, true, 0);
-  await log.saveCheckpoint(checkpoint);
-  expect(await log.checkpoint(checkpoint.entity)).toEqual(checkpoint);
+  await log.entities.saveCheckpoint(checkpoint);
+  expect(await log.entities.checkpoint(checkpoint.entity)).toEqual(checkpoint);
 });
 
 test('skips epochs once for each start of the server, in the shards that have one', async () => {
@@ -154,14 +154,17 @@ test('skips epochs once for each start of the server, in the shards that have on
   const { serverStart } = await log.database.read();
   await log.database.confirm(serverStart, true, 100);
   await log.database.confirm(serverStart, true, 100);
-  expect([(await log.loadShard(0)).promised, (await log.loadShard(1)).promised]).toEqual(['2.107', '']);
+  expect([(await log.shards.loadShard(0)).promised, (await log.shards.loadShard(1)).promised]).toEqual([
+    '2.107',
+    '',
+  ]);
 });
 
 describe('another actor for the same database', () => {
   test('ends the work of all processes, and has to join in all shards', async () => {
     const [log, other] = [await open(), await open()];
     const before = await owned(log);
-    await other.countRenewal();
+    await other.ownership.countRenewal();
     const { actor } = log.identity;
     await log.database.recordLoss('it was restored');
     await log.database.recordLoss('another reason');
@@ -169,9 +172,9 @@ describe('another actor for the same database', () => {
 
     expect(await log.database.replaceActor([actor, 'eu~0'])).toBe(true);
     await expect(other.database.replaceActor([actor])).rejects.toThrow(/another database/);
-    expect(await log.commit([part(before)])).toEqual({ fenced: [0] });
-    expect(await other.countRenewal()).toBeUndefined();
-    await expect(other.loadShard(0)).rejects.toThrow(/another (actor|database)/);
+    expect(await log.shards.commit([part(before)])).toEqual({ fenced: [0] });
+    expect(await other.ownership.countRenewal()).toBeUndefined();
+    await expect(other.shards.loadShard(0)).rejects.toThrow(/another (actor|database)/);
 
     const next = await open();
     const state = await next.database.read();
@@ -179,14 +182,14 @@ describe('another actor for the same database', () => {
     expect(next.identity.actor).toBe(state.actor);
     expect(next.identity.actor).not.toBe(actor);
     const own = { actor: state.actor, replaces: [actor, 'eu~0'], signature: '' };
-    for (const { actors } of await next.owners())
+    for (const { actors } of await next.ownership.owners())
       expect(actors).toEqual({
         isJoined: false,
         replacementRecords: new Map([['eu', own]]),
         removed: new Map(),
         lastSeqs: new Map(),
       });
-    expect((await next.loadShard(0)).fence.lastSeq).toBe(0);
+    expect((await next.shards.loadShard(0)).fence.lastSeq).toBe(0);
   });
 });
 

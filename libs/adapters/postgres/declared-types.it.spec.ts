@@ -54,7 +54,7 @@ async function writeNote(log: PostgresEventLog): Promise<void> {
 
 /** The stored description of carts. */
 async function stored(log: PostgresEventLog): Promise<TypeDescription | undefined> {
-  return (await log.learnTypes([])).find(({ name }) => name === 'cart');
+  return (await log.types.learnTypes([])).find(({ name }) => name === 'cart');
 }
 
 beforeAll(async () => {
@@ -177,7 +177,7 @@ describe('the stored description of a type', () => {
     const others = ['a', 'b', 'c', 'd'].map((field) => {
       const other = declared({ fields: { [field]: counter() } }).get('cart');
       if (!other) throw new Error('it is declared');
-      return log.learnTypes([describeType(other)]);
+      return log.types.learnTypes([describeType(other)]);
     });
     await Promise.all(others);
     expect(Object.keys((await stored(log))?.fields ?? {}).sort()).toEqual([

@@ -6,12 +6,11 @@ import {
   describeType,
   findIncompatibilities,
   hasFinalField,
-  combineDescriptions,
   type TypeDescription,
 } from '@atoll/core/entity/type-compatibility.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { isNotDiscarded } from './event-reads.js';
 import { DatabaseRejected } from './failures.js';
+import { isNotDiscarded } from './stores/postgres-event-store.js';
 
 const connectMillisMax = 10_000;
 
@@ -30,7 +29,7 @@ export async function declareTypes(client: ClientBase, types: EntityTypes): Prom
     );
   for (const type of types.values()) {
     const now = describeType(type);
-    await store(client, declareType(stored.get(type.name) ?? now, now));
+    await storeType(client, declareType(stored.get(type.name) ?? now, now));
   }
 }
 
@@ -62,20 +61,6 @@ export async function findUnreadable(
   return details;
 }
 
-/** See `EventLog.learnTypes`. */
-export async function learnTypes(
-  client: ClientBase,
-  added: readonly TypeDescription[],
-): Promise<readonly TypeDescription[]> {
-  const stored = new Map(await lockTypes(client));
-  for (const one of added) {
-    const joined = combineDescriptions(stored.get(one.name), one);
-    stored.set(one.name, joined);
-    await store(client, joined);
-  }
-  return [...stored.values()];
-}
-
 export async function readTypes(client: ClientBase): Promise<readonly TypeDescription[]> {
   const { rows } = await client.query<{ description: string }>(
     'select description::text as description from atoll.known_type order by type',
@@ -84,12 +69,12 @@ export async function readTypes(client: ClientBase): Promise<readonly TypeDescri
 }
 
 /** Reads the stored descriptions, which no other process can change until the transaction ends. For the mode, see `lockDatabaseSchema`. */
-async function lockTypes(client: ClientBase): Promise<ReadonlyMap<string, TypeDescription>> {
+export async function lockTypes(client: ClientBase): Promise<ReadonlyMap<string, TypeDescription>> {
   await client.query('lock table atoll.known_type in share update exclusive mode');
   return new Map((await readTypes(client)).map((type) => [type.name, type]));
 }
 
-async function store(client: ClientBase, description: TypeDescription): Promise<void> {
+export async function storeType(client: ClientBase, description: TypeDescription): Promise<void> {
   await client.query(
     `insert into atoll.known_type as known (type, description) values ($1, $2)
      on conflict (type) do update set description = excluded.description, changed_at = clock_timestamp()

@@ -105,3 +105,12 @@ export function messageOf(error: unknown): string {
   if (error instanceof AggregateError) return error.errors.map(messageOf).join('; ');
   return error instanceof Error ? error.message : String(error);
 }
+
+/** Replaces errors of `pg` by those of the port. */
+export async function mapErrors<T>(result: Promise<T>, toPortError = unavailable): Promise<T> {
+  try {
+    return await result;
+  } catch (error) {
+    throw toPortError(error);
+  }
+}

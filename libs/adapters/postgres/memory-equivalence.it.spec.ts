@@ -2,12 +2,10 @@ import fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Dot } from '@atoll/core/clocks/dot.js';
 import { firstActors } from '@atoll/core/lifecycle/shard-actors.js';
-import {
-  CommitRejected,
-  type EventLog,
-  type Fence,
-  type ShardCommit,
-} from '@atoll/engine/ports/event-log.js';
+import { CommitRejected, type EventLog } from '@atoll/engine/ports/event-log.js';
+import type { EventRow } from '@atoll/engine/ports/stores/event-store.js';
+import type { Fence } from '@atoll/engine/ports/stores/ownership-store.js';
+import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
 import {
   allCarts,
   cart,
@@ -24,7 +22,6 @@ import {
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
-import type { EventRow } from '@atoll/engine/ports/verification.js';
 import { openPostgresEventLog } from './postgres-event-log.js';
 
 const shards = 2;
@@ -53,24 +50,24 @@ const key = (given: Dot): string => `${given.actor}:${given.seq}`;
 
 const ownership: fc.Arbitrary<Step> = fc.oneof(
   fc.tuple(shard, processes).map(([of, by]): Step => async (log) => {
-    const outcome = await log.takeOver(of, by, longLeaseMillis);
+    const outcome = await log.ownership.takeOver(of, by, longLeaseMillis);
     return outcome.kind === 'taken' ? outcome : { by: outcome.by.owner, epoch: outcome.by.ownerEpoch };
   }),
   fc.tuple(shard, ownerEpoch).map(
     ([of, epoch]): Step =>
       (log) =>
-        log.raiseOwnerEpoch(of, epoch),
+        log.ownership.raiseOwnerEpoch(of, epoch),
   ),
   fc.tuple(shard, ownerEpoch).map(
     ([of, epoch]): Step =>
       (log) =>
-        log.release([{ shard: of, ownerEpoch: epoch }]),
+        log.ownership.release([{ shard: of, ownerEpoch: epoch }]),
   ),
   fc
     .tuple(fc.uniqueArray(fc.record({ shard, ownerEpoch }), { selector: (given) => given.shard }), processes)
     .map(([mine, by]): Step => async (log) => [
-      await log.renew(by, mine, longLeaseMillis),
-      await log.stillOwned(mine),
+      await log.ownership.renew(by, mine, longLeaseMillis),
+      await log.ownership.stillOwned(mine),
     ]),
 );
 
@@ -166,7 +163,7 @@ const commit: fc.Arbitrary<Step> = fc
     const built = parts.map((build) => build(fences));
     const distinct = [...new Map(built.map((given) => [given.shard, given])).values()];
     try {
-      return await log.commit(distinct);
+      return await log.shards.commit(distinct);
     } catch (error) {
       if (error instanceof CommitRejected) return 'rejected';
       throw error;
@@ -177,7 +174,7 @@ const drop: fc.Arbitrary<Step> = fc
   .tuple(fc.nat(9), shard, fc.array(dot, { maxLength: 2 }))
   .map(([horizon, of, dots]): Step => async (log) => {
     const stable = new Map([[of, new Map(dots.map(({ actor, seq }) => [actor, seq]))]]);
-    return [await log.dropMutations(horizon, stable), await log.mutationHorizonMillis()];
+    return [await log.mutations.dropMutations(horizon, stable), await log.mutations.mutationHorizonMillis()];
   });
 
 /** All rows that the port can read from a small region. */
@@ -190,28 +187,32 @@ async function everything(log: EventLog): Promise<unknown> {
     })),
   );
   const ids = all.flatMap((of) => ['m1', 'm2', 'm3'].map((id) => `${id}@${of}`));
-  const prepared = await log.prepare({ entities: refs.map(({ ref }) => ref), mutations: ids });
+  const prepared = await log.entities.prepare({ entities: refs.map(({ ref }) => ref), mutations: ids });
   const sorted = (values: readonly unknown[]): readonly string[] =>
     values.map((value) => JSON.stringify(value)).sort();
   return {
-    shards: await Promise.all(all.map((of) => log.loadShard(of))),
-    owners: (await log.owners()).map(({ owner, address, ownerEpoch: epoch }) => ({ owner, address, epoch })),
-    processes: (await log.processes()).map(({ id, address }) => ({ id, address })),
-    cursors: await log.cursors(),
+    shards: await Promise.all(all.map((of) => log.shards.loadShard(of))),
+    owners: (await log.ownership.owners()).map(({ owner, address, ownerEpoch: epoch }) => ({
+      owner,
+      address,
+      epoch,
+    })),
+    processes: (await log.ownership.processes()).map(({ id, address }) => ({ id, address })),
+    cursors: await log.shards.cursors(),
     entities: sorted(prepared.entities),
     mutations: sorted(prepared.mutations),
-    lists: (await Promise.all(['cart', 'profile'].map((type) => log.listEntities(type, '1@0', 3)))).map(
-      (list) => list,
-    ),
+    lists: (
+      await Promise.all(['cart', 'profile'].map((type) => log.entities.listEntities(type, '1@0', 3)))
+    ).map((list) => list),
     streams: await Promise.all(
       actors.map(async (actor) =>
-        (await log.range({ shard: 0, actor, from: 3, limit: 5, bytesMax: 900 })).map(plainEvent),
+        (await log.events.range({ shard: 0, actor, from: 3, limit: 5, bytesMax: 900 })).map(plainEvent),
       ),
     ),
     events: await Promise.all(
       refs.map(async ({ of, ref }) =>
         (
-          await log.entityEventRows(
+          await log.events.entityEventRows(
             actors.map((actor) => ({ entity: ref, shard: of, actor, from: 2, to: 99, limit: 3 })),
             { limit: 5, bytesMax: 1e6 },
           )
@@ -220,17 +221,20 @@ async function everything(log: EventLog): Promise<unknown> {
     ),
     history: await Promise.all(
       refs.map(async ({ of, ref }) => {
-        const first = await log.entityHistory(ref, of, { limit: 1 });
+        const first = await log.events.entityHistory(ref, of, { limit: 1 });
         const before = first[0]?.arrival ?? 1;
-        return [...first, ...(await log.entityHistory(ref, of, { limit: 3, before }))].map(plainRow);
+        return [...first, ...(await log.events.entityHistory(ref, of, { limit: 3, before }))].map(plainRow);
       }),
     ),
-    waiting: [await log.unapplied({ limit: 7 }), await log.unapplied({ entity: refs[0]!.ref, limit: 7 })],
+    waiting: [
+      await log.shards.unapplied({ limit: 7 }),
+      await log.shards.unapplied({ entity: refs[0]!.ref, limit: 7 }),
+    ],
     conflicts: [
-      await Promise.all(refs.map(({ ref }) => log.dotsWithMet(ref, new Map([['us~b', 2]]), 3))),
-      await log.entitiesWithMet(allCarts),
-      await log.entitiesWithConflicts(allCarts),
-      await log.countConflicts(allCarts),
+      await Promise.all(refs.map(({ ref }) => log.conflicts.dotsWithMet(ref, new Map([['us~b', 2]]), 3))),
+      await log.conflicts.entitiesWithMet(allCarts),
+      await log.conflicts.entitiesWithConflicts(allCarts),
+      await log.conflicts.countConflicts(allCarts),
     ],
   };
 }
@@ -262,11 +266,11 @@ test('Postgres and the in-memory event log return the same results', async () =>
       new MemoryDatabase({ region: 'eu', actor, shards, nowMillis: () => performance.now() }),
     );
     // A new database in Postgres has to join, one in memory has joined.
-    for (let of = 0; of < shards; of += 1) await real.saveActors(of, 0, firstActors);
+    for (let of = 0; of < shards; of += 1) await real.ownership.saveActors(of, 0, firstActors);
     try {
       for (const step of given) {
         const fences = new Map<number, Fence>();
-        for (let of = 0; of < shards; of += 1) fences.set(of, (await memory.loadShard(of)).fence);
+        for (let of = 0; of < shards; of += 1) fences.set(of, (await memory.shards.loadShard(of)).fence);
         const [answer, expected] = [await step(real, fences), await step(memory, fences)];
         expect(answer).toEqual(expected);
         if (answer === 'rejected') rejected += 1;

@@ -135,12 +135,17 @@ describe('a change of a fence row that a commit waits for', () => {
     const holder = await administer();
     await holder.query(`begin; update atoll.shard_owner set ${change} where shard = 0`);
     const rows = [cart('0'), cart('1')].map((entity, shard) => entityRow(entity, shard));
-    const commit = log.commit(rows.map((row, shard) => part(fences[shard]!, { shard, entities: [row] })));
+    const commit = log.shards.commit(
+      rows.map((row, shard) => part(fences[shard]!, { shard, entities: [row] })),
+    );
     await blocked(1);
     await holder.query('commit');
     await holder.end();
     expect(await commit).toEqual({ fenced });
-    const { entities } = await log.prepare({ entities: rows.map(({ entity }) => entity), mutations: [] });
+    const { entities } = await log.entities.prepare({
+      entities: rows.map(({ entity }) => entity),
+      mutations: [],
+    });
     expect(entities).toHaveLength(2 - fenced.length);
   });
 });
@@ -162,7 +167,7 @@ describe('a backend that terminates', () => {
     // Everything that Postgres has sent before is read by then, also the end of the connections.
     await nextTurn();
     await writer.write({ entities: [entityRow(cart('1'))] });
-    expect((await log.prepare({ entities: [cart('1')], mutations: [] })).entities).toHaveLength(1);
+    expect((await log.entities.prepare({ entities: [cart('1')], mutations: [] })).entities).toHaveLength(1);
   });
 
   test('and is replaced by another database gets no writes (INV-8)', async () => {
@@ -172,7 +177,10 @@ describe('a backend that terminates', () => {
     await sql.query(
       `select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'atoll'`,
     );
-    const rejected = expect.poll(() => log.commit([part(fence)]).catch((error: unknown) => error), patient);
+    const rejected = expect.poll(
+      () => log.shards.commit([part(fence)]).catch((error: unknown) => error),
+      patient,
+    );
     await rejected.toMatchObject({ name: 'LogUnavailable', message: expect.stringContaining('eu~another') });
   });
 
@@ -181,7 +189,7 @@ describe('a backend that terminates', () => {
     const fence = await owned(log);
     const holder = await administer();
     await holder.query('begin; select from atoll.shard_owner where shard = 0 for update');
-    const commit = log.commit([part(fence, { entities: [entityRow(cart('1'))], lastSeq: 1 })]);
+    const commit = log.shards.commit([part(fence, { entities: [entityRow(cart('1'))], lastSeq: 1 })]);
     const outcome = expect(commit).rejects.toBeInstanceOf(CommitUnknown);
     const [pid] = await blocked(1);
     await sql.query('select pg_terminate_backend($1)', [pid]);
@@ -189,12 +197,12 @@ describe('a backend that terminates', () => {
     await holder.query('rollback');
     await holder.end();
 
-    expect(await log.raiseOwnerEpoch(0, 1)).toEqual({
+    expect(await log.ownership.raiseOwnerEpoch(0, 1)).toEqual({
       kind: 'kept',
       fence: { ownerEpoch: 2, batch: 0, lastSeq: 0 },
     });
-    expect(await log.commit([part(fence)])).toEqual({ fenced: [0] });
-    expect((await log.prepare({ entities: [cart('1')], mutations: [] })).entities).toEqual([]);
+    expect(await log.shards.commit([part(fence)])).toEqual({ fenced: [0] });
+    expect((await log.entities.prepare({ entities: [cart('1')], mutations: [] })).entities).toEqual([]);
   });
 
   test('during a read or a takeover causes an error that can be retried', async () => {
@@ -203,14 +211,17 @@ describe('a backend that terminates', () => {
     await holder.query(
       'begin; lock table atoll.entity; select from atoll.shard_owner where shard = 1 for update',
     );
-    const calls = [log.listEntities('cart', undefined, 1), log.takeOver(1, processA, longLeaseMillis)];
+    const calls = [
+      log.entities.listEntities('cart', undefined, 1),
+      log.ownership.takeOver(1, processA, longLeaseMillis),
+    ];
     const outcomes = calls.map((call) => expect(call).rejects.toBeInstanceOf(LogUnavailable));
     for (const pid of await blocked(2)) await sql.query('select pg_terminate_backend($1)', [pid]);
     await Promise.all(outcomes);
     await holder.query('rollback');
     await holder.end();
-    expect(await log.listEntities('cart', undefined, 1)).toEqual([]);
-    expect(await log.takeOver(1, processA, longLeaseMillis)).toMatchObject({ kind: 'taken' });
+    expect(await log.entities.listEntities('cart', undefined, 1)).toEqual([]);
+    expect(await log.ownership.takeOver(1, processA, longLeaseMillis)).toMatchObject({ kind: 'taken' });
   });
 });
 
@@ -249,8 +260,10 @@ describe('a server that was promoted', () => {
     ];
     const fence = await owned(trusting);
     await promote();
-    await expect.poll(() => trusting.commit([part(fence)]).catch(String), patient).toEqual({ fenced: [] });
-    await expect(careful.owners()).rejects.toThrow(/another database/);
+    await expect
+      .poll(() => trusting.shards.commit([part(fence)]).catch(String), patient)
+      .toEqual({ fenced: [] });
+    await expect(careful.ownership.owners()).rejects.toThrow(/another database/);
     expect(isReported).toBe(true);
   });
 
@@ -258,7 +271,7 @@ describe('a server that was promoted', () => {
     const log = await open({ url: await pooled(context) });
     const fence = await owned(log);
     await promote();
-    const outcome = () => log.commit([part(fence)]).catch(String);
+    const outcome = () => log.shards.commit([part(fence)]).catch(String);
     await expect.poll(outcome, patient).toMatch(/another database/);
     expect((await sql.query('select batch from atoll.shard_owner where shard = 0')).rows).toEqual([
       { batch: '0' },
@@ -299,7 +312,7 @@ describe('a full disk', () => {
   test('fails commits and the check with the error of Postgres, and neither reads nor leases', async () => {
     const log = await open();
     const writer = await Writer.of(log);
-    await log.checkWritable();
+    await log.health.checkWritable();
     // Stands for the error of a real disk: it occurs at the next write that needs a new page.
     await sql.query(`
       create function atoll.full_disk() returns trigger language plpgsql as $$
@@ -312,10 +325,10 @@ describe('a full disk', () => {
         lastSeq: 1,
       }),
     ).rejects.toMatchObject(error);
-    await expect(log.checkWritable()).rejects.toMatchObject(error);
-    expect(await log.renew(processA, [{ shard: 0, ownerEpoch: 1 }], longLeaseMillis)).toEqual([]);
+    await expect(log.health.checkWritable()).rejects.toMatchObject(error);
+    expect(await log.ownership.renew(processA, [{ shard: 0, ownerEpoch: 1 }], longLeaseMillis)).toEqual([]);
     await sql.query('drop trigger full_disk on atoll.event');
-    await log.checkWritable();
+    await log.health.checkWritable();
     expect((await sql.query('select from atoll.event')).rowCount).toBe(0);
   });
 });
@@ -326,10 +339,10 @@ describe('long reads', () => {
     const fence = await owned(log);
     const holder = await administer();
     await holder.query('begin; lock table atoll.watermark');
-    const reads = [1, 2, 3, 4].map(() => log.watermarks(0, [0]));
+    const reads = [1, 2, 3, 4].map(() => log.retention.watermarks(0, [0]));
     await blocked(2);
-    expect(await log.renew(processA, [{ shard: 0, ownerEpoch: 1 }], longLeaseMillis)).toEqual([]);
-    expect(await log.commit([part(fence)])).toEqual({ fenced: [] });
+    expect(await log.ownership.renew(processA, [{ shard: 0, ownerEpoch: 1 }], longLeaseMillis)).toEqual([]);
+    expect(await log.shards.commit([part(fence)])).toEqual({ fenced: [] });
     await holder.query('rollback');
     await holder.end();
     expect(await Promise.all(reads)).toEqual(reads.map(() => [undefined]));
@@ -342,10 +355,10 @@ describe('a statement over the time limit', () => {
     const fence = await owned(log);
     const holder = await administer();
     await holder.query('begin; select from atoll.shard_owner where shard = 0 for update');
-    await expect(log.commit([part(fence)])).rejects.toBeInstanceOf(CommitTimedOut);
+    await expect(log.shards.commit([part(fence)])).rejects.toBeInstanceOf(CommitTimedOut);
     await holder.query('rollback');
     await holder.end();
-    expect(await log.commit([part(fence)])).toEqual({ fenced: [] });
+    expect(await log.shards.commit([part(fence)])).toEqual({ fenced: [] });
   });
 });
 
@@ -361,29 +374,31 @@ describe('a restart of Postgres after a crash', () => {
     const rows = Array.from({ length: 50 }, (_, index) => entityRow(cart(String(index))));
     for (const row of rows.slice(0, 25)) await writer.write({ entities: [row] });
     await stack.kill('eu', 'postgres');
-    await expect(impatient.cursors()).rejects.toBeInstanceOf(LogUnavailable);
-    const health = expect(log.owners(), 'a health request does not wait').rejects.toThrow(LogUnavailable);
+    await expect(impatient.shards.cursors()).rejects.toBeInstanceOf(LogUnavailable);
+    const health = expect(log.ownership.owners(), 'a health request does not wait').rejects.toThrow(
+      LogUnavailable,
+    );
 
     const wanted = { entities: rows.map(({ entity }) => entity), mutations: [] };
-    const waiting = expect(log.prepare(wanted)).rejects.toBeInstanceOf(ServerUnchecked);
+    const waiting = expect(log.entities.prepare(wanted)).rejects.toBeInstanceOf(ServerUnchecked);
     await stack.start('eu', 'postgres');
     await waiting;
-    await expect(log.states([cart('0')], Infinity)).rejects.toBeInstanceOf(ServerUnchecked);
-    await expect(log.cursors(true)).rejects.toBeInstanceOf(ServerUnchecked);
+    await expect(log.entities.states([cart('0')], Infinity)).rejects.toBeInstanceOf(ServerUnchecked);
+    await expect(log.shards.cursors(true)).rejects.toBeInstanceOf(ServerUnchecked);
     const { index } = indexedCart({ owner: lastWriterWins() }, { by: ['owner'] });
     const reads = {
-      queryIndex: () => log.queryIndex({ index, where: ['ann'], order: 'asc', limit: 1 }),
-      listStates: () => log.listStates('cart', undefined, 1),
-      entityEventRows: () => log.entityEventRows([], { limit: 1, bytesMax: 1 }),
-      entityHistory: () => log.entityHistory(cart('0'), 0, { limit: 1 }),
+      queryIndex: () => log.indexes.queryIndex({ index, where: ['ann'], order: 'asc', limit: 1 }),
+      listStates: () => log.entities.listStates('cart', undefined, 1),
+      entityEventRows: () => log.events.entityEventRows([], { limit: 1, bytesMax: 1 }),
+      entityHistory: () => log.events.entityHistory(cart('0'), 0, { limit: 1 }),
     };
     for (const [name, read] of Object.entries(reads))
       await expect(read(), name).rejects.toBeInstanceOf(ServerUnchecked);
     await confirm(log);
-    expect((await log.prepare(wanted)).entities).toHaveLength(25);
+    expect((await log.entities.prepare(wanted)).entities).toHaveLength(25);
     await health;
     for (const row of rows.slice(25)) await writer.write({ entities: [row] });
-    expect(await log.listEntities('cart', undefined, 100)).toHaveLength(50);
+    expect(await log.entities.listEntities('cart', undefined, 100)).toHaveLength(50);
   });
 
   test('keeps all commits behind a pooler, although the server does not wait for its log by default', async (context) => {
@@ -397,9 +412,9 @@ describe('a restart of Postgres after a crash', () => {
     // Over a new connection, which waits until the pooler has noticed the restart.
     await log.database.read();
     await writer.write({ entities: [entityRow(cart('later'))] });
-    await expect(log.listEntities('cart', undefined, 100)).rejects.toBeInstanceOf(ServerUnchecked);
+    await expect(log.entities.listEntities('cart', undefined, 100)).rejects.toBeInstanceOf(ServerUnchecked);
     await confirm(log);
-    expect(await log.listEntities('cart', undefined, 100)).toHaveLength(26);
+    expect(await log.entities.listEntities('cart', undefined, 100)).toHaveLength(26);
   });
 
   test('leaves each commit in progress either complete or absent', async () => {
@@ -413,7 +428,7 @@ describe('a restart of Postgres after a crash', () => {
           entities: [entityRow(cart(String(fence.batch)))],
           lastSeq: fence.lastSeq + 1,
         });
-        await log.commit([next]);
+        await log.shards.commit([next]);
         fence = { ...fence, batch: fence.batch + 1, lastSeq: next.lastSeq };
         acknowledged = fence.batch;
       }
@@ -426,13 +441,13 @@ describe('a restart of Postgres after a crash', () => {
     const error = await ended;
     if (error !== undefined) expect(error).toBeInstanceOf(CommitUnknown);
 
-    const outcome = await log.raiseOwnerEpoch(0, fence.ownerEpoch);
+    const outcome = await log.ownership.raiseOwnerEpoch(0, fence.ownerEpoch);
     if (outcome.kind !== 'kept') throw new Error('another process owns the shard');
     const { batch, lastSeq } = outcome.fence;
     expect([acknowledged, acknowledged + (error === undefined ? 0 : 1)]).toContain(batch);
     expect(lastSeq).toBe(batch);
     await confirm(log);
-    expect(await log.listEntities('cart', undefined, 1_000_000)).toHaveLength(batch);
+    expect(await log.entities.listEntities('cart', undefined, 1_000_000)).toHaveLength(batch);
   });
 });
 
@@ -459,10 +474,10 @@ describe('a network that drops all packets', () => {
     });
     const fence = await owned(log);
     relay.freeze();
-    await expect(log.commit([part(fence)])).rejects.toBeInstanceOf(CommitUnknown);
+    await expect(log.shards.commit([part(fence)])).rejects.toBeInstanceOf(CommitUnknown);
     relay.thaw();
-    expect(await log.raiseOwnerEpoch(0, 1)).toMatchObject({ kind: 'kept' });
-    expect(await log.stillOwned([{ shard: 0, ownerEpoch: 2 }])).toEqual([0]);
+    expect(await log.ownership.raiseOwnerEpoch(0, 1)).toMatchObject({ kind: 'kept' });
+    expect(await log.ownership.stillOwned([{ shard: 0, ownerEpoch: 2 }])).toEqual([0]);
   });
 
   test('causes LogUnavailable for calls without a connection', async () => {
@@ -470,11 +485,11 @@ describe('a network that drops all packets', () => {
     const fence = await owned(log);
     relay.cut();
     await expect
-      .poll(() => log.commit([part(fence)]).catch((error: unknown) => error), patient)
+      .poll(() => log.shards.commit([part(fence)]).catch((error: unknown) => error), patient)
       .toBeInstanceOf(LogUnavailable);
-    await expect(log.owners()).rejects.toBeInstanceOf(LogUnavailable);
+    await expect(log.ownership.owners()).rejects.toBeInstanceOf(LogUnavailable);
     relay.thaw();
-    expect(await log.owners()).toHaveLength(4);
+    expect(await log.ownership.owners()).toHaveLength(4);
   });
 });
 

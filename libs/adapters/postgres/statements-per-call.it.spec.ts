@@ -60,13 +60,13 @@ test('needs one statement for each call of an idle region', async () => {
   const { ownerEpoch } = (await Writer.of(log, 1)).next({}).fence;
   const shards = [{ shard: 1, ownerEpoch }];
   const calls = {
-    stillOwned: () => log.stillOwned(shards),
-    cursors: () => log.cursors(),
-    countRenewal: () => log.countRenewal(),
-    renew: () => log.renew(processA, shards, longLeaseMillis),
-    owners: () => log.owners(),
-    processes: () => log.processes(),
-    nowMillis: () => log.nowMillis(),
+    stillOwned: () => log.ownership.stillOwned(shards),
+    cursors: () => log.shards.cursors(),
+    countRenewal: () => log.ownership.countRenewal(),
+    renew: () => log.ownership.renew(processA, shards, longLeaseMillis),
+    owners: () => log.ownership.owners(),
+    processes: () => log.ownership.processes(),
+    nowMillis: () => log.health.nowMillis(),
   };
   for (const [name, call] of Object.entries(calls)) expect(await statementsOf(call), name).toBe(1);
 });

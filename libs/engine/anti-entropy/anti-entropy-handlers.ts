@@ -30,11 +30,11 @@ export function antiEntropyHandlers(
     async fetch(range) {
       const limit = Math.min(range.limit, limits.fetchEventsMax);
       const bytesMax = Math.min(range.bytesMax, limits.fetchBytesMax);
-      const events = await log.rangeBytes({ ...range, limit, bytesMax });
+      const events = await log.events.rangeBytes({ ...range, limit, bytesMax });
       const proven = proofs.withProof(range.actor, events);
       if (proven.events.length > 0 || events.length === 0) return proven;
       const more = { limit: limit * distantProofFactor, bytesMax: bytesMax * distantProofFactor };
-      return proofs.withProof(range.actor, await log.rangeBytes({ ...range, ...more }));
+      return proofs.withProof(range.actor, await log.events.rangeBytes({ ...range, ...more }));
     },
     async cursors(shard) {
       // From the database, because this process may have lost the shard without knowing it.

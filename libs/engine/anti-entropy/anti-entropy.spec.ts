@@ -8,7 +8,7 @@ describe('AntiEntropy', () => {
   it('fetches events that Kafka lost, even if no later event reveals the gap', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     world.loseRecordsTo('us', true);
-    await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 2), wait));
+    await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 2), wait));
     await world.clock.advance(3_000);
     expect(world.storedOf('us', 'eu', 'likes', 'a')).toBe(1);
     expect(world.count('missing_ranges_fetched_total')).toBeGreaterThan(0);
@@ -18,7 +18,7 @@ describe('AntiEntropy', () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us', 'ap'] });
     world.links.cut('eu', 'ap');
     world.links.cut('ap', 'eu');
-    await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 2), wait));
+    await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 2), wait));
     await world.clock.until(() => world.storedOf('us', 'eu', 'likes', 'a') === 1, 'us stores the event');
     world.links.cut('eu', 'us');
     world.links.cut('us', 'eu');
@@ -29,7 +29,7 @@ describe('AntiEntropy', () => {
   it('fetches without delay while the local cluster is unreachable', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     world.clusters.cluster('us').crash();
-    await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 2), wait));
+    await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 2), wait));
     await world.clock.advance(2_000);
     expect(world.storedOf('us', 'eu', 'likes', 'a')).toBe(1);
   });
@@ -37,7 +37,7 @@ describe('AntiEntropy', () => {
   it('does not fetch events that the local cluster still has to deliver', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const release = world.pauseDeliveries('us');
-    await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 2), wait));
+    await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 2), wait));
     await world.clock.advance(3_000);
     expect(world.storedOf('us', 'eu', 'likes', 'a')).toBe(0);
     release();
@@ -49,10 +49,12 @@ describe('AntiEntropy', () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     world.pauseDeliveries('us');
     const { session } = await world.run(
-      world.region('eu').submit(world.incrementCommand('likes', 'a', 2), wait),
+      world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 2), wait),
     );
     const began = world.clock.monotonicMillis();
-    const read = world.region('us').read({ type: 'likes', id: 'a' }, { ...wait, session: session ?? '' });
+    const read = world
+      .region('us')
+      .reader.read({ type: 'likes', id: 'a' }, { ...wait, session: session ?? '' });
     const outcome = read.then(
       ({ value }) => value,
       (error: unknown) => error,
@@ -64,7 +66,7 @@ describe('AntiEntropy', () => {
   it('fetches events that the local cluster has but does not deliver in time', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     world.pauseDeliveries('us');
-    await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 2), wait));
+    await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 2), wait));
     await world.clock.advance(timingDefault.gapFetchDelayMillisMax + 2_000);
     expect(world.storedOf('us', 'eu', 'likes', 'a')).toBe(1);
   });
@@ -75,7 +77,9 @@ describe('AntiEntropy', () => {
     await world.clock.advance(1_000);
     const release = world.pauseReads('us');
     const commands = Array.from({ length: 200 }, (_, i) => world.incrementCommand('likes', `post-${i}`, 1));
-    await world.run(Promise.all(commands.map((command) => world.region('eu').submit(command, wait))));
+    await world.run(
+      Promise.all(commands.map((command) => world.region('eu').commands.handle(command, wait))),
+    );
     await world.clock.advance(1_000);
     release();
     await world.converged();

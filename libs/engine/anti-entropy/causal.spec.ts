@@ -19,7 +19,7 @@ function story(world: MemoryWorld) {
     world.run(
       world
         .region(region)
-        .submit(
+        .commands.handle(
           { ...world.incrementCommand('likes', id, 1), ...causal, ...(session !== undefined && { session }) },
           wait,
         ),
@@ -29,10 +29,12 @@ function story(world: MemoryWorld) {
     id: string,
     options: { readonly session?: string; readonly maxWaitMillis?: number } = {},
   ) =>
-    world.run(world.region(region).read({ type: 'likes', id }, { ...wait, level: causalLevel, ...options }));
+    world.run(
+      world.region(region).reader.read({ type: 'likes', id }, { ...wait, level: causalLevel, ...options }),
+    );
   /** True if a client without a session sees the entity. */
   const shows = async (region: string, id: string): Promise<boolean> =>
-    (await world.run(world.region(region).read({ type: 'likes', id }, wait))).value !== undefined;
+    (await world.run(world.region(region).reader.read({ type: 'likes', id }, wait))).value !== undefined;
   const eventOf = (region: string, id: string): Event | undefined => {
     const history = world.databases
       .get(region)
@@ -109,7 +111,7 @@ describe('causal writes', () => {
     expect(world.cursorOf('us', 'eu', 'likes', reply).applied).toBe(0);
     // A session that saw the reply alone.
     const { session } = await world.run(
-      world.region('eu').submit({ ...world.incrementCommand('likes', reply, 1) }, wait),
+      world.region('eu').commands.handle({ ...world.incrementCommand('likes', reply, 1) }, wait),
     );
     expect(second.session).not.toBe(session);
     await write('us', echo, session);
@@ -162,7 +164,7 @@ describe('causal writes', () => {
     );
     await write('eu', reply, second.session);
     await comes(world, () => world.cursorOf('ap', 'eu', 'likes', reply).applied === 1, 'ap shows the reply');
-    const held = await world.run(world.region('ap').quarantine(10));
+    const held = await world.run(world.region('ap').log.shards.unapplied({ limit: 10, isQuarantined: true }));
     expect(held.map(({ reason }) => reason).sort()).toEqual(['beyond_drift', 'quarantined', 'quarantined']);
   });
 
@@ -178,19 +180,19 @@ describe('causal writes', () => {
       session: seen.session,
       mutationId: world.newMutationId('us'),
     };
-    await world.run(world.region('us').submit(command, wait));
+    await world.run(world.region('us').commands.handle(command, wait));
     await world.clock.until(() => world.storedOf('ap', 'us', 'likes', reply) === 1, 'ap stores the reply');
     part(world, 'us', 'ap');
 
     // The client lost the answer, and retries without its session in a region where the reply waits for the post.
     const { session: _, ...retried } = command;
-    const early = world.run(world.region('ap').submit(retried, { maxWaitMillis: 500 }));
+    const early = world.run(world.region('ap').commands.handle(retried, { maxWaitMillis: 500 }));
     await expect(early).rejects.toMatchObject({ code: 'not_caught_up' });
 
     world.links.heal('eu', 'ap');
     world.links.heal('us', 'ap');
     world.links.heal('ap', 'us');
-    const answer = await world.run(world.region('ap').submit(retried, wait));
+    const answer = await world.run(world.region('ap').commands.handle(retried, wait));
     expect(answer.replayed).toBe(true);
     expect((await read('ap', post, { session: answer.session })).value).toMatchObject({ count: 1 });
   });
@@ -200,7 +202,7 @@ describe('causal writes', () => {
     const { post, reply, write, eventOf } = story(world);
     const { session } = await write('eu', post);
     await world.run(
-      world.region('eu').submit({ ...world.incrementCommand('likes', reply, 1), session }, wait),
+      world.region('eu').commands.handle({ ...world.incrementCommand('likes', reply, 1), session }, wait),
     );
     expect(eventOf('eu', reply)?.dependencies).toBeUndefined();
   });
@@ -247,7 +249,7 @@ describe('causal reads', () => {
     const first = await write('eu', post);
     await write('us', reply, first.session);
     await world.clock.advance(3_000);
-    await world.run(world.region('us').submit(world.incrementCommand('likes', reply, 1), wait));
+    await world.run(world.region('us').commands.handle(world.incrementCommand('likes', reply, 1), wait));
     const reader = await read('us', reply);
     const there = read('ap', post, { session: reader.session });
     await expect(there).rejects.toMatchObject({ code: 'entity_quarantined' });
@@ -260,7 +262,7 @@ describe('causal reads', () => {
     part(world, 'us', 'ap');
     const first = await write('eu', post);
     await write('eu', reply, first.session);
-    await world.run(world.region('eu').submit(world.incrementCommand('likes', reply, 1), wait));
+    await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', reply, 1), wait));
     const reader = await read('eu', reply);
     await expect(read('ap', post, { session: reader.session, maxWaitMillis: 200 })).rejects.toMatchObject({
       code: 'not_caught_up',
@@ -284,14 +286,14 @@ describe('the change feed', () => {
   it('delivers a change after its dependencies, even in other shards', async () => {
     const world = await MemoryWorld.started({ regions });
     const { post, echo, write } = story(world);
-    const start = await world.run(world.region('eu').barrier());
+    const start = await world.run(world.region('eu').barriers.create());
     // The dependency is in a higher shard, so in the order of shards it would be delivered last.
     const { session } = await write('eu', echo);
     await write('eu', post, session);
     const delivered: string[] = [];
     const feed = world
       .region('eu')
-      .changes({ after: start }, async ({ entity }) => void delivered.push(entity.id));
+      .feeds.follow({ after: start }, async ({ entity }) => void delivered.push(entity.id));
     await world.clock.until(() => delivered.length === 2, 'both changes are delivered');
     feed.stop();
     expect(delivered).toEqual([echo, post]);

@@ -1,11 +1,11 @@
 import { regionOf, type Dot } from '@atoll/core/clocks/dot.js';
 import type { StoredEvent } from '@atoll/core/events/event.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
-import type { UnappliedRow } from '../ports/event-log.js';
-import { causeOf } from '../ports/pending-rows.js';
 import type { AntiEntropy } from './anti-entropy.js';
 import type { RegionCursors } from './region-cursors.js';
 import type { WorkQueue } from '../executor/work-queue.js';
+import { causeOf } from '../ports/stores/pending-rows.js';
+import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import type { ShardState } from '../shard/shard-state.js';
 import type { RegionContext } from '../runtime/region-context.js';
 

@@ -41,7 +41,7 @@ function countFetches(world: MemoryWorld, region: string): { requests: number } 
 describe('a false claim to store events of another region', () => {
   it('is ignored while that region reports its own events', async () => {
     const world = await MemoryWorld.started({ regions });
-    await world.run(world.region('us').submit(world.incrementCommand('likes', 'a', 2), wait));
+    await world.run(world.region('us').commands.handle(world.incrementCommand('likes', 'a', 2), wait));
     await world.converged();
     // us compares its own stream with the others once.
     await world.clock.advance(1_000);
@@ -65,7 +65,7 @@ describe('a false claim to store events of another region', () => {
     await world.clock.advance(1_000);
     world.links.isolate('us', ['ap']);
     await claim(world, { actors: ['us~1'], upTo: 2 ** 50, millis: 5_000 });
-    await world.run(world.region('us').submit(world.incrementCommand('likes', 'a', 2), wait));
+    await world.run(world.region('us').commands.handle(world.incrementCommand('likes', 'a', 2), wait));
     await world.clock.until(
       () => world.storedOf('ap', 'us', 'likes', 'a') === 1,
       'ap stores the event',
@@ -100,7 +100,7 @@ describe('the events of a region', () => {
     const world = await MemoryWorld.started({ regions: ['us', 'eu'] });
     await world.clock.advance(1_000);
     const shard = world.shardOf('likes', 'a');
-    await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 2), wait));
+    await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 2), wait));
     await world.converged();
     const cluster = world.clusters.cluster('us');
     const proofs = new OriginProofs({ region: 'eu', auth: testAuth('eu'), hashing: testHashing });

@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { WorkQueue } from '@atoll/engine/executor/work-queue.js';
 import { limitsDefault, timingDefault } from '@atoll/engine/ports/limits.js';
-import type { RegionCursorRow } from '@atoll/engine/ports/event-log.js';
 import type { Heartbeat } from '@atoll/engine/ports/peers.js';
 import type { RegionCursors } from '@atoll/engine/anti-entropy/region-cursors.js';
 import type { Staleness } from '@atoll/engine/anti-entropy/staleness.js';
@@ -11,6 +10,7 @@ import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { regionContext } from '@atoll/simulation/region-context.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import type { RegionCursorRow } from '../ports/stores/shard-store.js';
 import { HeartbeatSender, readHeartbeatRecord } from './heartbeat-sender.js';
 import { ownProtocol } from '../schemas/protocol-versions.js';
 
@@ -102,7 +102,7 @@ describe('a heartbeat', () => {
     expect(controlRecords.length).toBe(10);
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     await world.run(
-      world.region('eu').submit(world.incrementCommand('likes', 'a', 2), { maxWaitMillis: 1_000 }),
+      world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 2), { maxWaitMillis: 1_000 }),
     );
     await world.clock.advance(3_000);
     const { value, proof } = world.clusters.cluster('us').controlRecords.get('us-1') ?? {};

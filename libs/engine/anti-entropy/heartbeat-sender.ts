@@ -129,7 +129,10 @@ export class HeartbeatSender {
     // Before the cursors are read: a shard that joins meanwhile may have more than they say.
     const joining = new Set(claims.map(({ shard }) => shard).filter((shard) => isJoining(workQueue, shard)));
     try {
-      const [owned, { shards }] = await Promise.all([log.stillOwned(claims), cursors.readCommitted()]);
+      const [owned, { shards }] = await Promise.all([
+        log.ownership.stillOwned(claims),
+        cursors.readCommitted(),
+      ]);
       return owned.map((shard) => {
         const rows = shards.get(shard) ?? [];
         const stored = vectorOf(rows, 'stored');

@@ -1,6 +1,6 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import type { RegionCursorRow } from '../ports/event-log.js';
+import type { RegionCursorRow } from '../ports/stores/shard-store.js';
 
 /** Committed cursors of all shards, read from the database after `beganMillis`. */
 export interface CursorReading {

@@ -4,6 +4,7 @@ import { firstUncovered, type SessionCursors } from '@atoll/core/sessions/sessio
 import { OperatingError } from '@atoll/core/errors.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
+import type { RegionCursorRow } from '../ports/stores/shard-store.js';
 import {
   appliedVector,
   causalVector,
@@ -13,7 +14,6 @@ import {
   type ShardState,
 } from '../shard/shard-state.js';
 import type { MissingRanges } from '../replication/missing-ranges.js';
-import type { RegionCursorRow } from '../ports/event-log.js';
 import { SingleFlight } from '../runtime/single-flight.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -150,7 +150,7 @@ export class RegionCursors {
     const { clock, log } = this.context;
     const beganMillis = clock.monotonicMillis();
     try {
-      const shards = await log.cursors(true);
+      const shards = await log.shards.cursors(true);
       this.parts.known.lastRead = shards;
       const reading = { beganMillis, shards };
       this.parts.staleness.readFromDatabase(reading);

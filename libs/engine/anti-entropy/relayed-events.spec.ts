@@ -12,7 +12,7 @@ async function writtenInUs(): Promise<MemoryWorld> {
   await world.clock.advance(1_000);
   world.links.isolate('us', ['ap']);
   for (const by of [2, 3])
-    await world.run(world.region('us').submit(world.incrementCommand('likes', 'a', by), wait));
+    await world.run(world.region('us').commands.handle(world.incrementCommand('likes', 'a', by), wait));
   await world.clock.until(() => world.storedOf('eu', 'us', 'likes', 'a') === 2, 'eu stores the events');
   return world;
 }
@@ -42,7 +42,7 @@ describe('events that a third region passes on', () => {
     await world.clock.advance(1_000);
     world.links.isolate('us', ['ap', 'sa']);
     world.links.isolate('eu', ['sa']);
-    await world.run(world.region('us').submit(world.incrementCommand('likes', 'a', 2), wait));
+    await world.run(world.region('us').commands.handle(world.incrementCommand('likes', 'a', 2), wait));
     await world.clock.until(() => world.storedOf('sa', 'us', 'likes', 'a') === 1, 'sa stores the event');
   });
 
@@ -52,7 +52,7 @@ describe('events that a third region passes on', () => {
     world.links.isolate('ap', ['us', 'eu']);
     const shard = world.shardOf('likes', 'a');
     for (let by = 2; by < 7; by += 1)
-      await world.run(world.region('us').submit(world.incrementCommand('likes', 'a', by), wait));
+      await world.run(world.region('us').commands.handle(world.incrementCommand('likes', 'a', by), wait));
     await world.clock.until(() => world.storedOf('eu', 'us', 'likes', 'a') === 5, 'eu stores the events');
     // As after eu has stored only the first part of a range, and later fetched the rest.
     const stored = world.databases.get('eu')?.shard(shard).events.get('us~1') ?? [];

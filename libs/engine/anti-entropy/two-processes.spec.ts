@@ -2,7 +2,7 @@ import { describe, expect, it, vi } from 'vitest';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter } from '@atoll/core/crdt/policies.js';
 import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
-import type { ReadOptions } from '../ports/service.js';
+import type { ReadOptions } from '../reads/reader.js';
 
 const stock: EntityType = {
   name: 'stock',
@@ -26,7 +26,7 @@ it.each(['us-1', 'us-2'])(
       regionsWithTwoProcesses: ['us'],
     });
     await world.clock.advance(10_000);
-    const owners = await world.run(world.region('us').owners());
+    const owners = await world.run(world.region('us').log.ownership.owners());
     const ids = Array.from({ length: 20 }, (_, count) => `s${count}`);
     const id = ids.find((one) => owners[world.shardOf('stock', one)]!.owner === processId)!;
     const change = async (region: string, op: string, by: number): Promise<string> => {
@@ -35,7 +35,7 @@ it.each(['us-1', 'us-2'])(
         kind: 'update' as const,
         operations: [{ field: 'units', op, by }],
       };
-      const writing = world.region(region).submit(command, { maxWaitMillis: 4_000 });
+      const writing = world.region(region).commands.handle(command, { maxWaitMillis: 4_000 });
       return world.run(
         writing.then(
           () => 'ok',
@@ -60,17 +60,17 @@ describe.each(['owner', 'other'] as const)(
         regionsWithTwoProcesses: ['us'],
       });
       await world.clock.advance(10_000);
-      const owners = await world.run(world.region('us').owners());
+      const owners = await world.run(world.region('us').log.ownership.owners());
       expect(new Set(owners.map(({ owner }) => owner)).size).toBe(2);
       const owner = nameOf(owners[world.shardOf('likes', 'a')]!.owner);
       const other = owner === 'us' ? 'us#2' : 'us';
       world.pauseDeliveries('us');
       const { session } = await world.run(
-        world.region('eu').submit(world.incrementCommand('likes', 'a', 2), wait),
+        world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 2), wait),
       );
       const read = async (options: Partial<ReadOptions>): Promise<unknown> => {
         const region = world.region(at === 'owner' ? owner : other);
-        const reading = region.read({ type: 'likes', id: 'a' }, { ...wait, ...options });
+        const reading = region.reader.read({ type: 'likes', id: 'a' }, { ...wait, ...options });
         return world.run(
           reading.then(
             ({ value }) => value,
@@ -116,20 +116,26 @@ describe('a process that the other regions do not reach', () => {
     const { world, hidden, idsOf } = await harness(shards);
     const level = { kind: 'bounded', maxMillis: 2_000, otherwise: 'reject' } as const;
     for (const id of idsOf('likes'))
-      await expect(world.run(hidden.read({ type: 'likes', id }, { ...wait, level }))).resolves.toBeDefined();
+      await expect(
+        world.run(hidden.reader.read({ type: 'likes', id }, { ...wait, level })),
+      ).resolves.toBeDefined();
   });
 
   it('receives the acks for its writes, without a request for cursors', async () => {
     const { world, hidden, idsOf } = await harness(2);
     const cursors = vi.spyOn(world.region('eu').handlers, 'cursors');
     for (const id of idsOf('likes'))
-      await world.run(hidden.submit(world.incrementCommand('likes', id, 1), { ...wait, acks: 'all' }));
+      await world.run(
+        hidden.commands.handle(world.incrementCommand('likes', id, 1), { ...wait, acks: 'all' }),
+      );
     expect(cursors).not.toHaveBeenCalled();
   });
 
   it('removes no region that runs, also if it owns no shard', async () => {
     const { world, hidden } = await harness(1);
-    await expect(world.run(hidden.removeRegion('eu', true, 1_000))).rejects.toThrow(/runs/);
+    await expect(
+      world.run(hidden.removalAdmin.remove('eu', { apply: true, waitMillis: 1_000 })),
+    ).rejects.toThrow(/runs/);
   });
 
   it('drains the escrow that the region has received, in the shards of all processes', async () => {
@@ -137,12 +143,14 @@ describe('a process that the other regions do not reach', () => {
     for (const id of idsOf('stock')) {
       const operations = [{ field: 'units', op: 'increment', by: 50 }];
       await world.run(
-        world.region('eu').submit({ entity: { type: 'stock', id }, kind: 'update', operations }, wait),
+        world
+          .region('eu')
+          .commands.handle({ entity: { type: 'stock', id }, kind: 'update', operations }, wait),
       );
     }
     await world.clock.advance(5_000);
-    const { counters } = await world.run(hidden.drainEscrow('eu', true));
+    const { counters } = await world.run(hidden.escrowAdmin.drain('eu', true));
     expect(counters).toMatchObject([{ done: true }, { done: true }]);
-    expect(await world.run(hidden.drainEscrow('eu', false))).toMatchObject({ found: 0 });
+    expect(await world.run(hidden.escrowAdmin.drain('eu', false))).toMatchObject({ found: 0 });
   });
 });

@@ -5,8 +5,8 @@ import { canRebuildFrom, lastOf } from '@atoll/core/entity/checkpoint.js';
 import type { Event } from '@atoll/core/events/event.js';
 import type { History, LoggedEntity } from '../entity-log/entity-log.js';
 import type { LogFault } from '../entity-log/read-failures.js';
-import type { MutationRow } from '../ports/event-log.js';
 import type { Limits } from '../ports/limits.js';
+import type { MutationRow } from '../ports/stores/mutation-store.js';
 import type { CachedEntity } from '../shard/entity-cache.js';
 
 /** A committed entity, and the events that a rebuild adds to it. */

@@ -31,7 +31,7 @@ async function started() {
       operations: [{ field: 'guest', op: 'set', value: 'y'.repeat(length) }],
     }));
     const command = { ...first!, ...(also.length > 0 && { also }) };
-    return world.run(world.region('us').submit(command, { maxWaitMillis: 10_000 }));
+    return world.run(world.region('us').commands.handle(command, { maxWaitMillis: 10_000 }));
   };
   const storedInEu = async () => {
     await world.converged();

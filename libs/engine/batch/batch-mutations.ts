@@ -2,7 +2,8 @@ import { sameDot } from '@atoll/core/clocks/dot.js';
 import { isLaterUse } from '@atoll/core/crdt/duplicates.js';
 import { entityKey, type Event } from '@atoll/core/events/event.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
-import type { MutationRow, ShardCommit } from '../ports/event-log.js';
+import type { MutationRow } from '../ports/stores/mutation-store.js';
+import type { ShardCommit } from '../ports/stores/shard-store.js';
 import { Missing, type BatchContext } from './batch-context.js';
 
 const noRows: readonly MutationRow[] = [];

@@ -3,7 +3,7 @@ import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { Dependencies } from '@atoll/core/sessions/dependencies.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import type { QuarantinedReason } from '@atoll/core/entity/readiness.js';
-import type { MutationRow } from '../ports/event-log.js';
+import type { MutationRow } from '../ports/stores/mutation-store.js';
 
 /** A command that was not executed. */
 export interface RejectedDecision {

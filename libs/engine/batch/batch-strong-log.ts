@@ -26,14 +26,15 @@ import {
   type TermStart,
   type Position,
 } from '@atoll/core/consensus/strong-log.js';
+import type { MutationRow } from '../ports/stores/mutation-store.js';
+import { pendingRow } from '../ports/stores/pending-rows.js';
+import type { DiscardedRow } from '../ports/stores/shard-store.js';
 import type { BatchMutations } from './batch-mutations.js';
 import type { BatchUnapplied } from './batch-unapplied.js';
 import { entityQuarantined } from './batch-result.js';
 import type { UnstampedEvent } from './batch-context.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
 import type { Cursor, ShardState } from '../shard/shard-state.js';
-import type { MutationRow, DiscardedRow } from '../ports/event-log.js';
-import { pendingRow } from '../ports/pending-rows.js';
 import {
   memoryOfUndecided,
   toUndecided,

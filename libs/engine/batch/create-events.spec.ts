@@ -4,7 +4,7 @@ import type { StoredEvent } from '@atoll/core/events/event.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { entityTypeOf } from '@atoll/test/properties/make-event.js';
-import type { Command, FieldOperation } from '../ports/service.js';
+import type { Command, FieldOperation } from '../ports/commands.js';
 
 const type = entityTypeOf({ title: lastWriterWins(), cells: addWinsMap(lastWriterWins()) }, 'update-wins');
 const entity = { type: type.name, id: 'sheet' };
@@ -23,7 +23,7 @@ function submit(world: MemoryWorld, region: string, command: Partial<Command>): 
   return world.run(
     world
       .region(region)
-      .submit({ entity, kind: 'update', operations: [], ...command }, { maxWaitMillis: 5_000 }),
+      .commands.handle({ entity, kind: 'update', operations: [], ...command }, { maxWaitMillis: 5_000 }),
   );
 }
 

@@ -16,7 +16,6 @@ import type { Hashing } from '../ports/record-auth.js';
 import type { BatchDescriptions } from './batch-descriptions.js';
 import type { BatchTypeMoves } from './batch-type-moves.js';
 import type { BatchStrongLog } from './batch-strong-log.js';
-import type { MutationRow } from '../ports/event-log.js';
 import {
   entityQuarantined,
   historyNotLoaded,
@@ -32,6 +31,7 @@ import type { Cursor } from '../shard/shard-state.js';
 import { compare, firstMissing, includes } from '@atoll/core/clocks/version-vector.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
+import type { MutationRow } from '../ports/stores/mutation-store.js';
 import { escrowFields, escrowRevoked, isDiscarded } from '../shard/escrow-fields.js';
 
 /** The state of the batch before the command. `createEvents` does not change it. */

@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import type { FieldOperation } from '../ports/service.js';
+import { MemoryShardStore } from '@atoll/simulation/stores/memory-shard-store.js';
+import type { FieldOperation } from '../ports/commands.js';
 
 it('does not let an entity grow beyond its limit, but deletes it', async () => {
   const world = await MemoryWorld.started({ regions: ['us', 'eu'], limits: { entityBytesMax: 1_000 } });
@@ -10,7 +10,7 @@ it('does not let an entity grow beyond its limit, but deletes it', async () => {
     world.run(
       world
         .region('us')
-        .submit({ entity, kind: 'update', operations: [], ...command }, { maxWaitMillis: 5_000 }),
+        .commands.handle({ entity, kind: 'update', operations: [], ...command }, { maxWaitMillis: 5_000 }),
     );
   const increment = { operations: [{ field: 'count', op: 'increment', by: 1 }] };
   await submit(increment);
@@ -19,7 +19,7 @@ it('does not let an entity grow beyond its limit, but deletes it', async () => {
   await submit({ kind: 'delete' });
   await submit(increment);
   await world.converged();
-  const { value } = await world.run(world.region('eu').read(entity, { maxWaitMillis: 5_000 }));
+  const { value } = await world.run(world.region('eu').reader.read(entity, { maxWaitMillis: 5_000 }));
   expect(value).toEqual({ count: 1, title: null });
 });
 
@@ -34,14 +34,14 @@ it.each([
     const change = (id: number) =>
       world
         .region('us')
-        .submit(
+        .commands.handle(
           { entity: { type: 'likes', id: `${id}` }, kind: 'update', operations: [operation] },
           { maxWaitMillis: 5_000 },
         );
     return world.run(Promise.all(Array.from({ length: count }, (_, id) => change(id))));
   };
   await changeAll({ field: 'title', op: 'set', value: 'x'.repeat(bytesEach) });
-  const commits = vi.spyOn(MemoryEventLog.prototype, 'commit');
+  const commits = vi.spyOn(MemoryShardStore.prototype, 'commit');
   await changeAll({ field: 'count', op: 'increment', by: 1 });
   const sizes = commits.mock.calls.map(([shards]) => shards.flatMap(({ entities }) => entities).length);
   commits.mockRestore();

@@ -12,8 +12,8 @@ import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.
 import { unreadableType } from '@atoll/core/events/event-codec.js';
 import { missingDependency, type Dependency } from '@atoll/core/sessions/dependencies.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
-import type { UnappliedRow } from '../ports/event-log.js';
-import { causeOf, isWaitingFor } from '../ports/pending-rows.js';
+import { causeOf, isWaitingFor } from '../ports/stores/pending-rows.js';
+import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import { isAwaited } from '../shard/unapplied-seqs.js';
 import { Missing, type BatchContext } from './batch-context.js';
 import type { BatchEntities } from './batch-entities.js';

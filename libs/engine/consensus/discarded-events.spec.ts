@@ -4,8 +4,9 @@ import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
 import { like, likesIn, returnTo } from '@atoll/simulation/world-steps.js';
+import type { ChangeNotification } from '../feed/change-feed.js';
+import type { Command } from '../ports/commands.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { ChangeNotification, Command } from '../ports/service.js';
 
 const regions = ['us', 'eu', 'ap'];
 const entity = { type: 'likes', id: 'a' };
@@ -19,8 +20,8 @@ const setTitle = (value: string): Pick<Command, 'operations'> => ({
 
 async function led(more: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> {
   const world = await MemoryWorld.started({ regions, types, shards: 1, ...more });
-  await world.run(world.region('us').submit(world.incrementCommand('likes', 'a', 1), wait));
-  await world.run(world.region('us').handover(0, 'us', false));
+  await world.run(world.region('us').commands.handle(world.incrementCommand('likes', 'a', 1), wait));
+  await world.run(world.region('us').leaderAdmin.handover(0, 'us', false));
   await world.converged();
   return world;
 }
@@ -30,11 +31,11 @@ async function discardWrite(world: MemoryWorld): Promise<void> {
   world.links.isolate('us', ['eu', 'ap']);
   const operations = [{ field: 'count', op: 'increment', by: 1_000 }, ...setTitle('discarded').operations];
   await expect(like(world, 'us', 'a', { operations })).rejects.toThrow();
-  await world.run(world.region('eu').handover(0, 'eu', true));
+  await world.run(world.region('eu').leaderAdmin.handover(0, 'eu', true));
   await like(world, 'eu');
   world.links.healAll();
   await world.converged();
-  expect(await world.run(world.region('eu').discarded(10))).toHaveLength(1);
+  expect(await world.run(world.region('eu').log.shards.discarded({ limit: 10 }))).toHaveLength(1);
 }
 
 /** The count is 3. The entity's version includes the discarded event, because us has written it again. */
@@ -42,7 +43,7 @@ async function movedToEventual(more: Partial<MemoryWorldOptions> = {}): Promise<
   const world = await led(more);
   await discardWrite(world);
   const move = { type: 'likes', to: 'eventual', isAbort: false, dryRun: false } as const;
-  await world.run(world.region('eu').moveType(move, { maxWaitMillis: 20_000 }));
+  await world.run(world.region('eu').typeAdmin.move(move, { maxWaitMillis: 20_000 }));
   await world.clock.advance(2_000);
   await like(world, 'us');
   await world.converged();
@@ -99,7 +100,7 @@ describe('a discarded strong write', () => {
     });
     for (const region of regions) {
       const { conflicts } = await world.run(
-        world.region(region).conflicts({ state: 'open', ...entity, limit: 9 }),
+        world.region(region).conflicts.page({ state: 'open', ...entity, limit: 9 }),
       );
       expect(conflicts[0]?.removed).toEqual({
         count: 3,
@@ -114,7 +115,7 @@ describe('a discarded strong write', () => {
       const notifications: ChangeNotification[] = [];
       const feed = world
         .region(region)
-        .changes(from, async (notification) => void notifications.push(notification));
+        .feeds.follow(from, async (notification) => void notifications.push(notification));
       return { feed, notifications };
     };
     const following = regions.map((region) => follow(region));
@@ -146,10 +147,12 @@ describe('a discarded strong write', () => {
     await returnTo(world, new MemoryDatabase({ region: 'ap', actor: 'ap~1', shards: 1, nowMillis }));
     const stored = (region: string): number => world.storedOf(region, 'us', 'likes', 'a');
     await world.clock.until(() => stored('ap') === stored('us'), 'ap stores the events of us');
-    expect(await world.run(world.region('ap').quarantine(9))).toEqual([]);
+    expect(
+      await world.run(world.region('ap').log.shards.unapplied({ limit: 9, isQuarantined: true })),
+    ).toEqual([]);
     isHeld = false;
     resume();
-    await world.clock.until(() => world.region('ap').rejection === undefined, 'ap has joined');
+    await world.clock.until(() => world.region('ap').lifecycle.rejection === undefined, 'ap has joined');
     expect(await counts(world)).toEqual([3, 3, 3]);
   });
 });

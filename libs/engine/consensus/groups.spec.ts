@@ -4,7 +4,7 @@ import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js'
 import { boundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import type { Command, CommandPart, WriteOutcome } from '../ports/service.js';
+import type { Command, CommandPart, WriteOutcome } from '../ports/commands.js';
 
 const account: EntityType = {
   name: 'account',
@@ -53,7 +53,7 @@ class Bank {
   }
 
   write(region: string, command: Command, maxWaitMillis = 10_000): Promise<WriteOutcome> {
-    return this.world.run(this.world.region(region).submit(command, { maxWaitMillis }));
+    return this.world.run(this.world.region(region).commands.handle(command, { maxWaitMillis }));
   }
 
   /** Partitions `us` from the others. */
@@ -84,7 +84,7 @@ class Bank {
     region: string,
     ...entities: (readonly [type: string, id: string])[]
   ): Promise<readonly unknown[]> {
-    const read = this.world.region(region).readMany(
+    const read = this.world.region(region).reader.readMany(
       entities.map(([type, id]) => ({ type, id })),
       { level: { kind: 'strong' }, maxWaitMillis: 5_000 },
     );
@@ -129,7 +129,7 @@ describe('an atomic change of several entities', () => {
     const command = { ...transfer('acme:a', 'acme:b', 3), mutationId: bank.world.newMutationId('us') };
     const first = await bank.write('us', command);
     const shard = bank.world.shardOf('account', 'acme:a');
-    await bank.world.run(bank.world.region('eu').handover(shard, 'ap', false));
+    await bank.world.run(bank.world.region('eu').leaderAdmin.handover(shard, 'ap', false));
     for (const region of regions) {
       const again = await bank.write(region, command);
       expect(again).toMatchObject({ replayed: true, dot: first.dot, also: first.also });
@@ -180,20 +180,20 @@ describe('an atomic change of several entities', () => {
     const bank = await Bank.started();
     const shard = bank.world.shardOf('account', 'acme:a');
     await bank.write('us', transfer('acme:a', 'acme:b', 1));
-    await bank.world.run(bank.world.region('us').handover(shard, 'us', false));
+    await bank.world.run(bank.world.region('us').leaderAdmin.handover(shard, 'us', false));
     await bank.world.converged();
     bank.isolate(true);
     const mutationId = bank.world.newMutationId('us');
     const command = { ...transfer('acme:a', 'acme:b', 7), mutationId };
     expect((await bank.rejection(bank.write('us', command, 500))).code).toBe('deadline_exceeded');
-    await bank.world.run(bank.world.region('eu').handover(shard, 'eu', true));
+    await bank.world.run(bank.world.region('eu').leaderAdmin.handover(shard, 'eu', true));
     bank.isolate(false);
     const again = await bank.write('us', command, 20_000);
     expect(again.dot.actor).toBe('eu~1');
     await bank.world.converged();
     for (const region of regions) {
       expect(await bank.balances(region, 'acme:a', 'acme:b')).toEqual([-8, 8]);
-      const rejected = await bank.world.run(bank.world.region(region).discarded(10));
+      const rejected = await bank.world.run(bank.world.region(region).log.shards.discarded({ limit: 10 }));
       expect(rejected.map(({ entity, mutationId: of }) => [entity.id, of])).toEqual([
         ['acme:a', mutationId],
         ['acme:b', mutationId],
@@ -204,7 +204,7 @@ describe('an atomic change of several entities', () => {
   it('needs the acks that its strictest type needs', async () => {
     const bank = await Bank.started();
     const early = { ...add('acme:n', 1, 'note'), also: [add('acme:a', 1)] };
-    const asking = bank.world.region('us').submit(early, { maxWaitMillis: 1_000, acks: 'local' });
+    const asking = bank.world.region('us').commands.handle(early, { maxWaitMillis: 1_000, acks: 'local' });
     expect((await bank.rejection(bank.world.run(asking))).code).toBe('acks_not_available');
   });
 
@@ -216,17 +216,17 @@ describe('an atomic change of several entities', () => {
     });
     await bank.write('us', both(1));
     const shard = bank.world.shardOf('note', 'acme:n');
-    await bank.world.run(bank.world.region('us').handover(shard, 'us', false));
+    await bank.world.run(bank.world.region('us').leaderAdmin.handover(shard, 'us', false));
     await bank.world.converged();
     bank.isolate(true);
-    const asking = bank.world.region('us').submit(both(5), { maxWaitMillis: 500, acks: 'local' });
+    const asking = bank.world.region('us').commands.handle(both(5), { maxWaitMillis: 500, acks: 'local' });
     const { dot, also } = await bank.world.run(asking);
     expect(also?.map((part) => part.dot)).toEqual([{ ...dot, seq: dot.seq + 1 }]);
-    await bank.world.run(bank.world.region('eu').handover(shard, 'eu', true));
+    await bank.world.run(bank.world.region('eu').leaderAdmin.handover(shard, 'eu', true));
     bank.isolate(false);
     await bank.world.converged();
     for (const region of regions) {
-      const rejected = await bank.world.run(bank.world.region(region).discarded(10));
+      const rejected = await bank.world.run(bank.world.region(region).log.shards.discarded({ limit: 10 }));
       expect(rejected.map(({ entity }) => entity.id)).toEqual(['acme:n', 'acme:t']);
       expect(await bank.balancesOf(region, ['note', 'acme:n'], ['tag', 'acme:t'])).toEqual([1, 1]);
     }
@@ -254,7 +254,7 @@ describe('an atomic change of a type that was moved to eventual', () => {
     const earlier = { ...command, mutationId: world.newMutationId('us') };
     const { dot } = await bank.write('us', earlier);
     const move = { type: 'account', to: 'eventual', isAbort: false, dryRun: false } as const;
-    await world.run(world.region('eu').moveType(move, { maxWaitMillis: 20_000 }));
+    await world.run(world.region('eu').typeAdmin.move(move, { maxWaitMillis: 20_000 }));
 
     expect(await bank.rejection(bank.write('eu', command))).toEqual({ code: 'cross_partition', path });
     expect(await bank.write('eu', earlier)).toMatchObject({ dot, replayed: true });

@@ -98,7 +98,11 @@ export class KnownMemberships {
     const { log } = this.context;
     const shard = this.membershipShard;
     const records: Position[] = [];
-    for (const { dot } of await log.unapplied({ shard, entity: membershipEntity, limit: undecidedMax })) {
+    for (const { dot } of await log.shards.unapplied({
+      shard,
+      entity: membershipEntity,
+      limit: undecidedMax,
+    })) {
       const read = await this.parts.entityLog.storedAt({ entity: membershipEntity, shard }, dot);
       if (read.kind !== 'events') throw errorOf(read);
       const record = read.events[0] && strongEventOf(read.events[0]);
@@ -142,7 +146,7 @@ export class KnownMemberships {
     const isReported = this.reported > this.latest.number;
     this.reported = 0;
     const query = { shard: this.membershipShard, entity: membershipEntity, limit: undecidedMax };
-    if (isReported) this.undecided = (await this.context.log.unapplied(query)).length;
+    if (isReported) this.undecided = (await this.context.log.shards.unapplied(query)).length;
     const known = readMemberships(value);
     const found = known && { known, seen };
     if (!found || latestOf(found.known).number <= this.latest.number) return;

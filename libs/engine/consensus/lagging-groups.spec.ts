@@ -3,8 +3,9 @@ import { counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { sleep } from '../ports/clock.js';
+import type { Command } from '../ports/commands.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { Command, TypeMove } from '../ports/service.js';
+import type { TypeMove } from './type-admin.js';
 
 const account: EntityType = {
   name: 'account',
@@ -27,26 +28,29 @@ async function started(shards: number) {
     observe: (region, ports) => {
       if (region !== 'sa') return ports;
       const { peers, log, clock } = ports;
-      const [fetch, commit] = [peers.fetch.bind(peers), log.commit.bind(log)];
+      const [fetch, commit] = [peers.fetch.bind(peers), log.shards.commit.bind(log.shards)];
       peers.fetch = (from, range) =>
         canFetch(range.shard)
           ? fetch(from, range)
           : Promise.reject(new PeerUnavailable('the fetch is blocked'));
       // Without a duration, an endless loop of commits would stop the simulated clock.
-      log.commit = (...args) => sleep(clock, 5).then(() => commit(...args));
+      log.shards.commit = (...args) => sleep(clock, 5).then(() => commit(...args));
       return ports;
     },
   });
   for (let shard = 0; shard < shards; shard += 1)
-    await world.run(world.region('us').handover(shard, 'us', false));
+    await world.run(world.region('us').leaderAdmin.handover(shard, 'us', false));
   const add = (id: string, by = 1): Command => world.incrementCommand('account', id, by);
   return {
     world,
     add,
     transfer: { ...add(a, -10), also: [add(b, 10)] },
-    write: (region: string, command: Command) => world.run(world.region(region).submit(command, wait)),
+    write: (region: string, command: Command) =>
+      world.run(world.region(region).commands.handle(command, wait)),
     move: (region: string, to: TypeMove['to']) =>
-      world.run(world.region(region).moveType({ type: 'account', to, isAbort: false, dryRun: false }, wait)),
+      world.run(
+        world.region(region).typeAdmin.move({ type: 'account', to, isAbort: false, dryRun: false }, wait),
+      ),
     allowFetching: (isAllowed: typeof canFetch): void => void (canFetch = isAllowed),
   };
 }
@@ -55,7 +59,7 @@ const idInOtherShard = (world: MemoryWorld): string =>
   ['p:1', 'q:1', 'r:1', 's:1'].find((id) => world.shardOf('account', id) !== world.shardOf('account', a))!;
 
 async function countsInSa(world: MemoryWorld): Promise<readonly unknown[]> {
-  const reads = [a, b].map((id) => world.region('sa').read({ type: 'account', id }, wait));
+  const reads = [a, b].map((id) => world.region('sa').reader.read({ type: 'account', id }, wait));
   return (await world.run(Promise.all(reads))).map(({ value }) => value?.count);
 }
 
@@ -126,7 +130,7 @@ describe('an atomic change that arrives before earlier events of its entities', 
     world.links.isolate('eu', ['us', 'ap', 'sa']);
     await world.clock.advance(4_000);
     for (const region of ['us', 'ap', 'sa'])
-      await world.run(world.region(region).removeRegion('eu', true, 1_000));
+      await world.run(world.region(region).removalAdmin.remove('eu', { apply: true, waitMillis: 1_000 }));
     await world.clock.advance(5_000);
     const table = world.databases.get('sa')!.shard(shard);
     expect(table.actors.lastSeqs.has('eu~1'), 'the stream has ended').toBe(true);
@@ -147,7 +151,7 @@ it('lets a client retry an atomic change in a region that is missing the events 
   world.links.cut('us', 'sa');
   const command = { ...transfer, mutationId: world.newMutationId('us') };
   const { dot } = await write('us', command);
-  await world.run(world.region('eu').handover(0, 'eu', false));
+  await world.run(world.region('eu').leaderAdmin.handover(0, 'eu', false));
   await move('eu', 'eventual');
   await world.clock.advance(2_000);
 

@@ -1,12 +1,20 @@
+import type { Epoch } from '@atoll/core/consensus/epoch.js';
 import { mayLead } from '@atoll/core/consensus/membership.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { ShardStatus } from '../ports/service.js';
 import type { Response } from '../protocol/messages.js';
 import type { RequestRouter } from '../protocol/request-router.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Handover } from './elections.js';
 import type { KnownMemberships } from './known-memberships.js';
+
+/** The consensus state of a strong shard, as its owner in a region knows it. */
+export interface ShardStatus {
+  readonly promised: Epoch;
+  /** The latest epoch whose term start is decided. */
+  readonly decided: Epoch;
+  readonly leader: string | undefined;
+}
 
 export interface LeaderAdminParts {
   readonly router: Pick<RequestRouter, 'sendToOwner'>;

@@ -23,7 +23,7 @@ async function startWorld(preferredLeader?: string): Promise<MemoryWorld> {
 
 /** The leaders of all shards, as eu knows them. */
 const leadersOf = (world: MemoryWorld): readonly string[] =>
-  [...world.region('eu').leaders().values()].map(({ region }) => region);
+  [...world.region('eu').status.leaders().values()].map(({ region }) => region);
 
 /** Partitions us from the others, and waits until the others have elected new leaders. */
 async function partitionUs(world: MemoryWorld): Promise<void> {
@@ -38,7 +38,7 @@ async function writeFor(world: MemoryWorld, millis: number): Promise<number> {
   let count = 0;
   while (world.clock.monotonicMillis() < until) {
     const command = world.incrementCommand('likes', `${count % 5}`, 1);
-    await world.run(world.region('eu').submit(command, { maxWaitMillis: 10_000 }));
+    await world.run(world.region('eu').commands.handle(command, { maxWaitMillis: 10_000 }));
     await world.clock.advance(500);
     count += 1;
   }
@@ -50,7 +50,7 @@ async function sumOf(world: MemoryWorld): Promise<number> {
   for (const id of ['0', '1', '2', '3', '4']) {
     const read = world
       .region('ap')
-      .read({ type: 'likes', id }, { level: { kind: 'strong' }, maxWaitMillis: 5_000 });
+      .reader.read({ type: 'likes', id }, { level: { kind: 'strong' }, maxWaitMillis: 5_000 });
     sum += Number((await world.run(read)).value?.['count'] ?? 0);
   }
   return sum;

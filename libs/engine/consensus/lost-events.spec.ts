@@ -12,7 +12,7 @@ const started = (more: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> =
 
 const joined = (world: MemoryWorld, region: string): Promise<void> =>
   expect(
-    world.clock.until(() => world.region(region).rejection === undefined, `${region} has joined`),
+    world.clock.until(() => world.region(region).lifecycle.rejection === undefined, `${region} has joined`),
   ).resolves.toBeUndefined();
 
 /** A database that no longer counts runs once more, and publishes a write to the Kafka of all regions. */
@@ -32,7 +32,7 @@ async function destroy(world: MemoryWorld, region: string, remaining: readonly s
 
 async function remove(world: MemoryWorld, region: string, remaining: readonly string[]): Promise<void> {
   for (const one of remaining) {
-    const removing = world.region(one).removeRegion(region, true, 15_000);
+    const removing = world.region(one).removalAdmin.remove(region, { apply: true, waitMillis: 15_000 });
     await expect(world.run(removing)).resolves.toMatchObject({ isApplied: true });
   }
   await world.clock.advance(3_000);
@@ -178,7 +178,7 @@ it('a database that has a lost event of another region does not join', async () 
   world.links.healAll();
   await returnTo(world, snapshotOfAp);
   await world.clock.advance(30_000);
-  expect(world.region('ap').rejection?.message).toContain('empty database');
+  expect(world.region('ap').lifecycle.rejection?.message).toContain('empty database');
   expect(world.databases.get('ap')!.shard(world.shardOf('likes', 'a')).actors.isJoined).toBe(false);
 });
 
@@ -206,7 +206,7 @@ describe('a causal write whose dependency is lost', () => {
         world.run(
           world
             .region(region)
-            .read({ type: 'likes', id: reply }, { maxWaitMillis, level: { kind: 'causal' }, ...more }),
+            .reader.read({ type: 'likes', id: reply }, { maxWaitMillis, level: { kind: 'causal' }, ...more }),
         );
       const { session } = await read({});
       await expect(read({ session })).resolves.toMatchObject({ value: { count: 1 } });
@@ -228,7 +228,7 @@ it('two regions serve again although a write has survived without the one that i
   const { world, fault, post } = await withSlowShard();
   const snapshots = ['us', 'eu'].map((region) => snapshotOf(world, region));
   const announced: string[] = [];
-  await world.run(world.region('ap').changes({}, async ({ dot }) => void announced.push(dot)).started);
+  await world.run(world.region('ap').feeds.follow({}, async ({ dot }) => void announced.push(dot)).started);
   fault.isHolding = true;
   await like(world, 'eu', post);
   await world.clock.until(() => world.storedOf('us', 'eu', 'likes', post) === 1, 'us has fetched it');
@@ -241,7 +241,9 @@ it('two regions serve again although a write has survived without the one that i
   await world.clock.advance(1_000);
   expect(announced.map((dot) => dot.split(':')[0]).sort()).toEqual(['ap~1', 'eu~2', 'us~2']);
   for (const region of regions) expect(await likesIn(world, region, post)).toBe(3);
-  const history = await world.run(world.region('ap').history({ type: 'likes', id: post }, { limit: 9 }));
+  const history = await world.run(
+    world.region('ap').history.ofEntity({ type: 'likes', id: post }, { limit: 9 }),
+  );
   expect(history.filter(({ state }) => state === 'discarded')).toMatchObject([
     { event: { dot: { actor: 'us~1' } } },
   ]);

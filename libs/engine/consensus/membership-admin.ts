@@ -1,16 +1,38 @@
 import { OperatingError } from '@atoll/core/errors.js';
-import { changeVoters, formerVoters, latestOf, type VoterChange } from '@atoll/core/consensus/membership.js';
+import {
+  changeVoters,
+  formerVoters,
+  latestOf,
+  type VoterChange,
+  type FormerVoter,
+  type Membership,
+} from '@atoll/core/consensus/membership.js';
 import { noEpoch, sameEpoch } from '@atoll/core/consensus/epoch.js';
 import { membershipEntity, readMemberships, writeMemberships } from '@atoll/core/consensus/records.js';
 import { hasStrongType } from '@atoll/core/entity/entity-type.js';
+import type { Command } from '../ports/commands.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { Command, MembershipChangeResult, ShardStatus, VoterStatus } from '../ports/service.js';
 import type { KnownMemberships, VersionedMemberships } from './known-memberships.js';
-import type { LeaderAdmin } from './leader-admin.js';
+import type { LeaderAdmin, ShardStatus } from './leader-admin.js';
 import type { StrongReadRpc } from './strong-read-rpc.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import { withTimeout } from '../runtime/with-timeout.js';
 import type { RegionContext } from '../runtime/region-context.js';
+
+/** Voters of strong shards, and the state of each shard, as far as this region knows. */
+export interface VoterStatus {
+  readonly membership: Membership;
+  readonly former: readonly FormerVoter[];
+  /** A shard is absent if its owner did not respond. */
+  readonly shards: readonly (ShardStatus & { readonly shard: number })[];
+}
+
+export interface MembershipChangeResult {
+  readonly before: Membership;
+  /** Equal to `before` if nothing had to change. */
+  readonly after: Membership;
+  readonly isApplied: boolean;
+}
 
 export interface MembershipAdminParts {
   readonly memberships: KnownMemberships;

@@ -4,7 +4,7 @@ import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { regionContext } from '@atoll/simulation/region-context.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
 import type { Clock } from '../ports/clock.js';
-import type { Command } from '../ports/service.js';
+import type { Command } from '../ports/commands.js';
 import type { ProgressSignal } from '../runtime/signal.js';
 import { StrongCommands, type StrongCommandsParts } from './strong-commands.js';
 
@@ -19,8 +19,8 @@ function set(id: string, value: string): Command {
 it('requests that wait for a new leader seldom call the region that is down', async () => {
   const world = await MemoryWorld.started({ regions: ['us', 'eu', 'ap'], types, shards: 1 });
   const [us, eu] = [world.region('us'), world.region('eu')];
-  await world.run(us.submit(set('p', 'first'), wait));
-  await world.run(us.handover(0, 'us', false));
+  await world.run(us.commands.handle(set('p', 'first'), wait));
+  await world.run(us.leaderAdmin.handover(0, 'us', false));
   await world.converged();
 
   const { links } = world;
@@ -32,8 +32,10 @@ it('requests that wait for a new leader seldom call the region that is down', as
     return { kind: 'refused', afterMillis: 0 };
   });
   const strong = { level: { kind: 'strong' }, ...wait } as const;
-  const writes = Array.from({ length: 50 }, (_, index) => eu.submit(set(`p${index}`, 'second'), wait));
-  const reads = writes.map(() => eu.read({ type: 'payment', id: 'p' }, strong));
+  const writes = Array.from({ length: 50 }, (_, index) =>
+    eu.commands.handle(set(`p${index}`, 'second'), wait),
+  );
+  const reads = writes.map(() => eu.reader.read({ type: 'payment', id: 'p' }, strong));
   await world.run(Promise.all([...writes, ...reads]));
   // An election takes seconds: at a call every 25 ms, each request would make more than 100.
   expect(refused / (writes.length + reads.length)).toBeLessThan(20);

@@ -15,6 +15,7 @@ import { retry } from '../runtime/retry.js';
 import { withTimeout } from '../runtime/with-timeout.js';
 import type { CommittedEntities, CommittedValue } from '../shard/committed-entities.js';
 import { PeerUnavailable } from '../ports/peers.js';
+import { isWaitingFor } from '../ports/stores/pending-rows.js';
 import { SingleFlight } from '../runtime/single-flight.js';
 import type { LeaderTracker } from './leader-tracker.js';
 import type { KnownMemberships } from './known-memberships.js';
@@ -23,7 +24,6 @@ import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { ResponseRoom } from './response-room.js';
 import { areOfOneMoment } from '../shard/partition-groups.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { isWaitingFor } from '../ports/pending-rows.js';
 
 export interface StrongCommandsParts {
   readonly workQueue: WorkQueue;
@@ -204,7 +204,7 @@ export class StrongCommands {
       throw new OperatingError('unavailable', 'this region may have forgotten a later promise');
     for (;;) {
       const { ownerEpoch } = state.fence;
-      const owned = await this.context.log.stillOwned([{ shard: state.shard, ownerEpoch }]);
+      const owned = await this.context.log.ownership.stillOwned([{ shard: state.shard, ownerEpoch }]);
       if (owned.includes(state.shard)) return state.strong.consensus.promised;
       // This process may have raised the owner epoch itself during the check.
       if (state.fence.ownerEpoch === ownerEpoch)

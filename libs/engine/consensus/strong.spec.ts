@@ -7,9 +7,10 @@ import { findTermStart } from '@atoll/core/consensus/strong-log.js';
 import { parseEpoch } from '@atoll/core/consensus/epoch.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
+import type { Command, WriteOutcome } from '../ports/commands.js';
 import { timingDefault } from '../ports/limits.js';
-import type { Command, ReadOutcome, WriteOutcome } from '../ports/service.js';
 import { decodeRequest } from '../protocol/messages.js';
+import type { ReadOutcome } from '../reads/read-result.js';
 
 const paymentFields = { state: { policy: lastWriterWins() }, tries: { policy: counter() } };
 const types: EntityTypes = new Map([
@@ -45,19 +46,19 @@ class StrongWorld {
   }
 
   write(region: string, command: Command, maxWaitMillis = 10_000): Promise<WriteOutcome> {
-    return this.world.run(this.world.region(region).submit(command, { maxWaitMillis }));
+    return this.world.run(this.world.region(region).commands.handle(command, { maxWaitMillis }));
   }
 
   read(region: string): Promise<ReadOutcome> {
-    return this.world.run(this.world.region(region).read(entity, strong));
+    return this.world.run(this.world.region(region).reader.read(entity, strong));
   }
 
   local(region: string): Promise<ReadOutcome> {
-    return this.world.run(this.world.region(region).read(entity, { maxWaitMillis: 1_000 }));
+    return this.world.run(this.world.region(region).reader.read(entity, { maxWaitMillis: 1_000 }));
   }
 
   handover(to: string, force = false, at = to): Promise<{ readonly region: string }> {
-    return this.world.run(this.world.region(at).handover(0, to, force));
+    return this.world.run(this.world.region(at).leaderAdmin.handover(0, to, force));
   }
 
   isolate(region: string): void {
@@ -101,7 +102,9 @@ describe('a strong entity', () => {
   it('waits for acks of all regions if a write requests them in any region', async () => {
     const harness = await StrongWorld.started();
     for (const region of regions) {
-      const work = harness.world.region(region).submit(set(region), { maxWaitMillis: 10_000, acks: 'all' });
+      const work = harness.world
+        .region(region)
+        .commands.handle(set(region), { maxWaitMillis: 10_000, acks: 'all' });
       const { confirmed, dot } = await harness.world.run(work);
       expect([...confirmed, dot.actor.slice(0, 2)].sort()).toEqual(['ap', 'eu', 'us']);
     }
@@ -132,7 +135,7 @@ describe('a strong entity', () => {
       operations: [{ field: 'tries', op: 'increment', by: 1 }],
     };
     const all = Array.from({ length: 30 }, (_, at) =>
-      harness.world.region(regions[at % 3]!).submit(increment, { maxWaitMillis: 20_000 }),
+      harness.world.region(regions[at % 3]!).commands.handle(increment, { maxWaitMillis: 20_000 }),
     );
     await harness.world.run(Promise.all(all));
     expect((await harness.read('eu')).value).toMatchObject({ tries: 30 });
@@ -183,7 +186,7 @@ describe('a change of the leader', () => {
       const { dot } = await harness.write('us', set(`round ${round}`));
       const lost = dot.actor.split('~')[0];
       const left = regions.find((region) => region !== lost)!;
-      const leader = () => world.region(left).leaders().get(0)?.region;
+      const leader = () => world.region(left).status.leaders().get(0)?.region;
       await world.clock.until(() => leader() === lost, `${left} knows the leader`);
       harness.isolate(lost!);
       const lostMillis = world.clock.monotonicMillis();
@@ -200,7 +203,7 @@ describe('a change of the leader', () => {
       const { dot } = await harness.write('us', set(`round ${round}`), 30_000);
       const lost = regionOf(dot.actor);
       const left = regions.find((region) => region !== lost)!;
-      const leader = () => world.region(left).leaders().get(0)?.region;
+      const leader = () => world.region(left).status.leaders().get(0)?.region;
       await world.clock.until(() => leader() === lost, `${left} knows the leader`);
       harness.isolate(lost);
       const before = world.requests.length;
@@ -229,7 +232,7 @@ describe('a change of the leader', () => {
         return ports;
       },
     });
-    await world.run(world.region('us').submit(set('created'), { maxWaitMillis: 10_000 }));
+    await world.run(world.region('us').commands.handle(set('created'), { maxWaitMillis: 10_000 }));
     world.links.isolate('eu', ['us', 'ap']);
     await world.clock.until(() => attempts.length === 10, 'eu has campaigned ten times');
     const pauses = attempts.slice(1).map((millis, at) => millis - attempts[at]!);
@@ -251,7 +254,7 @@ describe('a change of the leader', () => {
     await harness.handover('eu', true);
     await harness.write('eu', set('by eu'));
     harness.heal();
-    const status = () => harness.world.run(harness.world.region('us').writeStatus(mutationId));
+    const status = () => harness.world.run(harness.world.region('us').history.writeStatus(mutationId));
     await harness.world.converged();
     expect(await status()).toMatchObject({ state: 'discarded', entity, attempts: [{ region: 'us' }] });
     const again = await harness.write('us', set('stored alone', { mutationId }), 20_000);
@@ -261,10 +264,12 @@ describe('a change of the leader', () => {
     expect(await status()).toMatchObject({ state: expect.stringMatching(/^(applied|converged)$/), attempts });
     for (const region of regions) {
       expect((await harness.local(region)).value).toMatchObject({ state: 'stored alone' });
-      const discarded = await harness.world.run(harness.world.region(region).discarded(10));
+      const discarded = await harness.world.run(
+        harness.world.region(region).log.shards.discarded({ limit: 10 }),
+      );
       expect(discarded).toMatchObject([{ dot: { actor: 'us~1' }, entity, mutationId }]);
       const page = { limit: 10 };
-      const history = await harness.world.run(harness.world.region(region).history(entity, page));
+      const history = await harness.world.run(harness.world.region(region).history.ofEntity(entity, page));
       const tries = history.filter(({ event }) => event.mutation.id === mutationId);
       const outcomes = tries.map(({ event, state }) => `${event.dot.actor} ${state}`);
       expect(outcomes.sort()).toEqual(['eu~1 applied', 'us~1 discarded']);
@@ -282,7 +287,7 @@ describe('a change of the leader', () => {
       harness.isolate('us');
       await harness.handover('eu', true);
       await harness.write('eu', set('new'));
-      const reading = harness.world.region('us').read(entity, strong);
+      const reading = harness.world.region('us').reader.read(entity, strong);
       await harness.world.clock.advance(healAfterMillis);
       harness.heal();
       values.add((await harness.world.run(reading)).value?.state);
@@ -311,7 +316,9 @@ describe('without a majority', () => {
     const codes = await harness.world.run(
       Promise.all(
         regions.map((region) =>
-          harness.failure(harness.world.region(region).read(entity, { ...strong, maxWaitMillis: 1_000 })),
+          harness.failure(
+            harness.world.region(region).reader.read(entity, { ...strong, maxWaitMillis: 1_000 }),
+          ),
         ),
       ),
     );
@@ -321,11 +328,11 @@ describe('without a majority', () => {
 
   it('a leader checks its leadership at intervals while the other regions refuse connections', async () => {
     const { world } = await StrongWorld.started();
-    await world.run(world.region('us').submit(set('created'), { maxWaitMillis: 10_000 }));
-    await world.run(world.region('us').handover(0, 'us', false));
+    await world.run(world.region('us').commands.handle(set('created'), { maxWaitMillis: 10_000 }));
+    await world.run(world.region('us').leaderAdmin.handover(0, 'us', false));
     for (const region of ['eu', 'ap']) world.network.at(`${region}:1`)?.crash();
     const checksBefore = world.count('leadership_checks_total');
-    const reading = world.region('us').read(entity, { ...strong, maxWaitMillis: 1_000 });
+    const reading = world.region('us').reader.read(entity, { ...strong, maxWaitMillis: 1_000 });
     await expect(world.run(reading)).rejects.toMatchObject({ code: 'no_majority' });
     expect(world.count('leadership_checks_total') - checksBefore).toBeLessThan(50);
   });
@@ -337,7 +344,7 @@ it('a partitioned region reports that its strong shards have no leader', async (
   await harness.handover('us');
   const leadersSeenIn = async (region: string): Promise<readonly unknown[]> => {
     const gauge = vi.spyOn(harness.world.telemetry.get(region)!, 'gauge').mockClear();
-    await harness.world.run(harness.world.region(region).localStatus());
+    await harness.world.run(harness.world.region(region).status.readLocal());
     const calls = gauge.mock.calls as unknown as readonly [string, number, { readonly leader: string }][];
     return calls.flatMap(([name, value, labels]) =>
       name === 'strong_shards' && value > 0 ? labels.leader : [],
@@ -358,7 +365,7 @@ describe('a leader that does not respond', () => {
     await harness.handover('us');
     harness.world.network.timeoutDelayMillis = 500;
     harness.world.links.delay('us', 'ap', 5_000);
-    const reading = harness.world.region('ap').read(entity, { ...strong, maxWaitMillis: 300 });
+    const reading = harness.world.region('ap').reader.read(entity, { ...strong, maxWaitMillis: 300 });
     await expect(harness.world.run(reading)).rejects.toMatchObject({
       code: 'deadline_exceeded',
       message: expect.stringContaining('region us'),
@@ -406,14 +413,14 @@ describe('a strong command with a try that got no response', () => {
     await harness.write('us', set('created'));
     await harness.handover('us');
     world.links.delay('ap', 'us', 3_000);
-    const spent = world.region('ap').submit(change('spend'), { maxWaitMillis: 6_000 });
+    const spent = world.region('ap').commands.handle(change('spend'), { maxWaitMillis: 6_000 });
     const failure = harness.failure(spent);
     await world.clock.advance(100);
     world.links.delay('ap', 'us', 10);
     expect(await world.run(failure)).toBe('unavailable');
     await harness.write('us', change('increment'));
     await world.clock.advance(3_000);
-    const { value } = await world.run(world.region('us').read(stock, strong));
+    const { value } = await world.run(world.region('us').reader.read(stock, strong));
     expect(value).toMatchObject({ units: { value: 0 } });
   });
 });
@@ -421,7 +428,7 @@ describe('a strong command with a try that got no response', () => {
 describe('acks of a strong command', () => {
   const ping = (value: string): Command => ({ ...set(value), entity: { type: 'ping', id: 'p' } });
   const submit = (strong: StrongWorld, command: Command, acks: 'local' | '1'): Promise<WriteOutcome> =>
-    strong.world.run(strong.world.region('us').submit(command, { maxWaitMillis: 300, acks }));
+    strong.world.run(strong.world.region('us').commands.handle(command, { maxWaitMillis: 300, acks }));
 
   it('are a majority, and fewer only if the type allows it', async () => {
     const strong = await StrongWorld.started();
@@ -438,7 +445,7 @@ describe('acks of a strong command', () => {
     strong.heal();
     await strong.world.converged();
     const { value } = await strong.world.run(
-      strong.world.region('us').read({ type: 'ping', id: 'p' }, { maxWaitMillis: 500 }),
+      strong.world.region('us').reader.read({ type: 'ping', id: 'p' }, { maxWaitMillis: 500 }),
     );
     expect(value).toEqual({ state: 'first' });
   });
@@ -454,7 +461,7 @@ describe('INV-15: the memory for undecided events', () => {
     const many = Array.from({ length: 12 }, (_, index) =>
       world
         .region('us')
-        .submit(
+        .commands.handle(
           { ...set('x'.repeat(300)), entity: { type: 'payment', id: `many-${index}` } },
           { maxWaitMillis: 400 },
         )

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
-import type { Command } from '../ports/service.js';
+import type { Command } from '../ports/commands.js';
 
 const types = new Map([['payment', strongType('payment')]]);
 const wait = { maxWaitMillis: 10_000 };
@@ -27,11 +27,11 @@ async function acknowledged(euDelayMillis: number): Promise<Acknowledged> {
   const us = world.region('us');
   world.links.delay('us', 'eu', euDelayMillis);
   world.links.delay('eu', 'us', euDelayMillis);
-  await world.run(us.submit(set('p1', 'first'), wait));
-  await world.run(us.handover(0, 'us', false));
+  await world.run(us.commands.handle(set('p1', 'first'), wait));
+  await world.run(us.leaderAdmin.handover(0, 'us', false));
   await world.converged();
   world.pauseReads('ap');
-  const writing = us.submit(set('p2', 'acknowledged'), wait);
+  const writing = us.commands.handle(set('p2', 'acknowledged'), wait);
   const table = world.databases.get('us')!.shard(0);
   await world.clock.until(() => table.unapplied.size === 1, 'us stores the event', 1_000);
   const release = world.pauseReads('us');
@@ -45,7 +45,7 @@ async function acknowledged(euDelayMillis: number): Promise<Acknowledged> {
   };
   const options = { level: { kind: 'strong' }, maxWaitMillis: 5_000 } as const;
   const read = async (): Promise<unknown> => {
-    const reading = us.read({ type: 'payment', id: 'p2' }, options);
+    const reading = us.reader.read({ type: 'payment', id: 'p2' }, options);
     return world.run(
       reading.then(
         ({ value }) => value?.['state'],

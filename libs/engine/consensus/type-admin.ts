@@ -2,11 +2,50 @@ import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import type { Consistency } from '@atoll/core/consensus/type-moves.js';
 import { typeNamed } from '../shard/committed-entities.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { ShardMode, TypeMove, TypeMoveResult, TypeModes } from '../ports/service.js';
 import type { ModeResponse, ShardRequest } from '../protocol/messages.js';
 import type { RequestRouter } from '../protocol/request-router.js';
 import { assertMayBeStrong, type MoveRequest } from './type-mover.js';
 import type { RegionContext } from '../runtime/region-context.js';
+
+/** An operator's request to change how a type is replicated. */
+export interface TypeMove {
+  readonly type: string;
+  readonly to: Consistency;
+  /** Cancels the move to `to` that is in progress. If that move has completed, the type is moved back. */
+  readonly isAbort: boolean;
+  readonly dryRun: boolean;
+}
+
+/** How a type is replicated in one shard, as reported by the shard's owner in this region. */
+export interface ShardMode {
+  readonly shard: number;
+  /** `closing`: moving to strong. `unknown`: the owner does not respond. */
+  readonly mode: Consistency | 'closing' | 'unknown';
+  /** Number of moves and aborts of this type so far. */
+  readonly phase: number;
+  /** Regions that have ended eventual writes in this phase, during a move to strong. */
+  readonly closed: readonly string[];
+  /** Why the move could not start in time. */
+  readonly failure?: ErrorCode;
+}
+
+/** How a type is declared, and how each shard replicates it now. */
+export interface TypeModes {
+  readonly type: string;
+  readonly declared: Consistency;
+  readonly shards: readonly ShardMode[];
+}
+
+export interface TypeMoveResult {
+  readonly type: string;
+  /** The mode that all shards are moving to. */
+  readonly goal: Consistency;
+  /** False after a dry run. */
+  readonly isApplied: boolean;
+  /** True if all shards are known to have reached the goal. */
+  readonly isDone: boolean;
+  readonly shards: readonly ShardMode[];
+}
 
 export interface TypeAdminParts {
   readonly router: Pick<RequestRouter, 'sendToOwner'>;

@@ -3,7 +3,8 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter, counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import type { Command, TypeMove, TypeMoveResult, WriteOptions, WriteOutcome } from '../ports/service.js';
+import type { Command, WriteOptions, WriteOutcome } from '../ports/commands.js';
+import type { TypeMove, TypeMoveResult } from './type-admin.js';
 
 const typeOf = (
   name: string,
@@ -53,7 +54,7 @@ class Harness {
   }
 
   handOver(to: string): Promise<unknown> {
-    return this.world.run(this.world.region(to).handover(0, to, false));
+    return this.world.run(this.world.region(to).leaderAdmin.handover(0, to, false));
   }
 
   move(
@@ -64,25 +65,27 @@ class Harness {
   ): Promise<TypeMoveResult> {
     const { wait = 20_000, ...rest } = more;
     const move = { type, to, isAbort: false, dryRun: false, ...rest };
-    return this.world.run(this.world.region(at).moveType(move, { maxWaitMillis: wait }));
+    return this.world.run(this.world.region(at).typeAdmin.move(move, { maxWaitMillis: wait }));
   }
 
   write(region: string, command: Command, options: Partial<WriteOptions> = {}): Promise<WriteOutcome> {
-    return this.world.run(this.world.region(region).submit(command, { maxWaitMillis: 10_000, ...options }));
+    return this.world.run(
+      this.world.region(region).commands.handle(command, { maxWaitMillis: 10_000, ...options }),
+    );
   }
 
   async hits(region: string, entity = note): Promise<unknown> {
     const options = { level: { kind: 'strong' }, maxWaitMillis: 5_000 } as const;
-    return (await this.world.run(this.world.region(region).read(entity, options))).value?.hits;
+    return (await this.world.run(this.world.region(region).reader.read(entity, options))).value?.hits;
   }
 
   async localHits(region: string, entity = note): Promise<unknown> {
-    const read = this.world.region(region).read(entity, { maxWaitMillis: 1_000 });
+    const read = this.world.region(region).reader.read(entity, { maxWaitMillis: 1_000 });
     return (await this.world.run(read)).value?.hits;
   }
 
   async modeIn(region: string, type = 'note'): Promise<unknown> {
-    const modes = await this.world.run(this.world.region(region).typeModes());
+    const modes = await this.world.run(this.world.region(region).typeAdmin.show());
     return modes.find((one) => one.type === type)?.shards[0]?.mode;
   }
 
@@ -151,7 +154,7 @@ describe('moving a type to strong', () => {
     const harness = await Harness.ledByUs();
     harness.isolate('ap');
     await harness.move('us', 'note', 'strong', { wait: 2_000 });
-    const held = harness.world.region('eu').submit(hit(), { maxWaitMillis: 10_000 });
+    const held = harness.world.region('eu').commands.handle(hit(), { maxWaitMillis: 10_000 });
     expect(await harness.move('us', 'note', 'strong', { isAbort: true })).toMatchObject({
       goal: 'eventual',
       isDone: true,
@@ -183,7 +186,7 @@ describe('moving a type to strong', () => {
       harness.world.links.isolate('eu', ['us']);
       const late = harness.world
         .region('eu')
-        .moveType({ type, to, isAbort: false, dryRun: false }, { maxWaitMillis: 10_000 });
+        .typeAdmin.move({ type, to, isAbort: false, dryRun: false }, { maxWaitMillis: 10_000 });
       await harness.world.clock.advance(500);
       expect(await harness.move('us', type, to, { isAbort: true })).toMatchObject({
         goal: before,
@@ -247,7 +250,7 @@ describe('moving a type to eventual', () => {
       const region = regions[index % 3] ?? 'us';
       return harness.world
         .region(region)
-        .submit(hit({ type: 'payment', id: String(index) }), { maxWaitMillis: 10_000 });
+        .commands.handle(hit({ type: 'payment', id: String(index) }), { maxWaitMillis: 10_000 });
     });
     expect(await harness.move('us', 'payment', 'eventual')).toMatchObject({ isDone: true });
     await harness.world.run(Promise.all(writes));

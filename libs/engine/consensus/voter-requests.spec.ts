@@ -34,7 +34,7 @@ async function sendAsEu(world: MemoryWorld, to: string, request: Request): Promi
 function write(world: MemoryWorld, at: string): Promise<unknown> {
   const operations = [{ field: 'state', op: 'set', value: at }];
   const command = { entity: { type: 'payment', id: 'p' }, kind: 'update' as const, operations };
-  return world.run(world.region(at).submit(command, { maxWaitMillis: 20_000 }));
+  return world.run(world.region(at).commands.handle(command, { maxWaitMillis: 20_000 }));
 }
 
 describe('an epoch that no election reached, from a region', () => {
@@ -63,14 +63,14 @@ describe('an epoch that no election reached, from a region', () => {
 
   it('is rejected, but a region that was away while there were many elections takes part again', async () => {
     const world = await started();
-    await world.run(world.region('us').handover(0, 'us', false));
+    await world.run(world.region('us').leaderAdmin.handover(0, 'us', false));
     world.links.isolate('ap', ['us', 'eu']);
     for (let counter = 1_000; counter <= 5_000; counter += 1_000)
       await sendAsEu(world, 'us', { kind: 'promise', shard: 0, epoch: { membership: 1, counter } });
     await write(world, 'us');
     world.links.healAll();
     await write(world, 'ap');
-    await world.run(world.region('us').handover(0, 'us', false));
+    await world.run(world.region('us').leaderAdmin.handover(0, 'us', false));
     world.links.isolate('eu', ['us', 'ap']);
     await write(world, 'us');
     await write(world, 'ap');
@@ -79,7 +79,7 @@ describe('an epoch that no election reached, from a region', () => {
 
 it('an epoch of a new membership is promised as soon as its record is stored, although it may not be decided', async () => {
   const world = await started();
-  await world.run(world.region('us').handover(0, 'us', false));
+  await world.run(world.region('us').leaderAdmin.handover(0, 'us', false));
   const request = { kind: 'promise', shard: 0, epoch: { membership: 2, counter: 1 } } as const;
   expect(await sendAsEu(world, 'ap', request)).toMatchObject({ granted: false });
   // The others receive the record, but us learns nothing of it.
@@ -107,7 +107,7 @@ it('an epoch of a new membership is promised as soon as its record is stored, al
 describe('a request by which a region does the work of an operator', () => {
   it('is in the audit of the region that executes it, with the name of the voter', async () => {
     const world = await started();
-    await world.run(world.region('us').handover(0, 'us', false));
+    await world.run(world.region('us').leaderAdmin.handover(0, 'us', false));
     const audit = world.telemetry.get('us')?.audit ?? [];
     audit.splice(0);
     const eu = { caller: 'eu', role: 'region', dryRun: false };
@@ -137,9 +137,11 @@ describe('a request by which a region does the work of an operator', () => {
 
   it('includes changes of the voters that its leader decides', async () => {
     const world = await started();
-    await world.run(world.region('us').handover(0, 'us', false));
+    await world.run(world.region('us').leaderAdmin.handover(0, 'us', false));
     const change = { kind: 'remove', region: 'ap', isStopped: false } as const;
-    await world.run(world.region('eu').changeVoters(change, { dryRun: false, maxWaitMillis: 20_000 }));
+    await world.run(
+      world.region('eu').membershipAdmin.change(change, { dryRun: false, maxWaitMillis: 20_000 }),
+    );
     expect(world.telemetry.get('us')?.audit).toContainEqual(
       expect.objectContaining({
         action: 'ChangeVoters',

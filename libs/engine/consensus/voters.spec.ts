@@ -5,7 +5,8 @@ import { membershipEntity } from '@atoll/core/consensus/records.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
 import { returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
-import type { MembershipChangeResult, VoterStatus, WriteOutcome } from '../ports/service.js';
+import type { WriteOutcome } from '../ports/commands.js';
+import type { MembershipChangeResult, VoterStatus } from './membership-admin.js';
 
 const types = new Map([['payment', strongType('payment')]]);
 const add = (region: string, isWitness = false): VoterChange => ({ kind: 'add', region, isWitness });
@@ -27,7 +28,7 @@ class Harness {
   write(region: string, id: string, value: string, maxWaitMillis = 20_000): Promise<WriteOutcome> {
     const operations = [{ field: 'state', op: 'set', value }];
     const command = { entity: { type: 'payment', id }, kind: 'update' as const, operations };
-    return this.world.run(this.world.region(region).submit(command, { maxWaitMillis }));
+    return this.world.run(this.world.region(region).commands.handle(command, { maxWaitMillis }));
   }
 
   async writeAll(region: string, value: string): Promise<void> {
@@ -41,17 +42,17 @@ class Harness {
 
   async read(region: string, id: string): Promise<unknown> {
     const options = { level: { kind: 'strong' }, maxWaitMillis: 10_000 } as const;
-    const read = this.world.region(region).read({ type: 'payment', id }, options);
+    const read = this.world.region(region).reader.read({ type: 'payment', id }, options);
     return (await this.world.run(read)).value?.['state'];
   }
 
   change(at: string, change: VoterChange, more = {}): Promise<MembershipChangeResult> {
     const options = { dryRun: false, maxWaitMillis: 20_000, ...more };
-    return this.world.run(this.world.region(at).changeVoters(change, options));
+    return this.world.run(this.world.region(at).membershipAdmin.change(change, options));
   }
 
   voters(at: string): Promise<VoterStatus> {
-    return this.world.run(this.world.region(at).voters());
+    return this.world.run(this.world.region(at).membershipAdmin.show());
   }
 
   /** Waits until the region knows a decided term start in the latest membership for every shard. */
@@ -121,7 +122,7 @@ describe('a voter in strong shards', () => {
     await harness.change('us', remove('ap'));
     await harness.settled('us');
     for (const shard of [0, 1, 2])
-      await harness.world.run(harness.world.region('us').handover(shard, 'us', false));
+      await harness.world.run(harness.world.region('us').leaderAdmin.handover(shard, 'us', false));
     harness.isolate('eu');
     await harness.noneIsWritten('us');
   });
@@ -148,11 +149,11 @@ describe('a voter in strong shards', () => {
     const harness = await Harness.started(['us', 'eu', 'ap']);
     const operations = [{ field: 'records', op: 'set', value: [] }];
     const command = { entity: membershipEntity, kind: 'update' as const, operations };
-    const submitted = harness.world.region('us').submit(command, { maxWaitMillis: 500 });
+    const submitted = harness.world.region('us').commands.handle(command, { maxWaitMillis: 500 });
     expect(await harness.failure(harness.world.run(submitted))).toBe('unknown_type');
-    const read = harness.world.region('us').read(membershipEntity, { maxWaitMillis: 500 });
+    const read = harness.world.region('us').reader.read(membershipEntity, { maxWaitMillis: 500 });
     expect(await harness.failure(harness.world.run(read))).toBe('unknown_type');
-    const history = harness.world.region('us').history(membershipEntity, { limit: 10 });
+    const history = harness.world.region('us').history.ofEntity(membershipEntity, { limit: 10 });
     expect(await harness.failure(harness.world.run(history))).toBe('unknown_type');
   });
 });
@@ -165,9 +166,11 @@ describe('a witness', () => {
     await harness.writeAll('ap', 'first');
     harness.isolate('eu');
     await harness.writeAll('us', 'second');
-    expect(await harness.failure(harness.world.run(harness.world.region('ap').handover(0, 'ap', true)))).toBe(
-      'invalid_request',
-    );
+    expect(
+      await harness.failure(
+        harness.world.run(harness.world.region('ap').leaderAdmin.handover(0, 'ap', true)),
+      ),
+    ).toBe('invalid_request');
     harness.heal();
     harness.isolate('us');
     await harness.writeAll('eu', 'third');
@@ -193,7 +196,10 @@ describe('without a strong type', () => {
     expect(harness.world.clock.monotonicMillis() - began).toBeLessThan(100);
     const moved = harness.world
       .region('us')
-      .moveType({ type: 'note', to: 'strong', isAbort: false, dryRun: false }, { maxWaitMillis: 20_000 });
+      .typeAdmin.move(
+        { type: 'note', to: 'strong', isAbort: false, dryRun: false },
+        { maxWaitMillis: 20_000 },
+      );
     await harness.world.run(moved);
     expect((await harness.change('us', remove('ap'))).after.voters).toEqual(['eu', 'us']);
   });
@@ -204,9 +210,11 @@ describe('with two voters', () => {
     const harness = await Harness.started(['us', 'eu']);
     await harness.writeAll('eu', 'first');
     harness.isolate('eu');
-    expect(await harness.failure(harness.world.run(harness.world.region('us').handover(0, 'us', true)))).toBe(
-      'no_majority',
-    );
+    expect(
+      await harness.failure(
+        harness.world.run(harness.world.region('us').leaderAdmin.handover(0, 'us', true)),
+      ),
+    ).toBe('no_majority');
     expect(await harness.failure(harness.change('us', remove('eu'), { maxWaitMillis: 3_000 }))).toMatch(
       /no_majority|not_leader|deadline/,
     );
@@ -242,7 +250,10 @@ it('the only voter leads again after its database was restored to a moment befor
   await harness.writeAll('ap', 'alone');
   await world.converged();
   await returnTo(world, snapshot);
-  const joined = world.clock.until(() => world.region('ap').rejection === undefined, 'ap has joined');
+  const joined = world.clock.until(
+    () => world.region('ap').lifecycle.rejection === undefined,
+    'ap has joined',
+  );
   await expect(joined).resolves.toBeUndefined();
   for (const id of harness.ids) expect(await harness.read('us', id)).toBe('alone');
   await harness.writeAll('ap', 'after');

@@ -13,7 +13,7 @@ const type = likes.get('likes')!;
 async function start(ids: readonly string[]) {
   const world = await MemoryWorld.started({ regions: ['us'], shards: 1 });
   const like = (id: string) =>
-    world.region('us').submit(world.incrementCommand('likes', id, 1), { maxWaitMillis: 5_000 });
+    world.region('us').commands.handle(world.incrementCommand('likes', id, 1), { maxWaitMillis: 5_000 });
   for (let at = 0; at < ids.length; at += 500)
     await world.run(Promise.all(ids.slice(at, at + 500).map(like)));
   const database = world.databases.get('us')!;
@@ -28,7 +28,7 @@ async function start(ids: readonly string[]) {
 
 it('reads the histories of several entities together, and continues where a statement has ended', async () => {
   const { log, entityLog, whole } = await start(['a', ...Array<string>(4_200).fill('b'), 'c']);
-  const statements = vi.spyOn(log, 'entityEventRows');
+  const statements = vi.spyOn(log.events, 'entityEventRows');
   const histories = await entityLog.histories(await Promise.all(['a', 'b', 'c'].map(whole)));
   expect(histories.map((one) => (one.kind === 'events' ? one.events.length : one.kind))).toEqual([
     1, 4_200, 1,
@@ -77,9 +77,9 @@ it.each(['histories', 'replay'])(
       kept: [],
       untilMillis: 1,
     };
-    vi.spyOn(log, 'entityEventRows').mockImplementationOnce(async (ranges, size) => {
-      await log.compactEvents({ shard: 0, ownerEpoch: database.shard(0).ownerEpoch }, [change]);
-      return log.entityEventRows(ranges, size);
+    vi.spyOn(log.events, 'entityEventRows').mockImplementationOnce(async (ranges, size) => {
+      await log.compaction.compactEvents({ shard: 0, ownerEpoch: database.shard(0).ownerEpoch }, [change]);
+      return log.events.entityEventRows(ranges, size);
     });
     const [result] =
       method === 'replay'

@@ -36,8 +36,7 @@ import {
   type ReplayGoal,
 } from '@atoll/core/retention/replay.js';
 import { sleep } from '../ports/clock.js';
-import type { ArrivalPage, EntityEventRange } from '../ports/event-log.js';
-import type { EventRow, PageSize } from '../ports/verification.js';
+import type { ArrivalPage, EntityEventRange, EventRow, PageSize } from '../ports/stores/event-store.js';
 import { memoryOfEvents } from '../runtime/memory-size.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { eventsAtOnce } from './events-at-once.js';
@@ -323,7 +322,7 @@ export class EntityLog {
     size: PageSize,
   ): Promise<Events<StoredEvent> | LogFault> {
     const { shard } = subject;
-    const rows = await this.context.log.eventRows({ shard, actor: dot.actor, from: dot.seq, ...size });
+    const rows = await this.context.log.events.eventRows({ shard, actor: dot.actor, from: dot.seq, ...size });
     const events = rows.flatMap((row) => {
       const event = eventOfRow(this.context, row, shard);
       return event ? [{ event, bytes: row.bytes, hash: row.hash }] : [];
@@ -336,7 +335,12 @@ export class EntityLog {
   /** One event, which may be discarded or undecided. None if the log does not have it. */
   async storedAt(subject: EntityInShard, dot: Dot): Promise<Events | LogFault> {
     const { shard } = subject;
-    const [row] = await this.context.log.eventRows({ shard, actor: dot.actor, from: dot.seq, ...oneRow });
+    const [row] = await this.context.log.events.eventRows({
+      shard,
+      actor: dot.actor,
+      from: dot.seq,
+      ...oneRow,
+    });
     if (row?.dot.seq !== dot.seq) return { kind: 'events', events: [] };
     const event = eventOfRow(this.context, row, shard);
     if (!event) return this.faulty.report(subject, damagedEvent(subject, dot, 'altered'));
@@ -352,7 +356,7 @@ export class EntityLog {
     const { entity, shard, present } = logged;
     const events: ArrivedEvent[] = [];
     const named = page.before === undefined ? [...present.seen].map(([actor, seq]) => ({ actor, seq })) : [];
-    for (const row of await this.context.log.entityHistory(entity, shard, page, above)) {
+    for (const row of await this.context.log.events.entityHistory(entity, shard, page, above)) {
       const { dot, bytes, hash, arrival } = row;
       const event = eventOfRow(this.context, row, shard);
       if (!event) return this.faulty.report(logged, damagedEvent(logged, dot, 'altered'));
@@ -388,7 +392,7 @@ export class EntityLog {
   ): AsyncGenerator<readonly InspectedRow[], void> {
     for (;;) {
       const ranges = rangesOf(subject, { above, limit: eventPage.limit }, upTo);
-      const rows = await this.context.log.entityEventRows(ranges, eventPage);
+      const rows = await this.context.log.events.entityEventRows(ranges, eventPage);
       yield rows.map((row) => ({ dot: row.dot, event: eventOfRow(this.context, row, subject.shard) }));
       if (!isFullPage(rows, eventPage)) return;
       above = rows.reduce((end, { dot }) => withDot(end, dot), above);
@@ -398,12 +402,12 @@ export class EntityLog {
   /** Whether the entity has this event, and it is neither discarded nor undecided. */
   async has({ entity, shard }: EntityInShard, { actor, seq }: Dot): Promise<boolean> {
     const range = { entity, shard, actor, from: seq, to: seq, limit: 1 };
-    return (await this.context.log.entityEventRows([range], oneRow)).length > 0;
+    return (await this.context.log.events.entityEventRows([range], oneRow)).length > 0;
   }
 
   /** @param erasures see `baseSnapshotOfRow` */
   async baseSnapshot(subject: TypedEntity, erasures?: VersionVector): Promise<FoundBaseSnapshot> {
-    const [text] = await this.context.log.baseSnapshots([subject.entity], Infinity);
+    const [text] = await this.context.log.compaction.baseSnapshots([subject.entity], Infinity);
     const found = baseSnapshotOfRow(subject, text, erasures);
     return found.kind === 'found' ? found : this.faulty.report(subject, found);
   }
@@ -415,7 +419,7 @@ export class EntityLog {
     { usesCheckpoint = false, prepared }: StartChoice,
   ): Promise<(Start & { readonly kind: 'start' }) | LogFault> {
     if (!usesCheckpoint) return { kind: 'start', start: baseSnapshot, baseSnapshot };
-    const row = prepared ? undefined : await this.context.log.checkpoint(entity);
+    const row = prepared ? undefined : await this.context.log.entities.checkpoint(entity);
     const checkpoint = row
       ? decodeIfIntact(row.state, (json) => decodeCheckpoint(type, json))
       : (prepared ?? baseSnapshot);
@@ -429,7 +433,7 @@ export class EntityLog {
     const { entity, shard } = subject;
     const type = this.context.types.get(entity.type);
     assert(type !== undefined, 'the type of the entity is known');
-    const [row] = await this.context.log.states([entity], Infinity);
+    const [row] = await this.context.log.entities.states([entity], Infinity);
     return this.withState({ type, entity, shard }, row?.state);
   }
 
@@ -446,7 +450,7 @@ export class EntityLog {
   ): AsyncGenerator<[Subject, FoundBaseSnapshot], void> {
     for (const left = [...subjects]; left.length > 0;) {
       const entities = left.map(({ entity }) => entity);
-      const texts = await this.context.log.baseSnapshots(entities, statementSize.bytesMax);
+      const texts = await this.context.log.compaction.baseSnapshots(entities, statementSize.bytesMax);
       for (const [at, subject] of left.splice(0, texts.length).entries())
         yield [subject, baseSnapshotOfRow(subject, texts[at])];
     }
@@ -459,7 +463,7 @@ export class EntityLog {
     for (let bytesLeft = bytesMax; complete < runs.length && bytesLeft > 0;) {
       const open = runs.slice(complete, complete + statementSize.limit);
       const size = { ...statementSize, bytesMax: Math.ceil(Math.min(statementSize.bytesMax, bytesLeft)) };
-      const rows = await this.context.log.entityEventRows(open.map(restOf), size);
+      const rows = await this.context.log.events.entityEventRows(open.map(restOf), size);
       for (const row of rows) open[row.range]?.rows.push(row);
       complete += isFullPage(rows, size) ? (rows.at(-1)?.range ?? 0) : open.length;
       bytesLeft -= bytesOfRows(rows);
@@ -510,7 +514,7 @@ export class EntityLog {
   /** Whether a reported fault remains. It reads only the place of the fault. */
   private async hasFault(subject: EntityInShard, { dot }: LogFault): Promise<boolean> {
     const { log, types } = this.context;
-    const unapplied = await log.unapplied({ entity: subject.entity, limit: unappliedRowsMax });
+    const unapplied = await log.shards.unapplied({ entity: subject.entity, limit: unappliedRowsMax });
     if (dot && (!types.has(subject.entity.type) || unapplied.some((row) => sameDot(row.dot, dot))))
       return (await this.streamFrom(subject, dot, oneRow)).kind !== 'events';
     const logged = await this.withPresent(subject);

@@ -6,7 +6,7 @@ import {
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import { firstPageEvents } from '@atoll/core/retention/replay.js';
-import type { ConflictIndexes } from '../ports/conflicts.js';
+import type { EventLog } from '../ports/event-log.js';
 import type { EntityLog, Events, LoggedEntity } from './entity-log.js';
 import type { LogFault } from './read-failures.js';
 
@@ -15,13 +15,13 @@ import type { LogFault } from './read-failures.js';
  * counts, because each has replaced values in its own region. An erased event does not count.
  */
 export async function* eventsWithMet(
-  { log, entityLog }: { readonly log: ConflictIndexes; readonly entityLog: EntityLog },
+  { log, entityLog }: { readonly log: Pick<EventLog, 'conflicts'>; readonly entityLog: EntityLog },
   logged: LoggedEntity,
   above: VersionVector,
 ): AsyncGenerator<Events | LogFault, void> {
   const { entity, present } = logged;
   for (let passed = union(above, present.erased?.events ?? emptyVector); ;) {
-    const dots = await log.dotsWithMet(entity, passed, firstPageEvents);
+    const dots = await log.conflicts.dotsWithMet(entity, passed, firstPageEvents);
     const applied = dots.filter((dot) => includes(present.seen, dot));
     yield await entityLog.eventsOf(logged, applied);
     if (dots.length < firstPageEvents) return;

@@ -5,12 +5,12 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { removeEvents } from '@atoll/simulation/memory-retention.js';
 import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { removeEvents } from '@atoll/simulation/stores/table-rows.js';
 import { like, likesIn } from '@atoll/simulation/world-steps.js';
 import { raiseIncrement } from '@atoll/test/simulation/verification/damage.js';
 import { verifyIn } from '@atoll/test/simulation/verification/verify-in.js';
-import type { Command } from '../ports/service.js';
+import type { Command } from '../ports/commands.js';
 import { faultyEntitiesMax } from './faulty-entities.js';
 
 // Each caller of `EntityLog` meets each fault in the database of us. Then an operator removes the fault.
@@ -69,7 +69,7 @@ async function repair(world: MemoryWorld, more = {}): Promise<string> {
 }
 
 async function problemsOf(world: MemoryWorld): Promise<readonly string[]> {
-  const { problems } = await world.run(world.region('us').status());
+  const { problems } = await world.run(world.region('us').status.read());
   return problems.flatMap(({ subject, problem }) => (subject === 'log' ? problem : []));
 }
 
@@ -104,11 +104,11 @@ const countsAndPending = async (world: MemoryWorld) => ({
 });
 
 async function conflictIn(world: MemoryWorld, state: 'open' | 'past') {
-  return (await world.run(world.region('us').conflicts({ state, ...entity, limit: 9 }))).conflicts[0];
+  return (await world.run(world.region('us').conflicts.page({ state, ...entity, limit: 9 }))).conflicts[0];
 }
 
 const historyOf = (world: MemoryWorld, of = entity) =>
-  world.run(world.region('us').history(of, { limit: 9 }));
+  world.run(world.region('us').history.ofEntity(of, { limit: 9 }));
 
 /** Only us compacts its log, so eu can return the event. */
 const shortDays = new Map([
@@ -175,15 +175,19 @@ const callers: Readonly<Record<string, Caller>> = {
   'a read before an event': {
     async result(world) {
       const before = { shard: 0, dot: { actor: 'us~1', seq: 5 } };
-      return (await world.run(world.region('us').readAt(entity, { before }, wait))).value?.['count'];
+      return (await world.run(world.region('us').pointInTime.read(entity, { before }, wait))).value?.[
+        'count'
+      ];
     },
     afterwards: 4,
   },
   'a read at the time of the event': {
     async result(world) {
-      const history = await world.run(world.region('eu').history(entity, { limit: 9 }));
+      const history = await world.run(world.region('eu').history.ofEntity(entity, { limit: 9 }));
       const atMillis = history.find(({ event }) => event.note === note)!.event.time.wallMillis;
-      return (await world.run(world.region('us').readAt(entity, { atMillis }, wait))).value?.['count'];
+      return (await world.run(world.region('us').pointInTime.read(entity, { atMillis }, wait))).value?.[
+        'count'
+      ];
     },
     afterwards: 2,
   },
@@ -195,7 +199,7 @@ const callers: Readonly<Record<string, Caller>> = {
         limit: 9,
         bytesMax: 1e6,
       };
-      const { entities } = await world.run(world.region('us').changedEntities(query, wait));
+      const { entities } = await world.run(world.region('us').pointInTime.changed(query, wait));
       return entities.map(({ inPeriod }) => (inPeriod instanceof OperatingError ? inPeriod.code : 'changed'));
     },
     withFault: (fault) => [codeOf(fault)],
@@ -308,7 +312,7 @@ it.each(faults)('the status of a write shows no wrong note of an event that is %
   await world.converged();
   plant(fault);
   const shown = await world
-    .run(world.region('us').writeStatus(mutationId))
+    .run(world.region('us').history.writeStatus(mutationId))
     .then((status) => status?.note, toCode);
   expect([shown, await problemsOf(world)]).toEqual([codeOf(fault), [expect.stringContaining('likes/a')]]);
 });
@@ -327,7 +331,7 @@ describe('a term start', () => {
 
   it('that is altered is named by the search for forks, and prevents a takeover until its repair', async () => {
     const { world, named } = await withFault('altered');
-    await world.run(world.region('us').forkCheck.check(new Map()));
+    await world.run(world.region('us').forks.check(new Map()));
     expect(await problemsOf(world)).toEqual([expect.stringMatching('atoll.shard/0 .*is altered')]);
     await restart(world);
     expect(await problemsOf(world)).toContainEqual(expect.stringContaining('No process can own shard 0'));
@@ -359,7 +363,7 @@ it('a policy that throws during a replay counts as no damage, and does not stop 
     entities: 1,
   });
   expect(await isCompacted(world)).toBe(false);
-  const { problems } = await world.run(world.region('us').status());
+  const { problems } = await world.run(world.region('us').status.read());
   expect(problems).toMatchObject([{ subject: 'retention', problem: failure }]);
 });
 

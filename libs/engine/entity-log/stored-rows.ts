@@ -10,7 +10,7 @@ import {
   emptyBaseSnapshot,
   type BaseSnapshot,
 } from '@atoll/core/retention/base-snapshot.js';
-import type { EventRow, PageSize } from '../ports/verification.js';
+import type { EventRow, PageSize } from '../ports/stores/event-store.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { damaged, unreadable, type LogFault } from './read-failures.js';
 

@@ -5,7 +5,7 @@ import type { Event } from '@atoll/core/events/event.js';
 import type { CommittedCommand } from '../executor/work-items.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
-import type { PartOutcome } from '../ports/service.js';
+import type { PartOutcome } from '../ports/commands.js';
 import type { DecidedCommand } from '../protocol/command-codec.js';
 import { mapStorageErrors } from '../runtime/errors.js';
 import { EventLookups } from '../shard/event-lookups.js';

@@ -1,15 +1,39 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import type { EntityRef } from '@atoll/core/events/event.js';
 import { sleep } from '../ports/clock.js';
 import type { EntityRow } from '../ports/entity-row.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { EscrowHolding, EscrowOperationResult } from '../ports/service.js';
 import type { RequestRouter } from '../protocol/request-router.js';
 import { escrowFields, escrowOfRegion, isRevocable } from '../shard/escrow-fields.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 import { storedActorsOf } from '../shard/stored-actors.js';
 import type { RegionContext } from '../runtime/region-context.js';
+
+/** Escrow that a region holds in all bounded counters of one entity. */
+export interface EscrowHolding {
+  readonly entity: EntityRef;
+  /** A database of the region that has events or transfers of the counter. */
+  readonly actor: string;
+  readonly region: string;
+  /** Units that it may subtract. */
+  readonly spend: number;
+  /** Units that it may add below the maximum. */
+  readonly increment: number;
+}
+
+/** Result of draining or revoking escrow. */
+export interface EscrowOperationResult {
+  /** False after a dry run. */
+  readonly isExecuted: boolean;
+  /** Number of entities with escrow to move. One request handles the first of them; repeat it until this is 0. */
+  readonly found: number;
+  readonly counters: readonly (EscrowHolding & {
+    /** True if the transfer had completed when the call returned. */
+    readonly done: boolean;
+  })[];
+}
 
 export interface EscrowAdminParts {
   readonly router: Pick<RequestRouter, 'sendToOwner'>;
@@ -90,7 +114,7 @@ export class EscrowAdmin {
   }
 
   private async isRemoved(region: string): Promise<boolean> {
-    return (await this.context.log.owners()).every(({ actors }) => isRevocable(actors, region));
+    return (await this.context.log.ownership.owners()).every(({ actors }) => isRevocable(actors, region));
   }
 
   private async forEach(
@@ -121,7 +145,7 @@ export class EscrowAdmin {
     for (const [name, type] of types) {
       if (escrowFields(type).length === 0) continue;
       for (let after: string | undefined; ;) {
-        const rows = await log.listEntities(name, after, pageRows);
+        const rows = await log.entities.listEntities(name, after, pageRows);
         for (const row of rows) found.push(...escrowIn(type, row, region));
         if (found.length >= enough) return found;
         after = rows.at(-1)?.entity.id;

@@ -6,7 +6,7 @@ import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { removeIn, returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
-import type { WriteOutcome } from '../ports/service.js';
+import type { WriteOutcome } from '../ports/commands.js';
 import { silenceMillisMax } from '../replication/peer-tracker.js';
 
 const stock: EntityType = {
@@ -37,18 +37,18 @@ function change(
 ): Promise<WriteOutcome> {
   const operations = [{ field: 'units', ...operation }];
   const command = { entity, kind: 'update', operations, ...more } as const;
-  return world.run(world.region(region).submit(command, { maxWaitMillis: 2_000 }));
+  return world.run(world.region(region).commands.handle(command, { maxWaitMillis: 2_000 }));
 }
 
 async function unitsIn(world: MemoryWorld, region: string): Promise<unknown> {
-  const { value } = await world.run(world.region(region).read(entity, { maxWaitMillis: 1_000 }));
+  const { value } = await world.run(world.region(region).reader.read(entity, { maxWaitMillis: 1_000 }));
   return value?.['units'];
 }
 
 /** @returns whether the escrow was revoked */
 async function revoke(world: MemoryWorld, successor: string, holder = 'eu'): Promise<boolean> {
   try {
-    const { counters } = await world.run(world.region(successor).revokeEscrow(holder, true));
+    const { counters } = await world.run(world.region(successor).escrowAdmin.revoke(holder, true));
     return counters.some(({ done }) => done);
   } catch (error) {
     if (error instanceof OperatingError && error.code === 'precondition_failed') return false;
@@ -82,7 +82,7 @@ async function executeAlone(
 }
 
 const hasJoined = (world: MemoryWorld): Promise<void> =>
-  world.clock.until(() => world.region('eu').rejection === undefined, 'eu has joined');
+  world.clock.until(() => world.region('eu').lifecycle.rejection === undefined, 'eu has joined');
 
 /** The Kafka cluster of eu still has the events of its destroyed database. */
 async function joinEmpty(world: MemoryWorld, others = ['us', 'ap']): Promise<void> {
@@ -137,7 +137,7 @@ describe.each(retries)(
     it.each(['us', 'ap'])('INV-9: counts once if only %s has removed eu', async (remover) => {
       const world = await started();
       const isRevoked = await retryAndRevoke(world, () =>
-        world.run(world.region(remover).removeRegion('eu', true, 15_000)),
+        world.run(world.region(remover).removalAdmin.remove('eu', { apply: true, waitMillis: 15_000 })),
       );
       await joinEmpty(world);
       expect(sale.by + (await sellOut(world, ['us', 'ap', 'eu']))).toBe(9);
@@ -161,8 +161,8 @@ describe('the escrow of a lost region', () => {
     const world = await started();
     await executeAlone(world, sale);
     const us = world.region('us');
-    expect(await world.run(us.revokeEscrow('eu', false))).toMatchObject({ counters: [{ spend: 3 }] });
-    await expect(world.run(us.revokeEscrow('eu', true))).rejects.toMatchObject({
+    expect(await world.run(us.escrowAdmin.revoke('eu', false))).toMatchObject({ counters: [{ spend: 3 }] });
+    await expect(world.run(us.escrowAdmin.revoke('eu', true))).rejects.toMatchObject({
       code: 'precondition_failed',
       message: expect.stringContaining('atoll region remove eu') as unknown,
     });
@@ -182,7 +182,7 @@ describe('the escrow of a lost region', () => {
     expect(await revoke(world, 'us')).toBe(false);
     resume();
     await removeIn(world, ['us', 'ap'], 'eu');
-    const { counters } = await world.run(world.region('us').revokeEscrow('eu', true));
+    const { counters } = await world.run(world.region('us').escrowAdmin.revoke('eu', true));
     expect(counters).toMatchObject([{ spend: 1, done: true }]);
     expect(sale.by + (await sellOut(world, ['us', 'ap']))).toBe(9);
   });
@@ -214,7 +214,7 @@ describe('the escrow of a lost region', () => {
     const world = await started();
     await executeAlone(world, sale);
     await removeIn(world, ['us', 'ap'], 'eu');
-    const both = ['us', 'ap'].map((region) => world.region(region).revokeEscrow('eu', true));
+    const both = ['us', 'ap'].map((region) => world.region(region).escrowAdmin.revoke('eu', true));
     const results = await world.run(Promise.all(both));
     expect(results.flatMap(({ counters }) => counters).filter(({ done }) => done)).toHaveLength(1);
     expect(await sellOut(world, ['us', 'ap'])).toBe(9);

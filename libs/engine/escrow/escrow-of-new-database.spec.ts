@@ -4,7 +4,7 @@ import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter } from '@atoll/core/crdt/policies.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import type { WriteOutcome } from '../ports/service.js';
+import type { WriteOutcome } from '../ports/commands.js';
 
 const stock: EntityType = {
   name: 'stock',
@@ -27,18 +27,18 @@ function change(
 ): Promise<WriteOutcome> {
   const operations = [{ field: 'units', ...operation }];
   const command = { entity, kind: 'update', operations, ...more } as const;
-  return world.run(world.region('eu').submit(command, { maxWaitMillis: 2_000 }));
+  return world.run(world.region('eu').commands.handle(command, { maxWaitMillis: 2_000 }));
 }
 
 async function read(world: MemoryWorld, region: string): Promise<unknown> {
-  const { value } = await world.run(world.region(region).read(entity, { maxWaitMillis: 1_000 }));
+  const { value } = await world.run(world.region(region).reader.read(entity, { maxWaitMillis: 1_000 }));
   return value?.['units'];
 }
 
 /** The database of eu returns to an earlier state, and joins. */
 async function restore(world: MemoryWorld, restored = world.databases.get('eu')!.copy()): Promise<void> {
   await world.restore('eu', restored.withActor('eu~2', ['eu~1']));
-  await world.clock.until(() => world.region('eu').rejection === undefined, 'eu has joined');
+  await world.clock.until(() => world.region('eu').lifecycle.rejection === undefined, 'eu has joined');
 }
 
 test('a region with a restored database sells the units that it had, and settles its reservations', async () => {
@@ -78,6 +78,6 @@ test('the units of a region with a new database cannot be revoked', async () => 
   await change(world, { op: 'increment', by: 10 });
   await world.converged();
   await restore(world);
-  const revoked = world.region('us').revokeEscrow('eu', true);
+  const revoked = world.region('us').escrowAdmin.revoke('eu', true);
   await expect(world.run(revoked)).rejects.toMatchObject({ code: 'precondition_failed' });
 });

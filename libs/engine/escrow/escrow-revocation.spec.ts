@@ -4,7 +4,7 @@ import { boundedCounter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { removeIn } from '@atoll/simulation/world-steps.js';
-import type { FieldOperation, WriteOutcome } from '../ports/service.js';
+import type { FieldOperation, WriteOutcome } from '../ports/commands.js';
 import { silenceMillisMax } from '../replication/peer-tracker.js';
 
 const leaseMillis = 1_000;
@@ -49,13 +49,13 @@ function submit(
   const command = { entity, kind: 'update' as const, operations: [{ field: 'units', ...rest }] };
   return world
     .region(region)
-    .submit({ ...command, ...(mutationId !== undefined && { mutationId }) }, { maxWaitMillis });
+    .commands.handle({ ...command, ...(mutationId !== undefined && { mutationId }) }, { maxWaitMillis });
 }
 
 const change = (...args: Parameters<typeof submit>): Promise<WriteOutcome> => args[0].run(submit(...args));
 
 async function read(world: MemoryWorld, region: string): Promise<unknown> {
-  const { value } = await world.run(world.region(region).read(entity, { maxWaitMillis: 1_000 }));
+  const { value } = await world.run(world.region(region).reader.read(entity, { maxWaitMillis: 1_000 }));
   return value?.['units'];
 }
 
@@ -193,7 +193,9 @@ describe('escrow with a lease', () => {
       { field: 'units', op: 'spend', by: 1 },
       { field: 'name', op: 'set', value: 'tea' },
     ];
-    const mixed = world.region('us').submit({ entity, kind: 'update', operations }, { maxWaitMillis: 500 });
+    const mixed = world
+      .region('us')
+      .commands.handle({ entity, kind: 'update', operations }, { maxWaitMillis: 500 });
     await expect(world.run(mixed)).rejects.toMatchObject({ code: 'invalid_value' });
   });
 });
@@ -204,13 +206,13 @@ describe('escrow moved by an operator', () => {
     world.run(
       world
         .region(region)
-        .submit(
+        .commands.handle(
           { entity: counter, kind: 'update', operations: [{ field: 'units', op, by }] },
           { maxWaitMillis: 2_000 },
         ),
     );
   const value = async (world: MemoryWorld, region: string): Promise<unknown> =>
-    (await world.run(world.region(region).read(counter, { maxWaitMillis: 100 }))).value?.['units'];
+    (await world.run(world.region(region).reader.read(counter, { maxWaitMillis: 100 }))).value?.['units'];
 
   async function filled(): Promise<MemoryWorld> {
     const world = await MemoryWorld.started({ regions, types });
@@ -221,9 +223,9 @@ describe('escrow moved by an operator', () => {
 
   it('is drained from a region before it is removed', async () => {
     const world = await filled();
-    const dry = await world.run(world.region('us').drainEscrow('eu', false));
+    const dry = await world.run(world.region('us').escrowAdmin.drain('eu', false));
     expect(dry).toMatchObject({ isExecuted: false, found: 1, counters: [{ spend: 50, done: false }] });
-    const run = await world.run(world.region('us').drainEscrow('eu', true));
+    const run = await world.run(world.region('us').escrowAdmin.drain('eu', true));
     expect(run).toMatchObject({
       isExecuted: true,
       counters: [{ entity: counter, actor: 'us~1', done: true }],
@@ -238,9 +240,9 @@ describe('escrow moved by an operator', () => {
     const held = async (): Promise<number> => {
       await world.converged();
       await world.clock.advance(3_000);
-      return (await world.run(world.region('us').drainEscrow('eu', false))).found;
+      return (await world.run(world.region('us').escrowAdmin.drain('eu', false))).found;
     };
-    await world.run(world.region('us').drainEscrow('eu', true));
+    await world.run(world.region('us').escrowAdmin.drain('eu', true));
     expect(await held()).toBe(0);
     await on(world, 'eu', 'increment', 60);
     expect(await held()).toBe(0);
@@ -259,10 +261,10 @@ describe('escrow moved by an operator', () => {
     await world.clock.advance(silenceMillisMax + 1_000);
     await removeIn(world, ['eu', 'ap'], 'us');
     world.links.isolate('ap', ['eu']);
-    const rejected = await world.run(world.region('eu').revokeEscrow('us', true));
+    const rejected = await world.run(world.region('eu').escrowAdmin.revoke('us', true));
     expect(rejected.counters).toMatchObject([{ done: false }]);
     world.links.reconnect('ap', ['eu']);
-    const run = await world.run(world.region('eu').revokeEscrow('us', true));
+    const run = await world.run(world.region('eu').escrowAdmin.revoke('us', true));
     expect(run.counters).toMatchObject([{ entity: counter, actor: 'us~1', spend: 50, done: true }]);
     await on(world, 'eu', 'spend', 50);
     expect(await value(world, 'eu')).toEqual({ value: 0, escrowHere: 0 });
@@ -270,7 +272,7 @@ describe('escrow moved by an operator', () => {
 
   it('is not revoked from a region that sends heartbeats, to whichever region', async () => {
     const world = await filled();
-    const revoke = () => world.run(world.region('eu').revokeEscrow('us', true));
+    const revoke = () => world.run(world.region('eu').escrowAdmin.revoke('us', true));
     await expect(revoke()).rejects.toMatchObject({
       code: 'precondition_failed',
       message: expect.stringContaining('region us is alive') as unknown,
@@ -291,7 +293,7 @@ describe('escrow moved by an operator', () => {
     await on(world, 'us', 'spend', 30);
     await world.clock.advance(silenceMillisMax + 1_000);
     await removeIn(world, ['eu', 'ap'], 'us');
-    await world.run(world.region('eu').revokeEscrow('us', true));
+    await world.run(world.region('eu').escrowAdmin.revoke('us', true));
     await on(world, 'eu', 'spend', 50);
     world.links.reconnect('us', ['eu', 'ap']);
     await world.clock.advance(10_000);

@@ -18,13 +18,13 @@ import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { CommittedEntities } from '../shard/committed-entities.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { isTransient } from '../runtime/errors.js';
-import type { WriteOutcome } from '../ports/service.js';
 import type { Response, Request } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { pendingRevocations, escrowLeaseMillis, escrowFields } from '../shard/escrow-fields.js';
 import { storedVector } from '../shard/shard-state.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
+import type { WriteOutcome } from '../ports/commands.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { RegionContext } from '../runtime/region-context.js';
 

@@ -5,8 +5,8 @@ import { boundedCounter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
 import { MemoryPeers } from '@atoll/simulation/memory-peers.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import type { WriteOutcome } from '../ports/commands.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { WriteOutcome } from '../ports/service.js';
 
 const stockType: EntityType = {
   name: 'stock',
@@ -40,7 +40,7 @@ function asking(
   maxWaitMillis = 4_000,
 ): Promise<WriteOutcome> {
   const { mutationId, ...rest } = operation;
-  return world.region(region).submit(
+  return world.region(region).commands.handle(
     {
       entity,
       kind: 'update',
@@ -54,7 +54,7 @@ function asking(
 const change = (...args: Parameters<typeof asking>): Promise<WriteOutcome> => args[0].run(asking(...args));
 
 async function read(world: MemoryWorld, region: string): Promise<unknown> {
-  const { value } = await world.run(world.region(region).read(entity, { maxWaitMillis: 1_000 }));
+  const { value } = await world.run(world.region(region).reader.read(entity, { maxWaitMillis: 1_000 }));
   return value?.['units'];
 }
 
@@ -84,7 +84,7 @@ describe('new units of a bounded counter', () => {
     const operations = [{ field: 'units', op: 'increment', by: 9 }];
     for (const id of ['a', 'b', entity.id]) {
       const command = { entity: { ...entity, id }, kind: 'update', operations } as const;
-      await world.run(world.region('eu').submit(command, { maxWaitMillis: 500 }));
+      await world.run(world.region('eu').commands.handle(command, { maxWaitMillis: 500 }));
       await world.converged();
     }
     requests.mockRestore();
@@ -100,7 +100,7 @@ describe('new units of a bounded counter', () => {
       ...['us', 'ap'].map((to) => ({ field: 'units', op: 'transfer', to, by: 2 })),
     ];
     const command = { entity, kind: 'update', operations } as const;
-    await world.run(world.region('eu').submit(command, { maxWaitMillis: 500 }));
+    await world.run(world.region('eu').commands.handle(command, { maxWaitMillis: 500 }));
     expect(await sharesIn(world)).toEqual([4, 2, 2]);
   });
 });
@@ -121,7 +121,7 @@ describe('escrow of a bounded counter', () => {
     await world.converged();
     await change(world, 'ap', { op: 'spend', by: 20 });
     await world.converged();
-    const events = await world.run(world.region('ap').history(entity, { limit: 20 }));
+    const events = await world.run(world.region('ap').history.ofEntity(entity, { limit: 20 }));
     const transfers = events.filter(({ event }) => JSON.stringify(event.changes).includes('transfer'));
     expect(transfers.map(({ event }) => event.dot.actor)).toEqual(['eu~1']);
     for (const region of ['eu', 'us', 'ap']) expect(await read(world, region)).toMatchObject({ value: 86 });
@@ -242,7 +242,7 @@ describe('escrow of a bounded counter', () => {
     await world.clock.advance(500); // until the next heartbeat
     await change(world, 'us', { op: 'spend', by: 3 });
     await world.converged();
-    const events = await world.run(world.region('eu').history(entity, { limit: 20 }));
+    const events = await world.run(world.region('eu').history.ofEntity(entity, { limit: 20 }));
     const transfers = events.filter(({ event }) => JSON.stringify(event.changes).includes('transfer'));
     expect(transfers).toHaveLength(1);
     expect(await read(world, 'us')).toMatchObject({ value: 6 });
@@ -275,7 +275,7 @@ describe('escrow of a bounded counter', () => {
       world.run(
         world
           .region(region)
-          .submit(
+          .commands.handle(
             { entity: quota, kind: 'update', operations: [{ field: 'used', op: 'increment', by }] },
             { maxWaitMillis },
           ),
@@ -293,7 +293,7 @@ describe('escrow of a bounded counter', () => {
     await world.converged();
     world.links.isolate('us', ['eu', 'ap']);
     await world.run(
-      world.region('eu').submit({ entity, kind: 'delete', operations: [] }, { maxWaitMillis: 500 }),
+      world.region('eu').commands.handle({ entity, kind: 'delete', operations: [] }, { maxWaitMillis: 500 }),
     );
     await expect(change(world, 'eu', { op: 'increment', by: 7 }, 400)).rejects.toMatchObject({
       code: 'not_yet_stable',
@@ -386,7 +386,7 @@ describe('reservations', () => {
     await change(world, 'eu', { op: 'increment', by: 5 });
     const made = await change(world, 'eu', { op: 'reserve', by: 5, forMillis: 1_000 });
     const process = world.region('eu');
-    const confirmed = process.submit(
+    const confirmed = process.commands.handle(
       {
         entity,
         kind: 'update',

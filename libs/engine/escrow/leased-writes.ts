@@ -4,7 +4,6 @@ import { majorityOf } from '@atoll/core/sessions/acks.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { AckTracker } from '../replication/acks.js';
 import type { CommittedEntities } from '../shard/committed-entities.js';
-import type { Command } from '../ports/service.js';
 import {
   isDiscarded,
   escrowLeaseMillis,
@@ -13,6 +12,7 @@ import {
   escrowFields,
 } from '../shard/escrow-fields.js';
 import type { EscrowKnowledge } from '../anti-entropy/escrow-knowledge.js';
+import type { Command } from '../ports/commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface LeasedWritesParts {

@@ -151,7 +151,7 @@ export class ReservationExpiry {
     this.needsScan = false;
     for (const { name: type } of this.typesWithCounters()) {
       for (let after: string | undefined; ;) {
-        const rows = await this.context.log.listEntities(type, after, scanPageRows);
+        const rows = await this.context.log.entities.listEntities(type, after, scanPageRows);
         for (const row of rows) this.rememberOpen(row);
         after = rows.at(-1)?.entity.id;
         if (rows.length < scanPageRows || this.stopping) break;

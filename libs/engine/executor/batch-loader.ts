@@ -10,11 +10,11 @@ import { assert } from '@atoll/core/encoding/assert.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
 import { errorOf } from '../entity-log/read-failures.js';
-import type { BatchRows, StateRow } from '../ports/event-log.js';
-import { causeOf } from '../ports/pending-rows.js';
 import type { HistoryLoader, Rebuilds } from './history-loader.js';
 import type { BatchContext, Missing } from '../batch/batch-context.js';
 import { BatchData, type PreparedRebuild } from '../batch/batch-data.js';
+import type { BatchRows, StateRow } from '../ports/stores/entity-store.js';
+import { causeOf } from '../ports/stores/pending-rows.js';
 import type { ClockGuard } from './clock-guard.js';
 import type { CachedEntity, EntityCache } from '../shard/entity-cache.js';
 import type { BufferedEvents } from '../shard/buffered-events.js';
@@ -231,7 +231,11 @@ export class BatchLoader {
     const isInMemory = entities.size === 0 && ids.size === 0;
     const found: BatchRows = isInMemory
       ? { entities: [], mutations: [] }
-      : await this.context.log.prepare({ entities: [...entities.values()], mutations: [...ids], bytesMax });
+      : await this.context.log.entities.prepare({
+          entities: [...entities.values()],
+          mutations: [...ids],
+          bytesMax,
+        });
     if (found.isTooLarge) return 'too-large';
     const states = new Map(found.entities.map((row) => [entityKey(row.entity), this.decode(row)]));
     const records = Map.groupBy(found.mutations, ({ id }) => id);
@@ -264,7 +268,10 @@ export class BatchLoader {
   }
 
   private async loadMutations(data: BatchData, ids: readonly string[]): Promise<void> {
-    const { mutations } = await this.context.log.prepare({ entities: [], mutations: [...new Set(ids)] });
+    const { mutations } = await this.context.log.entities.prepare({
+      entities: [],
+      mutations: [...new Set(ids)],
+    });
     const found = Map.groupBy(mutations, ({ id }) => id);
     for (const id of ids) data.addMutations(id, found.get(id) ?? []);
   }

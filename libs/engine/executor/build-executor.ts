@@ -97,7 +97,7 @@ export function buildExecutor(
   return {
     leave: () => ownership.leave(),
     async start() {
-      horizon.raise(await context.log.mutationHorizonMillis());
+      horizon.raise(await context.log.mutations.mutationHorizonMillis());
       await clockGuard.start();
       executor.start();
       commitHealth.start();

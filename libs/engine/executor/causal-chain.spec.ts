@@ -2,7 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { dotKey, formatDot, type Dot } from '@atoll/core/clocks/dot.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { CommitRejected, type ShardCommit } from '../ports/event-log.js';
+import { CommitRejected } from '../ports/event-log.js';
+import type { ShardCommit } from '../ports/stores/shard-store.js';
 
 const wait = { maxWaitMillis: 5_000 };
 const shards = 16;
@@ -37,7 +38,7 @@ class Partition {
       const outcome = await this.world.run(
         this.world
           .region('eu')
-          .submit({ ...command, consistency: 'causal', ...(session && { session }) }, wait),
+          .commands.handle({ ...command, consistency: 'causal', ...(session && { session }) }, wait),
       );
       session = outcome.session;
       written.push(outcome);
@@ -83,7 +84,7 @@ describe('causal events of one session that arrive after a partition', () => {
     const partition = await Partition.began();
     const { world, sessions } = partition;
     const delivered: string[] = [];
-    const feed = world.region('us').changes({}, async ({ dot }) => void delivered.push(dot));
+    const feed = world.region('us').feeds.follow({}, async ({ dot }) => void delivered.push(dot));
     await partition.write(240, (index) => `e${index % 37}`);
     partition.end();
     await world.converged();

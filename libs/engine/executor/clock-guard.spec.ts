@@ -18,7 +18,7 @@ async function acquainted(options: { readonly linkMillis?: number } = {}): Promi
 }
 
 const write = (world: MemoryWorld, region: string): Promise<unknown> =>
-  world.run(world.region(region).submit(world.incrementCommand('likes', 'a', 1), wait));
+  world.run(world.region(region).commands.handle(world.incrementCommand('likes', 'a', 1), wait));
 
 describe('a region with a wrong wall clock', () => {
   it('rejects writes until the clock is correct again', async () => {
@@ -40,7 +40,7 @@ describe('a region with a wrong wall clock', () => {
     const world = await acquainted();
     world.setSkew('eu', hour);
     await world.clock.advance(5_000);
-    const { clock } = await world.run(world.region('eu').localStatus());
+    const { clock } = await world.run(world.region('eu').status.readLocal());
     expect(clock.isTrusted).toBe(false);
     expect(clock.disagreements.map(({ source: witness }) => witness).sort()).toEqual([
       'ap',
@@ -56,7 +56,7 @@ describe('a region with a wrong wall clock', () => {
     await world.clock.advance(5_000);
     await write(world, 'us');
     await write(world, 'ap');
-    expect((await world.run(world.region('us').localStatus())).clock).toEqual({
+    expect((await world.run(world.region('us').status.readLocal())).clock).toEqual({
       isTrusted: true,
       disagreements: [],
     });
@@ -76,9 +76,9 @@ describe('a region with a wrong wall clock', () => {
   it('returns the stored outcome to a retry', async () => {
     const world = await acquainted();
     const command = { ...world.incrementCommand('likes', 'a', 1), mutationId: world.newMutationId('eu') };
-    const first = await world.run(world.region('eu').submit(command, wait));
+    const first = await world.run(world.region('eu').commands.handle(command, wait));
     world.setSkew('eu', hour);
-    const again = await world.run(world.region('eu').submit(command, wait));
+    const again = await world.run(world.region('eu').commands.handle(command, wait));
     expect(again).toMatchObject({ dot: first.dot, replayed: true });
   });
 });
@@ -107,7 +107,7 @@ async function guardBeside(databaseAheadMillis: () => number): Promise<{
       ? Promise.reject(new LogUnavailable('down'))
       : Promise.resolve(clock.wallMillis() + ahead);
   };
-  const log = { nowMillis } as EventLog;
+  const log = { health: { nowMillis } } as EventLog;
   const guard = new ClockGuard(regionContext({ clock, telemetry, log }));
   await guard.start();
   return { guard, clock, telemetry };

@@ -95,7 +95,7 @@ export class ClockGuard {
   private async readDatabaseClock(): Promise<void> {
     const { log, clock } = this.context;
     const notBeforeMillis = clock.monotonicMillis();
-    const shownMillis = await log.nowMillis();
+    const shownMillis = await log.health.nowMillis();
     this.record(postgresClock, {
       shownMillis,
       notBeforeMillis,

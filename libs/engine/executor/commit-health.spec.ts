@@ -3,17 +3,17 @@ import { lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
 import { sleep } from '../ports/clock.js';
+import type { WriteOutcome } from '../ports/commands.js';
 import { LogUnavailable } from '../ports/event-log.js';
-import type { WriteOutcome } from '../ports/service.js';
 import { CommitHealth } from './commit-health.js';
 
 const started = (): Promise<MemoryWorld> => MemoryWorld.started({ regions: ['eu', 'us', 'ap'], shards: 1 });
 
 const like = (world: MemoryWorld, region: string, maxWaitMillis = 2_000): Promise<WriteOutcome> =>
-  world.run(world.region(region).submit(world.incrementCommand('likes', '1', 1), { maxWaitMillis }));
+  world.run(world.region(region).commands.handle(world.incrementCommand('likes', '1', 1), { maxWaitMillis }));
 
 const problemOf = async (world: MemoryWorld, region: string): Promise<string | undefined> =>
-  (await world.run(world.region(region).whyNotReady()))?.message;
+  (await world.run(world.region(region).readiness.whyNotReady()))?.message;
 
 describe('a region whose database stores nothing', () => {
   it('is not ready, and names and counts the error', async () => {
@@ -45,7 +45,7 @@ describe('a region whose database stores nothing', () => {
     });
     expect(world.clock.monotonicMillis() - began).toBeLessThan(100);
     const { value } = await world.run(
-      world.region('eu').read({ type: 'likes', id: '1' }, { maxWaitMillis: 100 }),
+      world.region('eu').reader.read({ type: 'likes', id: '1' }, { maxWaitMillis: 100 }),
     );
     expect(value).toMatchObject({ count: 1 });
   });
@@ -103,7 +103,7 @@ describe('a region whose database stores nothing', () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us', 'ap'], types, shards: 1 });
     const pay = (region: string, value: string): Promise<WriteOutcome> =>
       world.run(
-        world.region(region).submit(
+        world.region(region).commands.handle(
           {
             entity: { type: 'payment', id: '1' },
             kind: 'update',
@@ -112,10 +112,10 @@ describe('a region whose database stores nothing', () => {
           { maxWaitMillis: 20_000 },
         ),
       );
-    await world.run(world.region('eu').handover(0, 'eu', false));
+    await world.run(world.region('eu').leaderAdmin.handover(0, 'eu', false));
     await pay('us', 'open');
     world.fullDisks.add('eu');
     await expect(pay('us', 'paid')).resolves.toMatchObject({ replayed: false });
-    expect(world.region('us').leaders().get(0)?.region).not.toBe('eu');
+    expect(world.region('us').status.leaders().get(0)?.region).not.toBe('eu');
   });
 });

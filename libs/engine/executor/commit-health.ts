@@ -114,7 +114,7 @@ export class CommitHealth {
       this.inProgress.size === 0 && this.now - (this.failure?.lastMillis ?? this.now) >= checkMillis;
     if (!isIdle) return;
     const began = this.now;
-    await this.observe(() => this.context.log.checkWritable()).catch((error: unknown) => {
+    await this.observe(() => this.context.log.health.checkWritable()).catch((error: unknown) => {
       if (!isStorageError(error)) throw error;
       this.failed(error, began);
     });

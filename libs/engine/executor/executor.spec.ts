@@ -17,10 +17,12 @@ describe('a command', () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const old = 'eu.00000000-0001-7000-8000-000000000001';
     const rejected = world.run(
-      world.region('eu').submit({ ...world.incrementCommand('likes', 'a', 1), mutationId: old }, wait),
+      world
+        .region('eu')
+        .commands.handle({ ...world.incrementCommand('likes', 'a', 1), mutationId: old }, wait),
     );
     await expect(rejected).rejects.toMatchObject({ code: 'mutation_expired' });
-    const read = await world.run(world.region('eu').read({ type: 'likes', id: 'a' }, wait));
+    const read = await world.run(world.region('eu').reader.read({ type: 'likes', id: 'a' }, wait));
     expect(read.value).toBeUndefined();
   });
 
@@ -34,7 +36,7 @@ describe('a command', () => {
     const release = world.pauseReads('eu');
     const submitted = world
       .region('eu')
-      .submit(
+      .commands.handle(
         { ...world.incrementCommand('likes', 'a', 1), mutationId },
         { maxWaitMillis: 4 * mutationLogCleanMillis },
       );
@@ -50,10 +52,10 @@ describe('a command', () => {
     const command = { ...world.incrementCommand('likes', 'a', 1), mutationId: world.newMutationId('eu') };
     const eu = world.region('eu');
     const [first, second] = await world.run(
-      Promise.all([eu.submit(command, wait), eu.submit(command, wait)]),
+      Promise.all([eu.commands.handle(command, wait), eu.commands.handle(command, wait)]),
     );
     expect(second.dot).toEqual(first.dot);
-    const read = await world.run(eu.read({ type: 'likes', id: 'a' }, wait));
+    const read = await world.run(eu.reader.read({ type: 'likes', id: 'a' }, wait));
     expect(read.value).toMatchObject({ count: 1 });
   });
 
@@ -63,7 +65,9 @@ describe('a command', () => {
     world.databases.get('eu')!.commit = () => {
       throw new CommitRejected('the row is rejected');
     };
-    const write = world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait));
+    const write = world.run(
+      world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 1), wait),
+    );
     await expect(write).rejects.toThrow();
     await world.clock.advance(1_000);
     expect(world.storedOf('us', 'eu', 'likes', 'a')).toBe(0);
@@ -80,7 +84,7 @@ describe('a command', () => {
         if (moment === 'after') commit(parts);
         throw new CommitUnknown('the connection was lost');
       };
-      await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait));
+      await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 1), wait));
       expect(world.count('commit_unknown_total')).toBe(1);
       expect(database.shard(0).events.get('eu~1') ?? []).toHaveLength(1);
     },
@@ -89,7 +93,7 @@ describe('a command', () => {
   it('is not acknowledged, and ends no process, if an earlier state of the database returns during its commit', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'], shards: 1 });
     const write = (): Promise<unknown> =>
-      world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait));
+      world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 1), wait));
     const database = world.databases.get('eu')!;
     const snapshot = database.copy();
     await write();
@@ -110,9 +114,9 @@ describe('a command', () => {
     const mutationId = world.newMutationId('eu');
     const outcomes = await world.run(
       Promise.allSettled([
-        eu.submit({ ...world.incrementCommand('likes', one, 1), mutationId }, wait),
-        eu.submit({ ...world.incrementCommand('likes', other, 1), mutationId }, wait),
-        ...others.map((id) => eu.submit(world.incrementCommand('likes', id, 1), wait)),
+        eu.commands.handle({ ...world.incrementCommand('likes', one, 1), mutationId }, wait),
+        eu.commands.handle({ ...world.incrementCommand('likes', other, 1), mutationId }, wait),
+        ...others.map((id) => eu.commands.handle(world.incrementCommand('likes', id, 1), wait)),
       ]),
     );
     const rejected = outcomes.filter((outcome) => outcome.status === 'rejected');
@@ -125,10 +129,10 @@ describe('a command', () => {
     const long = 'x'.repeat(600);
     for (const part of [{ note: long }, { caller: long }, { trace: long }]) {
       const command = { ...world.incrementCommand('likes', 'a', 1), ...part };
-      const rejected = world.run(world.region('eu').submit(command, wait));
+      const rejected = world.run(world.region('eu').commands.handle(command, wait));
       await expect(rejected).rejects.toMatchObject({ code: 'invalid_value' });
     }
-    await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait));
+    await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 1), wait));
     await world.converged();
     expect(world.storedOf('us', 'eu', 'likes', 'a')).toBe(1);
   });
@@ -136,9 +140,13 @@ describe('a command', () => {
   it('is rejected when If-Match names another version', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const eu = world.region('eu');
-    const { seen } = await world.run(eu.submit(world.incrementCommand('likes', 'a', 1), wait));
-    await world.run(eu.submit({ ...world.incrementCommand('likes', 'a', 1), ifMatch: [seen] }, wait));
-    const stale = world.run(eu.submit({ ...world.incrementCommand('likes', 'a', 1), ifMatch: [seen] }, wait));
+    const { seen } = await world.run(eu.commands.handle(world.incrementCommand('likes', 'a', 1), wait));
+    await world.run(
+      eu.commands.handle({ ...world.incrementCommand('likes', 'a', 1), ifMatch: [seen] }, wait),
+    );
+    const stale = world.run(
+      eu.commands.handle({ ...world.incrementCommand('likes', 'a', 1), ifMatch: [seen] }, wait),
+    );
     await expect(stale).rejects.toMatchObject({ code: 'precondition_failed' });
   });
 
@@ -149,7 +157,9 @@ describe('a command', () => {
       { field: 'count', op: 'increment', by: 0.5 },
     ];
     const rejected = world.run(
-      world.region('eu').submit({ entity: { type: 'likes', id: 'a' }, kind: 'update', operations }, wait),
+      world
+        .region('eu')
+        .commands.handle({ entity: { type: 'likes', id: 'a' }, kind: 'update', operations }, wait),
     );
     await expect(rejected).rejects.toMatchObject({ fields: [{ path: '/operations/1/by' }] });
   });
@@ -157,17 +167,19 @@ describe('a command', () => {
   it('waits for the events that its session has seen, and fails if they do not arrive', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const { session } = await world.run(
-      world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait),
+      world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 1), wait),
     );
     const after = await world.run(
-      world.region('us').submit({ ...world.incrementCommand('likes', 'a', 1), session }, wait),
+      world.region('us').commands.handle({ ...world.incrementCommand('likes', 'a', 1), session }, wait),
     );
     expect([...after.seen.keys()].sort()).toEqual(['eu~1', 'us~1']);
     world.links.cut('eu', 'us');
     world.links.cut('us', 'eu');
-    const ahead = await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait));
+    const ahead = await world.run(
+      world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 1), wait),
+    );
     const late = world.run(
-      world.region('us').read({ type: 'likes', id: 'a' }, { ...wait, session: ahead.session }),
+      world.region('us').reader.read({ type: 'likes', id: 'a' }, { ...wait, session: ahead.session }),
     );
     await expect(late).rejects.toMatchObject({ code: 'not_caught_up', retryable: true });
   });
@@ -175,12 +187,12 @@ describe('a command', () => {
   it('is rejected when its session token was modified', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const eu = world.region('eu');
-    const { session } = await world.run(eu.submit(world.incrementCommand('likes', 'a', 1), wait));
+    const { session } = await world.run(eu.commands.handle(world.incrementCommand('likes', 'a', 1), wait));
     const [body = '', mac = ''] = session.split('.');
     const forged = `${Buffer.from(Buffer.from(body, 'base64url').toString().replace('[1]', '[9]')).toString('base64url')}.${mac}`;
     for (const token of [forged, 'nonsense', '', `${body}.`, `${session}.x`]) {
       await expect(
-        world.run(eu.read({ type: 'likes', id: 'a' }, { ...wait, session: token })),
+        world.run(eu.reader.read({ type: 'likes', id: 'a' }, { ...wait, session: token })),
       ).rejects.toMatchObject({ code: 'invalid_session' });
     }
   });
@@ -189,7 +201,9 @@ describe('a command', () => {
 it('stores the events of a stream in order when a rejected batch is split and its first half fails', async () => {
   const world = await MemoryWorld.started({ regions: ['us', 'eu', 'ap'], shards: 1 });
   const write = (): Promise<unknown> =>
-    world.run(world.region('us').submit(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 5_000 }));
+    world.run(
+      world.region('us').commands.handle(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 5_000 }),
+    );
   await write();
   await world.converged();
   const database = world.databases.get('eu')!;
@@ -230,7 +244,7 @@ describe('a commit that reaches the time limit of the database', () => {
   }
 
   const like = (world: MemoryWorld, region: string, id: string): Promise<unknown> =>
-    world.region(region).submit(world.incrementCommand('likes', id, 1), wait);
+    world.region(region).commands.handle(world.incrementCommand('likes', id, 1), wait);
 
   it('is split until its parts are fast enough, with commands and with received events', async () => {
     const world = await started(({ length }) => length > 2);
@@ -239,7 +253,7 @@ describe('a commit that reaches the time limit of the database', () => {
     release();
     await world.converged();
     for (const id of ids) {
-      const { value } = await world.run(world.region('eu').read({ type: 'likes', id }, wait));
+      const { value } = await world.run(world.region('eu').reader.read({ type: 'likes', id }, wait));
       expect(value).toMatchObject({ count: 2 });
     }
     expect(world.count('batches_split_total')).toBeGreaterThan(0);
@@ -287,25 +301,27 @@ describe('a bug in a merge policy', () => {
   it('rejects the command that it concerns, and no other one of the batch', async () => {
     const world = await started();
     const eu = world.region('eu');
-    const commands = [1, 13, 2].map((by) => eu.submit(world.incrementCommand('likes', 'a', by), wait));
+    const commands = [1, 13, 2].map((by) =>
+      eu.commands.handle(world.incrementCommand('likes', 'a', by), wait),
+    );
     const outcomes = await world.run(Promise.allSettled(commands));
     expect(outcomes.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
     expect(outcomes[1]).toMatchObject({ reason: { code: 'internal' } });
-    expect((await world.run(eu.read({ type: 'likes', id: 'a' }, wait))).value).toEqual({ count: 3 });
+    expect((await world.run(eu.reader.read({ type: 'likes', id: 'a' }, wait))).value).toEqual({ count: 3 });
     expect(world.count('unexpected_errors_total')).toBe(1);
   });
 
   it('ends the stream of the region whose event it concerns, in that shard', async () => {
     const world = await started();
     const write = (region: string, id: string): Promise<unknown> =>
-      world.run(world.region(region).submit(world.incrementCommand('likes', id, 1), wait));
+      world.run(world.region(region).commands.handle(world.incrementCommand('likes', id, 1), wait));
     const release = world.pauseDeliveries('eu');
     await write('us', 'a');
     isBroken = true;
     release();
     await world.clock.until(() => world.count('unexpected_errors_total') > 0, 'eu has received the event');
     isBroken = false;
-    const { stoppedStreams } = await world.region('eu').localStatus();
+    const { stoppedStreams } = await world.region('eu').status.readLocal();
     expect(stoppedStreams).toMatchObject([{ shard: world.shardOf('likes', 'a'), reason: 'rejected' }]);
     const other = ['b', 'c', 'd', 'e', 'f'].find(
       (id) => world.shardOf('likes', id) !== world.shardOf('likes', 'a'),
@@ -328,7 +344,9 @@ it('reports the events of each transaction once, however many shards it has', as
   };
   const before = world.telemetry.get('eu')!.histograms.get('batch_events') ?? { count: 0, sum: 0 };
   const ids = Array.from({ length: 12 }, (_, index) => `e${index}`);
-  await world.run(Promise.all(ids.map((id) => eu.submit(world.incrementCommand('likes', id, 1), wait))));
+  await world.run(
+    Promise.all(ids.map((id) => eu.commands.handle(world.incrementCommand('likes', id, 1), wait))),
+  );
   expect(transactions.length).toBeLessThan(4);
   expect(world.telemetry.get('eu')!.histograms.get('batch_events')).toEqual({
     count: before.count + transactions.length,

@@ -5,14 +5,7 @@ import { withDot, type VersionVector } from '@atoll/core/clocks/version-vector.j
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Event, StoredEvent } from '@atoll/core/events/event.js';
 import { sleep } from '../ports/clock.js';
-import {
-  CommitRejected,
-  CommitTimedOut,
-  CommitUnknown,
-  type EventLog,
-  type ShardCommit,
-} from '../ports/event-log.js';
-import type { PartOutcome } from '../ports/service.js';
+import { CommitRejected, CommitTimedOut, CommitUnknown } from '../ports/event-log.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import { applyDependents, isFulfilled, type ReliedOn } from './apply-dependents.js';
 import type { BatchLoader } from './batch-loader.js';
@@ -24,6 +17,9 @@ import type { WorkQueue, Worker } from './work-queue.js';
 import { middleOf, type CommandWork, type Work } from './work-items.js';
 import type { CommandDecision } from '../batch/batch-result.js';
 import type { ShardBatch } from '../batch/shard-batch.js';
+import type { PartOutcome } from '../ports/commands.js';
+import type { OwnershipStore } from '../ports/stores/ownership-store.js';
+import type { ShardCommit } from '../ports/stores/shard-store.js';
 import { completeDecisions, ShardDecision } from './shard-decision.js';
 import type { ShardListener } from './shard-listener.js';
 import type { ShardQueues, ShardWork } from './take-batch.js';
@@ -189,7 +185,9 @@ export class Executor {
     const commits = shards.flatMap(({ commit }) => (commit ? [commit] : []));
     if (commits.length === 0) return { kind: 'committed', shards, fenced: new Set() };
     try {
-      const { fenced } = await this.parts.health.observe(() => this.context.log.commit(commits, isLinked));
+      const { fenced } = await this.parts.health.observe(() =>
+        this.context.log.shards.commit(commits, isLinked),
+      );
       if (isLinked && fenced.length > 0) return { kind: 'not-linkable' };
       return { kind: 'committed', shards, fenced: new Set(fenced) };
     } catch (error) {
@@ -352,7 +350,7 @@ export class Executor {
     return left;
   }
 
-  private async raiseOwnerEpoch(state: ShardState): ReturnType<EventLog['raiseOwnerEpoch']> {
+  private async raiseOwnerEpoch(state: ShardState): ReturnType<OwnershipStore['raiseOwnerEpoch']> {
     for (
       let pause = this.context.timing.retryMillis;
       ;
@@ -361,7 +359,7 @@ export class Executor {
       if (this.stopping) return { kind: 'lost' };
       const began = this.context.clock.monotonicMillis();
       try {
-        return await this.context.log.raiseOwnerEpoch(state.shard, state.fence.ownerEpoch);
+        return await this.context.log.ownership.raiseOwnerEpoch(state.shard, state.fence.ownerEpoch);
       } catch (error) {
         if (!isStorageError(error)) throw error;
         this.parts.health.failed(error, began);

@@ -5,7 +5,7 @@ import { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { entityTypeOf } from '@atoll/test/properties/make-event.js';
 import { WorkingEntity } from '../batch/working-entity.js';
 import { sleep } from '../ports/clock.js';
-import type { Command } from '../ports/service.js';
+import type { Command } from '../ports/commands.js';
 
 const lines = addWinsMap(counter());
 const type = entityTypeOf({ title: lastWriterWins(), lines }, 'update-wins');
@@ -72,8 +72,8 @@ function started(regions: readonly string[], checkpointEvents: number): Promise<
     limits: { ...limits, checkpointEvents },
     linkMillis: 40,
     observe: (_region, ports) => {
-      const commit = ports.log.commit.bind(ports.log);
-      ports.log.commit = async (commits, isLinked) => {
+      const commit = ports.log.shards.commit.bind(ports.log.shards);
+      ports.log.shards.commit = async (commits, isLinked) => {
         await sleep(ports.clock, 5 + commits.flatMap(({ events }) => events).length / 5);
         return commit(commits, isLinked);
       };
@@ -102,7 +102,7 @@ async function heal(
     for (const target of targets)
       world
         .region(target)
-        .submit(command, { maxWaitMillis: 1_000 })
+        .commands.handle(command, { maxWaitMillis: 1_000 })
         .catch((error: unknown) => failures.push(error));
   };
   const writeFor = async (millis: number): Promise<void> => {

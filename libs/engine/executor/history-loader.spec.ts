@@ -4,10 +4,10 @@ import { openConflicts } from '@atoll/core/conflicts/conflicts.js';
 import type { Conflict } from '@atoll/core/events/event.js';
 import { counter, lastWriterWins, multiValue } from '@atoll/core/crdt/policies.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryEventStore } from '@atoll/simulation/stores/memory-event-store.js';
+import type { Command } from '../ports/commands.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
-import type { Command } from '../ports/service.js';
 
 const wait = { maxWaitMillis: 60_000 };
 const regions = ['us', 'eu', 'ap'];
@@ -42,7 +42,7 @@ async function like(world: MemoryWorld, region: string, times: number): Promise<
   const command = () => world.incrementCommand(entity.type, entity.id, 1);
   for (let done = 0; done < times; done += 50)
     await world.run(
-      Promise.all(Array.from({ length: 50 }, () => world.region(region).submit(command(), wait))),
+      Promise.all(Array.from({ length: 50 }, () => world.region(region).commands.handle(command(), wait))),
     );
 }
 
@@ -56,20 +56,24 @@ function eventsRead(world: MemoryWorld): number {
 
 it('reads no history for a write whose client had read a very old version', async () => {
   const world = await started();
-  const { seen: version } = await world.run(world.region('us').submit(set('draft', 'a'), wait));
-  await world.run(world.region('us').submit(set('draft', 'b', { observed: version as VersionVector }), wait));
+  const { seen: version } = await world.run(world.region('us').commands.handle(set('draft', 'a'), wait));
+  await world.run(
+    world.region('us').commands.handle(set('draft', 'b', { observed: version as VersionVector }), wait),
+  );
   await like(world, 'us', 400);
   await world.converged();
   await world.clock.advance(2_000);
   const before = eventsRead(world);
-  await world.run(world.region('us').submit(set('draft', 'c', { observed: version as VersionVector }), wait));
+  await world.run(
+    world.region('us').commands.handle(set('draft', 'c', { observed: version as VersionVector }), wait),
+  );
   await world.converged();
   expect(eventsRead(world) - before).toBe(0);
   expect(conflictsOfAll(world)).toMatchObject([{ field: 'draft' }]);
 });
 
 it('reads the histories of a batch with one statement, and does not decide it again', async () => {
-  const reads = vi.spyOn(MemoryEventLog.prototype, 'entityEventRows');
+  const reads = vi.spyOn(MemoryEventStore.prototype, 'entityEventRows');
   onTestFinished(() => reads.mockRestore());
   const pair = ['us', 'eu'];
   const world = await MemoryWorld.started({ regions: pair, shards: 1, types, limits: { cacheBytesMax: 1 } });
@@ -80,7 +84,9 @@ it('reads the histories of a batch with one statement, and does not decide it ag
   await world.clock.advance(1_000);
   world.links.isolate('us', ['eu']);
   for (const region of pair)
-    await world.run(Promise.all(commands.map((command) => world.region(region).submit(command, wait))));
+    await world.run(
+      Promise.all(commands.map((command) => world.region(region).commands.handle(command, wait))),
+    );
   reads.mockClear();
   world.links.healAll();
   await world.converged();
@@ -95,7 +101,7 @@ it('decides a batch again once for all commands that need a history', async () =
     world.run(
       Promise.all(
         Array.from({ length: 20 }, (_, id) =>
-          world.region('us').submit(world.incrementCommand(entity.type, `${id}`, 1), wait),
+          world.region('us').commands.handle(world.incrementCommand(entity.type, `${id}`, 1), wait),
         ),
       ),
     );
@@ -121,7 +127,7 @@ function conflictsOfAll(world: MemoryWorld): readonly Conflict[] {
 }
 
 const submitTo = (world: MemoryWorld) => (region: string, command: Command) =>
-  world.run(world.region(region).submit(command, wait));
+  world.run(world.region(region).commands.handle(command, wait));
 
 /** Runs the writes while eu and us do not reach each other. ap reaches us. */
 async function apart(world: MemoryWorld, writes: () => Promise<unknown>): Promise<void> {
@@ -152,14 +158,14 @@ it('applies other events while an old delete waits for a long history', async ()
   resume();
   await world.converged();
   await world.clock.advance(5_000);
-  const { value } = await world.run(world.region('us').read(entity, wait));
+  const { value } = await world.run(world.region('us').reader.read(entity, wait));
   expect(value?.count).toBe(401);
   const expected = conflictsOfAll(world);
   expect(expected).toHaveLength(1);
 });
 
 it('never reads a long history at once for an old delete', async () => {
-  const reads = vi.spyOn(MemoryEventLog.prototype, 'entityEventRows');
+  const reads = vi.spyOn(MemoryEventStore.prototype, 'entityEventRows');
   const world = await started();
   const submit = submitTo(world);
   await like(world, 'us', 50);
@@ -180,13 +186,13 @@ it('never reads a long history at once for an old delete', async () => {
 });
 
 it('reads only a part of a long history with large values at once', async () => {
-  const reads = vi.spyOn(MemoryEventLog.prototype, 'entityEventRows');
+  const reads = vi.spyOn(MemoryEventStore.prototype, 'entityEventRows');
   const world = await MemoryWorld.started({ regions, types, limits: { ...limits, checkpointEvents: 512 } });
   const retried = set('title', 'retried', { mutationId: world.newMutationId('eu') });
   await apart(world, async () => {
     await submitTo(world)('us', retried);
     for (let at = 0; at < 300; at += 1)
-      await world.run(world.region('us').submit(set('title', `${at}`.padEnd(100_000)), wait));
+      await world.run(world.region('us').commands.handle(set('title', `${at}`.padEnd(100_000)), wait));
     await submitTo(world)('eu', retried);
   });
   reads.mockClear();
@@ -201,7 +207,7 @@ it('reads only a part of a long history with large values at once', async () => 
 
 it('finds the same conflicts in all regions, however long the history is that an event had not seen', async () => {
   const world = await started();
-  const submit = (region: string, command: Command) => world.region(region).submit(command, wait);
+  const submit = (region: string, command: Command) => world.region(region).commands.handle(command, wait);
   const all = (commands: readonly Promise<unknown>[]) => world.run(Promise.all(commands));
   await like(world, 'us', 50);
   const retried = { ...set('title', 'retried'), mutationId: world.newMutationId('eu') };
@@ -251,7 +257,7 @@ it('moves the conflict of a new write with an unread value, if another event of 
   const submit = submitTo(world);
   await like(world, 'us', 50);
   await world.converged();
-  const { seen: version } = await world.run(world.region('us').read(entity, wait));
+  const { seen: version } = await world.run(world.region('us').reader.read(entity, wait));
   const retried = { ...set('draft', 'retried'), mutationId: world.newMutationId('eu') };
   await apart(world, async () => {
     await submit('us', retried);
@@ -311,7 +317,7 @@ it('applies postponed events although the rest of the backlog does not arrive', 
   await world.clock.advance(1_000);
   deliver();
   await world.clock.advance(20_000);
-  expect((await world.run(world.region('us').read(entity, wait))).value?.count).toBe(350);
+  expect((await world.run(world.region('us').reader.read(entity, wait))).value?.count).toBe(350);
 });
 
 it('rebuilds an entity once for a backlog of many batches', async () => {

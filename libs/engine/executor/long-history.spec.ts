@@ -13,7 +13,9 @@ async function worldWithHistory(increments: number): Promise<MemoryWorld> {
   const world = await MemoryWorld.started({ regions, limits });
   for (let done = 0; done < increments; done += 50)
     await world.run(
-      Promise.all(Array.from({ length: 50 }, () => world.region('us').submit(increment(world), wait))),
+      Promise.all(
+        Array.from({ length: 50 }, () => world.region('us').commands.handle(increment(world), wait)),
+      ),
     );
   await settled(world);
   return world;
@@ -35,7 +37,7 @@ async function retriedIncrement(world: MemoryWorld): Promise<void> {
 
 function sendTwice(world: MemoryWorld): Promise<unknown> {
   const command = { ...increment(world), mutationId: world.newMutationId('us') };
-  return Promise.all(['us', 'eu'].map((region) => world.region(region).submit(command, wait)));
+  return Promise.all(['us', 'eu'].map((region) => world.region(region).commands.handle(command, wait)));
 }
 
 /** The most events that one region read for the operation. */
@@ -52,7 +54,8 @@ it('reads no log for a delete that has seen everything, also after a retried com
   const world = await worldWithHistory(100);
   await retriedIncrement(world);
   await settled(world);
-  const remove = () => world.run(world.region('us').submit({ entity, kind: 'delete', operations: [] }, wait));
+  const remove = () =>
+    world.run(world.region('us').commands.handle({ entity, kind: 'delete', operations: [] }, wait));
   expect(await eventsReadBy(world, remove)).toBe(0);
 });
 
@@ -65,12 +68,14 @@ it('reads only recent events for retries, deletes and writes of an entity with a
     delete: await eventsReadBy(world, () =>
       world.run(
         Promise.all([
-          world.region('us').submit({ entity, kind: 'delete', operations: [] }, wait),
-          world.region('eu').submit(increment(world), wait),
+          world.region('us').commands.handle({ entity, kind: 'delete', operations: [] }, wait),
+          world.region('eu').commands.handle(increment(world), wait),
         ]),
       ),
     ),
-    write: await eventsReadBy(world, () => world.run(world.region('us').submit(increment(world), wait))),
+    write: await eventsReadBy(world, () =>
+      world.run(world.region('us').commands.handle(increment(world), wait)),
+    ),
   };
   expect(Math.max(read.retry, read.delete, read.write), JSON.stringify(read)).toBeLessThanOrEqual(100);
 });
@@ -83,17 +88,20 @@ it('rebuilds an entity while the long history of another entity is still read', 
   }
   const submitTwice = (id: string): Promise<unknown> => {
     const command = { ...world.incrementCommand(entity.type, id, 1), mutationId: world.newMutationId('us') };
-    return world.run(Promise.all(['us', 'eu'].map((region) => world.region(region).submit(command, wait))));
+    return world.run(
+      Promise.all(['us', 'eu'].map((region) => world.region(region).commands.handle(command, wait))),
+    );
   };
   const counts = async (id: string): Promise<unknown> =>
     Promise.all(
       ['us', 'eu'].map(
-        async (region) => (await world.region(region).read({ type: entity.type, id }, wait)).value?.count,
+        async (region) =>
+          (await world.region(region).reader.read({ type: entity.type, id }, wait)).value?.count,
       ),
     );
   for (const id of [entity.id, 'other'])
     for (let written = 0; written < 150; written += 1)
-      await world.run(world.region('us').submit(world.incrementCommand(entity.type, id, 1), wait));
+      await world.run(world.region('us').commands.handle(world.incrementCommand(entity.type, id, 1), wait));
   await world.clock.advance(1_000);
   const resume = ['us', 'eu'].map((region) => world.pauseHistories(region, entity.id));
   await submitTwice(entity.id);
@@ -116,10 +124,12 @@ it('applies other events while a long history is read, also while a region is aw
   }
   const write = (region: string, id: string, options = {}) =>
     world.run(
-      world.region(region).submit({ ...world.incrementCommand(entity.type, id, 1), ...options }, wait),
+      world
+        .region(region)
+        .commands.handle({ ...world.incrementCommand(entity.type, id, 1), ...options }, wait),
     );
   const countIn = async (region: string, id: string): Promise<unknown> =>
-    (await world.run(world.region(region).read({ type: entity.type, id }, wait))).value?.count;
+    (await world.run(world.region(region).reader.read({ type: entity.type, id }, wait))).value?.count;
   for (let written = 0; written < 200; written += 1) await write('us', entity.id);
   await world.clock.advance(1_000);
   const ids = Array.from({ length: 100 }, (_, at) => `other${at}`);
@@ -156,24 +166,25 @@ it('does not apply an event of another shard whose cause waits until a long hist
   const world = await MemoryWorld.started({ regions, limits });
   world.links.isolate('ap', ['us', 'eu']);
   for (let written = 0; written < 200; written += 1)
-    await world.run(world.region('us').submit(increment(world), wait));
+    await world.run(world.region('us').commands.handle(increment(world), wait));
   await world.clock.advance(1_000);
   const shard = world.shardOf(entity.type, entity.id);
   const ids = Array.from({ length: 100 }, (_, at) => `other${at}`);
   const elsewhere = ids.find((id) => world.shardOf(entity.type, id) !== shard) as string;
   const countInEu = async (): Promise<unknown> =>
-    (await world.run(world.region('eu').read({ type: entity.type, id: elsewhere }, wait))).value?.count;
+    (await world.run(world.region('eu').reader.read({ type: entity.type, id: elsewhere }, wait))).value
+      ?.count;
 
   const resumeHistories = world.pauseHistories('eu');
   const resumeDeliveries = world.pauseDeliveries('eu');
   const command = { ...increment(world), mutationId: world.newMutationId('us') };
-  await world.run(world.region('eu').submit(command, wait));
-  const { session } = await world.run(world.region('us').submit(command, wait));
+  await world.run(world.region('eu').commands.handle(command, wait));
+  const { session } = await world.run(world.region('us').commands.handle(command, wait));
   const effect = { ...world.incrementCommand(entity.type, elsewhere, 1), session };
-  await world.run(world.region('us').submit({ ...effect, consistency: 'causal' }, wait));
+  await world.run(world.region('us').commands.handle({ ...effect, consistency: 'causal' }, wait));
   // While another batch is being decided, both events arrive, and get into the next one.
   const resumeReads = world.pauseReads('eu');
-  const other = world.region('eu').submit(world.incrementCommand(entity.type, 'new', 1), wait);
+  const other = world.region('eu').commands.handle(world.incrementCommand(entity.type, 'new', 1), wait);
   await world.clock.advance(0);
   resumeDeliveries();
   await world.clock.advance(1_000);
@@ -192,7 +203,7 @@ it('reads only recent events for retries and deletes while two regions write an 
   /** A round takes less time than the link, so no event has seen all earlier ones. */
   const writeRounds = async (rounds: number, also: (round: number) => void = () => undefined) => {
     for (let round = 0; round < rounds; round += 1) {
-      for (const region of ['us', 'eu']) void world.region(region).submit(increment(world), wait);
+      for (const region of ['us', 'eu']) void world.region(region).commands.handle(increment(world), wait);
       also(round);
       await world.clock.advance(50);
     }
@@ -206,7 +217,7 @@ it('reads only recent events for retries and deletes while two regions write an 
   });
   expect(read() - before, 'a retried increment').toBeLessThanOrEqual(200);
   await world.converged();
-  const { value } = await world.run(world.region('eu').read(entity, wait));
+  const { value } = await world.run(world.region('eu').reader.read(entity, wait));
   expect(value?.count).toBe(2 * (rounds + 20) + 1);
 });
 
@@ -216,7 +227,7 @@ it('rebuilds an entity once for many retried commands', async () => {
   await world.run(Promise.all(Array.from({ length: 40 }, () => sendTwice(world))));
   await settled(world);
   expect(rebuilds()).toBeLessThanOrEqual(1);
-  const { value } = await world.run(world.region('us').read(entity, wait));
+  const { value } = await world.run(world.region('us').reader.read(entity, wait));
   expect(value?.count).toBe(190);
 });
 
@@ -224,7 +235,7 @@ it('makes a checkpoint of all stable events, also of those written while earlier
   const world = await MemoryWorld.started({ regions: ['us', 'eu'], limits, linkMillis: 100 });
   const increments = 800;
   for (let written = 0; written < increments; written += 20) {
-    for (let at = 0; at < 20; at += 1) void world.region('us').submit(increment(world), wait);
+    for (let at = 0; at < 20; at += 1) void world.region('us').commands.handle(increment(world), wait);
     await world.clock.advance(50);
   }
   await world.converged();

@@ -3,7 +3,7 @@ import { typeMovesEntity, shardEntity } from '@atoll/core/consensus/records.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
 import type { LogFault } from '../entity-log/read-failures.js';
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
-import type { ProcessRow } from '../ports/event-log.js';
+import type { ProcessRow } from '../ports/stores/ownership-store.js';
 import { planOwnership } from './plan-ownership.js';
 import { generationSize, KnownMutations, type MutationHorizon } from '../shard/known-mutations.js';
 import type { WorkQueue } from './work-queue.js';
@@ -91,7 +91,7 @@ export class Ownership {
     const { workQueue, listener } = this.parts;
     for (const shard of workQueue.owned()) {
       const state = workQueue.stateOf(shard);
-      if (state) await this.context.log.raiseOwnerEpoch(shard, state.fence.ownerEpoch);
+      if (state) await this.context.log.ownership.raiseOwnerEpoch(shard, state.fence.ownerEpoch);
       listener.lost(shard);
     }
     this.parts.owners.makeChanges();
@@ -103,7 +103,7 @@ export class Ownership {
    */
   async release(owned: readonly { readonly shard: number; readonly ownerEpoch: number }[]): Promise<void> {
     try {
-      await this.context.log.release(owned, this.process.id);
+      await this.context.log.ownership.release(owned, this.process.id);
     } catch (error) {
       if (!isStorageError(error)) throw error;
     }
@@ -122,7 +122,7 @@ export class Ownership {
   private async updateLeases(): Promise<void> {
     try {
       if (this.parts.owners.hasChanges) await this.makeChanges();
-      const counted = await this.context.log.countRenewal();
+      const counted = await this.context.log.ownership.countRenewal();
       this.parts.owners.isDatabaseFailing = false;
       if (!counted) return this.databaseReplaced();
       this.parts.owners.isServerChecked = counted.isServerChecked;
@@ -148,15 +148,15 @@ export class Ownership {
     if ((await this.liveProcesses()).every(({ id }) => id === this.process.id)) return false;
     const leases = this.leasesOf(workQueue.owned());
     for (const { shard } of leases) listener.lost(shard);
-    await log.release(leases, this.process.id);
+    await log.ownership.release(leases, this.process.id);
     if (leases.length > 0) this.parts.onMoved();
-    owners.update(await log.owners(), clock.monotonicMillis());
+    owners.update(await log.ownership.owners(), clock.monotonicMillis());
     return true;
   }
 
   private async liveProcesses(): Promise<readonly ProcessRow[]> {
     const { log, timing } = this.context;
-    return (await log.processes()).filter(({ ageMillis }) => ageMillis < timing.leaseMillis);
+    return (await log.ownership.processes()).filter(({ ageMillis }) => ageMillis < timing.leaseMillis);
   }
 
   leasesOf(shards: readonly number[]): readonly { readonly shard: number; readonly ownerEpoch: number }[] {
@@ -177,7 +177,11 @@ export class Ownership {
       return state ? [{ shard, ownerEpoch: state.fence.ownerEpoch, state }] : [];
     });
     const leaseUntilMillis = this.leaseEndMillis();
-    const lost = await this.context.log.renew(this.process, claimed, this.context.timing.leaseMillis);
+    const lost = await this.context.log.ownership.renew(
+      this.process,
+      claimed,
+      this.context.timing.leaseMillis,
+    );
     for (const { shard, ownerEpoch, state } of claimed) {
       // This process may have raised the owner epoch itself in the meantime.
       if (!lost.includes(shard)) state.leaseUntilMillis = leaseUntilMillis;
@@ -195,7 +199,7 @@ export class Ownership {
   private async rebalance(mayTake: boolean): Promise<boolean> {
     const { log, clock } = this.context;
     const { workQueue } = this.parts;
-    const [owners, processes] = [await log.owners(), await this.liveProcesses()];
+    const [owners, processes] = [await log.ownership.owners(), await this.liveProcesses()];
     this.parts.owners.update(owners, clock.monotonicMillis(), processes);
     this.noteAddresses(processes);
     const plan = planOwnership({
@@ -218,10 +222,10 @@ export class Ownership {
     this.context.telemetry.report('takeover', problems);
     const released = this.leasesOf(plan.release);
     for (const { shard } of released) this.parts.listener.lost(shard);
-    if (released.length > 0) await log.release(released);
+    if (released.length > 0) await log.ownership.release(released);
     if (workQueue.ownedCount !== ownedBefore) this.parts.onMoved();
     if (free.length > 0 || released.length > 0)
-      this.parts.owners.update(await log.owners(), clock.monotonicMillis());
+      this.parts.owners.update(await log.ownership.owners(), clock.monotonicMillis());
     return free.length > 0;
   }
 
@@ -243,9 +247,9 @@ export class Ownership {
   private async takeOver(shard: number): Promise<LogFault | undefined> {
     const { log, timing, telemetry } = this.context;
     const leaseUntilMillis = this.leaseEndMillis();
-    const taken = await log.takeOver(shard, this.process, timing.leaseMillis);
+    const taken = await log.ownership.takeOver(shard, this.process, timing.leaseMillis);
     if (taken.kind === 'held') return undefined;
-    const image = await log.loadShard(shard);
+    const image = await log.shards.loadShard(shard);
     // Another process may have taken it over before it was read.
     if (image.fence.ownerEpoch !== taken.ownerEpoch) return undefined;
     const stored = new Map(image.cursors.map((cursor) => [cursor.actor, cursor.stored]));
@@ -258,14 +262,14 @@ export class Ownership {
     if (termStarts.kind !== 'events') return termStarts;
     const moves = await entityLog.records({ entity: typeMovesEntity(shard), shard }, stored);
     if (moves.kind !== 'events') return moves;
-    const newest = await log.newestMutationMillis(this.context.allRegions);
+    const newest = await log.mutations.newestMutationMillis(this.context.allRegions);
     // The former owner may run a later release, and have written fields of it.
     await this.parts.knownTypes.readStored();
     // It has replaced the policy of a field. This process does the same first, and then takes the shard over again.
     if (this.parts.owners.hasChanges) return undefined;
     const mutations = new KnownMutations(newest, generationSize(log.identity.shards));
     // The former owner may have deleted mutation records by a clock that was ahead of the local clock.
-    this.parts.horizon.raise(await log.mutationHorizonMillis());
+    this.parts.horizon.raise(await log.mutations.mutationHorizonMillis());
     telemetry.count('shards_taken_over_total');
     const known = { leaseUntilMillis, termStarts: termStarts.events, moves: moves.events, mutations };
     this.parts.listener.acquired(createShardState(shard, image, known), image);

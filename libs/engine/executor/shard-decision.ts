@@ -1,8 +1,8 @@
-import type { UnappliedRow } from '../ports/event-log.js';
 import type { Telemetry } from '../ports/telemetry.js';
 import { Missing, type BatchContext } from '../batch/batch-context.js';
 import type { CommandDecision } from '../batch/batch-result.js';
 import { ShardBatch } from '../batch/shard-batch.js';
+import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import type { BatchLoader } from './batch-loader.js';
 import type { HistoryLoader } from './history-loader.js';
 import type { ShardWork } from './take-batch.js';

@@ -1,5 +1,5 @@
 import type { EntityRef, StoredEvent } from '@atoll/core/events/event.js';
-import type { ShardImage, UnappliedRow } from '../ports/event-log.js';
+import type { ShardImage, UnappliedRow } from '../ports/stores/shard-store.js';
 import type { ShardState } from '../shard/shard-state.js';
 
 /** What one batch committed to one shard. */

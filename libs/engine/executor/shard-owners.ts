@@ -1,6 +1,12 @@
-import type { ProcessRow, ShardOwner } from '../ports/event-log.js';
-import type { ProcessRoute } from '../ports/service.js';
+import type { ProcessRow, ShardOwner } from '../ports/stores/ownership-store.js';
 import { Signal } from '../runtime/signal.js';
+
+export interface ProcessRoute {
+  readonly id: string;
+  /** `host:port` of its HTTP server. */
+  readonly address: string;
+  readonly shards: readonly number[];
+}
 
 /** The process that owns each shard of the region, as `Ownership` last read it from the database. */
 export class ShardOwners {
@@ -17,7 +23,10 @@ export class ShardOwners {
   isServerChecked = false;
   /** Addresses of the other live processes of the region. */
   peerProcesses: readonly string[] = [];
-  /** See `RegionService.routes`. */
+  /**
+   * The processes that clients can call directly; none if the region has only one. It is the same array until the owners are read
+   * again, and a shard may have moved since.
+   */
   routes: readonly ProcessRoute[] = [];
   private live: readonly ProcessRow[] = [];
   /** By shard without an owner: since when, in monotonic milliseconds. */

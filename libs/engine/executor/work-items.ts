@@ -4,9 +4,9 @@ import type { Dot } from '@atoll/core/clocks/dot.js';
 import type { Dependencies } from '@atoll/core/sessions/dependencies.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import type { Clock } from '../ports/clock.js';
-import type { PartOutcome } from '../ports/service.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
 import type { ShardBatch } from '../batch/shard-batch.js';
+import type { PartOutcome } from '../ports/commands.js';
 
 /** The outcome of a command whose batch is committed (INV-2). */
 export interface CommittedCommand {

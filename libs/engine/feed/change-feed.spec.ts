@@ -10,15 +10,15 @@ it('delivers a change of a type that only another process knows, when this proce
   await world.start('us', 2);
   await world.clock.advance(5_000);
   const delivered: string[] = [];
-  const feed = world.region('us').changes({}, async ({ entity }) => void delivered.push(entity.type));
+  const feed = world.region('us').feeds.follow({}, async ({ entity }) => void delivered.push(entity.type));
   await world.run(feed.started);
 
-  const { owned } = await world.run(world.region('us#2').localStatus());
+  const { owned } = await world.run(world.region('us#2').status.readLocal());
   const ids = Array.from({ length: 50 }, (_, at) => `${at}`);
   for (const type of ['views', 'likes']) {
     const id = ids.find((one) => owned.includes(world.shardOf(type, one)))!;
     await world.run(
-      world.region('us#2').submit(world.incrementCommand(type, id, 1), { maxWaitMillis: 1_000 }),
+      world.region('us#2').commands.handle(world.incrementCommand(type, id, 1), { maxWaitMillis: 1_000 }),
     );
   }
   await world.clock.advance(1_000);

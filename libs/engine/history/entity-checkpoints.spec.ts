@@ -15,16 +15,17 @@ function started(regions: readonly string[]): Promise<MemoryWorld> {
     limits,
     shards: 1,
     observe: (_region, ports) => {
-      const read = ports.log.entityEventRows.bind(ports.log);
+      const read = ports.log.events.entityEventRows.bind(ports.log.events);
       // Without a duration, an endless loop of reads would stop the simulated clock.
-      ports.log.entityEventRows = (...args) => sleep(ports.clock, 10).then(() => read(...args));
+      ports.log.events.entityEventRows = (...args) => sleep(ports.clock, 10).then(() => read(...args));
       return ports;
     },
   });
 }
 
 async function writeHistoryInUs(world: MemoryWorld): Promise<void> {
-  const submit = () => world.region('us').submit(world.incrementCommand(entity.type, entity.id, 1), wait);
+  const submit = () =>
+    world.region('us').commands.handle(world.incrementCommand(entity.type, entity.id, 1), wait);
   await world.run(Promise.all(Array.from({ length: historyEvents }, submit)));
 }
 
@@ -49,7 +50,7 @@ it.each([
     await world.clock.advance(20);
     resume();
     await world.clock.advance(5_000);
-    const { value } = await world.run(world.region('us').read(entity, wait));
+    const { value } = await world.run(world.region('us').reader.read(entity, wait));
     expect(value).toEqual({ count: historyEvents + 2, title: 'tea' });
   },
 );
@@ -85,7 +86,7 @@ describe('a command in a checkpoint, whose other attempt returns after an unnoti
   it('counts once in a point-in-time read', async () => {
     const world = await returned();
     const { dot } = await like(world, 'us');
-    const read = world.region('us').readAt(entity, { before: { dot, shard: 0 } }, wait);
+    const read = world.region('us').pointInTime.read(entity, { before: { dot, shard: 0 } }, wait);
     expect((await world.run(read)).value?.count).toBe(historyEvents + 1);
   });
 });

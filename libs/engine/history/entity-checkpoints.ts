@@ -143,7 +143,7 @@ export class EntityCheckpoints implements Checkpoints {
     if (result.kind !== 'replayed') return;
     if (repairs !== this.repairs) return this.grown(shard, entity, present);
     const { events } = result.checkpoint.state;
-    await log.saveCheckpoint({
+    await log.entities.saveCheckpoint({
       entity,
       shard,
       events,

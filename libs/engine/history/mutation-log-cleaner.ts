@@ -49,11 +49,11 @@ export class MutationLogCleaner {
     const horizonMillis = clock.wallMillis() - timing.mutationRetentionMillis;
     // Raise the horizon first: a batch that does not find a record must know that it may have been deleted.
     horizon.raise(horizonMillis);
-    const dropped = await log.dropMutations(
+    const dropped = await log.mutations.dropMutations(
       horizonMillis,
       new Map(owned.map((shard) => [shard, stable(shard)])),
     );
-    horizon.raise(await log.mutationHorizonMillis());
+    horizon.raise(await log.mutations.mutationHorizonMillis());
     if (dropped > 0)
       telemetry.log('debug', 'mutation records beyond the retention were dropped', { dropped });
   }

@@ -78,7 +78,7 @@ export class OutdatedEntities {
   /** @throws LogUnavailable */
   private async scan(type: EntityType): Promise<void> {
     for (let after: string | undefined; !this.checks.isStopping;) {
-      const rows = await this.context.log.listStates(type.name, after, pageRows);
+      const rows = await this.context.log.entities.listStates(type.name, after, pageRows);
       const outdated = rows.filter(
         ({ entity, shard, state }) => this.workQueue.stateOf(shard) && isOutdated(type, entity, state),
       );

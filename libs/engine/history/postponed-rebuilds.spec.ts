@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
-import { removeEvents } from '@atoll/simulation/memory-retention.js';
 import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { removeEvents } from '@atoll/simulation/stores/table-rows.js';
 import { like, likesIn } from '@atoll/simulation/world-steps.js';
 
 const entity = { type: 'likes', id: 'a' };
@@ -36,7 +36,7 @@ it.each([
   removeEvents(table, entity, (record) => record.actor === actor && record.seq === 1);
   resume();
   await world.clock.advance(1_000);
-  const { problems } = await world.run(world.region('us').status());
+  const { problems } = await world.run(world.region('us').status.read());
   expect(problems.map(({ problem }) => problem)).toEqual([expect.stringContaining(`${dot} is missing`)]);
   await world.run(
     world.region('us').repair({ entity: undefined, events: [dot], from: undefined, dryRun: false }),

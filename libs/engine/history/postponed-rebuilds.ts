@@ -17,8 +17,8 @@ import { orFailed, type LogFault, type ReadFailure } from '../entity-log/read-fa
 import type { HistoryLoader, Rebuilds } from '../executor/history-loader.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
-import type { UnappliedRow } from '../ports/event-log.js';
-import { causeOf } from '../ports/pending-rows.js';
+import { causeOf } from '../ports/stores/pending-rows.js';
+import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import { isTransient } from '../runtime/errors.js';
 import { memoryOfEvents } from '../runtime/memory-size.js';
@@ -231,7 +231,7 @@ export class PostponedRebuilds implements Rebuilds {
       .map(({ mutation }) => mutation.id);
     const dots: Dot[] = [];
     while (ids.length > 0) {
-      const { mutations } = await log.prepare({
+      const { mutations } = await log.entities.prepare({
         entities: [],
         mutations: ids.splice(0, limits.batchItemsMax),
       });

@@ -45,7 +45,7 @@ export class ActorChanges {
     // Before the check, so that a stream that goes on is not queued for ever.
     if (ended.length > 0) receiver.actorsChanged(state.shard, actors);
     if (ended.some((actor) => receiver.hasQueued(state, actor))) return false;
-    if (!(await this.context.log.saveActors(state.shard, state.fence.ownerEpoch, actors)))
+    if (!(await this.context.log.ownership.saveActors(state.shard, state.fence.ownerEpoch, actors)))
       throw new OperatingError('owner_moved', 'another process owns the shard now');
     state.actors = actors;
     receiver.actorsChanged(state.shard, actors);

@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { firstActors } from '@atoll/core/lifecycle/shard-actors.js';
 import { sleep } from '@atoll/engine/ports/clock.js';
-import type { RegionCursorRow } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable } from '@atoll/engine/ports/peers.js';
 import type { DatabaseState } from '@atoll/engine/ports/region-database.js';
 import { TransportUnavailable, type IncomingRecord } from '@atoll/engine/ports/transport.js';
@@ -9,6 +8,7 @@ import { ManualClock } from '@atoll/simulation/manual-clock.js';
 import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryTelemetry } from '@atoll/simulation/memory-telemetry.js';
 import { cart, storedEvent } from '@atoll/test/contracts/event-log/fixtures.js';
+import type { RegionCursorRow } from '../ports/stores/shard-store.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import { signRenewals, signReplacementRecord } from '../protocol/replacement-record.js';
 import { OriginProofs } from '../replication/origin-proofs.js';
@@ -95,9 +95,11 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
       replaceActor: async () => true,
     },
     log: {
-      cursors: async () => new Map([[0, [{ ...row, stored: world.stored }]]]),
-      owners: async () => [{ ...owner, actors: { ...firstActors, removed: world.removed } }],
-      processes: async () => [],
+      shards: { cursors: async () => new Map([[0, [{ ...row, stored: world.stored }]]]) },
+      ownership: {
+        owners: async () => [{ ...owner, actors: { ...firstActors, removed: world.removed } }],
+        processes: async () => [],
+      },
     },
     requests: {
       one: async (region: string) => {

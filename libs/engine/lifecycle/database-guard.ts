@@ -11,10 +11,12 @@ import {
 } from '@atoll/core/lifecycle/region-state.js';
 import { readHeartbeatRecord } from '../anti-entropy/heartbeat-sender.js';
 import { sleep, type Clock } from '../ports/clock.js';
-import type { EventLog, RegionIdentity } from '../ports/event-log.js';
+import type { RegionIdentity } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { Hashing, Random, RecordAuth } from '../ports/record-auth.js';
 import type { DatabaseState, RegionDatabase } from '../ports/region-database.js';
+import type { OwnershipStore } from '../ports/stores/ownership-store.js';
+import type { ShardStore } from '../ports/stores/shard-store.js';
 import type { Telemetry } from '../ports/telemetry.js';
 import type { Transport } from '../ports/transport.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
@@ -35,7 +37,10 @@ export interface DatabaseGuardParts {
   readonly lifecycle: RegionLifecycle;
   readonly database: Omit<RegionDatabase, 'bootstrap'>;
   readonly bootstrap: Pick<DatabaseBootstrap, 'begin' | 'resume' | 'stop'>;
-  readonly log: Pick<EventLog, 'cursors' | 'owners' | 'processes'>;
+  readonly log: {
+    readonly shards: Pick<ShardStore, 'cursors'>;
+    readonly ownership: Pick<OwnershipStore, 'owners' | 'processes'>;
+  };
   readonly lostCommits: Pick<LostCommits, 'isSameEvent'>;
   readonly forks: Pick<Forks, 'check'>;
   /** All other regions. */
@@ -239,7 +244,7 @@ export class DatabaseGuard {
     const renewals = this.parts.renewals();
     const process = { renewals, wasPaused: renewals === this.renewalsBeforePause };
     const regions = await this.remainingRegions();
-    const ages = (await log.processes()).map(({ ageMillis }) => ageMillis);
+    const ages = (await log.ownership.processes()).map(({ ageMillis }) => ageMillis);
     const processes = ages.filter((age) => age - Math.min(...ages) < pausedMillis).length;
     const state = await database.read();
     if (state.isBootstrapping) return this.parts.bootstrap.resume();
@@ -265,7 +270,7 @@ export class DatabaseGuard {
    * than the return of a region, and the other regions may have removed one that still has events for this region.
    */
   private async remainingRegions(): Promise<readonly string[]> {
-    const owners = await this.parts.log.owners();
+    const owners = await this.parts.log.ownership.owners();
     const responses = [...this.responded.values()];
     const isRemoved = (region: string): boolean =>
       responses.length > 0 &&
@@ -330,7 +335,7 @@ export class DatabaseGuard {
     const { identity, transport, log } = this.parts;
     const { actor } = identity;
     const records = await transport.lastOwnRecords(identity.region);
-    const cursors = await log.cursors();
+    const cursors = await log.shards.cursors();
     for (const record of records) {
       const event = readOwnRecord(record, this.parts);
       // Records that were signed with other keys belong to another deployment.
@@ -384,7 +389,7 @@ export class DatabaseGuard {
    */
   private async hasNoLaterEvent(region: string, { streams }: DatabaseResponse): Promise<boolean> {
     const { clock, identity, log, lostCommits } = this.parts;
-    const cursors = await log.cursors();
+    const cursors = await log.shards.cursors();
     // Each comparison is a request, and the region waits for all of them: one per shard, whatever the response lists.
     const own = streams.filter(({ shard, actor }) => actor === identity.actor && shard < identity.shards);
     const untilMillis = clock.monotonicMillis() + requestMillisMax;

@@ -12,7 +12,7 @@ const withSeats = new Map([...likes, ['seats', seats]]);
 
 async function book(world: MemoryWorld, region: string, count: number): Promise<void> {
   const command = world.incrementCommand('seats', 'a', count);
-  await world.run(world.region(region).submit(command, { maxWaitMillis: 20_000 }));
+  await world.run(world.region(region).commands.handle(command, { maxWaitMillis: 20_000 }));
 }
 
 async function likeEach(world: MemoryWorld, region: string, ids: string): Promise<void> {
@@ -25,7 +25,7 @@ async function stop(world: MemoryWorld, region: string): Promise<void> {
 }
 
 const reaches = (world: MemoryWorld, region: string, state: string): Promise<void> =>
-  world.clock.until(() => world.region(region).standing().state === state, `${region} is ${state}`);
+  world.clock.until(() => world.region(region).lifecycle.standing.state === state, `${region} is ${state}`);
 
 /**
  * The Postgres and the Kafka of eu return to a snapshot. ap was down since before it, and us is partitioned until the second branch is
@@ -60,11 +60,11 @@ async function fork(
 /** What makes `atoll status` fail in a region. */
 async function reportOf(world: MemoryWorld, region: string): Promise<readonly string[]> {
   const process = world.region(region);
-  const { stoppedStreams } = await world.run(process.status());
+  const { stoppedStreams } = await world.run(process.status.read());
   return [
-    ...(process.standing().state === 'serving' ? [] : [process.standing().state]),
+    ...(process.lifecycle.standing.state === 'serving' ? [] : [process.lifecycle.standing.state]),
     ...stoppedStreams.map(({ reason }) => reason),
-    ...(await world.run(process.forks())).map(({ kind }) => kind),
+    ...(await world.run(process.forks.find())).map(({ kind }) => kind),
   ];
 }
 
@@ -108,7 +108,7 @@ async function expectEqualRegions(world: MemoryWorld): Promise<void> {
     new Map([...world.databases.get(region)!.entities].map(([key, { state }]) => [key, state]));
   for (const region of regions) {
     expect(await reportOf(world, region)).toEqual([]);
-    expect(await world.run(world.region(region).status())).toMatchObject({ pending: 0, quarantined: 0 });
+    expect(await world.run(world.region(region).status.read())).toMatchObject({ pending: 0, quarantined: 0 });
     expect(entitiesIn(region)).toEqual(entitiesIn('us'));
   }
 }
@@ -178,7 +178,10 @@ it('discards an event of the lost branch whose context names the number of its o
   await followRunbook(world, 'us');
   await world.clock.advance(20_000);
   for (const region of regions)
-    expect(await world.run(world.region(region).quarantine(9)), region).toEqual([]);
+    expect(
+      await world.run(world.region(region).log.shards.unapplied({ limit: 9, isQuarantined: true })),
+      region,
+    ).toEqual([]);
   await expectEqualRegions(world);
   expect(await likesIn(world, 'us')).toBe(3);
   await rebuild(world, 'eu');
@@ -203,9 +206,9 @@ it.each(['us', 'ap'])(
   async (leader) => {
     const world = await started(withSeats);
     await book(world, 'us', 1);
-    await world.run(world.region(leader).handover(0, leader, false));
+    await world.run(world.region(leader).leaderAdmin.handover(0, leader, false));
     const leadAndBook = async (region: string, count: number): Promise<void> => {
-      await world.run(world.region(region).handover(0, region, true));
+      await world.run(world.region(region).leaderAdmin.handover(0, region, true));
       await book(world, region, count);
     };
     await fork(world, { lost: () => leadAndBook('us', 10), second: () => leadAndBook('ap', 100) });
@@ -224,10 +227,10 @@ it.each(['ap', 'us'])(
   async (givenUp) => {
     const world = await started(withSeats);
     await book(world, 'eu', 1);
-    await world.run(world.region('eu').handover(0, 'eu', false));
+    await world.run(world.region('eu').leaderAdmin.handover(0, 'eu', false));
     const write = async (region: string, count: number): Promise<void> => {
       await book(world, 'eu', count);
-      await world.run(world.region(region).handover(0, region, false));
+      await world.run(world.region(region).leaderAdmin.handover(0, region, false));
       await book(world, region, count * 2);
     };
     await fork(world, { lost: () => write('us', 10), second: () => write('ap', 100) });
@@ -241,7 +244,7 @@ it.each(['ap', 'us'])(
 it('reports nothing for a strong write that a new leader has discarded before any region applied it', async () => {
   const world = await started(withSeats);
   await book(world, 'us', 1);
-  await world.run(world.region('us').handover(0, 'us', false));
+  await world.run(world.region('us').leaderAdmin.handover(0, 'us', false));
   world.links.isolate('us', ['eu', 'ap']);
   await expect(book(world, 'us', 10)).rejects.toThrow();
   await book(world, 'eu', 100);

@@ -7,9 +7,9 @@ import type { Event } from '@atoll/core/events/event.js';
 import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import type { Fork } from '../ports/service.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
+import type { Fork } from '../protocol/process-report.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -122,7 +122,7 @@ export class Forks {
   private async compareStreams(region: string, { streams }: DatabaseResponse): Promise<readonly Fork[]> {
     const { identity, log } = this.context;
     const { lostCommits } = this.parts;
-    const cursors = await log.cursors();
+    const cursors = await log.shards.cursors();
     const distinct = new Map(streams.map((stream) => [streamKey(stream.shard, stream.actor), stream]));
     for (const { shard, actor, seq, hash } of distinct.values()) {
       const own = cursors.get(shard)?.find((row) => row.actor === actor);
@@ -202,7 +202,7 @@ export class Forks {
     let from = (isInLog ? next.previousSeq : start.seq) + 1;
     for (let laterPages = isInLog ? 1 : laterPagesMax; laterPages > 0;) {
       const range = { shard, actor: start.leader, from, limit: pageEvents, bytesMax: limits.fetchBytesMax };
-      const events = (await log.range(range)).map(({ event }) => event);
+      const events = (await log.events.range(range)).map(({ event }) => event);
       const strong = events.find(({ epoch }) => epoch !== undefined);
       const last = events.at(-1);
       if (strong || !last) return strong;

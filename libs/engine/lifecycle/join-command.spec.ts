@@ -44,7 +44,7 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
       confirm: async () => undefined,
       replaceActor: async (replaces) => ((world.replaces = replaces), true),
     },
-    log: { cursors: async () => new Map([[0, rows]]) },
+    log: { shards: { cursors: async () => new Map([[0, rows]]) } },
     requests: {
       one: async (region: string) => {
         const answer = world.answers[region];

@@ -3,11 +3,11 @@ import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { epochsToSkip, overdueCheck, type RegionState } from '@atoll/core/lifecycle/region-state.js';
 import { sleep, type Clock } from '../ports/clock.js';
-import type { EventLog, RegionIdentity } from '../ports/event-log.js';
+import type { RegionIdentity } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { Hashing, Random, RecordAuth } from '../ports/record-auth.js';
 import type { DatabaseState, RegionDatabase } from '../ports/region-database.js';
-import type { JoinReport, JoinStatement } from '../ports/service.js';
+import type { ShardStore } from '../ports/stores/shard-store.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { namedActors } from '../protocol/replacement-record.js';
@@ -20,11 +20,32 @@ import type { LostCommits } from './lost-commits.js';
 import { findWriter, type OwnTopicsParts } from './own-topics.js';
 import type { RegionLifecycle } from './region-lifecycle.js';
 
+/** What an operator states with `atoll region join`. */
+export interface JoinStatement {
+  /** The database has all commits that it ever had. A region that waits for evidence of that continues under its actor. */
+  readonly notRestored?: boolean | undefined;
+}
+
+/** What is missing in a region that has to join with its database (PROTOCOL §9). */
+export interface JoinReport {
+  /**
+   * `stopped`: it waits for an operator, or for evidence. `removed`: it runs, but another region has removed it. `joining`: it fetches what it is missing,
+   * or is about to. `joined`: it needs nothing.
+   */
+  readonly state: 'stopped' | 'removed' | 'joining' | 'joined';
+  /** Whether the request has changed anything. */
+  readonly isApplied: boolean;
+  readonly reason: string | null;
+  /** Events of this region that others have and its database is missing, and the reverse. 0 unless the state was `stopped` or `removed`. */
+  readonly missing: number;
+  readonly onlyHere: number;
+}
+
 export interface JoinCommandParts {
   readonly identity: RegionIdentity;
   readonly database: Pick<RegionDatabase, 'read' | 'confirm' | 'replaceActor'>;
   readonly bootstrap: Pick<DatabaseBootstrap, 'begin' | 'resume'>;
-  readonly log: Pick<EventLog, 'cursors'>;
+  readonly log: { readonly shards: Pick<ShardStore, 'cursors'> };
   readonly regions: readonly string[];
   readonly requests: Pick<PeerRequests, 'one'>;
   readonly transport: OwnTopicsParts['transport'];
@@ -204,7 +225,7 @@ export class JoinCommand {
   private async compare(responses: DatabaseResponses): Promise<Pick<JoinReport, 'missing' | 'onlyHere'>> {
     const { identity, log } = this.parts;
     await this.requireOneBranch(responses);
-    const cursors = await log.cursors();
+    const cursors = await log.shards.cursors();
     const streams = new Map<string, ComparedStream>();
     const streamOf = (shard: number, actor: Actor): ComparedStream =>
       getOrPut(streams, streamKey(shard, actor), () => ({ actor, here: 0, elsewhere: 0, isEnded: false }));
@@ -256,7 +277,7 @@ export class JoinCommand {
   /** All databases of this region that are known anywhere. A region accepts only an actor that replaces those that it knows. */
   private async earlierActors(responses: DatabaseResponses): Promise<readonly Actor[]> {
     const { identity, log } = this.parts;
-    const here = [...(await log.cursors()).values()].flat().map(({ actor }) => actor);
+    const here = [...(await log.shards.cursors()).values()].flat().map(({ actor }) => actor);
     const elsewhere = [...responses].flatMap(([region, response]) => this.namedBy(region, response));
     const own = here.filter((actor) => regionOf(actor) === identity.region);
     return [...new Set([identity.actor, ...own, ...elsewhere])].sort();

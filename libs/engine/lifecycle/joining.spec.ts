@@ -5,9 +5,9 @@ import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/m
 import { like, likesIn, returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
 import type { OperatingError } from '@atoll/core/errors.js';
+import type { WriteOutcome } from '../ports/commands.js';
 import { LogUnavailable } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { WriteOutcome } from '../ports/service.js';
 import { decodeResponse, encodeRequest } from '../protocol/messages.js';
 
 const regions = ['us', 'eu', 'ap'];
@@ -18,7 +18,7 @@ const started = (more: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> =
 
 const book = (world: MemoryWorld, region: string, state: string): Promise<WriteOutcome> =>
   world.run(
-    world.region(region).submit(
+    world.region(region).commands.handle(
       {
         entity: { type: 'seat', id: '1' },
         kind: 'update',
@@ -31,12 +31,12 @@ const book = (world: MemoryWorld, region: string, state: string): Promise<WriteO
 async function seatIn(world: MemoryWorld, region: string): Promise<unknown> {
   const read = world
     .region(region)
-    .read({ type: 'seat', id: '1' }, { maxWaitMillis: 20_000, level: { kind: 'strong' } });
+    .reader.read({ type: 'seat', id: '1' }, { maxWaitMillis: 20_000, level: { kind: 'strong' } });
   return (await world.run(read)).value?.['state'];
 }
 
 const joined = (world: MemoryWorld, region: string): Promise<void> =>
-  world.clock.until(() => world.region(region).rejection === undefined, `${region} has joined`);
+  world.clock.until(() => world.region(region).lifecycle.rejection === undefined, `${region} has joined`);
 
 describe('a region that returns to a snapshot', () => {
   it('fetches its own lost events from the others, and continues under another actor', async () => {
@@ -107,7 +107,7 @@ describe('a region that returns to a snapshot', () => {
     const restored = promisesOfEu();
     await world.clock.advance(30_000);
     expect(promisesOfEu()).toEqual(restored);
-    expect(world.region('eu').rejection?.message).toContain('us');
+    expect(world.region('eu').lifecycle.rejection?.message).toContain('us');
     world.links.reconnect('us', ['eu', 'ap']);
     await joined(world, 'eu');
     for (const region of regions) expect(await seatIn(world, region)).toBe('sold');
@@ -193,7 +193,7 @@ it('a session that has seen lost writes learns of them once, in every region', a
   for (const region of regions) {
     const read = (token: string) =>
       world.run(
-        world.region(region).read({ type: 'likes', id: 'a' }, { maxWaitMillis: 500, session: token }),
+        world.region(region).reader.read({ type: 'likes', id: 'a' }, { maxWaitMillis: 500, session: token }),
       );
     const rejected = await read(session).catch((error: unknown) => error as OperatingError);
     expect(rejected).toMatchObject({ code: 'session_lost_writes' });
@@ -269,9 +269,9 @@ describe('an earlier database that still responds', () => {
     const old = snapshotOf(world, 'eu');
     await returnTo(world, old);
     await joined(world, 'eu');
-    await world.run(world.region('us').handover(0, 'us', false));
+    await world.run(world.region('us').leaderAdmin.handover(0, 'us', false));
     world.links.isolate('us', ['eu', 'ap']);
-    await world.run(world.region('ap').handover(0, 'ap', true));
+    await world.run(world.region('ap').leaderAdmin.handover(0, 'ap', true));
     await book(world, 'ap', 'sold');
     const current = world.databases.get('eu')!;
     world.links.isolate('ap', ['eu']);
@@ -290,7 +290,7 @@ describe('an earlier database that still responds', () => {
   it('elects no leader, so no strong write is lost', async () => {
     const { world, current } = await soldWithoutUs();
     for (let count = 0; count < 3; count += 1)
-      await expect(world.run(world.region('us').handover(0, 'us', true))).rejects.toMatchObject({
+      await expect(world.run(world.region('us').leaderAdmin.handover(0, 'us', true))).rejects.toMatchObject({
         code: 'no_majority',
       });
     await world.restore('eu', current);

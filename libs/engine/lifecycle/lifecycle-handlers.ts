@@ -2,7 +2,7 @@ import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EventLog } from '../ports/event-log.js';
-import type { LastCompacted } from '../ports/retention-log.js';
+import type { LastCompacted } from '../ports/stores/compaction-store.js';
 import { actorsMax, type DatabaseResponse } from '../protocol/messages.js';
 import type { RequestHandlers } from '../protocol/request-router.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
@@ -61,10 +61,10 @@ async function databaseOf(
   log: EventLog,
   peerTracker: LifecycleHandlersParts['peerTracker'],
 ): Promise<DatabaseResponse> {
-  const owners = await log.owners();
-  const compacted = lastOfStreams(await log.lastCompacted());
+  const owners = await log.ownership.owners();
+  const compacted = lastOfStreams(await log.compaction.lastCompacted());
   const endedIn = new Map(owners.map(({ shard, actors }) => [shard, actors.lastSeqs]));
-  const streams = [...(await log.cursors())].flatMap(([shard, rows]) => {
+  const streams = [...(await log.shards.cursors())].flatMap(([shard, rows]) => {
     const stored = new Map(rows.map(({ actor, stored: seq, hash }) => [actor, { seq, hash }]));
     const ended = endedIn.get(shard);
     return [...new Set([...stored.keys(), ...(ended?.keys() ?? [])])]

@@ -1,12 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import type { WriteOutcome } from '../ports/commands.js';
 import type { PeerHandlers } from '../ports/peer-handlers.js';
-import type { WriteOutcome } from '../ports/service.js';
 
 const regions = ['us', 'eu', 'ap'];
 
 const write = (world: MemoryWorld, region = 'us'): Promise<WriteOutcome> =>
-  world.run(world.region(region).submit(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 1_000 }));
+  world.run(
+    world.region(region).commands.handle(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 1_000 }),
+  );
 
 async function started(writes: number): Promise<MemoryWorld> {
   const world = await MemoryWorld.started({ regions, shards: 1 });
@@ -30,8 +32,8 @@ describe('a region whose volume was restored from a snapshot', () => {
     await world.restore('us', snapshot);
     await world.clock.advance(1_000);
     await expect(write(world)).rejects.toMatchObject(stopped('us~1:0:5'));
-    expect(await world.region('us').whyNotReady()).toMatchObject(stopped('us~1:0:5'));
-    const read = world.region('eu').read({ type: 'likes', id: 'a' }, { maxWaitMillis: 1_000 });
+    expect(await world.region('us').readiness.whyNotReady()).toMatchObject(stopped('us~1:0:5'));
+    const read = world.region('eu').reader.read({ type: 'likes', id: 'a' }, { maxWaitMillis: 1_000 });
     expect((await world.run(read)).value).toMatchObject({ count: 5 });
     expect(world.count('forks_total')).toBe(0);
   });
@@ -99,6 +101,6 @@ describe('a region that claims to have more events of another region', () => {
     }
     expect(claims).toBeGreaterThan(3);
     await write(world);
-    expect(await world.region('us').whyNotReady()).toBeUndefined();
+    expect(await world.region('us').readiness.whyNotReady()).toBeUndefined();
   });
 });

@@ -2,7 +2,7 @@ import { formatDot, regionOf, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import { lastCompactedVector } from '../ports/retention-log.js';
+import { lastCompactedVector } from '../ports/stores/compaction-store.js';
 import type { OriginProofs } from '../replication/origin-proofs.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -89,7 +89,7 @@ export class LostCommits {
     const own = await this.hashHere(shard, dot);
     if (own !== undefined) return theirs === own;
     // Only events that every region had applied are compacted.
-    return includes(lastCompactedVector(await this.context.log.lastCompacted(shard)), dot);
+    return includes(lastCompactedVector(await this.context.log.compaction.lastCompacted(shard)), dot);
   }
 
   /** The hash of an event that another region stores, if it has the signature of the event's region. @throws PeerUnavailable */
@@ -114,7 +114,13 @@ export class LostCommits {
 
   /** @throws LogUnavailable */
   async hashHere(shard: number, { actor, seq }: Dot): Promise<string | undefined> {
-    const [own] = await this.context.log.rangeBytes({ shard, actor, from: seq, limit: 1, bytesMax: 1 });
+    const [own] = await this.context.log.events.rangeBytes({
+      shard,
+      actor,
+      from: seq,
+      limit: 1,
+      bytesMax: 1,
+    });
     return own?.hash;
   }
 

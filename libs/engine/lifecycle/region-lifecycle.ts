@@ -47,6 +47,12 @@ export class RegionLifecycle {
     return whyNotServing(this.context.identity.region, state, this.parts.joining.progress);
   }
 
+  /** @throws OperatingError the `rejection`, if there is one */
+  requireServing(): void {
+    const { rejection } = this;
+    if (rejection) throw rejection;
+  }
+
   get standing(): RegionStanding {
     return standingOf(this.state, this.parts.joining.progress);
   }

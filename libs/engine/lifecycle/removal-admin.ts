@@ -1,11 +1,21 @@
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { sleep } from '../ports/clock.js';
-import type { RemovalReport } from '../ports/service.js';
 import type { RequestRouter } from '../protocol/request-router.js';
 import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedActorsOf } from '../shard/stored-actors.js';
+
+/** What a region knows about the removal of another region (PROTOCOL §9). */
+export interface RemovalReport {
+  /**
+   * `running`: the region sends heartbeats, so it cannot be removed. `removing`: this region waits for the other regions. `removed`:
+   * nothing waits for the removed region any more.
+   */
+  readonly state: 'running' | 'not_removed' | 'removing' | 'removed';
+  /** Whether the request was more than a dry run. */
+  readonly isApplied: boolean;
+}
 
 export interface RemovalAdminParts {
   readonly peerTracker: Pick<PeerTracker, 'actorOf' | 'isAlive' | 'silentMillis'>;
@@ -68,7 +78,7 @@ export class RemovalAdmin {
         );
       await sleep(clock, pauseMillis);
     }
-    const removals = (await log.owners()).map(({ actors }) => actors.removed.get(region));
+    const removals = (await log.ownership.owners()).map(({ actors }) => actors.removed.get(region));
     const isBegun = removals.every((removal) => removal !== undefined);
     const isComplete = removals.every((removal) => removal?.isComplete === true);
     return { state: isComplete ? 'removed' : isBegun ? 'removing' : 'not_removed', isApplied: apply };

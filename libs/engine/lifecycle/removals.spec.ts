@@ -3,15 +3,15 @@ import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { like, likesIn } from '@atoll/simulation/world-steps.js';
-import type { RemovalReport } from '../ports/service.js';
 import { decodeRequest } from '../protocol/messages.js';
+import type { RemovalReport } from './removal-admin.js';
 
 const regions = ['us', 'eu', 'ap'];
 const maxWaitMillis = 2_000;
 const started = (): Promise<MemoryWorld> => MemoryWorld.started({ regions, shards: 2, types: likes });
 
 const remove = (world: MemoryWorld, from: string, apply = true): Promise<RemovalReport> =>
-  world.run(world.region(from).removeRegion('eu', apply, 15_000));
+  world.run(world.region(from).removalAdmin.remove('eu', { apply, waitMillis: 15_000 }));
 
 const isRemoved = (world: MemoryWorld, from: string): Promise<void> =>
   world.clock.until(() => {
@@ -51,11 +51,11 @@ async function loseDatabase(
 }
 
 const joined = (world: MemoryWorld, region: string): Promise<void> =>
-  world.clock.until(() => world.region(region).rejection === undefined, `${region} has joined`);
+  world.clock.until(() => world.region(region).lifecycle.rejection === undefined, `${region} has joined`);
 
 /** A session token names only events that are not stable. */
 async function unstableActors(world: MemoryWorld, region: string): Promise<readonly string[]> {
-  const read = world.region(region).read({ type: 'likes', id: 'a' }, { maxWaitMillis });
+  const read = world.region(region).reader.read({ type: 'likes', id: 'a' }, { maxWaitMillis });
   const [body = ''] = (await world.run(read)).session.split('.');
   return (JSON.parse(Buffer.from(body, 'base64url').toString()) as { actors: string[] }).actors;
 }
@@ -91,7 +91,7 @@ it('a region that loses its database before or after the removal joins without t
   await destroyed(world);
   await loseDatabase(world, 'us', 'us~2', ['us~1']);
   await world.clock.advance(20_000);
-  expect(world.region('us').rejection?.message).toContain('eu');
+  expect(world.region('us').lifecycle.rejection?.message).toContain('eu');
   await remove(world, 'ap');
   await expect(joined(world, 'us')).resolves.toBeUndefined();
   for (const region of ['us', 'ap']) await isRemoved(world, region);
@@ -138,7 +138,8 @@ it('a removed region that returns does not pass on a write that the other region
     decodeRequest(request, testHashing).kind === 'removal' ? new Uint8Array() : response,
   );
   for (const removed of ['eu', 'sa'])
-    for (const from of remaining) await world.run(world.region(from).removeRegion(removed, true, 15_000));
+    for (const from of remaining)
+      await world.run(world.region(from).removalAdmin.remove(removed, { apply: true, waitMillis: 15_000 }));
   await isRemoved(world, 'us');
   world.links.reconnect('eu', remaining);
   await world.clock.advance(5_000);
@@ -158,5 +159,5 @@ it('a database that was removed while it joined is not accepted', async () => {
   await remove(world, 'us');
   world.links.healAll();
   await world.clock.advance(20_000);
-  expect(world.region('eu').rejection?.message).toContain('accepted by: us');
+  expect(world.region('eu').lifecycle.rejection?.message).toContain('accepted by: us');
 });

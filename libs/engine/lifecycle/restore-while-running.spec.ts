@@ -35,7 +35,7 @@ describe('a process that keeps running while its database is restored', () => {
     const operations = [{ field: 'title', op: 'set', value: 'tea' }];
     const { session } = await like(world, 'eu', 'b', { operations });
     const byTitle = { index: 'byTitle', where: { title: 'tea' }, limit: 10 };
-    const query = () => world.run(world.region('eu').query('likes', byTitle, { ...wait, session }));
+    const query = () => world.run(world.region('eu').queries.query('likes', byTitle, { ...wait, session }));
     expect((await query()).outcomes).toHaveLength(1);
     await restore();
     await expect(query()).rejects.toMatchObject({ code: 'unavailable' });
@@ -58,10 +58,10 @@ describe('a process that keeps running while its database is restored', () => {
     const { world, restore } = await started();
     world.links.isolate('us', ['eu', 'ap']);
     const command = world.incrementCommand('likes', 'a', 1);
-    await world.run(world.region('ap').submit(command, { ...wait, acks: 'majority' }));
+    await world.run(world.region('ap').commands.handle(command, { ...wait, acks: 'majority' }));
     await restore();
     world.links.reconnect('us', ['eu']);
-    const read = world.region('us').read(command.entity, { ...wait, level: { kind: 'quorum' } });
+    const read = world.region('us').reader.read(command.entity, { ...wait, level: { kind: 'quorum' } });
     await expect(world.run(read)).rejects.toMatchObject({ code: 'no_quorum' });
   });
 });

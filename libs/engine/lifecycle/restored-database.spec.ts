@@ -21,7 +21,7 @@ async function started(): Promise<MemoryWorld> {
 /** A strong write, which waits for a leader. */
 async function book(world: MemoryWorld, region: string): Promise<void> {
   const command = world.incrementCommand('seats', 'a', 1);
-  await world.run(world.region(region).submit(command, { maxWaitMillis: 20_000 }));
+  await world.run(world.region(region).commands.handle(command, { maxWaitMillis: 20_000 }));
 }
 
 async function stop(world: MemoryWorld, region: string): Promise<void> {
@@ -29,7 +29,7 @@ async function stop(world: MemoryWorld, region: string): Promise<void> {
   for (const peers of world.network.of(region)) peers.crash();
 }
 
-const stateOf = (world: MemoryWorld, region: string): string => world.region(region).standing().state;
+const stateOf = (world: MemoryWorld, region: string): string => world.region(region).lifecycle.standing.state;
 const reaches = (world: MemoryWorld, region: string, state: string): Promise<void> =>
   world.clock.until(() => stateOf(world, region) === state, `${region} is ${state}`);
 
@@ -51,7 +51,7 @@ describe('a region that is restored while its Kafka is down and one region is pa
 
   it('waits while only a region responds that was down since before the snapshot, and stops when the link returns', async () => {
     const world = await restored();
-    expect(world.region('eu').standing()).toMatchObject({ state: 'checking', waitsFor: ['us'] });
+    expect(world.region('eu').lifecycle.standing).toMatchObject({ state: 'checking', waitsFor: ['us'] });
     await expect(like(world, 'eu')).rejects.toThrow('atoll region join eu --apply');
     await expect(world.run(world.guarded('eu').join(true))).rejects.toThrow('atoll region remove us');
 
@@ -69,7 +69,7 @@ describe('a region that is restored while its Kafka is down and one region is pa
   it('joins with the command that it names, when the silent region is removed', async () => {
     const world = await restored();
     await stop(world, 'us');
-    await world.run(world.region('ap').removeRegion('us', true, 15_000));
+    await world.run(world.region('ap').removalAdmin.remove('us', { apply: true, waitMillis: 15_000 }));
     expect(await world.run(world.guarded('eu').join(true))).toMatchObject({ isApplied: true });
     await reaches(world, 'eu', 'serving');
     await like(world, 'eu');
@@ -96,7 +96,8 @@ it('after an outage of Postgres, a process is ready only when its shards have an
   const world = await started();
   // The check then waits for this region.
   await stop(world, 'ap');
-  const isReady = async (): Promise<boolean> => !(await world.run(world.region('eu').whyNotReady()));
+  const isReady = async (): Promise<boolean> =>
+    !(await world.run(world.region('eu').readiness.whyNotReady()));
   expect(await isReady()).toBe(true);
   world.stoppedDatabases.add('eu');
   await world.clock.advance(10_000);

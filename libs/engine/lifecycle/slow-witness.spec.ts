@@ -44,13 +44,13 @@ describe('the search for forks', () => {
   it('does not make a region look silent when another region has just been partitioned', async () => {
     const world = await started();
     world.links.isolate('us', ['eu', 'ap']);
-    expect(await millisOf(world, () => world.region('eu').forks())).toBeLessThan(1_000);
+    expect(await millisOf(world, () => world.region('eu').forks.find())).toBeLessThan(1_000);
   });
 
   it('lets no faulty region delay the status', async () => {
     const world = await started();
     lie(world, 'ap~1', 1);
-    expect(await millisOf(world, () => world.region('eu').forks())).toBeLessThan(1_000);
+    expect(await millisOf(world, () => world.region('eu').forks.find())).toBeLessThan(1_000);
   });
 
   it('lets no faulty region delay the check after a start of Postgres', async () => {

@@ -1,5 +1,5 @@
-import type { EventRange } from './event-log.js';
 import type { Heartbeat, EscrowResponse, EscrowRequest, ProvenEvents, ShardCursors } from './peers.js';
+import type { EventRange } from './stores/event-store.js';
 
 /**
  * Requests that a process receives from other regions and from other processes of its region: the server side

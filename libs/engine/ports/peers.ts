@@ -3,7 +3,7 @@ import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { ErrorCode } from '@atoll/core/errors.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { EscrowSide } from '@atoll/core/crdt/escrow/counter-change.js';
-import type { EventRange } from './event-log.js';
+import type { EventRange } from './stores/event-store.js';
 
 /** Committed state of one shard, as its owner reports it (PROTOCOL §6). */
 export interface ShardHeartbeat {

@@ -11,7 +11,7 @@ export interface DatabaseState {
   readonly serverStart: string;
   /** False after a start of the server, until it is certain that no commits were lost. */
   readonly isServerChecked: boolean;
-  /** See `EventLog.countRenewal`. */
+  /** See `OwnershipStore.countRenewal`. */
   readonly renewals: number;
   /** Why the region cannot continue with this database. */
   readonly loss: string | undefined;

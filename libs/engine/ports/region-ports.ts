@@ -45,7 +45,7 @@ export interface RegionProcessConfig {
   readonly closedRegions?: readonly string[];
   /**
    * Initial voters of strong shards. Must be the same in every region and never change; later changes are
-   * made through `changeVoters`. Absent: all regions.
+   * made through `MembershipAdmin`. Absent: all regions.
    */
   readonly voters?: Memberships;
   /** The region that leads strong shards whenever it can. Absent: leaders stay where they are. */

@@ -33,7 +33,7 @@ import {
 import { mutationIdLengthMax } from '@atoll/core/events/mutation-id.js';
 import { shardsMax } from '@atoll/core/events/sharding.js';
 import { decodeSession, encodeSession } from '@atoll/core/sessions/session-token.js';
-import type { FieldOperation, Precondition } from '../ports/service.js';
+import type { FieldOperation, Precondition } from '../ports/commands.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
 
 /*

@@ -1,3 +1,5 @@
+import type { ClockCheck } from '@atoll/core/clocks/clock-check.js';
+import type { Dot } from '@atoll/core/clocks/dot.js';
 import {
   count,
   custom,
@@ -12,8 +14,67 @@ import {
   type Codec,
 } from '@atoll/core/encoding/codec.js';
 import { shardsMax } from '@atoll/core/events/sharding.js';
-import type { ProcessReport } from '../ports/service.js';
+import type { DeploymentProblem } from '../ports/deployment-problems.js';
+import type { StoppedStream } from '../shard/shard-state.js';
 import { actor } from './command-codec.js';
+
+/** A count is `null` while it is unknown. */
+export interface LinkStatus {
+  readonly region: string;
+  /** Whether an operator has removed the other region in a shard, which then ignores its heartbeats. */
+  readonly removed: boolean;
+  readonly lastHeartbeatMillisAgo: number | null;
+  /** Why the last call to the other region failed; `null` if it succeeded. */
+  readonly failure: string | null;
+  /** Streams of the other region, one per shard, of which nothing more is stored here until an operator acts. */
+  readonly blockedStreams: number;
+  /** Events that the other region stores and this region has not committed. Unknown without recent heartbeats about each shard. */
+  readonly behindHere: number | null;
+  /** Events of this region that the other one has not confirmed. Unknown before its first heartbeat about each shard. */
+  readonly behindThere: number | null;
+  /** Events that the Kafka cluster of the other region has not acknowledged yet. */
+  readonly publishBacklog: number | null;
+  /** Types and fields that the two regions declare differently, as `cart` or `cart.note`. */
+  readonly incompatibleTypes: readonly string[];
+  /** Names the protocol versions of both regions, if they do not work together. */
+  readonly incompatibleVersion: string | null;
+}
+
+/** A difference between the histories of the regions that stops no stream (PROTOCOL §9). */
+export type Fork = { readonly shard: number; readonly dot: Dot } &
+  /** `region` stores another event under this dot. */
+  (
+    | { readonly kind: 'other-event'; readonly region: string }
+    /** This region has applied a strong event that the decided log excludes. */
+    | { readonly kind: 'applied-discarded' }
+    /** The epoch of this term start has a second one. */
+    | { readonly kind: 'two-leaders' }
+  );
+
+/** What only one process knows: its own state, and that of its shards. */
+export interface ProcessReport {
+  readonly process: string;
+  readonly uptimeMillis: number;
+  /** The shards whose lease it holds. */
+  readonly owned: readonly number[];
+  /** Why it stores no writes. */
+  readonly problem: string | null;
+  /** True while the local Kafka cluster cannot be read; `null` while the process does not replicate, or has just started. */
+  readonly isolated: boolean | null;
+  /**
+   * Comparison of this process's wall clock with those of Postgres and the peers. While it is not trusted,
+   * the process accepts no writes.
+   */
+  readonly clock: ClockCheck;
+  readonly pending: number;
+  readonly quarantined: number;
+  /** Streams of other regions, in shards of this process, of which nothing more is stored (INV-8). */
+  readonly stoppedStreams: readonly (StoppedStream & { readonly shard: number })[];
+  /** Of the last search. */
+  readonly forks: readonly Fork[];
+  readonly problems: readonly DeploymentProblem[];
+  readonly links: readonly LinkStatus[];
+}
 
 const itemsMax = 100_000;
 const sentence = text(100_000);

@@ -1,4 +1,5 @@
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
+import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { Reads } from '../reads/build-reads.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { EntityQueries } from './entity-queries.js';
@@ -10,11 +11,24 @@ export function buildQueries(
   {
     antiEntropy: { cursors, staleness },
     reads: { fresh, sessions, reader },
-  }: { readonly antiEntropy: AntiEntropyComponents; readonly reads: Reads },
+    lifecycle,
+  }: {
+    readonly antiEntropy: AntiEntropyComponents;
+    readonly reads: Reads;
+    readonly lifecycle: RegionLifecycle;
+  },
 ) {
   const builder = new IndexBuilder(context);
   return {
     builder,
-    entityQueries: new EntityQueries(context, { cursors, staleness, fresh, sessions, reader, builder }),
+    entityQueries: new EntityQueries(context, {
+      lifecycle,
+      cursors,
+      staleness,
+      fresh,
+      sessions,
+      reader,
+      builder,
+    }),
   };
 }

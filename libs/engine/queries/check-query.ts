@@ -11,9 +11,25 @@ import {
 } from '@atoll/core/entity/index-definition.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
-import type { IndexQuery } from '../ports/entity-indexes.js';
 import type { Hashing } from '../ports/record-auth.js';
-import type { EntityQuery } from '../ports/service.js';
+import type { IndexQuery } from '../ports/stores/index-store.js';
+
+/** A query as the client sent it. The API server has checked its form, not its meaning. */
+export interface EntityQuery {
+  /** Name of the index. */
+  readonly index: string;
+  readonly where?: JsonObject | undefined;
+  readonly range?: KeyRange | undefined;
+  /** Default: `asc`. */
+  readonly order?: 'asc' | 'desc' | undefined;
+  /** `next` of the previous page, from any region. */
+  readonly after?: string | undefined;
+  readonly limit: number;
+  /** The page ends when it takes about so many bytes, but has at least one entity. */
+  readonly bytesMax?: number | undefined;
+  /** Also counts the entities of all pages, up to this number. */
+  readonly countMax?: number | undefined;
+}
 
 /** The entities that a query selects, and their order. */
 export type Selection = Pick<IndexQuery, 'index' | 'where' | 'range' | 'order'>;

@@ -3,7 +3,8 @@ import type { JsonObject } from '@atoll/core/encoding/json.js';
 import type { Level } from '@atoll/core/sessions/level.js';
 import { defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import type { EntityQuery, QueryOutcome } from '../ports/service.js';
+import type { EntityQuery } from './check-query.js';
+import type { QueryOutcome } from './entity-queries.js';
 
 const fields = { board: lastWriterWins(), rank: lastWriterWins() };
 const indexes = { byBoard: { by: ['board'], orderBy: 'rank' } } as const;
@@ -27,12 +28,12 @@ async function started(options: Partial<MemoryWorldOptions> = {}) {
     const command = { entity: { type, id }, kind: value ? 'update' : 'delete', operations } as const;
     const writing = world
       .region(region)
-      .submit({ ...command, ...(session && { session }) }, { maxWaitMillis: 10_000, acks: 'local' });
+      .commands.handle({ ...command, ...(session && { session }) }, { maxWaitMillis: 10_000, acks: 'local' });
     return (await world.run(writing)).session;
   };
   const query = (region: string, { type = 'card', ...call }: Call = {}, more: Partial<EntityQuery> = {}) => {
     const asked = { index: 'byBoard', where: { board: 'b' }, limit: 100, ...more };
-    return world.run(world.region(region).query(type, asked, { ...call, maxWaitMillis: 1_000 }));
+    return world.run(world.region(region).queries.query(type, asked, { ...call, maxWaitMillis: 1_000 }));
   };
   const isolate = (region: string): void =>
     world.links.isolate(
@@ -74,7 +75,7 @@ describe('a query in a session', () => {
   it('waits for an undecided event only if it is of its type, and the session covers it', async () => {
     const { world, submit, query, isolate } = await started({ shards: 1 });
     await submit('us', 'decided', { board: 'b' }, { type: 'payment' });
-    await world.run(world.region('us').handover(0, 'us', false));
+    await world.run(world.region('us').leaderAdmin.handover(0, 'us', false));
     await world.converged();
     isolate('us');
     const paid = await submit('us', 'undecided', { board: 'b' }, { type: 'payment' });
@@ -116,7 +117,7 @@ describe('a query at a level', () => {
   it('bounded waits for an unapplied event only if it is of its type, and older than the bound', async () => {
     const { world, submit, query } = await started({ shards: 1 });
     await submit('us', 'decided', { board: 'b' }, { type: 'payment' });
-    await world.run(world.region('us').handover(0, 'us', false));
+    await world.run(world.region('us').leaderAdmin.handover(0, 'us', false));
     await world.clock.advance(1_000);
     for (const region of ['eu', 'ap']) world.fullDisks.add(region);
     await submit('us', 'undecided', { board: 'b' }, { type: 'payment' });

@@ -4,25 +4,34 @@ import { combineSessions, firstUncovered, type SessionCursors } from '@atoll/cor
 import type { Level } from '@atoll/core/sessions/level.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { CursorKind, Staleness } from '../anti-entropy/staleness.js';
+import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import { sleep } from '../ports/clock.js';
-import type { IndexPage, IndexQuery } from '../ports/entity-indexes.js';
-import {
-  TooStale,
-  type CallOptions,
-  type EntityQuery,
-  type QueryOutcome,
-  type ReadOptions,
-} from '../ports/service.js';
-import type { FreshReads } from '../reads/fresh-reads.js';
-import { levelOf, type Reader } from '../reads/reader.js';
+import type { CallOptions } from '../ports/commands.js';
+import type { IndexPage, IndexQuery } from '../ports/stores/index-store.js';
+import { type FreshReads, TooStale } from '../reads/fresh-reads.js';
+import type { ReadOutcome } from '../reads/read-result.js';
+import { levelOf, type Reader, type ReadOptions } from '../reads/reader.js';
 import type { Sessions } from '../reads/sessions.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed } from '../shard/committed-entities.js';
-import { checkQuery } from './check-query.js';
+import { checkQuery, type EntityQuery } from './check-query.js';
 import type { IndexBuilder } from './index-builder.js';
 import { formatPageToken, parsePageToken } from './page-token.js';
 
+export interface QueryOutcome {
+  readonly outcomes: readonly ReadOutcome[];
+  /** `undefined` after the last page. */
+  readonly next: string | undefined;
+  /** `undefined` without `countMax`. */
+  readonly count: number | undefined;
+  /** Covers the session of the request, and every event that was applied when the page was read. */
+  readonly session: string;
+  /** Upper bound on the age of anything that the page is missing, in whole milliseconds; `null` if unknown. */
+  readonly stalenessMillis: number | null;
+}
+
 export interface EntityQueriesParts {
+  readonly lifecycle: Pick<RegionLifecycle, 'requireServing'>;
   readonly cursors: RegionCursors;
   readonly staleness: Staleness;
   readonly fresh: FreshReads;
@@ -55,8 +64,13 @@ export class EntityQueries {
     this.shards = Array.from({ length: context.identity.shards }, (_, shard) => shard);
   }
 
-  /** See `RegionService.query`. */
+  /**
+   * One page of an index, from one snapshot of the region's database.
+   *
+   * @throws OperatingError unknown_index, invalid_request, invalid_value, index_not_ready, level_not_available, and as `Reader.read`
+   */
   async query(typeName: string, asked: EntityQuery, options: ReadOptions): Promise<QueryOutcome> {
+    this.parts.lifecycle.requireServing();
     const { clock, hashing, userTypes } = this.context;
     const { sessions } = this.parts;
     const { limit, bytesMax, countMax } = asked;
@@ -80,13 +94,17 @@ export class EntityQueries {
     };
   }
 
-  /** See `RegionService.awaitSession`. */
-  awaitSession(type: string, token: string, { maxWaitMillis }: CallOptions): Promise<void> {
+  /**
+   * Waits until this region has applied the events of a type that a session token covers.
+   *
+   * @throws OperatingError not_caught_up, entity_quarantined
+   */
+  async awaitSession(type: string, token: string, { maxWaitMillis }: CallOptions): Promise<void> {
     const deadlineMillis = this.context.clock.monotonicMillis() + maxWaitMillis;
-    return this.waitUntilApplied(type, this.parts.sessions.readPosition(token), deadlineMillis);
+    await this.waitUntilApplied(type, this.parts.sessions.readPosition(token), deadlineMillis);
   }
 
-  /** See `RegionService.awaitLevel`. */
+  /** Waits as a `query` of the type does at this level. @throws OperatingError as `query` */
   async awaitLevel(type: string, options: ReadOptions): Promise<void> {
     const deadlineMillis = this.context.clock.monotonicMillis() + options.maxWaitMillis;
     const session = this.parts.sessions.read(options.session);
@@ -172,7 +190,7 @@ export class EntityQueries {
     const { cursors } = this.parts;
     await cursors.waitUntilCovered(within, 'stored', deadlineMillis);
     while (firstUncovered(within, (shard) => cursors.vector(shard, 'applied'))) {
-      const rows = await log.unappliedOfType(type, within, unappliedRowsMax);
+      const rows = await log.shards.unappliedOfType(type, within, unappliedRowsMax);
       const blocking = rows.find(({ state }) => state === 'quarantined') ?? rows[0];
       if (!blocking) return;
       const event = `The request depends on ${formatDot(blocking.dot, blocking.shard)}, which is`;
@@ -193,7 +211,7 @@ export class EntityQueries {
     const { log, progress } = this.context;
     const { builder } = this.parts;
     for (;;) {
-      const result = await log.queryIndex(query);
+      const result = await log.indexes.queryIndex(query);
       if (result.kind === 'page') return result;
       builder.noteNotReady(query.index, result.progress);
       if (await progress.until(() => builder.progressOf(query.index).isReady, deadlineMillis)) continue;

@@ -1,11 +1,16 @@
 import { indexIdentity, type IndexDefinition } from '@atoll/core/entity/index-definition.js';
 import { sleep } from '../ports/clock.js';
-import type { IndexProgress } from '../ports/entity-indexes.js';
-import type { IndexStatus } from '../ports/service.js';
+import type { IndexProgress } from '../ports/stores/index-store.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { Signal } from '../runtime/signal.js';
+
+/** An index that the process declares. */
+export interface IndexStatus extends IndexProgress {
+  readonly type: string;
+  readonly name: string;
+}
 
 /** An index that no process declares stays so long, so that a rollback does not have to build it again. */
 const unusedIndexMillis = 24 * 3_600_000;
@@ -93,11 +98,11 @@ export class IndexBuilder {
     const { log } = this.context;
     let hasAdvanced = false;
     try {
-      if (mayBeUnstored) await log.declareIndexes(open);
+      if (mayBeUnstored) await log.indexes.declareIndexes(open);
       for (const index of open) {
         if (this.upkeep.isStopping) break;
         const before = this.progressOf(index);
-        const after = await log.buildIndex(index);
+        const after = await log.indexes.buildIndex(index);
         this.progress.set(indexIdentity(index), after);
         hasAdvanced ||= after.isReady || after.done > before.done;
         if (after.isReady) this.context.progress.notify();
@@ -111,8 +116,8 @@ export class IndexBuilder {
   private async removeUnused(): Promise<void> {
     const { log, clock } = this.context;
     try {
-      if (this.declared.length > 0) await log.declareIndexes(this.definitions());
-      while (!this.upkeep.isStopping && (await log.removeUnusedIndexes(unusedIndexMillis)))
+      if (this.declared.length > 0) await log.indexes.declareIndexes(this.definitions());
+      while (!this.upkeep.isStopping && (await log.indexes.removeUnusedIndexes(unusedIndexMillis)))
         await sleep(clock, stepPauseMillis);
     } catch (error) {
       this.logFailure(error);

@@ -1,7 +1,7 @@
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
-import { sortKeyBytesMax, type IndexPosition } from '../ports/entity-indexes.js';
 import type { Hashing } from '../ports/record-auth.js';
+import { sortKeyBytesMax, type IndexPosition } from '../ports/stores/index-store.js';
 import { invalid, type Selection } from './check-query.js';
 
 /** 96 bits. The hash finds mistakes. It protects nothing: a caller may read every position. */

@@ -2,6 +2,7 @@ import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Consensus } from '../consensus/build-consensus.js';
 import type { OwnedShards } from '../executor/build-executor.js';
+import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
@@ -25,6 +26,7 @@ export function buildReads(
     antiEntropy: { antiEntropy, cursors, staleness },
     consensus: { strongReadRpc },
     entityLog,
+    lifecycle,
   }: {
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
@@ -32,6 +34,7 @@ export function buildReads(
     readonly antiEntropy: AntiEntropyComponents;
     readonly consensus: Consensus;
     readonly entityLog: EntityLog;
+    readonly lifecycle: RegionLifecycle;
   },
 ) {
   const { identity, tokenAuth, hashing, limits } = context;
@@ -51,6 +54,7 @@ export function buildReads(
   const fresh = new FreshReads(context, { cursors, staleness, antiEntropy, owners });
   const strongReads = new StrongReads({ strongReadRpc, sessions });
   const reader = new Reader(context, {
+    lifecycle,
     cache,
     entities,
     workQueue,
@@ -64,7 +68,7 @@ export function buildReads(
     sessions,
     fresh,
     reader,
-    pointInTimeReads: new PointInTimeReads(context, { entityLog, reader, entities, cursors }),
+    pointInTimeReads: new PointInTimeReads(context, { lifecycle, entityLog, reader, entities, cursors }),
     conflictLists: new ConflictLists(context, { entities, entityLog }),
     eventHistory: new EventHistory(context, { entityLog, entities, workQueue, stabilityTest }),
   };

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { appliedOtherwise, likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
-import type { Command } from '../ports/service.js';
+import type { Command } from '../ports/commands.js';
 
 const account: EntityType = {
   name: 'account',
@@ -28,8 +28,8 @@ it('shows an atomic change completely or not at all while Postgres has it and th
     shards: 1,
     types: new Map([['account', account]]),
     observe: (_region, ports) => {
-      const commit = ports.log.commit.bind(ports.log);
-      ports.log.commit = async (...args) => {
+      const commit = ports.log.shards.commit.bind(ports.log.shards);
+      ports.log.shards.commit = async (...args) => {
         const result = await commit(...args);
         if (lagMillis > 0) await new Promise<void>((resolve) => world.clock.after(lagMillis, resolve));
         return result;
@@ -38,18 +38,18 @@ it('shows an atomic change completely or not at all while Postgres has it and th
     },
   });
   await world.clock.advance(5_000);
-  await world.run(world.region('us').submit(transfer(1, 2), options));
+  await world.run(world.region('us').commands.handle(transfer(1, 2), options));
   await world.restart('us');
   await world.clock.advance(5_000);
   // Only a and b are in memory now.
-  await world.run(world.region('us').submit(transfer(0, 1), options));
+  await world.run(world.region('us').commands.handle(transfer(0, 1), options));
   await world.clock.advance(1_000);
   lagMillis = 40;
-  const change = world.region('us').submit(transfer(1, 2), options);
+  const change = world.region('us').commands.handle(transfer(1, 2), options);
   for (let step = 0; step < 15; step += 1) {
     await world.clock.advance(7);
     const read = await world.run(
-      world.region('us').readMany(refs, { ...options, level: { kind: 'eventual' } }),
+      world.region('us').reader.readMany(refs, { ...options, level: { kind: 'eventual' } }),
     );
     expect(read.reduce((sum, { value }) => sum + Number(value?.balance), 0)).toBe(0);
   }
@@ -60,13 +60,13 @@ it('does not delay reads while an event of another entity cannot be applied', as
   const releases = new Map([['eu', appliedOtherwise(likes, 'likes')]]);
   const world = await MemoryWorld.started({ regions: ['us', 'eu'], shards: 1, releases });
   const increment = (region: string, id: string) =>
-    world.run(world.region(region).submit(world.incrementCommand('likes', id, 1), options));
+    world.run(world.region(region).commands.handle(world.incrementCommand('likes', id, 1), options));
   await increment('eu', 'mine');
   await increment('us', 'quarantined');
   await world.run(
     world
       .region('us')
-      .submit({ entity: { type: 'likes', id: 'deleted' }, kind: 'delete', operations: [] }, options),
+      .commands.handle({ entity: { type: 'likes', id: 'deleted' }, kind: 'delete', operations: [] }, options),
   );
   await world.clock.until(() => world.storedOf('eu', 'us', 'likes', 'deleted') === 2, 'eu stores both');
   await world.clock.advance(5_000);
@@ -75,7 +75,7 @@ it('does not delay reads while an event of another entity cannot be applied', as
   const began = world.clock.monotonicMillis();
   for (const id of ['mine', 'deleted'])
     await world.run(
-      world.region('eu').readMany(
+      world.region('eu').reader.readMany(
         [
           { type: 'likes', id },
           { type: 'likes', id: 'other' },

@@ -5,10 +5,12 @@ import { entityKey } from '@atoll/core/events/event.js';
 import * as schema from '@atoll/schema';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { removeEvents } from '@atoll/simulation/memory-retention.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryEntityStore } from '@atoll/simulation/stores/memory-entity-store.js';
+import { MemoryEventStore } from '@atoll/simulation/stores/memory-event-store.js';
+import { removeEvents } from '@atoll/simulation/stores/table-rows.js';
+import type { Command, FieldOperation } from '../ports/commands.js';
 import type { ConflictPage, ConflictQuery, ListedConflict } from '../ports/conflicts.js';
-import type { Command, FieldOperation } from '../ports/service.js';
 import { stepsPerPageMax } from './conflict-lists.js';
 
 const regions = ['ap', 'eu', 'us'];
@@ -56,7 +58,9 @@ async function start(timing = {}): Promise<void> {
 }
 
 function write(region: string, operations: readonly FieldOperation[], more?: Partial<Command>) {
-  return world.run(world.region(region).submit({ entity: doc, kind: 'update', operations, ...more }, wait));
+  return world.run(
+    world.region(region).commands.handle({ entity: doc, kind: 'update', operations, ...more }, wait),
+  );
 }
 
 /** Runs the writes while no region reaches another. */
@@ -80,7 +84,7 @@ function bothWrite(operationsOf = (region: string) => [set('title', region)], en
 }
 
 function pageIn(region: string, query: Partial<ConflictQuery> = {}): Promise<ConflictPage> {
-  return world.run(world.region(region).conflicts({ state: 'open', limit: 1_000, ...query }));
+  return world.run(world.region(region).conflicts.page({ state: 'open', limit: 1_000, ...query }));
 }
 
 /** Asks another region for each page. */
@@ -113,7 +117,7 @@ const placesIn = async (query: Partial<ConflictQuery> = {}) =>
 const database = () => world.databases.get('ap')!;
 const recordsOf = (entity = doc) => database().shard(0).histories.get(entityKey(entity)) ?? [];
 const storedDots = (entity = doc) => recordsOf(entity).map(dotKey).sort();
-const historyOf = (entity = doc) => world.run(world.region('ap').history(entity, { limit: 100 }));
+const historyOf = (entity = doc) => world.run(world.region('ap').history.ofEntity(entity, { limit: 100 }));
 
 /** Makes the last event of the document in ap name these dots, as a faulty region could have sent it. */
 async function forgeMet(lost: readonly Dot[]): Promise<void> {
@@ -121,7 +125,11 @@ async function forgeMet(lost: readonly Dot[]): Promise<void> {
   const stored = decodeEvent(Buffer.from(recordsOf().at(-1)!.bytes).toString())!;
   const event = { ...stored, met: [{ field: 'title', path: [], kept: [], lost }] };
   const bytes = Buffer.from(encodeEvent(event));
-  await new MemoryEventLog(database()).restoreEvent({ event, bytes, hash: testHashing.sha256Hex(bytes) });
+  await new MemoryEventLog(database()).verification.restoreEvent({
+    event,
+    bytes,
+    hash: testHashing.sha256Hex(bytes),
+  });
 }
 
 describe('an open conflict', () => {
@@ -238,7 +246,7 @@ describe('the list of conflicts', () => {
             keys.slice(from, from + 250).map((key) => setAt('lines', key, region)),
           );
     });
-    const reads = vi.spyOn(MemoryEventLog.prototype, 'entityEventRows');
+    const reads = vi.spyOn(MemoryEventStore.prototype, 'entityEventRows');
     const pages = await pagesOf({ limit: 600 });
     expect(pages.map(({ conflicts }) => conflicts.length)).toEqual([600, 600, 600, 200]);
     expect(new Set(pages.flatMap(({ conflicts }) => conflicts.flatMap(({ path }) => path)))).toEqual(
@@ -256,7 +264,7 @@ describe('the list of conflicts', () => {
       const entity = { type: 'doc', id: String(count).padStart(6, '0') };
       database().entities.set(entityKey(entity), { ...row, entity, conflicts: '{"lines":1}' });
     }
-    const reads = vi.spyOn(MemoryEventLog.prototype, 'states');
+    const reads = vi.spyOn(MemoryEntityStore.prototype, 'states');
     const pages = await pagesOf({ field: 'title' });
     expect(pages.map(({ conflicts }) => conflicts.length)).toEqual([0, 1]);
     expect(reads.mock.calls.flatMap(([entities]) => entities).filter(({ type }) => type === 'doc')).toEqual([
@@ -285,13 +293,13 @@ describe('the list of conflicts', () => {
 
   it('has a summary, which counts from the rows of the entities', async () => {
     await withSeveralEntities();
-    expect(await world.run(world.region('ap').conflictSummary(100))).toEqual([
+    expect(await world.run(world.region('ap').conflicts.summary(100))).toEqual([
       { type: 'doc', field: 'title', decision: 'rule', conflicts: 2, entities: 2 },
       { type: 'doc', field: 'lines', decision: 'rule', conflicts: 2, entities: 1 },
       { type: 'doc', field: 'slot', decision: 'user', conflicts: 1, entities: 1 },
       { type: 'task', field: 'title', decision: 'rule', conflicts: 1, entities: 1 },
     ]);
-    expect(await world.run(world.region('ap').conflictSummary(1))).toContainEqual(
+    expect(await world.run(world.region('ap').conflicts.summary(1))).toContainEqual(
       expect.objectContaining({ field: 'slot' }),
     );
   });
@@ -363,20 +371,22 @@ describe('a read', () => {
     const keys = Array.from({ length: 101 }, (_, at) => String(100 + at));
     await bothWrite((region) => [set('title', region), ...keys.map((key) => setAt('slots', key, region))]);
     const places = keys.slice(0, 100).map((key) => ({ field: 'slots', path: [key] }));
-    const { outcomes } = await world.run(world.region('ap').list('doc', undefined, { limit: 1 }));
+    const { outcomes } = await world.run(world.region('ap').reader.list('doc', undefined, { limit: 1 }));
     expect(outcomes[0]?.conflicts).toEqual(places);
     world.stoppedDatabases.add('ap');
-    expect((await world.region('ap').read(doc, wait)).conflicts).toEqual(places);
+    expect((await world.region('ap').reader.read(doc, wait)).conflicts).toEqual(places);
   });
 
   it('has the places of the leader at the level strong', async () => {
     await start();
     await bothWrite((region) => [setAt('slots', 'noon', region)]);
     await world.run(
-      world.region('eu').moveType({ type: 'doc', to: 'strong', isAbort: false, dryRun: false }, wait),
+      world.region('eu').typeAdmin.move({ type: 'doc', to: 'strong', isAbort: false, dryRun: false }, wait),
     );
     for (const region of regions) {
-      const read = await world.run(world.region(region).read(doc, { ...wait, level: { kind: 'strong' } }));
+      const read = await world.run(
+        world.region(region).reader.read(doc, { ...wait, level: { kind: 'strong' } }),
+      );
       expect(read.conflicts).toEqual([{ field: 'slots', path: ['noon'] }]);
     }
   });
@@ -388,7 +398,9 @@ describe('the history', () => {
     await world.converged();
     const notes = [];
     for (const { arrival, lost } of await historyOf(entity)) {
-      const [alone] = await world.run(world.region('ap').history(entity, { limit: 1, before: arrival + 1 }));
+      const [alone] = await world.run(
+        world.region('ap').history.ofEntity(entity, { limit: 1, before: arrival + 1 }),
+      );
       expect(alone?.lost).toBe(lost);
       if (lost) notes.push(alone?.event.note);
     }
@@ -455,7 +467,7 @@ describe('compaction', () => {
     await bothWrite();
     await world.clock.advance(historyMillis);
     removeEvents(world.databases.get('us')!.shard(0), doc, ({ actor }) => actor === 'eu~1');
-    const problems = async () => (await world.run(world.region('us').status())).problems;
+    const problems = async () => (await world.run(world.region('us').status.read())).problems;
     expect((await pageIn('us')).skipped).toHaveLength(1);
     expect(await problems()).toMatchObject([{ problem: expect.stringContaining('eu~1:0:1 is missing') }]);
     await write('eu', [set('title', 'decided')]);

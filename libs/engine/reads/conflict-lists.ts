@@ -61,7 +61,11 @@ export class ConflictLists {
     private readonly parts: ConflictListsParts,
   ) {}
 
-  /** @see RegionService.conflicts */
+  /**
+   * One page of the open or past conflicts, from local data.
+   *
+   * @throws OperatingError unknown_type; invalid_request for another `after` than a `next`; internal if the query names a damaged entity
+   */
   async page(query: ConflictQuery): Promise<ConflictPage> {
     const { clock, hashing } = this.context;
     const endMillis = clock.monotonicMillis() + pageMillisMax;
@@ -86,7 +90,11 @@ export class ConflictLists {
     return { conflicts, skipped, next: undefined };
   }
 
-  /** @see RegionService.conflictSummary */
+  /**
+   * The fields with open conflicts, those with the most entities first.
+   *
+   * @param limit entities that are counted per type and decision
+   */
   async summary(limit: number): Promise<readonly FieldConflicts[]> {
     const found: FieldConflicts[] = [];
     for (const type of this.typesOf({})) {
@@ -94,7 +102,7 @@ export class ConflictLists {
         const fields = chooseFields(type, { decision });
         if (fields.size === 0) continue;
         const range = { type: type.name, from: '', limit, needsDecision: decision === 'user' };
-        const counts = (await this.context.log.countConflicts(range)).filter(({ field }) =>
+        const counts = (await this.context.log.conflicts.countConflicts(range)).filter(({ field }) =>
           fields.has(field),
         );
         found.push(...counts.map((one) => ({ ...one, type: type.name, decision })));
@@ -146,9 +154,10 @@ export class ConflictLists {
     const { log } = this.context;
     if (named !== undefined) return [{ id: named, mayMatch: true }];
     const range = { type, from, limit: idsAtOnce };
-    if (state === 'past') return (await log.entitiesWithMet(range)).map((id) => ({ id, mayMatch: true }));
+    if (state === 'past')
+      return (await log.conflicts.entitiesWithMet(range)).map((id) => ({ id, mayMatch: true }));
     const needsDecision = [...fields.values()].every((decision) => decision === 'user');
-    const rows = await log.entitiesWithConflicts({ ...range, needsDecision });
+    const rows = await log.conflicts.entitiesWithConflicts({ ...range, needsDecision });
     return rows.map((row) => ({ id: row.id, mayMatch: row.fields.some((field) => fields.has(field)) }));
   }
 

@@ -11,7 +11,7 @@ import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-w
 import { regionContext } from '@atoll/simulation/region-context.js';
 import { randomBelow } from '@atoll/test/properties/entity-histories.js';
 import { EntityLog } from '../entity-log/entity-log.js';
-import type { Command, FieldOperation } from '../ports/service.js';
+import type { Command, FieldOperation } from '../ports/commands.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 
 const regions = ['us', 'eu', 'ap'];
@@ -35,7 +35,7 @@ async function start(consistency: EntityType['consistency'], more: Partial<Memor
   const types = release(consistency);
   const world = await MemoryWorld.started({ regions, shards: 1, types, ...more });
   const send = (region: string, command: Omit<Command, 'entity'>) =>
-    world.run(world.region(region).submit({ entity, caller: 'app', ...command }, options));
+    world.run(world.region(region).commands.handle({ entity, caller: 'app', ...command }, options));
   const change = (region: string, operation: FieldOperation) =>
     send(region, { kind: 'update', operations: [operation], note: 'for Maria' });
   const isApplied = (): boolean =>
@@ -48,7 +48,7 @@ async function start(consistency: EntityType['consistency'], more: Partial<Memor
     name: (region: string, value: string) => change(region, { field: 'name', op: 'set', value }),
     erase: (region: string) => send(region, { kind: 'erase', operations: [], note: 'ticket 17' }),
     valueIn: async (region: string, id = entity.id) =>
-      (await world.run(world.region(region).read({ ...entity, id }, options))).value,
+      (await world.run(world.region(region).reader.read({ ...entity, id }, options))).value,
     async allApplied() {
       const applied = world.converged().then(() => world.clock.until(isApplied, 'all events are applied'));
       await expect(applied).resolves.toBeUndefined();
@@ -59,7 +59,7 @@ async function start(consistency: EntityType['consistency'], more: Partial<Memor
 /** The open conflicts, and then the past ones. */
 async function conflictsIn(world: MemoryWorld, region: string) {
   const pages = (['open', 'past'] as const).map((state) =>
-    world.region(region).conflicts({ state, limit: 999 }),
+    world.region(region).conflicts.page({ state, limit: 999 }),
   );
   return (await world.run(Promise.all(pages))).flatMap(({ conflicts }) => conflicts);
 }
@@ -87,13 +87,15 @@ describe('an erasure', () => {
         'Maria',
       );
       expect(await conflictsIn(world, region)).toEqual([]);
-      const history = await world.run(process.history(entity, { limit: 9 }));
+      const history = await world.run(process.history.ofEntity(entity, { limit: 9 }));
       const entries = history.map(({ event, state }) => `${event.dot.actor} ${event.kind} ${state}`);
       expect(entries.sort()).toEqual(['eu~1 update erased', 'us~1 delete applied', 'us~1 update applied']);
       expect(JSON.stringify(history.filter(({ state }) => state === 'erased'))).not.toContain('Maria');
-      const status = await world.run(process.writeStatus(mutationId));
+      const status = await world.run(process.history.writeStatus(mutationId));
       expect([status?.state, status?.note]).toEqual(['erased', undefined]);
-      const earlier = await world.run(process.readAt(entity, { before: { dot, shard: 0 } }, options));
+      const earlier = await world.run(
+        process.pointInTime.read(entity, { before: { dot, shard: 0 } }, options),
+      );
       expect(earlier.value).toBeUndefined();
       const query = {
         type: 'customer',
@@ -101,7 +103,7 @@ describe('an erasure', () => {
         limit: 9,
         bytesMax: 1e6,
       };
-      const { entities } = await world.run(process.changedEntities(query, options));
+      const { entities } = await world.run(process.pointInTime.changed(query, options));
       expect(entities).toMatchObject([{ inPeriod: { value: undefined, summary: { hasDelete: false } } }]);
     }
   });
@@ -160,10 +162,10 @@ describe('an erasure', () => {
     const { session } = await erase('ap');
     for (const region of regions)
       expect(
-        (await world.run(world.region(region).read(entity, { ...options, session }))).value,
+        (await world.run(world.region(region).reader.read(entity, { ...options, session }))).value,
       ).toBeUndefined();
     for (const region of regions)
-      expect(await world.run(world.region(region).erasures(entity))).toMatchObject([
+      expect(await world.run(world.region(region).history.erasures(entity))).toMatchObject([
         { event: { note: 'ticket 17' }, isSigned: true },
       ]);
     const operations = [{ field: 'name', op: 'set', value: 'Maria' }];
@@ -287,7 +289,7 @@ describe('an erasure in a region that has quarantined an event', () => {
     await allApplied();
     for (const region of regions) expect(await valueIn(region)).toEqual({ name: 'Ada', tags: [] });
     expect(statesOf(world).size).toBe(1);
-    const [latest] = await world.run(world.region('us').history(entity, { limit: 1 }));
+    const [latest] = await world.run(world.region('us').history.ofEntity(entity, { limit: 1 }));
     expect(latest?.event).toMatchObject({ dot });
     expect(latest?.event.time.wallMillis).toBeLessThanOrEqual(world.clock.wallMillis());
   });
@@ -300,9 +302,10 @@ describe('an erasure in a region that has quarantined an event', () => {
     await erase('us');
     await world.clock.advance(2_000);
     for (const region of regions)
-      expect((await world.run(world.region(region).status())).quarantined, `quarantined in ${region}`).toBe(
-        0,
-      );
+      expect(
+        (await world.run(world.region(region).status.read())).quarantined,
+        `quarantined in ${region}`,
+      ).toBe(0);
     await allApplied();
     world.links.isolate('us', ['eu', 'ap']);
     const operations = [{ field: 'name', op: 'set', value: 'Ada' }];
@@ -312,7 +315,7 @@ describe('an erasure in a region that has quarantined an event', () => {
     await allApplied();
     for (const region of regions) expect(await valueIn(region)).toMatchObject({ name: 'Ada' });
     expect(statesOf(world).size).toBe(1);
-    const { findings, skipped } = await world.run(world.region('us').verify({ isDeep: true }));
+    const { findings, skipped } = await world.run(world.region('us').verifications.step({ isDeep: true }));
     expect(
       findings.filter(({ entity: found }) => found?.id === entity.id),
       skipped.join(),
@@ -321,7 +324,7 @@ describe('an erasure in a region that has quarantined an event', () => {
 
   it('ends that of an atomic group, whose other entity gets its change', async () => {
     const { world, send, erase, valueIn, allApplied } = await start('strong', withPolicyInAp('strong'));
-    const lead = (region: string) => world.run(world.region(region).handover(0, region, false));
+    const lead = (region: string) => world.run(world.region(region).leaderAdmin.handover(0, region, false));
     await world.clock.advance(3_000);
     await lead('ap');
     const operations = [{ field: 'name', op: 'set', value: 'Ada' }];

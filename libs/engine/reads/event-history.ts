@@ -7,11 +7,53 @@ import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.
 import type { EntityLog } from '../entity-log/entity-log.js';
 import { errorOf } from '../entity-log/read-failures.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import type { ArrivalPage, EventLog, MutationRow, UnappliedRow } from '../ports/event-log.js';
-import type { ErasureStatus, HistoryEntry, WriteState, WriteStatus } from '../ports/service.js';
+import type { EventLog } from '../ports/event-log.js';
+import type { ErasureRow } from '../ports/stores/erasure-store.js';
+import type { ArrivalPage } from '../ports/stores/event-store.js';
+import type { MutationRow } from '../ports/stores/mutation-store.js';
+import type { ShardStore, UnappliedRow } from '../ports/stores/shard-store.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
 import { findLostWrites } from './find-lost-writes.js';
 import type { RegionContext } from '../runtime/region-context.js';
+
+export interface HistoryEntry {
+  /** Place in the order of arrival in this region. */
+  readonly arrival: number;
+  readonly event: Event;
+  readonly hash: string;
+  readonly bytes: number;
+  /** How this region treated the event. */
+  readonly state: 'applied' | 'pending' | 'quarantined' | 'duplicate' | 'discarded' | 'erased';
+  /** Why it is quarantined. */
+  readonly reason?: string;
+  /** True if a concurrent delete or removal took the effect from the event, or from one of its changes. */
+  readonly lost: boolean;
+}
+
+export type WriteState =
+  | 'stored'
+  | 'pending'
+  | 'quarantined'
+  | 'applied'
+  | 'superseded'
+  | 'duplicate'
+  | 'discarded'
+  | 'erased'
+  | 'converged';
+
+export interface WriteStatus {
+  readonly mutationId: string;
+  readonly state: WriteState;
+  readonly attempts: readonly { readonly dot: string; readonly region: string; readonly state: WriteState }[];
+  readonly entity: EntityRef;
+  /** The note of the command, if it had one. */
+  readonly note?: string;
+}
+
+export interface ErasureStatus extends ErasureRow {
+  /** Whether a present key of the event's region has signed it. */
+  readonly isSigned: boolean;
+}
 
 export interface EventHistoryParts {
   readonly entityLog: EntityLog;
@@ -71,11 +113,11 @@ export class EventHistory {
 
   /** The history begins above these events. Those that were concurrent with an erasure stay in it, without their values. */
   private async seenByErasures(entity: EntityRef): Promise<VersionVector> {
-    const erasures = await this.context.log.erasuresOf(entity);
+    const erasures = await this.context.log.erasures.erasuresOf(entity);
     return erasures.reduce((seen, { event }) => union(seen, event.context), emptyVector);
   }
 
-  /** @see RegionService.compactedUntilMillis */
+  /** Up to this time, `ofEntity` may be missing events that were compacted or erased. `undefined` if it has all. */
   async compactedUntilMillis(entity: EntityRef): Promise<number | undefined> {
     const { log, userTypes } = this.context;
     const { entities, entityLog } = this.parts;
@@ -83,7 +125,7 @@ export class EventHistory {
     const found = await entityLog.baseSnapshot({ type, entity, shard: entities.shardOf(entity) });
     if (found.kind !== 'found') throw errorOf(found);
     const { untilMillis } = found.baseSnapshot;
-    const erasures = await log.erasuresOf(entity);
+    const erasures = await log.erasures.erasuresOf(entity);
     const millis = erasures.reduce(
       (latest, { event }) => Math.max(latest, event.time.wallMillis),
       untilMillis,
@@ -95,7 +137,7 @@ export class EventHistory {
   async erasures(entity: EntityRef): Promise<readonly ErasureStatus[]> {
     const { auth, hashing, log, userTypes } = this.context;
     typeNamed(entity.type, userTypes);
-    return (await log.erasuresOf(entity)).map((row) => {
+    return (await log.erasures.erasuresOf(entity)).map((row) => {
       const { dot, erasure = '' } = row.event;
       const signature = hashing.fromBase64Url(erasure);
       const statement = hashing.utf8(erasureStatement(row.event));
@@ -106,9 +148,13 @@ export class EventHistory {
     });
   }
 
-  /** @see RegionService.writeStatus */
+  /**
+   * The state of a command, for clients that lost the response; `undefined` for an unknown command.
+   *
+   * @param caller the access token that sent the command. Absent: any
+   */
   async writeStatus(mutationId: string, caller?: string): Promise<WriteStatus | undefined> {
-    const { mutations } = await this.context.log.prepare({ entities: [], mutations: [mutationId] });
+    const { mutations } = await this.context.log.entities.prepare({ entities: [], mutations: [mutationId] });
     const first = mutations.find((row) => caller === undefined || row.caller === caller);
     // A discarded event has no mutation record, because the command may have been executed again.
     const discardedRows = await this.discardedBy(caller ?? first?.caller, mutationId);
@@ -157,16 +203,16 @@ export class EventHistory {
   }
 
   /** Discarded events of these commands. */
-  private async discardedOf(mutationIds: readonly string[]): ReturnType<EventLog['discarded']> {
+  private async discardedOf(mutationIds: readonly string[]): ReturnType<ShardStore['discarded']> {
     if (mutationIds.length === 0) return [];
-    return this.context.log.discarded({ mutationIds, limit: mutationIds.length * discardedTriesMax });
+    return this.context.log.shards.discarded({ mutationIds, limit: mutationIds.length * discardedTriesMax });
   }
 
   /** @param caller `undefined`: of all callers */
   private async discardedBy(
     caller: string | undefined,
     mutationId: string,
-  ): ReturnType<EventLog['discarded']> {
+  ): ReturnType<ShardStore['discarded']> {
     const rows = await this.discardedOf([mutationId]);
     const callers = await Promise.all(
       rows.map(async ({ entity, dot, shard }) => (await this.storedEvent(entity, dot, shard))?.caller ?? ''),
@@ -200,14 +246,14 @@ export class EventHistory {
 
 /** The unapplied events of an entity, from memory if this process owns the shard. */
 export async function readUnapplied(
-  log: Pick<EventLog, 'unapplied'>,
+  log: Pick<EventLog, 'shards'>,
   workQueue: WorkQueue,
   entity: EntityRef,
   shard: number,
 ): Promise<readonly UnappliedRow[]> {
   const owned = workQueue.stateOf(shard);
   if (owned) return [...owned.unapplied.ofEntity(entityKey(entity))];
-  return log.unapplied({ entity, limit: unappliedRowsMax });
+  return log.shards.unapplied({ entity, limit: unappliedRowsMax });
 }
 
 /** Why an applied event has no effect. @param event `undefined` if it was deleted */

@@ -8,7 +8,7 @@ import type { Event } from '@atoll/core/events/event.js';
 import { firstPageEvents } from '@atoll/core/retention/replay.js';
 import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
 import { errorOf } from '../entity-log/read-failures.js';
-import type { ConflictIndexes } from '../ports/conflicts.js';
+import type { EventLog } from '../ports/event-log.js';
 
 /** Concurrent events that one page of the history searches for removals. More would delay the other requests of the process. */
 const scannedEventsMax = 20_000;
@@ -20,13 +20,13 @@ const scannedEventsMax = 20_000;
  * @throws OperatingError entity_damaged, entity_quarantined; LogUnavailable
  */
 export async function findLostWrites(
-  { log, entityLog }: { readonly log: ConflictIndexes; readonly entityLog: EntityLog },
+  { log, entityLog }: { readonly log: Pick<EventLog, 'conflicts'>; readonly entityLog: EntityLog },
   logged: LoggedEntity,
   page: readonly Event[],
 ): Promise<ReadonlySet<Event>> {
   const { type, entity, present } = logged;
   // Each loss causes a conflict, and most entities never had one.
-  if (page.length === 0 || (!countConflicts(type, present) && !(await log.hasMet([entity]))[0]))
+  if (page.length === 0 || (!countConflicts(type, present) && !(await log.conflicts.hasMet([entity]))[0]))
     return new Set();
   const lost = new LostWrites(type, present.attempts);
   const add = (events: readonly Event[]): void => {

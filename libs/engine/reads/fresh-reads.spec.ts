@@ -5,7 +5,7 @@ import { WorkQueue } from '@atoll/engine/executor/work-queue.js';
 import { createShardState } from '@atoll/engine/shard/shard-state.js';
 import { ProgressSignal } from '@atoll/engine/runtime/signal.js';
 import { limitsDefault } from '@atoll/engine/ports/limits.js';
-import type { EventLog, RegionCursorRow, ShardImage } from '@atoll/engine/ports/event-log.js';
+import type { EventLog } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable, type Peers } from '@atoll/engine/ports/peers.js';
 import { ManualClock } from '@atoll/simulation/manual-clock.js';
 import { MemoryTelemetry } from '@atoll/simulation/memory-telemetry.js';
@@ -17,6 +17,7 @@ import type { ReadRequest } from './read-result.js';
 import { KnownCursors } from '../anti-entropy/known-cursors.js';
 import { RegionCursors } from '../anti-entropy/region-cursors.js';
 import { Staleness } from '../anti-entropy/staleness.js';
+import type { ShardStore, RegionCursorRow, ShardImage } from '../ports/stores/shard-store.js';
 import { MissingRanges } from '../replication/missing-ranges.js';
 
 const image = (stored: number): ShardImage => ({
@@ -51,7 +52,10 @@ function behindItsDatabase(
   }));
   const log = {
     identity: { deployment: 'default', region: 'eu', actor: 'eu~1', shards: 1 },
-    cursors: () => (isSilent() ? new Promise<never>(() => undefined) : Promise.resolve(new Map([[0, rows]]))),
+    shards: {
+      cursors: () =>
+        isSilent() ? new Promise<never>(() => undefined) : Promise.resolve(new Map([[0, rows]])),
+    } as Partial<ShardStore>,
   } as Partial<EventLog> as EventLog;
   const telemetry = new MemoryTelemetry();
   const links = new LinkDelays(telemetry);

@@ -5,12 +5,30 @@ import type { Level } from '@atoll/core/sessions/level.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { sleep } from '../ports/clock.js';
 import { PeerUnavailable, type ShardCursors } from '../ports/peers.js';
-import { TooStale } from '../ports/service.js';
 import { vectorOf, type RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { CursorKind, Staleness } from '../anti-entropy/staleness.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { RegionContext } from '../runtime/region-context.js';
+
+/**
+ * A bounded read that this region cannot answer: its data is too old, and the wait was not allowed or not
+ * long enough.
+ */
+export class TooStale extends OperatingError {
+  constructor(
+    code: 'too_stale' | 'read_redirected',
+    detail: string,
+    readonly freshness: {
+      /** Upper bound on the age of the data here; `null` if unknown. */
+      readonly stalenessMillis: number | null;
+      /** Regions that have just reported that they are fresh enough. */
+      readonly regions: readonly string[];
+    },
+  ) {
+    super(code, detail);
+  }
+}
 
 export type BoundedLevel = Extract<Level, { readonly kind: 'bounded' }>;
 

@@ -3,10 +3,15 @@ import type { Level } from '@atoll/core/sessions/level.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { withTimeout } from '../runtime/with-timeout.js';
-import { TooStale, type ReadOutcome } from '../ports/service.js';
 import type { StrongReads } from './strong-reads.js';
-import type { BoundedLevel, FreshReads } from './fresh-reads.js';
-import { sessionAfter, type ReadRequest, type ReadResult, type ReadState } from './read-result.js';
+import { type BoundedLevel, type FreshReads, TooStale } from './fresh-reads.js';
+import {
+  sessionAfter,
+  type ReadRequest,
+  type ReadResult,
+  type ReadState,
+  type ReadOutcome,
+} from './read-result.js';
 import { SnapshotReads, type ReadSnapshot } from './snapshot-reads.js';
 import { ValuesLimit } from './values-limit.js';
 import type { CursorKind, Staleness } from '../anti-entropy/staleness.js';

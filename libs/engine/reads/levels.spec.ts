@@ -1,8 +1,10 @@
 import { describe, expect, it } from 'vitest';
 import type { Level } from '@atoll/core/sessions/level.js';
-import { AcksIncomplete, type TooStale, type ReadOutcome } from '@atoll/engine/ports/service.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { AcksIncomplete } from '../ports/commands.js';
+import type { TooStale } from './fresh-reads.js';
+import type { ReadOutcome } from './read-result.js';
 
 const entity = { type: 'likes', id: 'a' };
 const quorum: Level = { kind: 'quorum' };
@@ -23,7 +25,7 @@ function part(world: MemoryWorld, a: string, b: string): void {
 }
 
 function read(world: MemoryWorld, region: string, level: Level, maxWaitMillis = 1_000): Promise<ReadOutcome> {
-  return world.run(world.region(region).read(entity, { level, maxWaitMillis }));
+  return world.run(world.region(region).reader.read(entity, { level, maxWaitMillis }));
 }
 
 async function failure(work: Promise<unknown>): Promise<unknown> {
@@ -61,7 +63,7 @@ describe('staleness', () => {
     part(world, 'us', 'eu');
     const writtenAt = world.clock.monotonicMillis();
     await world.run(
-      world.region('us').submit(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 1_000 }),
+      world.region('us').commands.handle(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 1_000 }),
     );
     for (let round = 0; round < 10; round += 1) {
       await world.clock.advance(333);
@@ -79,7 +81,7 @@ describe('staleness', () => {
     const writtenAt = world.clock.monotonicMillis();
     world.loseRecordsTo('eu', true);
     await world.run(
-      world.region('us').submit(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 1_000 }),
+      world.region('us').commands.handle(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 1_000 }),
     );
     for (let at = 0; at < 1_500; at += 50) {
       await world.clock.advance(50);
@@ -96,7 +98,7 @@ describe('a bounded read', () => {
     await world.clock.advance(2_000);
     world.loseRecordsTo('eu', true);
     await world.run(
-      world.region('us').submit(world.incrementCommand('likes', 'a', 7), { maxWaitMillis: 1_000 }),
+      world.region('us').commands.handle(world.incrementCommand('likes', 'a', 7), { maxWaitMillis: 1_000 }),
     );
     const outcome = await read(world, 'eu', boundedBy(100));
     expect(outcome.value).toMatchObject({ count: 7 });
@@ -125,7 +127,7 @@ describe('a bounded read', () => {
       (id) => world.shardOf('likes', id) === world.shardOf('likes', 'a'),
     );
     await world.run(
-      world.region('us').submit(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 1_000 }),
+      world.region('us').commands.handle(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 1_000 }),
     );
     await world.clock.advance(5_000);
     expect((await read(world, 'eu', { kind: 'eventual' })).quarantined).toBe(true);
@@ -133,7 +135,7 @@ describe('a bounded read', () => {
     expect(await failure(read(world, 'eu', boundedBy(1_000, 'reject')))).toMatchObject({ code: 'too_stale' });
     const other = { type: 'likes', id: neighbour ?? '' };
     const options = { level: boundedBy(1_000, 'reject'), maxWaitMillis: 1_000 };
-    const { stalenessMillis, quarantined } = await world.run(world.region('eu').read(other, options));
+    const { stalenessMillis, quarantined } = await world.run(world.region('eu').reader.read(other, options));
     expect(quarantined).toBe(false);
     expect(stalenessMillis).toBeLessThanOrEqual(1_000);
   });
@@ -142,13 +144,15 @@ describe('a bounded read', () => {
     const world = await started(new Map([['us', 3_600_000]]));
     const write = (region: string, id: string): Promise<unknown> =>
       world.run(
-        world.region(region).submit(world.incrementCommand('likes', id, 1), { maxWaitMillis: 1_000 }),
+        world
+          .region(region)
+          .commands.handle(world.incrementCommand('likes', id, 1), { maxWaitMillis: 1_000 }),
       );
     for (const id of ['a', 'b']) await write('eu', id);
     await world.clock.advance(2_000);
     await write('us', 'a');
     await world.clock.advance(2_000);
-    const listed = await world.run(world.region('eu').list('likes', undefined, { limit: 100 }));
+    const listed = await world.run(world.region('eu').reader.list('likes', undefined, { limit: 100 }));
     expect(listed.outcomes.map(({ entity, quarantined }) => [entity.id, quarantined])).toEqual([
       ['a', true],
       ['b', false],
@@ -161,7 +165,7 @@ describe('a bounded read', () => {
     const entities = Array.from({ length: 40 }, (_, count) => ({ type: 'likes', id: `m${count}` }));
     for (const level of [quorum, boundedBy(200)]) {
       const from = world.clock.monotonicMillis();
-      const many = world.region('eu').readMany(entities, { level, maxWaitMillis: 1_000 });
+      const many = world.region('eu').reader.readMany(entities, { level, maxWaitMillis: 1_000 });
       expect((await world.run(many)).map(({ entity: { id } }) => id)).toEqual(entities.map(({ id }) => id));
       expect(world.clock.monotonicMillis() - from).toBeLessThanOrEqual(100);
     }
@@ -184,7 +188,7 @@ describe('a bounded read', () => {
 
 describe('a write that requests acks', () => {
   const submit = (world: MemoryWorld, acks: '1' | 'majority' | 'all', maxWaitMillis = 1_000) =>
-    world.region('eu').submit(world.incrementCommand('likes', 'a', 1), { maxWaitMillis, acks });
+    world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 1), { maxWaitMillis, acks });
 
   it.each(['1', 'majority', 'all'] as const)('takes one round trip for %s', async (acks) => {
     const world = await started();
@@ -214,10 +218,10 @@ describe('a write that requests acks', () => {
   it('is confirmed when it is retried, also in another region', async () => {
     const world = await started();
     const command = { ...world.incrementCommand('likes', 'a', 1), mutationId: world.newMutationId('eu') };
-    await world.run(world.region('eu').submit(command, { maxWaitMillis: 1_000 }));
+    await world.run(world.region('eu').commands.handle(command, { maxWaitMillis: 1_000 }));
     await world.converged();
     for (const region of ['eu', 'us']) {
-      const retried = world.region(region).submit(command, { maxWaitMillis: 1_000, acks: 'all' });
+      const retried = world.region(region).commands.handle(command, { maxWaitMillis: 1_000, acks: 'all' });
       const { replayed, confirmed } = await world.run(retried);
       expect([replayed, confirmed]).toEqual([true, ['ap', 'us']]);
     }
@@ -239,7 +243,7 @@ describe('a quorum read', () => {
     await world.run(
       world
         .region('us')
-        .submit(world.incrementCommand('likes', 'a', 5), { maxWaitMillis: 1_000, acks: 'majority' }),
+        .commands.handle(world.incrementCommand('likes', 'a', 5), { maxWaitMillis: 1_000, acks: 'majority' }),
     );
     part(world, 'us', 'eu');
     part(world, 'us', 'ap');
@@ -253,7 +257,7 @@ describe('a quorum read', () => {
     await world.run(
       world
         .region('us')
-        .submit(world.incrementCommand('likes', 'a', 5), { maxWaitMillis: 1_000, acks: 'all' }),
+        .commands.handle(world.incrementCommand('likes', 'a', 5), { maxWaitMillis: 1_000, acks: 'all' }),
     );
     const handlers = world.region('ap').handlers as { cursors: PeerHandlers['cursors'] };
     const { cursors } = handlers;

@@ -8,8 +8,9 @@ import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
 import { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { storedEventsOf } from '@atoll/simulation/stored-events.js';
+import { MemoryEventStore } from '@atoll/simulation/stores/memory-event-store.js';
+import type { Command, FieldOperation } from '../ports/commands.js';
 import type { Moment } from '../ports/point-in-time.js';
-import type { Command, FieldOperation } from '../ports/service.js';
 
 const fields = { count: counter(), title: lastWriterWins(), lines: addWinsMap(counter()), body: text() };
 const { entityTypes: types } = defineAtoll({
@@ -32,7 +33,7 @@ const start = (options: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> 
   MemoryWorld.started({ regions, types, limits: { checkpointEvents: 8 }, ...options });
 
 async function valueAt(world: MemoryWorld, moment: Moment, entity = note, options = wait) {
-  return (await world.run(world.region('us').readAt(entity, moment, options))).value;
+  return (await world.run(world.region('us').pointInTime.read(entity, moment, options))).value;
 }
 
 /** Two regions write, delete and retry commands, while their link fails and returns. */
@@ -61,7 +62,7 @@ async function writeRandomly(world: MemoryWorld, type: string, random: SeededRan
       mutationId: world.newMutationId('us'),
     };
     for (const region of random.pick([['us'], ['us'], ['eu'], ['eu'], ['us', 'eu'], ['eu', 'us']])) {
-      await world.run(world.region(region).submit(command, wait));
+      await world.run(world.region(region).commands.handle(command, wait));
       await world.clock.advance(3);
     }
   }
@@ -98,15 +99,15 @@ describe('a point-in-time read', () => {
   });
 
   it('reads a long history in pages, starts from a checkpoint if it can, and ends at the deadline', async () => {
-    const reads = vi.spyOn(MemoryEventLog.prototype, 'entityEventRows');
+    const reads = vi.spyOn(MemoryEventStore.prototype, 'entityEventRows');
     const world = await start();
     const written = [];
     for (let count = 0; count < 400; count += 1)
-      written.push(await world.run(world.region('us').submit(increment, wait)));
+      written.push(await world.run(world.region('us').commands.handle(increment, wait)));
     await world.converged();
     await world.clock.advance(3_000);
     const last = await world.run(
-      world.region('us').submit({ ...increment, kind: 'delete', operations: [] }, wait),
+      world.region('us').commands.handle({ ...increment, kind: 'delete', operations: [] }, wait),
     );
     reads.mockClear();
     const pageSizes = (): number[] => reads.mock.settledResults.map(({ value }) => value.length);
@@ -134,14 +135,15 @@ describe('a point-in-time read', () => {
       };
       await world.run(
         Promise.all([
-          world.region('us').submit(typing('a'), wait),
-          world.region('eu').submit(typing('b'), wait),
+          world.region('us').commands.handle(typing('a'), wait),
+          world.region('eu').commands.handle(typing('b'), wait),
         ]),
       );
       await world.converged();
-      for (let count = 0; count < 70; count += 1) await world.run(world.region('us').submit(increment, wait));
-      const last = await world.run(world.region('us').submit(increment, wait));
-      const read = world.run(world.region('us').readAt(note, { before: last }, wait));
+      for (let count = 0; count < 70; count += 1)
+        await world.run(world.region('us').commands.handle(increment, wait));
+      const last = await world.run(world.region('us').commands.handle(increment, wait));
+      const read = world.run(world.region('us').pointInTime.read(note, { before: last }, wait));
       expect(await read.catch((error: unknown) => error)).toMatchObject(result);
     },
   );
@@ -152,18 +154,20 @@ describe('the list of changed entities', () => {
     world.run(
       world
         .region('us')
-        .changedEntities(
+        .pointInTime.changed(
           { type: 'note', period: { sinceMillis, untilMillis: Infinity }, limit: 100, bytesMax: 1e6 },
           options,
         ),
     );
 
   it('searches each stream once, and reads no log of an unchanged entity', async () => {
-    const logs = vi.spyOn(MemoryEventLog.prototype, 'entityEventRows');
-    const probes = vi.spyOn(MemoryEventLog.prototype, 'eventRows');
+    const logs = vi.spyOn(MemoryEventStore.prototype, 'entityEventRows');
+    const probes = vi.spyOn(MemoryEventStore.prototype, 'eventRows');
     const world = await start({ shards: 1 });
     const write = (id: number) =>
-      world.run(world.region('us').submit({ ...increment, entity: { type: 'note', id: `${id}` } }, wait));
+      world.run(
+        world.region('us').commands.handle({ ...increment, entity: { type: 'note', id: `${id}` } }, wait),
+      );
     for (let id = 100; id < 300; id += 1) await write(id);
     await world.converged();
     await world.clock.advance(10);
@@ -181,8 +185,11 @@ describe('the list of changed entities', () => {
   it('names an entity whose history is too long, and goes on', async () => {
     const world = await start();
     const since = world.clock.wallMillis();
-    for (let count = 0; count < 70; count += 1) await world.run(world.region('us').submit(increment, wait));
-    await world.run(world.region('us').submit({ ...increment, entity: { type: 'note', id: 'b' } }, wait));
+    for (let count = 0; count < 70; count += 1)
+      await world.run(world.region('us').commands.handle(increment, wait));
+    await world.run(
+      world.region('us').commands.handle({ ...increment, entity: { type: 'note', id: 'b' } }, wait),
+    );
     expect((await changedSince(world, since, { maxWaitMillis: 0 })).entities).toMatchObject([
       { entity: { id: 'a' }, inPeriod: { code: 'deadline_exceeded' } },
       { entity: { id: 'b' }, inPeriod: { value: undefined } },

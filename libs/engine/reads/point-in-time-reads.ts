@@ -14,18 +14,21 @@ import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
 import { compacted, errorOf, type ReadFailure } from '../entity-log/read-failures.js';
+import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import { sleep } from '../ports/clock.js';
-import type { StateRow } from '../ports/event-log.js';
+import type { CallOptions } from '../ports/commands.js';
 import type { ChangedEntity, ChangedPage, ChangedQuery, Moment, ShardDot } from '../ports/point-in-time.js';
-import type { CallOptions, ReadOptions, ReadOutcome } from '../ports/service.js';
+import type { StateRow } from '../ports/stores/entity-store.js';
 import { memoryOf } from '../runtime/memory-size.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
-import type { Reader } from './reader.js';
+import type { ReadOutcome } from './read-result.js';
+import type { Reader, ReadOptions } from './reader.js';
 import { TimeCut } from './time-cut.js';
 
 export interface PointInTimeReadsParts {
+  readonly lifecycle: Pick<RegionLifecycle, 'requireServing'>;
   readonly entityLog: EntityLog;
   readonly reader: Reader;
   readonly entities: CommittedEntities;
@@ -45,7 +48,12 @@ export class PointInTimeReads {
     private readonly parts: PointInTimeReadsParts,
   ) {}
 
-  /** @see RegionService.readAt */
+  /**
+   * An entity as it was. The session and the staleness are those of a read of its present value.
+   *
+   * @throws OperatingError as `Reader.read`; event_not_found; level_not_available for `strong`; deadline_exceeded and too_large for very
+   *   long histories
+   */
   async read(entity: EntityRef, moment: Moment, options: ReadOptions): Promise<ReadOutcome> {
     const { clock, userTypes } = this.context;
     const { reader, entities } = this.parts;
@@ -78,8 +86,9 @@ export class PointInTimeReads {
     };
   }
 
-  /** @see RegionService.changedEntities */
+  /** Entities of a type that were changed or deleted in a period, from local data. */
   async changed(query: ChangedQuery, { maxWaitMillis }: CallOptions): Promise<ChangedPage> {
+    this.parts.lifecycle.requireServing();
     const { clock, userTypes } = this.context;
     const { period, limit, bytesMax } = query;
     const type = typeNamed(query.type, userTypes);
@@ -167,11 +176,11 @@ export class PointInTimeReads {
     const { log, clock } = this.context;
     if (id !== undefined) {
       if (after === undefined)
-        yield* (await log.prepare({ entities: [{ type, id }], mutations: [] })).entities;
+        yield* (await log.entities.prepare({ entities: [{ type, id }], mutations: [] })).entities;
       return;
     }
     for (;;) {
-      const rows = await log.listStates(type, after, scanRows, scanBytesMax);
+      const rows = await log.entities.listStates(type, after, scanRows, scanBytesMax);
       if (rows.length === 0) return;
       yield* rows;
       after = rows.at(-1)?.entity.id;

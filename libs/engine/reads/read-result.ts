@@ -1,4 +1,5 @@
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { Epoch } from '@atoll/core/consensus/epoch.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
@@ -6,9 +7,36 @@ import type { EntityRef, Place } from '@atoll/core/events/event.js';
 import type { Level } from '@atoll/core/sessions/level.js';
 import { combineSessions, withCursors, type SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { Staleness } from '../anti-entropy/staleness.js';
-import type { ReadOutcome } from '../ports/service.js';
 import { placesToDecide } from '../shard/committed-entities.js';
 import type { Sessions } from './sessions.js';
+
+export interface ReadOutcome {
+  readonly entity: EntityRef;
+  /** `undefined` if the entity was never written or is deleted. */
+  readonly value: JsonObject | undefined;
+  readonly seen: VersionVector;
+  /** The states of the fields that have changes. Absent for strong reads and point-in-time reads. */
+  readonly fields?: ReadonlyMap<string, unknown>;
+  /** The last erasure of each actor. Absent if there is none, and for strong reads and point-in-time reads. */
+  readonly erasures?: VersionVector | undefined;
+  /** What the client knows after this read. */
+  readonly after: SessionCursors;
+  /** Session token that covers `after`. */
+  readonly session: string;
+  /**
+   * The first places of the open conflicts that a user decides, from the same state as `value`: of fields that keep concurrent
+   * values, and between a delete and an update that brought the entity back.
+   */
+  readonly conflicts: readonly Place[];
+  /** True if an event of the entity is quarantined, so that `value` does not have it. */
+  readonly quarantined: boolean;
+  /** Upper bound on the age of anything that the value is missing, in whole milliseconds; `null` if unknown. */
+  readonly stalenessMillis: number | null;
+  /** Epoch of the leader that answered. Strong reads only. */
+  readonly epoch?: Epoch;
+  /** Results with the same object are of one moment if they share their partition key. */
+  readonly snapshot?: object | undefined;
+}
 
 /** One entity to read. */
 export interface ReadRequest {

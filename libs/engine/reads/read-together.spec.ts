@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import type { ReadOutcome } from '../ports/service.js';
-import type { ReadRequest } from './read-result.js';
+import type { ReadRequest, ReadOutcome } from './read-result.js';
 import { readTogether } from './read-together.js';
 
 const account: EntityType = {

@@ -1,8 +1,7 @@
 import { compare } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { ReadOutcome } from '../ports/service.js';
 import { partitionGroups } from '../shard/partition-groups.js';
-import type { ReadRequest } from './read-result.js';
+import type { ReadRequest, ReadOutcome } from './read-result.js';
 
 export interface ReadTogetherParts {
   readonly read: (requests: readonly ReadRequest[]) => Promise<readonly ReadOutcome[]>;

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
-import type { ReadOptions, ReadOutcome } from '@atoll/engine/ports/service.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import type { ReadOutcome } from './read-result.js';
+import type { ReadOptions } from './reader.js';
 
 const entity = { type: 'likes', id: 'a' };
 const wait = { maxWaitMillis: 5_000 };
@@ -12,7 +13,7 @@ async function readNow(
   options: Partial<ReadOptions> = {},
 ): Promise<ReadOutcome | undefined> {
   let result: ReadOutcome | undefined;
-  const reading = world.region(region).read(entity, { ...wait, ...options });
+  const reading = world.region(region).reader.read(entity, { ...wait, ...options });
   void reading.then((outcome) => (result = outcome));
   await Promise.resolve();
   await Promise.resolve();
@@ -24,7 +25,9 @@ async function readNow(
 it('reads from memory without waiting at the levels eventual, session and causal', async () => {
   const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
   const eu = world.region('eu');
-  const { session, seen } = await world.run(eu.submit(world.incrementCommand('likes', 'a', 3), wait));
+  const { session, seen } = await world.run(
+    eu.commands.handle(world.incrementCommand('likes', 'a', 3), wait),
+  );
   for (const level of ['eventual', 'session', 'causal'] as const) {
     const result = await readNow(world, 'eu', { session, level: { kind: level } });
     expect(result).toMatchObject({
@@ -47,20 +50,20 @@ it('reads an entity from the database if it is not in memory', async () => {
 it('waits for events that the session depends on, although an older state is in memory', async () => {
   const world = await MemoryWorld.started({ regions: ['eu', 'us'], linkMillis: 40 });
   const [eu, us] = [world.region('eu'), world.region('us')];
-  await world.run(us.submit(world.incrementCommand('likes', 'a', 1), wait));
+  await world.run(us.commands.handle(world.incrementCommand('likes', 'a', 1), wait));
   await world.converged();
-  const { session } = await world.run(eu.submit(world.incrementCommand('likes', 'a', 2), wait));
+  const { session } = await world.run(eu.commands.handle(world.incrementCommand('likes', 'a', 2), wait));
   expect(await readNow(world, 'us')).toMatchObject({ value: { count: 1 } });
-  const { value } = await world.run(us.read(entity, { ...wait, session }));
+  const { value } = await world.run(us.reader.read(entity, { ...wait, session }));
   expect(value).toMatchObject({ count: 3 });
 });
 
 it('rejects a forged session token although the entity is in memory', async () => {
   const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
   const eu = world.region('eu');
-  await world.run(eu.submit(world.incrementCommand('likes', 'a', 3), wait));
-  await expect(eu.read(entity, { ...wait, session: 'x.y' })).rejects.toMatchObject({
+  await world.run(eu.commands.handle(world.incrementCommand('likes', 'a', 3), wait));
+  await expect(eu.reader.read(entity, { ...wait, session: 'x.y' })).rejects.toMatchObject({
     code: 'invalid_session',
   });
-  await expect(eu.read({ type: 'no', id: 'a' }, wait)).rejects.toMatchObject({ code: 'unknown_type' });
+  await expect(eu.reader.read({ type: 'no', id: 'a' }, wait)).rejects.toMatchObject({ code: 'unknown_type' });
 });

@@ -69,6 +69,14 @@ export class Sessions {
     return this.sign(combineSessions(withoutStable(this.parts.allCursors(), this.parts.stable), unstable));
   }
 
+  /** One session token that covers all of the given ones. @throws OperatingError invalid_session */
+  combine(sessions: Iterable<string | SessionCursors>): string {
+    let combined = emptySession;
+    for (const one of sessions)
+      combined = combineSessions(combined, typeof one === 'string' ? this.read(one) : one);
+    return this.issue(combined);
+  }
+
   /** A token for exactly these cursors. */
   sign(session: SessionCursors): string {
     const { hashing, auth, region } = this.parts;

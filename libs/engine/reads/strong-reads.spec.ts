@@ -3,7 +3,7 @@ import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
-import type { ReadOutcome } from '../ports/service.js';
+import type { ReadOutcome } from './read-result.js';
 
 const shards = 4;
 const regions = ['us', 'eu', 'ap'];
@@ -29,18 +29,20 @@ async function withLeaders(
   const writes = written.map((entity) => {
     const value = entity.id.padEnd(length, 'x');
     const operations = [{ field: 'state', op: 'set', value }];
-    return world.region('us').submit({ entity, kind: 'update', operations }, { maxWaitMillis: 20_000 });
+    return world
+      .region('us')
+      .commands.handle({ entity, kind: 'update', operations }, { maxWaitMillis: 20_000 });
   });
   await world.run(Promise.all(writes));
   for (const [shard, leader] of leaders.entries())
-    await world.run(world.region(leader).handover(shard, leader, false));
+    await world.run(world.region(leader).leaderAdmin.handover(shard, leader, false));
   await world.converged();
   world.requests.length = 0;
   return world;
 }
 
 function readAll(world: MemoryWorld, region: string, maxWaitMillis = 3_000): Promise<readonly ReadOutcome[]> {
-  return world.run(world.region(region).readMany(entities, { ...strong, maxWaitMillis }));
+  return world.run(world.region(region).reader.readMany(entities, { ...strong, maxWaitMillis }));
 }
 
 const readsOf = (world: MemoryWorld): readonly string[] =>
@@ -94,12 +96,12 @@ describe('a strong read at the leader', () => {
     let resume = (): void => undefined;
     const writing = world
       .region('us')
-      .submit({ entity, kind: 'update', operations }, { maxWaitMillis: 5_000 })
+      .commands.handle({ entity, kind: 'update', operations }, { maxWaitMillis: 5_000 })
       .then(() => {
         resume = world.pauseReads('us');
       });
     await world.run(writing);
-    const reading = world.region('us').read(entity, strong);
+    const reading = world.region('us').reader.read(entity, strong);
     await world.clock.advance(500);
     resume();
     expect((await world.run(reading)).value).toEqual({ state: 'new' });
@@ -109,7 +111,7 @@ describe('a strong read at the leader', () => {
 describe('strong reads of entities with one partition key', () => {
   const allLead = ['us', 'us', 'us', 'us'];
   const read = (world: MemoryWorld): Promise<readonly ReadOutcome[]> =>
-    world.run(world.region('ap').readMany(accounts, strong));
+    world.run(world.region('ap').reader.readMany(accounts, strong));
 
   it('need one request, because the leader reads them at one moment', async () => {
     const world = await withLeaders(allLead, { written: accounts });
@@ -130,7 +132,7 @@ describe('a strong read that runs out of time', () => {
 
   it('does not report a missing leader if the leader works', async () => {
     const world = await withLeaders(['us', 'us', 'us', 'us'], { linkMillis: 40 });
-    const reading = world.region('ap').read(entity, { ...strong, maxWaitMillis: 60 });
+    const reading = world.region('ap').reader.read(entity, { ...strong, maxWaitMillis: 60 });
     await expect(world.run(reading)).rejects.toMatchObject({
       code: 'deadline_exceeded',
       message: expect.stringContaining('region us'),
@@ -140,20 +142,20 @@ describe('a strong read that runs out of time', () => {
   it('allows more time for the next response, because a large value takes many round trips', async () => {
     const timing = new Map(regions.map((region) => [region, { consensusRequestMillisMax: 100 }]));
     const world = await withLeaders(['us', 'us', 'us', 'us'], { linkMillis: 40, timing });
-    expect((await world.run(world.region('ap').read(entity, strong))).value).toEqual({ state: 'p0' });
+    expect((await world.run(world.region('ap').reader.read(entity, strong))).value).toEqual({ state: 'p0' });
     expect(readsOf(world)).toHaveLength(2);
   });
 
   it('does not report a missing majority if the majority works', async () => {
     const world = await withLeaders(['us', 'us', 'us', 'us'], { linkMillis: 40 });
-    const reading = world.region('us').read(entity, { ...strong, maxWaitMillis: 60 });
+    const reading = world.region('us').reader.read(entity, { ...strong, maxWaitMillis: 60 });
     await expect(world.run(reading)).rejects.toMatchObject({ code: 'deadline_exceeded' });
   });
 
   it('names the region of a leader that is lost', async () => {
     const world = await withLeaders(['us', 'us', 'us', 'us']);
     world.links.isolate('us', ['eu', 'ap']);
-    const reading = world.region('ap').read(entity, { ...strong, maxWaitMillis: 1_000 });
+    const reading = world.region('ap').reader.read(entity, { ...strong, maxWaitMillis: 1_000 });
     await expect(world.run(reading)).rejects.toMatchObject({
       code: 'not_leader',
       message: expect.stringContaining('region us'),

@@ -2,8 +2,7 @@ import { withCursors } from '@atoll/core/sessions/session-token.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { StrongReadRpc } from '../consensus/strong-read-rpc.js';
-import type { ReadOutcome } from '../ports/service.js';
-import type { ReadRequest } from './read-result.js';
+import type { ReadRequest, ReadOutcome } from './read-result.js';
 import type { Sessions } from './sessions.js';
 import { ValuesLimit } from './values-limit.js';
 

@@ -52,7 +52,7 @@ export class TimeCut {
 
   /** The time of the next intact event; `Infinity` if there is none. */
   private async millisAt(shard: number, actor: Actor, from: number): Promise<number> {
-    const [row] = await this.context.log.eventRows({ shard, actor, from, limit: 1, bytesMax: 1 });
+    const [row] = await this.context.log.events.eventRows({ shard, actor, from, limit: 1, bytesMax: 1 });
     if (!row) return Infinity;
     return (
       eventOfRow(this.context, row, shard)?.time.wallMillis ?? this.millisAt(shard, actor, row.dot.seq + 1)

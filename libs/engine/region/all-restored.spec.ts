@@ -8,7 +8,7 @@ import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
 import { storedEventsOf } from '@atoll/simulation/stored-events.js';
-import type { Command } from '../ports/service.js';
+import type { Command } from '../ports/commands.js';
 
 const regions = ['us', 'eu', 'ap'];
 const wait = { maxWaitMillis: 10_000 };
@@ -40,7 +40,7 @@ async function started() {
   const releases = new Map(regions.map((region) => [region, old]));
   const world = await MemoryWorld.started({ regions, shards: 2, releases });
   const write = (region: string, entity: EntityRef, ...operations: Command['operations']): Promise<unknown> =>
-    world.run(world.region(region).submit({ entity, kind: 'update', operations }, wait));
+    world.run(world.region(region).commands.handle({ entity, kind: 'update', operations }, wait));
   await write('us', note, setTitle('first'));
   await world.converged();
   const snapshots = regions.map((region) => snapshotOf(world, region));
@@ -55,13 +55,19 @@ async function started() {
     await world.run(Promise.all(regions.map((region) => world.region(region).stop())));
     for (const region of regions) releases.set(region, old);
     await Promise.all(snapshots.map((snapshot) => returnTo(world, snapshot)));
-    await world.clock.until(() => regions.every((one) => !world.region(one).rejection), 'all have joined');
+    await world.clock.until(
+      () => regions.every((one) => !world.region(one).lifecycle.rejection),
+      'all have joined',
+    );
   };
   const expectEverywhere = async (entity: EntityRef, expected: object): Promise<void> => {
     await world.clock.advance(2_000);
     for (const region of regions) {
-      expect(await world.run(world.region(region).quarantine(9)), region).toEqual([]);
-      expect((await world.run(world.region(region).read(entity, wait))).value, region).toMatchObject(
+      expect(
+        await world.run(world.region(region).log.shards.unapplied({ limit: 9, isQuarantined: true })),
+        region,
+      ).toEqual([]);
+      expect((await world.run(world.region(region).reader.read(entity, wait))).value, region).toMatchObject(
         expected,
       );
     }

@@ -13,6 +13,8 @@ import { buildEscrow } from '../escrow/build-escrow.js';
 import { EscrowAdmin } from '../escrow/escrow-admin.js';
 import { buildExecutor, buildOwnedShards } from '../executor/build-executor.js';
 import type { DatabaseChange } from '../executor/ownership.js';
+import { Barriers } from '../feed/barriers.js';
+import { ChangeFeeds } from '../feed/change-feeds.js';
 import { FeedEventCache } from '../feed/feed-event-cache.js';
 import { buildHistory } from '../history/build-history.js';
 import { buildLifecycle } from '../lifecycle/build-lifecycle.js';
@@ -37,12 +39,13 @@ import { buildVerification } from '../verification/build-verification.js';
 import { Repair } from '../verification/repair.js';
 import { buildWrites } from '../writes/build-writes.js';
 import { validateForwarded } from '../writes/validate-command.js';
+import { buildPeerHandlers } from './build-peer-handlers.js';
 import { OperationsReader } from './operations-reader.js';
 import { Readiness } from './readiness.js';
 import { ShardSubscribers } from './shard-subscribers.js';
 import { StatusReader } from './status-reader.js';
 
-export type Components = ReturnType<typeof buildComponents>;
+export type Components = ReturnType<typeof buildComponents>['components'];
 
 /** What the components report to their process. */
 export interface ProcessListener {
@@ -132,8 +135,16 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     antiEntropy,
     ownCommands,
   });
-  const reads = buildReads(context, { entityLog, owned, memory, replication, antiEntropy, consensus });
-  const queries = buildQueries(context, { antiEntropy, reads });
+  const reads = buildReads(context, {
+    entityLog,
+    owned,
+    memory,
+    replication,
+    antiEntropy,
+    consensus,
+    lifecycle: lifecycle.region,
+  });
+  const queries = buildQueries(context, { antiEntropy, reads, lifecycle: lifecycle.region });
   const verification = buildVerification(context, {
     entityLog,
     owned,
@@ -144,6 +155,9 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     requests,
   });
   const followedEvents = new FeedEventCache(context.limits.feedRingBytesMax);
+  const { reader, sessions } = reads;
+  const feeds = new ChangeFeeds(context, { workQueue, cursors, sessions, reader, followed: followedEvents });
+  const barriers = new Barriers(context, { cursors, sessions });
   const writes = buildWrites(context, {
     lifecycle: lifecycle.region,
     owned,
@@ -192,6 +206,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   });
   const status = new StatusReader(context, {
     operations,
+    owners,
     workQueue,
     receiver,
     publisher,
@@ -208,6 +223,23 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     lifecycle: lifecycle.region,
     forks: lifecycle.forks,
     commitHealth: owned.commitHealth,
+  });
+  const readiness = new Readiness(context, {
+    lifecycle: lifecycle.region,
+    commitHealth: owned.commitHealth,
+    clockGuard,
+    owners,
+  });
+  const handlers = buildPeerHandlers(context, {
+    lifecycle: lifecycle.region,
+    antiEntropy: antiEntropy.peerHandlers,
+    transfers: escrow.transfers,
+    router,
+    commandRouter: writes.commandRouter,
+    status,
+    leaders,
+    owners,
+    ackTracker: replication.ackTracker,
   });
 
   // The executor commits what the components above have queued, and notifies them through `ShardSubscribers`.
@@ -285,38 +317,29 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     replication.consuming,
   ];
 
-  return {
-    context,
-    runnables,
-    executor,
-    workQueue,
-    owners,
-    readiness: new Readiness(context, {
-      lifecycle: lifecycle.region,
-      commitHealth: owned.commitHealth,
-      clockGuard,
-      owners,
-    }),
-    ackTracker: replication.ackTracker,
-    consumer: replication.consumer,
-    lostCommits,
-    antiEntropyHandlers: antiEntropy.peerHandlers,
-    cursors,
-    transfers: escrow.transfers,
-    leaders,
-    regionLifecycle: lifecycle.region,
-    forks: lifecycle.forks,
-    reader: reads.reader,
-    sessions: reads.sessions,
-    entityQueries: queries.entityQueries,
-    conflictLists: reads.conflictLists,
-    eventHistory: reads.eventHistory,
-    pointInTimeReads: reads.pointInTimeReads,
-    followedEvents,
+  const components = {
+    identity: { processId: context.processId, shards: context.identity.shards },
+    /** The types that clients can name. The map grows while the process learns from other regions. */
+    types: context.userTypes,
+
+    // For clients
     admission: writes.admission,
-    commandHandler: writes.commandHandler,
-    commandRouter: writes.commandRouter,
-    router,
+    commands: writes.commandHandler,
+    reader,
+    sessions,
+    queries: queries.entityQueries,
+    pointInTime: reads.pointInTimeReads,
+    history: reads.eventHistory,
+    conflicts: reads.conflictLists,
+    feeds,
+    barriers,
+    owners,
+
+    // For operators
+    status,
+    readiness,
+    log: context.log,
+    forks: lifecycle.forks,
     leaderAdmin,
     membershipAdmin,
     typeAdmin,
@@ -324,8 +347,17 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     removalAdmin,
     verifications: verification.runs,
     repair,
-    status,
+
+    // For other regions and peer processes
+    handlers,
+
+    // For the code that runs the process
+    lifecycle: lifecycle.region,
+    lostCommits,
+    executor,
+    consumer: replication.consumer,
   };
+  return { components, runnables };
 }
 
 function createContext(

@@ -1,8 +1,7 @@
 import { DatabaseBootstrap } from '../lifecycle/bootstrap/database-bootstrap.js';
 import { DatabaseGuard } from '../lifecycle/database-guard.js';
-import { JoinCommand } from '../lifecycle/join-command.js';
+import { JoinCommand, type JoinReport, type JoinStatement } from '../lifecycle/join-command.js';
 import type { GuardedPorts, RegionProcessConfig } from '../ports/region-ports.js';
-import type { JoinReport, JoinStatement } from '../ports/service.js';
 import { PeerRequests } from '../protocol/peer-requests.js';
 import { createRegionProcess, type RegionProcess } from './region-process.js';
 
@@ -39,8 +38,8 @@ export function buildRegion(ports: GuardedPorts, config: RegionProcessConfig): R
   const guard = new DatabaseGuard({
     ...shared,
     bootstrap,
-    forks: process.forkCheck,
-    renewals: () => process.renewals,
+    forks: process.forks,
+    renewals: () => process.owners.renewals,
     start: () => process.start(),
     stop: () => process.stop(),
   });

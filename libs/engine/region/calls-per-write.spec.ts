@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { wrapStores } from '@atoll/simulation/stores/wrap-stores.js';
 import type { RegionPorts } from '../ports/region-ports.js';
 
 const regions = ['us', 'eu', 'ap'];
@@ -15,7 +16,7 @@ class CallCounter {
     const { log, transport, peers } = ports;
     return {
       ...ports,
-      log: this.counted(region, 'log', log),
+      log: wrapStores(log, (store) => this.counted(region, 'log', store)),
       transport: this.counted(region, 'transport', transport),
       peers: this.counted(region, 'peers', peers),
     };
@@ -66,7 +67,7 @@ async function settledWorld() {
   const write = () => {
     const operation = { field: 'count', op: 'increment', by: 1 };
     const command = { entity: { type: 'likes', id: '1' }, kind: 'update', operations: [operation] } as const;
-    return world.run(world.region('us').submit(command, { maxWaitMillis: 1_000 }));
+    return world.run(world.region('us').commands.handle(command, { maxWaitMillis: 1_000 }));
   };
   // The first write also reads the state of the entity.
   await write();

@@ -6,11 +6,11 @@ import type { EntityRef } from '@atoll/core/events/event.js';
 import { encodeBaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
 import { counter, defineAtoll, entity as entityOf } from '@atoll/schema';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { removeEvents } from '@atoll/simulation/memory-retention.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { storedEventsOf } from '@atoll/simulation/stored-events.js';
+import { removeEvents } from '@atoll/simulation/stores/table-rows.js';
+import type { Command } from '../ports/commands.js';
 import type { Limits } from '../ports/limits.js';
-import type { Command } from '../ports/service.js';
 
 const fields = { count: counter() };
 const { entityTypes: types } = defineAtoll({
@@ -28,7 +28,7 @@ function increment(entity: EntityRef): Command {
 async function start(limits: Partial<Limits> = {}): Promise<MemoryWorld> {
   const world = await MemoryWorld.started({ regions: ['us', 'eu'], types, shards: 1, limits });
   for (let count = 0; count < 10; count += 1) {
-    await world.run(world.region('us').submit(increment(count % 2 === 0 ? note : page), wait));
+    await world.run(world.region('us').commands.handle(increment(count % 2 === 0 ? note : page), wait));
     await world.clock.advance(10);
   }
   await world.converged();
@@ -44,7 +44,7 @@ async function compactHistory(world: MemoryWorld): Promise<number> {
   const state = rebuildFromLog(type, events);
   const untilMillis = events.at(-1)!.time.wallMillis;
   const baseSnapshot = canonicalText(encodeBaseSnapshot(type, { state, known: state.seen, untilMillis }));
-  await log.compactEvents({ shard: 0, ownerEpoch: database.shard(0).ownerEpoch }, [
+  await log.compaction.compactEvents({ shard: 0, ownerEpoch: database.shard(0).ownerEpoch }, [
     {
       entity: note,
       baseSnapshot,
@@ -71,15 +71,18 @@ async function damage(world: MemoryWorld): Promise<void> {
 async function retryInBoth(world: MemoryWorld): Promise<void> {
   world.links.isolate('us', ['eu']);
   const command = { ...increment(note), mutationId: world.newMutationId('us') };
-  for (const region of ['us', 'eu']) await world.run(world.region(region).submit(command, wait));
+  for (const region of ['us', 'eu']) await world.run(world.region(region).commands.handle(command, wait));
   world.links.healAll();
   await world.clock.advance(5_000);
 }
 
 async function valueOf(world: MemoryWorld, atMillis?: number) {
   const us = world.region('us');
-  return (await world.run(atMillis === undefined ? us.read(note, wait) : us.readAt(note, { atMillis }, wait)))
-    .value;
+  return (
+    await world.run(
+      atMillis === undefined ? us.reader.read(note, wait) : us.pointInTime.read(note, { atMillis }, wait),
+    )
+  ).value;
 }
 
 /** The notifications of a feed from the beginning, and the code of the error that has ended it. */
@@ -87,7 +90,7 @@ async function follow(world: MemoryWorld, type: string) {
   const result: { notifications: number; code?: string } = { notifications: 0 };
   const feed = world
     .region('us')
-    .changes({ type, after: 'beginning' }, async () => void (result.notifications += 1));
+    .feeds.follow({ type, after: 'beginning' }, async () => void (result.notifications += 1));
   feed.ended.catch((error: { code: string }) => (result.code = error.code));
   await world.clock.advance(1_000);
   feed.stop();
@@ -115,7 +118,7 @@ describe('an entity with a base snapshot', () => {
     const state = rebuildFromLog(type, events);
     await compactHistory(world);
     const text = canonicalText(encodeCheckpoint(type, { state, known: state.seen }));
-    await log.saveCheckpoint({ entity: note, shard: 0, events: 2, state: text });
+    await log.entities.saveCheckpoint({ entity: note, shard: 0, events: 2, state: text });
     await retryInBoth(world);
     await world.converged();
     expect(await valueOf(world)).toEqual({ count: 6 });
@@ -128,7 +131,7 @@ describe('an entity with a base snapshot', () => {
       world.run(
         world
           .region('us')
-          .changedEntities(
+          .pointInTime.changed(
             { type: 'note', period: { sinceMillis, untilMillis: Infinity }, limit: 9, bytesMax: 1e6 },
             wait,
           ),
@@ -142,7 +145,7 @@ describe('an entity with a base snapshot', () => {
   it('has a history that reaches back to it, and says so', async () => {
     const world = await start();
     const untilMillis = await compactHistory(world);
-    await world.run(world.region('us').submit(increment(note), wait));
+    await world.run(world.region('us').commands.handle(increment(note), wait));
     expect(await valueOf(world, untilMillis)).toEqual({ count: 5 });
     await expect(valueOf(world, untilMillis - 1)).rejects.toMatchObject({
       code: 'history_compacted',
@@ -171,7 +174,7 @@ describe('a log that has lost an event', () => {
     const world = await start();
     await damage(world);
     const atMillis = world.clock.wallMillis() - 1;
-    await world.run(world.region('us').submit(increment(note), wait));
+    await world.run(world.region('us').commands.handle(increment(note), wait));
     await expect(valueOf(world, atMillis)).rejects.toThrow(/note\/a is damaged: event us.*:3 is missing/);
     expect(await follow(world, 'note')).toEqual({ notifications: 1, code: 'internal' });
   });

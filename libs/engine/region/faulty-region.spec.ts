@@ -18,7 +18,7 @@ const signing = { auth: testAuth('eu'), hashing: testHashing };
 let world: MemoryWorld;
 
 const like = (region: string) =>
-  world.run(world.region(region).submit(world.incrementCommand('likes', 'a', 1), wait));
+  world.run(world.region(region).commands.handle(world.incrementCommand('likes', 'a', 1), wait));
 
 const requestsOf = (region: string): PeerRequests =>
   new PeerRequests({ peers: world.network.of(region).at(-1)!, hashing: testHashing });
@@ -39,7 +39,7 @@ async function stopEu(): Promise<void> {
 async function shownInAp(): Promise<unknown> {
   await world.restart('ap');
   const { session } = await like('us');
-  return (await world.run(world.region('ap').read(entity, { ...wait, session }))).value;
+  return (await world.run(world.region('ap').reader.read(entity, { ...wait, session }))).value;
 }
 
 it('a description does not replace a declared policy by one that no other region declares', async () => {
@@ -55,7 +55,9 @@ it('a description does not replace a declared policy by one that no other region
   await world.clock.advance(1_000);
   await stopEu();
   for (const region of ['us', 'ap'])
-    expect((await world.run(world.region(region).read(entity, wait))).value).toMatchObject({ count: 3 });
+    expect((await world.run(world.region(region).reader.read(entity, wait))).value).toMatchObject({
+      count: 3,
+    });
 });
 
 it('events under ever new actors do not make the other regions reject each other', async () => {
@@ -91,7 +93,7 @@ it('a region that has named very many earlier databases can be removed, and the 
   const ask = () => world.run(requestsOf('eu').one('us', join, { kind: 'joined', millisMax: 1_000 }));
   while (!(await ask()).isAccepted);
   await stopEu();
-  await world.run(world.region('us').removeRegion('eu', true, 15_000));
+  await world.run(world.region('us').removalAdmin.remove('eu', { apply: true, waitMillis: 15_000 }));
   const response = requestsOf('ap').one('us', { kind: 'database' }, { kind: 'database', millisMax: 1_000 });
   expect((await world.run(response)).removed).toEqual([['eu', expect.arrayContaining(['eu~1', 'eu~2'])]]);
 });

@@ -3,7 +3,8 @@ import type { Level } from '@atoll/core/sessions/level.js';
 import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
 import { sleep } from '../ports/clock.js';
-import type { ReadOptions, WriteOptions } from '../ports/service.js';
+import type { WriteOptions } from '../ports/commands.js';
+import type { ReadOptions } from '../reads/reader.js';
 
 // The clock is simulated, and only links take time. So a duration counts round trips, and is the same on every machine.
 
@@ -31,7 +32,7 @@ const write =
   (world, region, maxWaitMillis) =>
     world
       .region(region)
-      .submit(
+      .commands.handle(
         { ...world.incrementCommand(type, 'a', 1), ...(session && { session }) },
         { ...options, maxWaitMillis },
       );
@@ -39,7 +40,7 @@ const write =
 const read =
   (type: string, options: Partial<ReadOptions> = {}): Operation =>
   (world, region, maxWaitMillis) =>
-    world.region(region).read({ type, id: 'a' }, { ...options, maxWaitMillis });
+    world.region(region).reader.read({ type, id: 'a' }, { ...options, maxWaitMillis });
 
 /** Three regions that have exchanged everything. `leader` leads the only shard. */
 async function started(): Promise<MemoryWorld> {
@@ -53,7 +54,7 @@ async function started(): Promise<MemoryWorld> {
     world.links.delay(other, one, millis / 2);
   }
   await world.run(write('votes')(world, leader, 20_000));
-  await world.run(world.region(leader).handover(0, leader, false));
+  await world.run(world.region(leader).leaderAdmin.handover(0, leader, false));
   await world.run(sleep(world.clock, 2_000));
   return world;
 }
@@ -112,7 +113,7 @@ describe('an operation that cannot be guaranteed fails within 50 ms of its maxim
       regions.filter((other) => other !== region),
     );
     const { session } = await world.run(
-      world.region('eu').submit(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 1_000 }),
+      world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 1_000 }),
     );
     await world.run(sleep(world.clock, 200));
     for (const maxWaitMillis of [100, 300, 700, 5_000]) {
@@ -155,7 +156,9 @@ it('a planned handover interrupts strong writes for less than a second, and fail
     }),
   );
   for (const to of ['eu', 'ap', 'us']) {
-    expect(await world.run(world.region(to).handover(0, to, false))).toMatchObject({ region: to });
+    expect(await world.run(world.region(to).leaderAdmin.handover(0, to, false))).toMatchObject({
+      region: to,
+    });
     await world.run(sleep(world.clock, 1_000));
   }
   isWriting = false;

@@ -7,10 +7,10 @@ import type { TypeAdmin } from '../consensus/type-admin.js';
 import type { EscrowAdmin } from '../escrow/escrow-admin.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { askAboutDatabases } from '../lifecycle/ask-about-databases.js';
-import type { ShardOwner } from '../ports/event-log.js';
-import type { LinkStatus } from '../ports/service.js';
+import type { ShardOwner } from '../ports/stores/ownership-store.js';
 import type { UnfinishedOperation } from '../ports/unfinished-operation.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
+import type { LinkStatus } from '../protocol/process-report.js';
 import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
 import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -48,7 +48,7 @@ export class OperationsReader {
   async read(links: readonly LinkStatus[]): Promise<readonly UnfinishedOperation[]> {
     const { identity, log } = this.context;
     const { peerTracker, typeAdmin } = this.parts;
-    const shards = await this.inTime(log.owners());
+    const shards = await this.inTime(log.ownership.owners());
     if (!shards) return [];
     const [responses, strong, types = [], escrowHolders = []] = await Promise.all([
       this.askOthers(shards),
@@ -94,7 +94,7 @@ export class OperationsReader {
   }
 
   private async findEscrowHolders(): Promise<readonly string[]> {
-    const shards = await this.context.log.owners();
+    const shards = await this.context.log.ownership.owners();
     const removed = [...(shards[0]?.actors.removed.keys() ?? [])].filter((one) =>
       isRemovalComplete(shards, one),
     );

@@ -8,7 +8,7 @@ import { OriginProofs } from '../replication/origin-proofs.js';
 const regions = ['us', 'eu'];
 
 const reaches = (world: MemoryWorld, state: string, ...names: string[]): Promise<void> =>
-  world.clock.until(() => names.every((one) => world.region(one).standing().state === state), state);
+  world.clock.until(() => names.every((one) => world.region(one).lifecycle.standing.state === state), state);
 
 /** Regions that have started with empty databases, and so have accepted each other: us~2 and eu~2. */
 async function started(first = regions): Promise<MemoryWorld> {

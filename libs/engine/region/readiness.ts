@@ -3,7 +3,7 @@ import type { ClockGuard } from '../executor/clock-guard.js';
 import type { CommitHealth } from '../executor/commit-health.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
-import type { ShardOwner } from '../ports/event-log.js';
+import type { ShardOwner } from '../ports/stores/ownership-store.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { SingleFlight } from '../runtime/single-flight.js';
@@ -27,7 +27,7 @@ const vacantLeasesMax = 2;
  */
 export class Readiness {
   /** Health checks need no token, so any number of them may cause only one query at a time. */
-  private readonly ownersQuery = new SingleFlight(() => this.context.log.owners());
+  private readonly ownersQuery = new SingleFlight(() => this.context.log.ownership.owners());
   private readonly startedMillis: number;
   /** The result of the last health check. */
   private wasReady = false;
@@ -39,6 +39,7 @@ export class Readiness {
     this.startedMillis = context.clock.monotonicMillis();
   }
 
+  /** Why the process cannot serve clients: the region is in another state than `serving`, the database stores nothing, the clock is wrong, or a shard has no owner. */
   async whyNotReady(): Promise<OperatingError | undefined> {
     const problem = await this.findProblem();
     this.wasReady = problem === undefined;

@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import type { RegionStatus } from '../ports/service.js';
+import { MemoryOwnershipStore } from '@atoll/simulation/stores/memory-ownership-store.js';
+import type { RegionStatus } from './region-status.js';
 
 const wait = { maxWaitMillis: 5_000 };
 const writes = 20;
@@ -17,12 +17,12 @@ async function started(regionsWithTwoProcesses: readonly string[] = []): Promise
 }
 
 const statusOf = (world: MemoryWorld, process: string): Promise<RegionStatus> =>
-  world.run(world.region(process).regionStatus());
+  world.run(world.region(process).status.readRegion());
 
 /** To entities of all shards. */
 async function writeInUs(world: MemoryWorld): Promise<void> {
   for (let id = 0; id < writes; id += 1)
-    await world.run(world.region('us').submit(world.incrementCommand('likes', String(id), 1), wait));
+    await world.run(world.region('us').commands.handle(world.incrementCommand('likes', String(id), 1), wait));
 }
 
 const unknownCounts = {
@@ -53,7 +53,7 @@ it('is the same from both processes, with the counts and problems of the other o
 it('knows no counts while a process is silent, and lists it as lost until another process starts', async () => {
   const world = await started(['us']);
   // The database learns nothing of the end of a process that is killed.
-  const release = vi.spyOn(MemoryEventLog.prototype, 'release').mockResolvedValue();
+  const release = vi.spyOn(MemoryOwnershipStore.prototype, 'release').mockResolvedValue();
   await world.run(world.guarded('us#2').stop());
   release.mockRestore();
   world.network.at('us:2')?.crash();
@@ -91,14 +91,14 @@ it('does not know what a region is missing during a partition', async () => {
 
 it('knows no counts in a region that has stopped, and neither do its gauges', async () => {
   const world = await started();
-  await world.run(world.region('eu').submit(world.incrementCommand('likes', '1', 1), wait));
+  await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', '1', 1), wait));
   await world.converged();
   await world.restore('eu', world.emptyDatabase('eu'));
-  await world.clock.until(() => world.region('eu').standing().state === 'stopped', 'eu has stopped');
+  await world.clock.until(() => world.region('eu').lifecycle.standing.state === 'stopped', 'eu has stopped');
   const stopped = { servedShards: 0, processes: null, isolated: null };
   expect(await statusOf(world, 'eu')).toMatchObject({ ...stopped, ...unknownCounts });
   const gauge = vi.spyOn(world.telemetry.get('eu')!, 'gauge');
-  await world.run(world.region('eu').localStatus());
+  await world.run(world.region('eu').status.readLocal());
   expect(gauge).toHaveBeenCalledWith('missing_events', NaN, { from: 'us' });
   expect(gauge).toHaveBeenCalledWith('pending_events', NaN);
 });
@@ -107,7 +107,7 @@ it('logs no error or warning if the other region starts a minute later, and none
   const world = await MemoryWorld.started({ regions: ['us', 'eu'], notStarted: ['eu'], hasGuards: true });
   await world.clock.advance(60_000);
   await world.start('eu');
-  await world.run(world.region('eu').submit(world.incrementCommand('likes', '1', 1), wait));
+  await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', '1', 1), wait));
   await world.converged();
   for (const region of ['us', 'eu']) await world.run(world.guarded(region).stop());
   expect([...world.telemetry.values()].flatMap(({ lines }) => lines)).toEqual([]);

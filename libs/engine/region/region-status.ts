@@ -1,12 +1,43 @@
 import { distinctProblems } from '../ports/deployment-problems.js';
-import type { ProcessRow } from '../ports/event-log.js';
-import type {
-  LinkStatus,
-  LocalStatus,
-  ProcessReport,
-  ProcessStatus,
-  RegionStatus,
-} from '../ports/service.js';
+import type { ProcessRow } from '../ports/stores/ownership-store.js';
+import type { UnfinishedOperation } from '../ports/unfinished-operation.js';
+import type { LinkStatus, ProcessReport } from '../protocol/process-report.js';
+import type { IndexStatus } from '../queries/index-builder.js';
+
+/** What a process knows without asking another process. */
+export interface LocalStatus extends ProcessReport {
+  readonly region: string;
+  readonly actor: string;
+  readonly shards: number;
+  readonly indexes: readonly IndexStatus[];
+  /** Per shard and actor, the sequence numbers up to which events are stored and applied. */
+  readonly cursors: ReadonlyMap<
+    number,
+    ReadonlyMap<string, { readonly stored: number; readonly applied: number }>
+  >;
+}
+
+/** A process of the region, as another process sees it. */
+export interface ProcessStatus extends Pick<ProcessReport, 'owned' | 'problem'> {
+  readonly id: string;
+  readonly address: string;
+  /** `silent`: it renews its leases, and does not respond. `lost`: it has ended without a stop, and none has started since. */
+  readonly state: 'running' | 'silent' | 'lost';
+}
+
+/** Of all processes of the region. Only `process`, `uptimeMillis`, `owned` and `problem` are of the one that reads it. */
+export interface RegionStatus extends Omit<LocalStatus, 'pending' | 'quarantined'> {
+  /** Shards whose owner has responded. Unless these are all, the counts of events are `null`. */
+  readonly servedShards: number;
+  /** `null` while the region does not replicate, or its database does not respond. */
+  readonly processes: readonly ProcessStatus[] | null;
+  readonly pending: number | null;
+  readonly quarantined: number | null;
+}
+
+export interface ServiceStatus extends RegionStatus {
+  readonly operations: readonly UnfinishedOperation[];
+}
 
 /** A process that has renewed leases, by the database. */
 export interface AskedProcess extends ProcessRow {

@@ -4,8 +4,9 @@ import { boundedCounter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
 import { removeIn } from '@atoll/simulation/world-steps.js';
+import type { MembershipChangeResult } from '../consensus/membership-admin.js';
+import type { FieldOperation, WriteOutcome } from '../ports/commands.js';
 import { silenceMillisMax } from '../replication/peer-tracker.js';
-import type { FieldOperation, MembershipChangeResult, WriteOutcome } from '../ports/service.js';
 
 const stock: EntityType = {
   name: 'stock',
@@ -33,24 +34,26 @@ function change(
   maxWaitMillis = 5_000,
 ): Promise<WriteOutcome> {
   const command = { entity: { type, id: '1' }, kind: 'update', operations: [operation] } as const;
-  return world.run(world.region(region).submit(command, { maxWaitMillis }));
+  return world.run(world.region(region).commands.handle(command, { maxWaitMillis }));
 }
 
 async function unitsIn(world: MemoryWorld, region: string, type = 'stock'): Promise<unknown> {
-  const { value } = await world.run(world.region(region).read({ type, id: '1' }, { maxWaitMillis: 1_000 }));
+  const { value } = await world.run(
+    world.region(region).reader.read({ type, id: '1' }, { maxWaitMillis: 1_000 }),
+  );
   return value?.units;
 }
 
 describe('a region that was taken out of the settings', () => {
   it('leaves its strong shards to the others', async () => {
     const world = await started();
-    for (const shard of [0, 1]) await world.run(world.region('eu').handover(shard, 'eu', false));
+    for (const shard of [0, 1]) await world.run(world.region('eu').leaderAdmin.handover(shard, 'eu', false));
     await change(world, 'eu', 'payment', { field: 'state', op: 'set', value: 'paid' });
     await world.converged();
     await world.takeOut('eu');
     for (const region of ['us', 'ap']) {
       const options = { level: { kind: 'strong' }, maxWaitMillis: 10_000 } as const;
-      const read = await world.run(world.region(region).read({ type: 'payment', id: '1' }, options));
+      const read = await world.run(world.region(region).reader.read({ type: 'payment', id: '1' }, options));
       expect(read.value).toEqual({ state: 'paid' });
     }
   });
@@ -68,7 +71,7 @@ describe('a region that was taken out of the settings', () => {
     });
     expect(world.clock.monotonicMillis() - began).toBeLessThan(1_000);
 
-    const revoke = () => world.run(world.region('us').revokeEscrow('eu', true));
+    const revoke = () => world.run(world.region('us').escrowAdmin.revoke('eu', true));
     await expect(revoke()).rejects.toMatchObject({ code: 'precondition_failed' });
     await world.clock.advance(silenceMillisMax);
     await removeIn(world, ['us', 'ap'], 'eu');
@@ -86,12 +89,12 @@ describe('a region that was taken out of the settings', () => {
     const restock = { field: 'units', op: 'increment', by: 30 };
     const command = { entity: { type: 'stock', id: '1' }, kind: 'update', operations: [restock] } as const;
     const options = { maxWaitMillis: 5_000 };
-    await world.run(world.region('eu').submit({ ...command, mutationId: 'restock 17' }, options));
+    await world.run(world.region('eu').commands.handle({ ...command, mutationId: 'restock 17' }, options));
     await world.converged();
     await world.takeOut('eu');
     await world.clock.advance(silenceMillisMax);
     await removeIn(world, ['us', 'ap'], 'eu');
-    await world.run(world.region('us').revokeEscrow('eu', true));
+    await world.run(world.region('us').escrowAdmin.revoke('eu', true));
     await change(world, 'us', 'stock', { field: 'units', op: 'spend', by: 30 });
     expect(await unitsIn(world, 'us')).toMatchObject({ value: 0 });
   });
@@ -112,7 +115,7 @@ describe('a region that was taken out of the settings', () => {
       world.run(
         world
           .region('us')
-          .changeVoters(
+          .membershipAdmin.change(
             kind === 'add' ? { kind, region, isWitness: false } : { kind, region, isStopped: false },
             { dryRun: false, maxWaitMillis: 20_000 },
           ),
@@ -131,7 +134,7 @@ describe('a region that was taken out of the settings', () => {
     await world.converged();
     await world.takeOut('eu');
     const options = { session: written.session, maxWaitMillis: 1_000 };
-    const { value } = await world.run(world.region('us').read({ type: 'stock', id: '1' }, options));
+    const { value } = await world.run(world.region('us').reader.read({ type: 'stock', id: '1' }, options));
     expect(value).toMatchObject({ units: { value: 1 } });
   });
 });

@@ -3,7 +3,7 @@ import { addWinsSet, counter, lastWriterWins, removeWinsSet, text } from '@atoll
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import type { FieldOperation } from '../ports/service.js';
+import type { FieldOperation } from '../ports/commands.js';
 
 const type: EntityType = {
   name: 'doc',
@@ -45,10 +45,12 @@ it.each<readonly [string, string, Json, FieldOperation, readonly (FieldOperation
       await world.clock.advance(50);
       const isRetried = operation === 'retry';
       const command = { entity, kind: 'update', operations: [isRetried ? retried : operation] } as const;
-      return world.run(world.region(region).submit({ ...command, ...(isRetried && { mutationId }) }, wait));
+      return world.run(
+        world.region(region).commands.handle({ ...command, ...(isRetried && { mutationId }) }, wait),
+      );
     };
     const shown = async (region: string): Promise<Json | undefined> =>
-      (await world.run(world.region(region).read(entity, wait))).value?.[field];
+      (await world.run(world.region(region).reader.read(entity, wait))).value?.[field];
 
     await world.converged();
     world.links.isolate('us', ['eu', 'ap']);
@@ -60,7 +62,7 @@ it.each<readonly [string, string, Json, FieldOperation, readonly (FieldOperation
     await world.converged();
     for (const region of regions) {
       expect([region, await shown(region)]).toEqual([region, expected]);
-      const open = await world.run(world.region(region).conflicts({ state: 'open', limit: 10 }));
+      const open = await world.run(world.region(region).conflicts.page({ state: 'open', limit: 10 }));
       expect(open.conflicts, 'the retried command had seen what it replaced').toEqual([]);
     }
   },
@@ -133,14 +135,18 @@ it.each<readonly [string, EntityType['onDelete'], Order, Order, Json]>([
           ? ({ kind: 'update', operations: [operation] } as const)
           : ({ kind: 'delete', operations: [] } as const);
         await world.run(
-          world.region(region).submit({ entity, mutationId: ids.get(command) as string, ...change }, wait),
+          world
+            .region(region)
+            .commands.handle({ entity, mutationId: ids.get(command) as string, ...change }, wait),
         );
       }
     };
     const shown = async (region: string): Promise<unknown> =>
-      (await world.run(world.region(region).read(entity, wait))).value;
+      (await world.run(world.region(region).reader.read(entity, wait))).value;
 
-    await world.run(world.region('eu').submit({ entity, kind: 'update', operations: [name('list')] }, wait));
+    await world.run(
+      world.region('eu').commands.handle({ entity, kind: 'update', operations: [name('list')] }, wait),
+    );
     await world.converged();
     world.links.isolate('us', ['eu', 'ap']);
     await execute('eu', inEu);

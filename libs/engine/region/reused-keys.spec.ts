@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import type { WriteOutcome } from '../ports/service.js';
+import type { WriteOutcome } from '../ports/commands.js';
 
 const wait = { maxWaitMillis: 5_000 };
 const key = 'order 1';
@@ -13,7 +13,7 @@ function startWorld(): Promise<MemoryWorld> {
 
 function increment(world: MemoryWorld, id: string, by: number): Promise<WriteOutcome> {
   const command = { ...world.incrementCommand('likes', id, by), mutationId: key };
-  return world.run(world.region('us').submit(command, wait));
+  return world.run(world.region('us').commands.handle(command, wait));
 }
 
 async function recordIsDropped(world: MemoryWorld): Promise<void> {
@@ -26,7 +26,7 @@ async function recordIsDropped(world: MemoryWorld): Promise<void> {
 
 async function valuesOf(world: MemoryWorld, id: string): Promise<readonly unknown[]> {
   await expect(world.converged()).resolves.toBeUndefined();
-  const reads = ['eu', 'us'].map((region) => world.region(region).read({ type: 'likes', id }, wait));
+  const reads = ['eu', 'us'].map((region) => world.region(region).reader.read({ type: 'likes', id }, wait));
   return (await world.run(Promise.all(reads))).map(({ value, quarantined }) => [value?.count, quarantined]);
 }
 
@@ -42,7 +42,7 @@ it('a key that is used again after its record was dropped is a new command in ev
   // A command that is retried in both regions makes them compute the entity from its log.
   world.links.isolate('us', ['eu']);
   const retried = { ...world.incrementCommand('likes', 'a', 4), mutationId: world.newMutationId('us') };
-  for (const region of ['eu', 'us']) await world.run(world.region(region).submit(retried, wait));
+  for (const region of ['eu', 'us']) await world.run(world.region(region).commands.handle(retried, wait));
   world.links.reconnect('us', ['eu']);
   const all = [7, false];
   expect(await valuesOf(world, 'a')).toEqual([all, all]);
@@ -63,7 +63,7 @@ it('a key that is used again for another entity does not stop replication', asyn
   expect(await valuesOf(world, 'a')).toEqual([a, a]);
   expect(await valuesOf(world, 'b')).toEqual([b, b]);
   const command = { ...world.incrementCommand('likes', 'a', 4), mutationId: key };
-  const retry = await world.run(world.region('eu').submit(command, wait));
+  const retry = await world.run(world.region('eu').commands.handle(command, wait));
   expect(retry, 'eu knows the latest use').toMatchObject({ replayed: true });
 });
 
@@ -74,7 +74,7 @@ it.each(['us', 'eu'])(
     const mutationId = world.newMutationId('us');
     const submit = (region: string, caller: string) => {
       const command = { ...world.incrementCommand('likes', 'a', 1), mutationId, caller };
-      return world.run(world.region(region).submit(command, wait));
+      return world.run(world.region(region).commands.handle(command, wait));
     };
     world.links.isolate('us', ['eu']);
     expect(await submit('us', 'cart-service')).toMatchObject({ replayed: false });
@@ -88,7 +88,8 @@ it.each(['us', 'eu'])(
     for (const region of ['us', 'eu'])
       expect(await submit(region, 'billing'), `retried in ${region}`).toMatchObject({ replayed: true });
 
-    const statusOf = (caller?: string) => world.run(world.region('us').writeStatus(mutationId, caller));
+    const statusOf = (caller?: string) =>
+      world.run(world.region('us').history.writeStatus(mutationId, caller));
     expect(await statusOf('another-service')).toBeUndefined();
     expect((await statusOf('billing'))?.attempts).toEqual([expect.objectContaining({ region: second })]);
     expect((await statusOf('cart-service'))?.attempts).toEqual([expect.objectContaining({ region: 'us' })]);

@@ -14,7 +14,7 @@ import { unwrittenValue } from '@atoll/core/entity/entity-state.js';
 import { withDescriptions } from '@atoll/core/entity/known-types.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
-import type { Command } from '../ports/service.js';
+import type { Command } from '../ports/commands.js';
 
 const regions = ['us', 'eu', 'ap'];
 const note = { type: 'note', id: '1' };
@@ -44,18 +44,21 @@ async function deploy(region: string, tags: AnyPolicy): Promise<void> {
 }
 
 function write(region: string, ...operations: Command['operations']): Promise<unknown> {
-  return world.run(world.region(region).submit({ entity: note, kind: 'update', operations }, wait));
+  return world.run(world.region(region).commands.handle({ entity: note, kind: 'update', operations }, wait));
 }
 
 const conflictsIn = async (region: string, state: 'open' | 'past' = 'open') =>
-  (await world.run(world.region(region).conflicts({ state, limit: 9 }))).conflicts;
+  (await world.run(world.region(region).conflicts.page({ state, limit: 9 }))).conflicts;
 
 /** What each region reads, and what its database has for SQL views. */
 async function expectTags(tags: unknown): Promise<void> {
   await world.clock.advance(3_000);
   for (const region of world.databases.keys()) {
-    expect(await world.run(world.region(region).quarantine(9)), region).toEqual([]);
-    const { value } = await world.run(world.region(region).read(note, wait));
+    expect(
+      await world.run(world.region(region).log.shards.unapplied({ limit: 9, isQuarantined: true })),
+      region,
+    ).toEqual([]);
+    const { value } = await world.run(world.region(region).reader.read(note, wait));
     expect(value?.tags, region).toEqual(tags);
     const database = world.databases.get(region)!;
     const { fields } = withDescriptions(new Map(), [...database.types.values()]).get('note')!;
@@ -101,7 +104,7 @@ describe('after a revision of a field, without a further write', () => {
     await world.clock.advance(5_000);
     await deploy('eu', boundedCounter({ min: 0 }));
     const tags = async (): Promise<unknown> =>
-      (await world.run(world.region('us').read(note, wait))).value?.tags;
+      (await world.run(world.region('us').reader.read(note, wait))).value?.tags;
     expect(await tags()).toEqual({ value: 0, escrowHere: 0, reserved: 5 });
     await world.clock.advance(reserve.forMillis);
     expect(await tags()).toEqual({ value: 5, escrowHere: 5 });
@@ -124,7 +127,7 @@ describe('after a revision of a field, without a further write', () => {
         conflicts.map(({ policy }) => policy),
         region,
       ).toEqual([multiValue().name]);
-      expect(await world.run(world.region(region).conflictSummary(9))).toMatchObject([
+      expect(await world.run(world.region(region).conflicts.summary(9))).toMatchObject([
         { field: 'tags', decision: 'user' },
       ]);
     }
@@ -149,7 +152,7 @@ describe('after a revision of a field, without a further write', () => {
     for (const region of ['us', 'ap']) await deploy(region, counter());
     await world.converged();
     for (const region of regions) {
-      expect(await world.run(world.region(region).conflictSummary(9))).toEqual([]);
+      expect(await world.run(world.region(region).conflicts.summary(9))).toEqual([]);
       expect((await conflictsIn(region, 'past')).map((conflict) => conflict.sides)).toEqual(sides);
     }
   });
@@ -167,7 +170,9 @@ describe('after a revision of a field, without a further write', () => {
     await deploy('us', addWinsSet());
     await deploy('eu', rival);
     await write('eu', increment);
-    await world.run(world.region('us').submit({ entity: note, kind: 'delete', operations: [] }, wait));
+    await world.run(
+      world.region('us').commands.handle({ entity: note, kind: 'delete', operations: [] }, wait),
+    );
     world.links.healAll();
     await world.clock.advance(5_000);
     expect(await conflictsIn('eu')).toHaveLength(1);
@@ -181,10 +186,12 @@ describe('after a revision of a field, without a further write', () => {
     await deploy('eu', multiValue());
     await deploy('us', lastWriterWins());
     await write('eu', { field: 'title', op: 'set', value: 'read' });
-    const { seen: observed } = await world.run(world.region('eu').read(note, wait));
+    const { seen: observed } = await world.run(world.region('eu').reader.read(note, wait));
     await write('eu', { field: 'tags', op: 'set', value: 'not read' });
     const operations = [{ field: 'tags', op: 'set', value: 'last' }];
-    await world.run(world.region('eu').submit({ entity: note, kind: 'update', operations, observed }, wait));
+    await world.run(
+      world.region('eu').commands.handle({ entity: note, kind: 'update', operations, observed }, wait),
+    );
     expect(await conflictsIn('eu')).toHaveLength(1);
     world.links.healAll();
     await world.clock.advance(5_000);
@@ -196,7 +203,7 @@ describe('after a revision of a field, without a further write', () => {
 
 it('a region that learns a field together with its revision stores the same state of a deleted entity', async () => {
   await write('us', { field: 'title', op: 'set', value: 'first' });
-  await world.run(world.region('us').submit({ entity: note, kind: 'delete', operations: [] }, wait));
+  await world.run(world.region('us').commands.handle({ entity: note, kind: 'delete', operations: [] }, wait));
   await world.converged();
   for (const region of ['eu', 'ap']) world.links.isolate(region, ['us']);
   world.links.isolate('ap', ['eu']);
@@ -229,7 +236,7 @@ describe('when only eu has another policy, and has written the field', () => {
     return async (next?: AnyPolicy): Promise<void> => {
       releases.set('eu', release(next));
       await returnTo(world, snapshot);
-      await world.clock.until(() => !world.region('eu').rejection, 'eu has joined');
+      await world.clock.until(() => !world.region('eu').lifecycle.rejection, 'eu has joined');
     };
   }
 
@@ -237,7 +244,9 @@ describe('when only eu has another policy, and has written the field', () => {
     const restore = await writeInEu(counter(), increment);
     await restore(counter());
     await deploy('us', addWinsSet());
-    expect(await world.run(world.region('us').quarantine(9))).toHaveLength(1);
+    expect(
+      await world.run(world.region('us').log.shards.unapplied({ limit: 9, isQuarantined: true })),
+    ).toHaveLength(1);
     expect(revisions()).toEqual([undefined, undefined, undefined]);
   });
 
@@ -245,7 +254,7 @@ describe('when only eu has another policy, and has written the field', () => {
     const restore = await writeInEu(counter(), increment);
     await restore(addWinsSet());
     await expectTags(['red']);
-    expect((await world.run(world.region('us').read(note, wait))).value?.title).toBe('by eu');
+    expect((await world.run(world.region('us').reader.read(note, wait))).value?.title).toBe('by eu');
     expect(revisions()).toEqual([1, 1, 1]);
   });
 
@@ -259,7 +268,7 @@ describe('when only eu has another policy, and has written the field', () => {
     await writeInEu(counter(), increment);
     await world.takeOut('eu');
     await expectTags(['red']);
-    expect((await world.run(world.region('us').read(note, wait))).value?.title).toBe('by eu');
+    expect((await world.run(world.region('us').reader.read(note, wait))).value?.title).toBe('by eu');
   });
 });
 
@@ -302,14 +311,16 @@ it('a region holds back only the entity if an unknown custom policy has replaced
   await write('us', { field: 'title', op: 'set', value: 'held back' });
   const other = { type: 'note', id: '2' };
   const operations = [{ field: 'title', op: 'set', value: 'free' }];
-  await world.run(world.region('us').submit({ entity: other, kind: 'update', operations }, wait));
+  await world.run(world.region('us').commands.handle({ entity: other, kind: 'update', operations }, wait));
   await world.clock.advance(3_000);
-  expect((await world.run(world.region('ap').read(other, wait))).value).toMatchObject({ title: 'free' });
+  expect((await world.run(world.region('ap').reader.read(other, wait))).value).toMatchObject({
+    title: 'free',
+  });
   expect(world.count('unexpected_errors_total')).toBe(0);
   await deploy('ap', longest);
   await world.converged();
   for (const region of regions)
-    expect((await world.run(world.region(region).read(note, wait))).value).toMatchObject({
+    expect((await world.run(world.region(region).reader.read(note, wait))).value).toMatchObject({
       title: 'held back',
     });
 });

@@ -17,8 +17,8 @@ import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { storedEventsOf } from '@atoll/simulation/stored-events.js';
+import type { Command } from '../ports/commands.js';
 import type { RegionPorts } from '../ports/region-ports.js';
-import type { Command } from '../ports/service.js';
 import { decodeRequest, encodeResponse } from '../protocol/messages.js';
 
 type Fields = Readonly<Record<string, AnyPolicy>>;
@@ -67,7 +67,7 @@ async function writeTo(
   region: string,
   ...operations: Command['operations']
 ): Promise<void> {
-  await world.run(world.region(region).submit({ entity, kind: 'update', operations }, wait));
+  await world.run(world.region(region).commands.handle({ entity, kind: 'update', operations }, wait));
   await world.clock.advance(100);
 }
 
@@ -84,13 +84,15 @@ async function everywhere(entity = note): Promise<unknown> {
   await world.clock.advance(5_000);
   const shown = await Promise.all(
     regions.map(async (region) => {
-      const { value } = await world.run(world.region(region).read(entity, { maxWaitMillis: 1_000 }));
+      const { value } = await world.run(world.region(region).reader.read(entity, { maxWaitMillis: 1_000 }));
       const { stock, ...shared } = value ?? {};
       // The rest of a bounded counter is what this region may spend.
       const units = typeof stock === 'object' && stock !== null && 'value' in stock ? stock.value : undefined;
       return {
         value: units === undefined ? shared : { ...shared, stock: units },
-        quarantined: (await world.run(world.region(region).quarantine(100))).length,
+        quarantined: (
+          await world.run(world.region(region).log.shards.unapplied({ limit: 100, isQuarantined: true }))
+        ).length,
       };
     }),
   );
@@ -118,7 +120,7 @@ describe('a release in one region', () => {
     await write('us', ...operationsOfUs);
     const likes = { type: 'likes', id: '1' };
     await world.run(
-      world.region('us').submit(world.incrementCommand('likes', '1', 2), { maxWaitMillis: 5_000 }),
+      world.region('us').commands.handle(world.incrementCommand('likes', '1', 2), { maxWaitMillis: 5_000 }),
     );
     await write('eu', set('title', 'third'));
     await world.clock.advance(5_000);
@@ -194,13 +196,13 @@ describe('a release in one region', () => {
   it('reaches a region with an empty database, also when no code declares it any more', async () => {
     await deploy('us', next);
     await write('us', ...operationsOfUs);
-    await world.run(world.region('us').submit(world.incrementCommand('likes', '1', 2), wait));
+    await world.run(world.region('us').commands.handle(world.incrementCommand('likes', '1', 2), wait));
     await deploy('us', old);
     await world.converged();
     const nowMillis = (): number => world.clock.wallMillis();
     const empty = new MemoryDatabase({ region: 'eu', actor: 'eu~empty', shards: 2, nowMillis });
     await world.restore('eu', empty.withActor('eu~2', ['eu~1']));
-    await world.clock.until(() => world.region('eu').rejection === undefined, 'eu has joined');
+    await world.clock.until(() => world.region('eu').lifecycle.rejection === undefined, 'eu has joined');
     expect(await everywhere()).toEqual({
       value: { title: 'second', state: 'checked', tags: ['red'], stock: 5 },
       quarantined: 0,
@@ -217,11 +219,13 @@ describe('a release in one region', () => {
     });
     const command = world.incrementCommand('likes', '1', 2);
     await expect(
-      world.run(world.region('eu').submit(command, { maxWaitMillis: 5_000 })),
+      world.run(world.region('eu').commands.handle(command, { maxWaitMillis: 5_000 })),
     ).rejects.toMatchObject({ code: 'unknown_field' });
     await expect(
       world.run(
-        world.region('eu').submit({ ...command, kind: 'delete', operations: [] }, { maxWaitMillis: 5_000 }),
+        world
+          .region('eu')
+          .commands.handle({ ...command, kind: 'delete', operations: [] }, { maxWaitMillis: 5_000 }),
       ),
     ).rejects.toMatchObject({ code: 'unknown_type' });
     // The share of a region whose clients cannot use it would be locked.
@@ -236,12 +240,14 @@ describe('a release in one region', () => {
     await write('us', { field: 'longest', op: 'write' });
     const other = { type: 'note', id: '2' };
     const command: Command = { entity: other, kind: 'update', operations: [set('title', 'free')] };
-    await world.run(world.region('us').submit(command, { maxWaitMillis: 5_000 }));
+    await world.run(world.region('us').commands.handle(command, { maxWaitMillis: 5_000 }));
     await world.clock.advance(5_000);
     for (const region of ['eu', 'ap']) {
-      const read = await world.run(world.region(region).read(other, { maxWaitMillis: 1_000 }));
+      const read = await world.run(world.region(region).reader.read(other, { maxWaitMillis: 1_000 }));
       expect(read.value).toMatchObject({ title: 'free' });
-      const rows = await world.run(world.region(region).quarantine(100));
+      const rows = await world.run(
+        world.region(region).log.shards.unapplied({ limit: 100, isQuarantined: true }),
+      );
       expect(rows.map(({ entity, reason }) => [entity.id, reason])).toEqual([['1', 'unknown_field']]);
     }
     for (const region of ['eu', 'ap']) await deploy(region, releases.get('us')!);
@@ -256,7 +262,9 @@ it('other regions learn the release of one process from another process of its r
   const ids = Array.from({ length: 8 }, (_, id) => String(id));
   // The process with the new release owns one of the shards.
   const written = await Promise.allSettled(
-    ids.map((id) => world.run(world.region('us#2').submit(world.incrementCommand('likes', id, 1), wait))),
+    ids.map((id) =>
+      world.run(world.region('us#2').commands.handle(world.incrementCommand('likes', id, 1), wait)),
+    ),
   );
   const own = ids.filter((_, at) => written[at]?.status === 'fulfilled');
   expect(own.length).toBeGreaterThan(0);
@@ -271,7 +279,7 @@ it('a process of the release before takes over the shards in which a new field w
   releases.set('us#2', next);
   await world.start('us', 2);
   await world.clock.advance(10_000);
-  const { owned } = await world.run(world.region('us#2').localStatus());
+  const { owned } = await world.run(world.region('us#2').status.readLocal());
   const isOwned = ({ type, id }: EntityRef): boolean => owned.includes(world.shardOf(type, id));
   const [ofNew, ofOld] = [notes.find(isOwned)!, notes.find((one) => !isOwned(one))!];
   const add = { field: 'tags', op: 'add', element: 'red' };
@@ -297,7 +305,7 @@ describe('a strong type', () => {
 
   async function lead(region: string): Promise<void> {
     await world.clock.advance(10_000);
-    await world.run(world.region(region).handover(world.shardOf('seat', '1'), region, false));
+    await world.run(world.region(region).leaderAdmin.handover(world.shardOf('seat', '1'), region, false));
     await world.clock.advance(1_000);
   }
 
@@ -480,7 +488,9 @@ it('a type that two releases declare differently is applied when the region that
   await world.clock.advance(2_000);
   for (const parcel of parcels) await writeTo(parcel, 'eu', set('title', 'by eu'));
   await world.clock.advance(2_000);
-  expect(await world.run(world.region('us').quarantine(100))).toHaveLength(parcels.length);
+  expect(
+    await world.run(world.region('us').log.shards.unapplied({ limit: 100, isQuarantined: true })),
+  ).toHaveLength(parcels.length);
   for (const region of ['us', 'ap']) await deploy(region, releases.get('eu')!);
   for (const parcel of parcels)
     expect(await everywhere(parcel)).toEqual({ value: { title: 'by eu' }, quarantined: 0 });
@@ -502,7 +512,7 @@ describe('a field whose policy was replaced', () => {
         mutationId: world.newMutationId('us'),
       };
       world.links.isolate('us', regions);
-      for (const region of ['us', 'eu']) await world.run(world.region(region).submit(command, wait));
+      for (const region of ['us', 'eu']) await world.run(world.region(region).commands.handle(command, wait));
       world.links.reconnect('us', regions);
       await world.clock.advance(10_000);
     };
@@ -604,7 +614,7 @@ it('a faulty region that describes ever more fields does not stop replication be
   await deploy('us', next);
   await write('eu', set('title', 'goes on'));
   await world.clock.advance(1_000);
-  const { value } = await world.run(world.region('us').read(note, wait));
+  const { value } = await world.run(world.region('us').reader.read(note, wait));
   expect(value?.title).toBe('goes on');
   expect(world.region('eu').types.get('note')?.fields.size).toBe(1_000);
 });

@@ -12,8 +12,8 @@ import type { CommittedBatch, ShardListener } from '../executor/shard-listener.j
 import type { OutdatedEntities } from '../history/outdated-entities.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { FeedEventCache } from '../feed/feed-event-cache.js';
-import type { ShardImage, UnappliedRow } from '../ports/event-log.js';
-import { isWaitingFor } from '../ports/pending-rows.js';
+import { isWaitingFor } from '../ports/stores/pending-rows.js';
+import type { ShardImage, UnappliedRow } from '../ports/stores/shard-store.js';
 import { acksOf } from '../replication/acks.js';
 import type { Consumer } from '../replication/consumer.js';
 import type { MissingRanges } from '../replication/missing-ranges.js';

@@ -13,20 +13,22 @@ import type { Staleness } from '../anti-entropy/staleness.js';
 import type { CommitHealth } from '../executor/commit-health.js';
 import type { Forks } from '../lifecycle/forks.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
-import type { ProcessRow } from '../ports/event-log.js';
-import type {
-  LinkStatus,
-  LocalStatus,
-  ProcessReport,
-  RegionStatus,
-  ServiceStatus,
-} from '../ports/service.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import { isTransient } from '../runtime/errors.js';
 import { withTimeout } from '../runtime/with-timeout.js';
-import { combineStatus, type AskedProcess } from './region-status.js';
+import {
+  combineStatus,
+  type AskedProcess,
+  type LocalStatus,
+  type RegionStatus,
+  type ServiceStatus,
+} from './region-status.js';
 import type { IndexBuilder } from '../queries/index-builder.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
+import type { Handover } from '../consensus/elections.js';
+import type { ShardOwners } from '../executor/shard-owners.js';
+import type { ProcessRow } from '../ports/stores/ownership-store.js';
+import type { LinkStatus, ProcessReport } from '../protocol/process-report.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { OperationsReader } from './operations-reader.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
@@ -40,7 +42,8 @@ export interface StatusReaderParts {
   readonly clockGuard: Pick<ClockGuard, 'reading'>;
   readonly cursors: RegionCursors;
   readonly admission: Pick<Admission, 'inProgress'>;
-  readonly leaders: Pick<LeaderTracker, 'activeLeaderOf'>;
+  readonly leaders: Pick<LeaderTracker, 'activeLeaderOf' | 'leaderOf'>;
+  readonly owners: Pick<ShardOwners, 'isDatabaseFailing' | 'peerProcesses'>;
   readonly indexBuilder: Pick<IndexBuilder, 'status'>;
   readonly operations: OperationsReader;
   readonly protocolVersions: Pick<ProtocolVersions, 'rejectionOf'>;
@@ -67,17 +70,20 @@ export class StatusReader {
     this.startedMillis = context.clock.monotonicMillis();
   }
 
+  /** Asks the other regions. One that has just become silent delays the result by half a second. */
   async read(): Promise<ServiceStatus> {
     const operations = this.parts.operations.read(this.report().links);
     const [status, found] = await Promise.all([this.readRegion(), operations]);
     return { ...status, operations: found };
   }
 
+  /** Asks the other processes of this region. One that does not respond delays the result by a second. */
   async readRegion(): Promise<RegionStatus> {
     const processes = await this.askProcesses();
     return combineStatus(this.local(), processes);
   }
 
+  /** Also sets the gauges that nothing else keeps current. */
   async readLocal(): Promise<LocalStatus> {
     // Before the query, which may fail.
     this.setGauges(this.report());
@@ -109,16 +115,31 @@ export class StatusReader {
     };
   }
 
-  /** Whether one of these processes has a valid lease, which shows that it reaches the database. */
-  async hasAnyLease(addresses: readonly string[]): Promise<boolean> {
+  /** Whether the database fails for this process, while another process of the region has a valid lease. */
+  async hasLostDatabaseAlone(): Promise<boolean> {
+    const { lifecycle, owners, processRequests } = this.parts;
+    if (!owners.isDatabaseFailing || lifecycle.rejection) return false;
     const responses = await Promise.all(
-      addresses.map((address) => this.inTime(this.parts.processRequests.one(address, { kind: 'report' }))),
+      owners.peerProcesses.map((address) => this.inTime(processRequests.one(address, { kind: 'report' }))),
     );
     return responses.some(
       (one) => !(one instanceof Error) && one.kind === 'report' && one.report.owned.length > 0,
     );
   }
 
+  /** Known leader and epoch of each strong shard that this process owns. */
+  leaders(): ReadonlyMap<number, Handover> {
+    const { workQueue, leaders } = this.parts;
+    const known = new Map<number, Handover>();
+    for (const shard of workQueue.owned()) {
+      const state = workQueue.stateOf(shard);
+      const region = state && leaders.leaderOf(state);
+      if (state && region !== undefined) known.set(shard, { region, epoch: state.strong.consensus.promised });
+    }
+    return known;
+  }
+
+  /** By shard of this process: upper bound on the age of anything that it has not applied, in milliseconds; `null` if unknown. */
   stalenessOfShards(): ReadonlyMap<number, number | null> {
     const { workQueue, staleness } = this.parts;
     return new Map(
@@ -147,7 +168,7 @@ export class StatusReader {
   /** @returns `undefined` if the processes are unknown: those that do not replicate renew no leases */
   private async askProcesses(): Promise<readonly AskedProcess[] | undefined> {
     if (!this.isReplicating) return undefined;
-    const rows = await this.inTime(this.context.log.processes());
+    const rows = await this.inTime(this.context.log.ownership.processes());
     return rows instanceof Error ? undefined : Promise.all(rows.map((row) => this.ask(row)));
   }
 

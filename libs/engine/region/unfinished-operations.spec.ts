@@ -29,7 +29,7 @@ async function started(options: Partial<MemoryWorldOptions> = {}): Promise<Memor
 }
 
 async function operationsIn(world: MemoryWorld, region: string): Promise<readonly UnfinishedOperation[]> {
-  return (await world.run(world.region(region).status())).operations;
+  return (await world.run(world.region(region).status.read())).operations;
 }
 
 async function stop(world: MemoryWorld, region: string): Promise<void> {
@@ -39,7 +39,7 @@ async function stop(world: MemoryWorld, region: string): Promise<void> {
 }
 
 const remove = (world: MemoryWorld, region: string, from: string): Promise<unknown> =>
-  world.run(world.region(from).removeRegion(region, true, wait.maxWaitMillis));
+  world.run(world.region(from).removalAdmin.remove(region, { apply: true, waitMillis: wait.maxWaitMillis }));
 
 /** What is left of a request to remove eu whose process ends after the first shard. */
 async function removeInOneShard(world: MemoryWorld, from: string): Promise<void> {
@@ -55,14 +55,14 @@ async function removeInOneShard(world: MemoryWorld, from: string): Promise<void>
 async function follow(world: MemoryWorld, steps: readonly OperatorStep[]): Promise<void> {
   for (const step of steps) {
     const us = world.region('us');
-    if (step.action === 'move') await world.run(us.moveType({ ...step, dryRun: false }, wait));
+    if (step.action === 'move') await world.run(us.typeAdmin.move({ ...step, dryRun: false }, wait));
     else if (step.action === 'change-voters')
-      await world.run(us.changeVoters(step.change, { dryRun: false, ...wait }));
+      await world.run(us.membershipAdmin.change(step.change, { dryRun: false, ...wait }));
     else if (step.action === 'start') await world.start(step.region);
     else if (step.action === 'stop') await stop(world, step.region);
     else if (step.action === 'take-out') await world.takeOut(step.region);
     else if (step.action === 'join') await world.run(world.guarded(step.region).join(true));
-    else if (step.action === 'revoke') await world.run(us.revokeEscrow(step.region, true));
+    else if (step.action === 'revoke') await world.run(us.escrowAdmin.revoke(step.region, true));
     else if (step.action === 'remove')
       for (const from of regions.filter((one) => one !== step.region)) await remove(world, step.region, from);
     else throw new Error('the test deploys by itself');
@@ -74,7 +74,7 @@ async function follow(world: MemoryWorld, steps: readonly OperatorStep[]): Promi
 async function becomesStable(world: MemoryWorld, region: string): Promise<boolean> {
   await like(world, region, 'probe');
   await world.clock.advance(3_000);
-  const { session } = await world.run(world.region(region).read({ type: 'likes', id: 'probe' }, wait));
+  const { session } = await world.run(world.region(region).reader.read({ type: 'likes', id: 'probe' }, wait));
   const body = Buffer.from(session.split('.')[0]!, 'base64url').toString();
   return (JSON.parse(body) as { actors: string[] }).actors.length === 0;
 }
@@ -105,7 +105,7 @@ describe.each([
     await world.clock.advance(2_000);
     for (const id of ids) {
       const command = world.incrementCommand('likes', id, 1);
-      await world.run(world.region('eu').submit(command, { ...wait, acks: 'majority' }));
+      await world.run(world.region('eu').commands.handle(command, { ...wait, acks: 'majority' }));
     }
     return world;
   }
@@ -205,7 +205,7 @@ describe('a removal', () => {
     await world.start('eu');
     await stop(world, 'ap');
     await expect(world.run(world.guarded('eu').join(true))).rejects.toThrow("'ap' does not respond");
-    expect(world.guarded('eu').process.rejection).toBeUndefined();
+    expect(world.guarded('eu').process.lifecycle.rejection).toBeUndefined();
     expect((await operationsIn(world, 'us'))[0]?.back).toEqual([
       { action: 'start', region: 'ap' },
       { action: 'join', region: 'eu' },
@@ -267,7 +267,9 @@ describe('a removal', () => {
     await stop(world, 'sa');
     for (const from of ['us', 'ap', 'eu']) await remove(world, 'sa', from);
     await world.clock.advance(5_000);
-    const removal = await world.run(world.region('us').removeRegion('sa', false, wait.maxWaitMillis));
+    const removal = await world.run(
+      world.region('us').removalAdmin.remove('sa', { apply: false, waitMillis: wait.maxWaitMillis }),
+    );
     expect(removal.state).toBe('removing');
     world.links.reconnect('eu', ['us', 'ap']);
     await follow(world, [{ action: 'join', region: 'eu' }]);
@@ -285,7 +287,7 @@ it('a removed region shows until its units are revoked and the settings do not n
     types: new Map([...withSeats, ['stock', stock]]),
     limits: { escrowSharesMax: 0 },
   });
-  await world.run(world.region('eu').submit(world.incrementCommand('stock', '1', 5), wait));
+  await world.run(world.region('eu').commands.handle(world.incrementCommand('stock', '1', 5), wait));
   await world.converged();
   await follow(world, [
     { action: 'stop', region: 'eu' },
@@ -308,7 +310,7 @@ it('a join names the region that it waits for, in the region that joins and in t
   await world.converged();
   await world.restore('eu', world.emptyDatabase('eu'));
   await world.clock.until(
-    () => world.guarded('eu').process.rejection?.code === 'database_replaced',
+    () => world.guarded('eu').process.lifecycle.rejection?.code === 'database_replaced',
     'eu stops',
   );
   expect(await operationsIn(world, 'eu')).toEqual([]);
@@ -328,7 +330,7 @@ it('a change of the voters shows until every shard has a leader of the new ones'
   const world = await started({ types: withSeats, shards: 8 });
   await world.clock.advance(5_000);
   const change = { kind: 'remove', region: 'eu', isStopped: false } as const;
-  await world.run(world.region('us').changeVoters(change, { dryRun: false, ...wait }));
+  await world.run(world.region('us').membershipAdmin.change(change, { dryRun: false, ...wait }));
   world.links.isolate('us', ['ap', 'eu']);
   await world.clock.advance(silenceMillis);
   expect(await operationsIn(world, 'us')).toMatchObject([
@@ -350,7 +352,7 @@ describe.each([
 ] as const)('a move of a type, on its way $way,', ({ way, ...ends }) => {
   async function expectEnd(world: MemoryWorld, type: string, mode: string): Promise<void> {
     await follow(world, (await operationsIn(world, 'us'))[0]![way]);
-    const modes = await world.run(world.region('us').typeModes());
+    const modes = await world.run(world.region('us').typeAdmin.show());
     expect(modes.find((one) => one.type === type)?.shards).toMatchObject([{ mode }, { mode }]);
     expect(await operationsIn(world, 'ap')).toEqual([]);
   }

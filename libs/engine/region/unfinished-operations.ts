@@ -1,10 +1,12 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { noEpoch, sameEpoch } from '@atoll/core/consensus/epoch.js';
 import type { VoterChange, Membership } from '@atoll/core/consensus/membership.js';
-import type { ShardOwner } from '../ports/event-log.js';
-import type { LinkStatus, VoterStatus, TypeModes } from '../ports/service.js';
+import type { VoterStatus } from '../consensus/membership-admin.js';
+import type { TypeModes } from '../consensus/type-admin.js';
+import type { ShardOwner } from '../ports/stores/ownership-store.js';
 import type { OperatorStep, UnfinishedOperation } from '../ports/unfinished-operation.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
+import type { LinkStatus } from '../protocol/process-report.js';
 import { silenceMillisMax } from '../replication/peer-tracker.js';
 
 /** What one process knows about the operations of operators. Nothing is stored for this purpose. */

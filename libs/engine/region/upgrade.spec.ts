@@ -41,19 +41,19 @@ async function upgrade(region: string, protocol: ProtocolRange): Promise<void> {
 }
 
 const increment = (region: string, type: string): Promise<unknown> =>
-  world.run(world.region(region).submit(world.incrementCommand(type, '1', 1), wait));
+  world.run(world.region(region).commands.handle(world.incrementCommand(type, '1', 1), wait));
 
 /** The likes that each region shows after one more like in every region. */
 async function likeEverywhere(): Promise<readonly unknown[]> {
   for (const region of regions) await increment(region, 'likes');
   // Longer than the wait for a region whose types cannot be compared.
   await world.clock.advance(15_000);
-  const reads = regions.map((region) => world.region(region).read({ type: 'likes', id: '1' }, wait));
+  const reads = regions.map((region) => world.region(region).reader.read({ type: 'likes', id: '1' }, wait));
   return (await world.run(Promise.all(reads))).map(({ value }) => value?.count);
 }
 
 async function rejectionsOf(region: string): Promise<readonly (string | null)[]> {
-  const { links } = await world.run(world.region(region).localStatus());
+  const { links } = await world.run(world.region(region).status.readLocal());
   return links.map(({ incompatibleVersion }) => incompatibleVersion);
 }
 
@@ -114,7 +114,7 @@ describe('a region that skips a version', () => {
 
   it('does not keep the others from writing strong types', async () => {
     await world.clock.advance(5_000);
-    await world.run(world.region('us').handover(world.shardOf('seats', '1'), 'us', false));
+    await world.run(world.region('us').leaderAdmin.handover(world.shardOf('seats', '1'), 'us', false));
     await upgrade('us', third);
     await world.clock.advance(10_000);
     await increment('eu', 'seats');

@@ -14,7 +14,9 @@ it('writes that wait for acks of the same stream share their cursor requests', a
   };
   const writes = Array.from({ length: 500 }, async (_, count) => {
     const options = { maxWaitMillis: 4_000, acks: 'all' as const };
-    const writing = world.region('us').submit(world.incrementCommand('likes', `x${count}`, 1), options);
+    const writing = world
+      .region('us')
+      .commands.handle(world.incrementCommand('likes', `x${count}`, 1), options);
     return writing.then(
       () => 'confirmed',
       (error: unknown) => (error as { code?: string }).code,

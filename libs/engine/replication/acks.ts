@@ -143,7 +143,7 @@ export class AckTracker {
     const { peers, timing, log } = this.context;
     if (region !== log.identity.region)
       return seqOf((await peers.cursors(region, shard, timing.ackRequestMillisMax)).stored, actor);
-    const rows = (await log.cursors()).get(shard) ?? [];
+    const rows = (await log.shards.cursors()).get(shard) ?? [];
     return rows.find((row) => row.actor === actor)?.stored ?? 0;
   }
 

@@ -8,7 +8,7 @@ const written = 40;
 
 async function write(world: MemoryWorld): Promise<void> {
   const commands = Array.from({ length: written }, (_, i) => world.incrementCommand('likes', `post-${i}`, 1));
-  await world.run(Promise.all(commands.map((command) => world.region('eu').submit(command, wait))));
+  await world.run(Promise.all(commands.map((command) => world.region('eu').commands.handle(command, wait))));
 }
 
 /** Number of events of eu on the cluster of us. */

@@ -7,7 +7,7 @@ import type { ShardState } from '../shard/shard-state.js';
 import { Signal } from '../runtime/signal.js';
 import type { Limits } from '../ports/limits.js';
 import { sleep } from '../ports/clock.js';
-import { lastCompactedVector } from '../ports/retention-log.js';
+import { lastCompactedVector } from '../ports/stores/compaction-store.js';
 import { TransportUnavailable, type OutgoingRecord } from '../ports/transport.js';
 import type { OriginProofs } from './origin-proofs.js';
 import { PublishQueue, type PublishRange, type PublishRun } from './publish-queue.js';
@@ -247,7 +247,7 @@ export class Publisher {
   private async skipGap({ queue }: Cluster, run: PublishRun): Promise<void> {
     const { log, telemetry } = this.context;
     const dot = { actor: log.identity.actor, seq: run.from };
-    const compacted = seqOf(lastCompactedVector(await log.lastCompacted(run.shard)), dot.actor);
+    const compacted = seqOf(lastCompactedVector(await log.compaction.lastCompacted(run.shard)), dot.actor);
     if (compacted < dot.seq) reportGap(telemetry, new EventsMissing(`event ${formatDot(dot, run.shard)}`));
     queue.skip(run, Math.max(compacted, dot.seq));
   }
@@ -267,7 +267,7 @@ export class Publisher {
     const { log, limits } = this.context;
     const { shard, from, to } = range;
     const bytesMax = limits.publishRequestBytesMax;
-    return log.rangeBytes({ shard, actor: log.identity.actor, from, limit: to - from + 1, bytesMax });
+    return log.events.rangeBytes({ shard, actor: log.identity.actor, from, limit: to - from + 1, bytesMax });
   }
 
   /** Packs events into records. The key is the entity of a single event, or the shard. */
@@ -308,7 +308,7 @@ export class Publisher {
       const changed = this.changedOffsets();
       if (changed.length === 0) continue;
       try {
-        await log.savePublishedOffsets(changed);
+        await log.shards.savePublishedOffsets(changed);
         for (const { shard, cluster, seq } of changed) this.saved.set(`${shard} ${cluster}`, seq);
       } catch (error) {
         if (!isRetryable(error)) throw error;

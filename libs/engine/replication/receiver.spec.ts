@@ -28,7 +28,7 @@ async function recordOfEu(world: MemoryWorld): Promise<{
 }> {
   await heartbeatsReceived(world);
   world.links.cut('eu', 'us');
-  await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 2), wait));
+  await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 2), wait));
   const shard = world.shardOf('likes', 'a');
   const partition = world.clusters.cluster('eu').partition('eu', shard);
   await world.clock.until(() => partition.records.length > 0, 'eu published to its own cluster');
@@ -108,7 +108,7 @@ describe('records that a client of the broker injects', () => {
     await heartbeatsReceived(world);
     world.links.cut('eu', 'us');
     for (const by of [2, 3])
-      await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', by), wait));
+      await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', by), wait));
     const shard = world.shardOf('likes', 'a');
     const partition = world.clusters.cluster('eu').partition('eu', shard);
     const published = (): readonly Uint8Array[] =>
@@ -154,12 +154,14 @@ describe('records that a client of the broker injects', () => {
       return [changed, Buffer.from(Buffer.from(second).toString().replace(before!, after!))];
     });
     expect(storedHere(world)).toBe(2);
-    const rows = await world.run(world.region('us').quarantine(10));
+    const rows = await world.run(world.region('us').log.shards.unapplied({ limit: 10, isQuarantined: true }));
     expect(rows[0]).toMatchObject({ dot: { actor: 'eu~1', seq: 1 }, reason: 'unreadable' });
     await world.run(world.restart('us'));
     expect(storedHere(world)).toBe(2);
-    expect(await world.run(world.region('us').quarantine(10))).toEqual(rows);
-    await world.run(world.region('us').submit(world.incrementCommand('likes', 'b', 1), wait));
+    expect(
+      await world.run(world.region('us').log.shards.unapplied({ limit: 10, isQuarantined: true })),
+    ).toEqual(rows);
+    await world.run(world.region('us').commands.handle(world.incrementCommand('likes', 'b', 1), wait));
   });
 
   it('stay quarantined after an upgrade if their entity could not be read', async () => {
@@ -173,9 +175,9 @@ describe('records that a client of the broker injects', () => {
     await world.run(world.restart('us'));
     // From then on, events of eu are applied without a comparison of policies.
     await world.clock.advance(120_000);
-    const rows = await world.run(world.region('us').quarantine(10));
+    const rows = await world.run(world.region('us').log.shards.unapplied({ limit: 10, isQuarantined: true }));
     expect(rows).toMatchObject([{ dot: { actor: 'eu~1', seq: 1 }, reason: 'unreadable' }]);
-    await world.run(world.region('us').submit(world.incrementCommand('likes', 'a', 1), wait));
+    await world.run(world.region('us').commands.handle(world.incrementCommand('likes', 'a', 1), wait));
   });
 
   it('lose only the event whose place cannot be read, and not those before it', async () => {
@@ -205,9 +207,9 @@ describe('records that a client of the broker injects', () => {
       return { events: [value], proof: proofOf('eu', value) };
     };
     for (const by of [1, 2])
-      await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', by), wait));
+      await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', by), wait));
     const status = async (): Promise<unknown> => {
-      const { links, stoppedStreams } = await world.region('us').localStatus();
+      const { links, stoppedStreams } = await world.region('us').status.readLocal();
       return { link: links[0], stoppedStreams };
     };
     await world.clock.advance(120_000);
@@ -255,7 +257,7 @@ describe('records that a client of the broker injects', () => {
       .inject('eu', world.shardOf('likes', 'a'), { key: 'likes/a', value, proof: proofOf('eu', value) });
     await world.clock.until(() => world.count('forks_total') > 0, 'the fork is noticed');
     expect(storedHere(world)).toBe(1);
-    expect((await world.region('us').localStatus()).stoppedStreams).toEqual([
+    expect((await world.region('us').status.readLocal()).stoppedStreams).toEqual([
       { shard: world.shardOf('likes', 'a'), dot: { actor: 'eu~1', seq: 1 }, reason: 'fork' },
     ]);
   });

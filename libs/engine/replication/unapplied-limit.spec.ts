@@ -17,7 +17,7 @@ async function withQuarantine(limits: Partial<Limits>) {
   const write = async (): Promise<void> => {
     for (let index = 0; index < written; index += 1) {
       const command = { entity: { type: 'likes', id: `${index}` }, kind: 'update', operations } as const;
-      await world.run(world.region('us').submit(command, options));
+      await world.run(world.region('us').commands.handle(command, options));
       // Otherwise all events arrive before the first one is stored.
       if (index === written / 2) await world.run(sleep(world.clock, 1_000));
     }
@@ -30,7 +30,7 @@ describe('INV-15: unapplied events', () => {
   it('pause their stream when their index is full, and it continues when they are applied', async () => {
     const { world, releases, write } = await withQuarantine({ unappliedBytesMax: 1 });
     await write();
-    const { quarantined } = await world.run(world.region('eu').status());
+    const { quarantined } = await world.run(world.region('eu').status.read());
     expect(quarantined).toBeGreaterThanOrEqual(100);
     expect(quarantined).toBeLessThan(written);
 
@@ -38,13 +38,15 @@ describe('INV-15: unapplied events', () => {
     await world.restart('eu');
     await world.converged();
     const last = { type: 'likes', id: `${written - 1}` };
-    expect((await world.run(world.region('eu').read(last, options))).value).toMatchObject({ count: 1 });
+    expect((await world.run(world.region('eu').reader.read(last, options))).value).toMatchObject({
+      count: 1,
+    });
   });
 
   it('do not pause their stream while their index has room', async () => {
     const { world, write } = await withQuarantine({});
     await write();
-    expect((await world.run(world.region('eu').status())).quarantined).toBe(written);
+    expect((await world.run(world.region('eu').status.read())).quarantined).toBe(written);
   });
 
   it('hold a change feed back when feeds may skip no more, and it then delivers each of them', async () => {
@@ -52,12 +54,14 @@ describe('INV-15: unapplied events', () => {
     const world = await MemoryWorld.started({ regions: ['us', 'eu', 'ap'], shards: 1, limits });
     const add = (region: string, id: string) =>
       world.run(
-        world.region(region).submit({ entity: { type: 'likes', id }, kind: 'update', operations }, options),
+        world
+          .region(region)
+          .commands.handle({ entity: { type: 'likes', id }, kind: 'update', operations }, options),
       );
     const delivered: string[] = [];
     const feed = world
       .region('eu')
-      .changes({}, ({ entity }) => Promise.resolve(void delivered.push(entity.id)));
+      .feeds.follow({}, ({ entity }) => Promise.resolve(void delivered.push(entity.id)));
     await world.run(feed.started);
     // eu receives changes of us that have seen one of ap, and cannot fetch that change.
     world.links.isolate('ap', ['eu']);

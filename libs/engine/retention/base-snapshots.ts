@@ -27,7 +27,7 @@ import {
 import { eventsWithMet } from '../entity-log/events-with-met.js';
 import { damaged, orFailed, type ReadFailure } from '../entity-log/read-failures.js';
 import { eventPage } from '../entity-log/stored-rows.js';
-import type { BaseSnapshotChange } from '../ports/retention-log.js';
+import type { BaseSnapshotChange } from '../ports/stores/compaction-store.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardState } from '../shard/shard-state.js';
 import { ownerOf, type CompactionTarget } from './watermarks.js';
@@ -77,7 +77,7 @@ export class BaseSnapshots {
     let obstacle: Obstacle | undefined;
     for (let from = 0; from < ids.length;) {
       const entities = ids.slice(from, from + entitiesAtOnce).map((id) => ({ type: type.name, id }));
-      const rows = await this.context.log.states(entities, bytesAtOnce);
+      const rows = await this.context.log.entities.states(entities, bytesAtOnce);
       const requests: HistoryRequest[] = [];
       for (const [at, entity] of entities.slice(0, rows.length).entries()) {
         const logged = entityLog.withState({ type, entity, shard: state.shard }, rows[at]?.state);
@@ -86,7 +86,7 @@ export class BaseSnapshots {
         else if (logged.present.events > 0) requests.push({ ...logged, eventsMax: firstPageEvents - 1 });
       }
       const histories = await entityLog.histories(requests, eventPage.bytesMax);
-      const hasMet = await this.context.log.hasMet(requests.map(({ entity }) => entity));
+      const hasMet = await this.context.log.conflicts.hasMet(requests.map(({ entity }) => entity));
       const changes: BaseSnapshotChange[] = [];
       for (const [at, logged] of requests.entries()) {
         const history = histories[at]?.kind === 'events' ? histories[at] : undefined;
@@ -150,7 +150,7 @@ export class BaseSnapshots {
     telemetry.count(
       'events_compacted_total',
       { type: type.name },
-      await log.compactEvents(ownerOf(state), changes),
+      await log.compaction.compactEvents(ownerOf(state), changes),
     );
   }
 

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import * as schema from '@atoll/schema';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import type { Command, FieldOperation } from '../ports/service.js';
+import type { Command, FieldOperation } from '../ports/commands.js';
 
 const fields = {
   register: schema.lastWriterWins(),
@@ -35,7 +35,7 @@ async function start(type: string, options: Partial<MemoryWorldOptions> = {}) {
   const world = await MemoryWorld.started({ regions, types, shards: 1, timing, ...options });
   const entity = { type, id: '1' };
   const send = (region: string, command: Omit<Command, 'entity'>) =>
-    world.run(world.region(region).submit({ entity, caller: 'app', ...command }, wait));
+    world.run(world.region(region).commands.handle({ entity, caller: 'app', ...command }, wait));
   const write = (region: string, value: string) =>
     send(region, {
       kind: 'update',
@@ -48,9 +48,10 @@ async function start(type: string, options: Partial<MemoryWorldOptions> = {}) {
         { field: 'text', op: 'splice', index: 0, delete: 0, insert: value },
       ],
     });
-  const valueIn = async (region: string) => (await world.run(world.region(region).read(entity, wait))).value;
+  const valueIn = async (region: string) =>
+    (await world.run(world.region(region).reader.read(entity, wait))).value;
   const historyIn = async (region: string) =>
-    (await world.run(world.region(region).history(entity, { limit: 9 }))).map(({ event }) => event);
+    (await world.run(world.region(region).history.ofEntity(entity, { limit: 9 }))).map(({ event }) => event);
   return { world, entity, send, write, valueIn, historyIn };
 }
 
@@ -80,18 +81,20 @@ describe('erased events', () => {
     await send('eu', { kind: 'update', operations: [{ field: 'register', op: 'set', value: 'Maria 2' }] });
     await world.clock.advance(historyMillis);
     expect(storesName(world, 'us')).toBe(true);
-    const { problems } = await world.run(world.region('us').status());
+    const { problems } = await world.run(world.region('us').status.read());
     expect(problems.map(({ problem }) => problem).join()).toContain('The log is held');
     world.links.healAll();
     await world.converged();
-    expect(await world.run(world.region('ap').erasures(entity))).toMatchObject([{ completedMillis: null }]);
+    expect(await world.run(world.region('ap').history.erasures(entity))).toMatchObject([
+      { completedMillis: null },
+    ]);
     await world.clock.advance(historyMillis);
     for (const region of regions) {
       expect(storesName(world, region)).toBe(false);
-      const audit = await world.run(world.region(region).erasures(entity));
+      const audit = await world.run(world.region(region).history.erasures(entity));
       expect(audit).toMatchObject([{ completedMillis: expect.any(Number), isSigned: true }]);
       expect((await historyIn(region)).map(({ kind }) => kind)).toEqual(['update', 'delete']);
-      const earlier = world.region(region).readAt(entity, { atMillis: beforeMillis }, wait);
+      const earlier = world.region(region).pointInTime.read(entity, { atMillis: beforeMillis }, wait);
       expect((await world.run(earlier)).value).toBeUndefined();
       // The type keeps all its other events, so a deploy can still replace a policy.
       expect(JSON.stringify([...world.databases.get(region)!.types.values()])).not.toContain('isFinal');
@@ -123,7 +126,7 @@ describe('erased events', () => {
     ).toBe(true);
     await world.clock.advance(historyMillis);
     for (const region of regions) {
-      const audit = await world.run(world.region(region).erasures(entity));
+      const audit = await world.run(world.region(region).history.erasures(entity));
       expect(audit).toMatchObject([{ completedMillis: expect.any(Number) }]);
       expect(storesName(world, region), `${region} stores the erased name`).toBe(false);
     }
@@ -153,13 +156,13 @@ describe('erased events', () => {
     const set = (value: string) =>
       ({ kind: 'update', operations: [{ field: 'register', op: 'set', value }] }) as const;
     await send('us', set('Ada'));
-    await world.run(world.region('us').handover(0, 'us', false));
+    await world.run(world.region('us').leaderAdmin.handover(0, 'us', false));
     await send('us', set('Ada'));
     await world.converged();
     world.links.isolate('us', ['eu', 'ap']);
-    const undecided = world.region('us').submit({ entity, ...set('Maria') }, { maxWaitMillis: 500 });
+    const undecided = world.region('us').commands.handle({ entity, ...set('Maria') }, { maxWaitMillis: 500 });
     await expect(world.run(undecided)).rejects.toMatchObject({ code: 'deadline_exceeded' });
-    await world.run(world.region('eu').handover(0, 'eu', true));
+    await world.run(world.region('eu').leaderAdmin.handover(0, 'eu', true));
     await send('eu', { kind: 'erase', operations: [] });
     world.links.healAll();
     await world.clock.until(
@@ -216,7 +219,7 @@ describe('an entity of a type with `expires`', () => {
     for (const region of regions) {
       expect(await valueIn(region)).toMatchObject({ set: ['cup'] });
       const { conflicts } = await world.run(
-        world.region(region).conflicts({ state: 'open', ...entity, limit: 9 }),
+        world.region(region).conflicts.page({ state: 'open', ...entity, limit: 9 }),
       );
       expect(conflicts).toMatchObject([{ field: '*' }]);
     }

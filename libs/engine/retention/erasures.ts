@@ -23,7 +23,7 @@ export class Erasures {
     if (!target) return undefined;
     let obstacle: Obstacle | undefined;
     for (const [actor, to] of target.upTo) {
-      for (const { event } of await this.context.log.openErasures(
+      for (const { event } of await this.context.log.erasures.openErasures(
         { shard, actor, from: 1, to },
         erasuresMax,
       )) {
@@ -37,7 +37,8 @@ export class Erasures {
   /** Whether erased events of the shard are still stored. @throws LogUnavailable */
   async hasOpen({ shard, cursors }: ShardState): Promise<boolean> {
     for (const [actor, { stored: to }] of cursors)
-      if ((await this.context.log.openErasures({ shard, actor, from: 1, to }, 1)).length > 0) return true;
+      if ((await this.context.log.erasures.openErasures({ shard, actor, from: 1, to }, 1)).length > 0)
+        return true;
     return false;
   }
 
@@ -54,8 +55,8 @@ export class Erasures {
     const result = await this.parts.baseSnapshots.deleteErased(state, type, entity, watermark);
     if (result === 'kept') return undefined;
     if (result !== 'deleted') return result;
-    await log.deleteDiscarded(ownerOf(state), entity, watermark);
-    await log.completeErasure(ownerOf(state), dot);
+    await log.compaction.deleteDiscarded(ownerOf(state), entity, watermark);
+    await log.erasures.completeErasure(ownerOf(state), dot);
     return undefined;
   }
 }

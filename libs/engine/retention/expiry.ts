@@ -74,7 +74,7 @@ export class Expiry {
       }
     }
     for (let after: string | undefined; oldEvents.size > 0 && !this.rounds.isStopping;) {
-      const rows = await log.listEntities(type.name, after, pageRows, pageBytesMax);
+      const rows = await log.entities.listEntities(type.name, after, pageRows, pageBytesMax);
       if (rows.length === 0) break;
       await Promise.all(rows.map((row) => this.deleteIfOld(type, row, oldEvents.get(row.shard))));
       after = rows.at(-1)?.entity.id;

@@ -10,11 +10,12 @@ import {
   removeWinsSet,
 } from '@atoll/schema';
 import type { ShardTable } from '@atoll/simulation/memory-database.js';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { removeEvents } from '@atoll/simulation/memory-retention.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { MemoryEntityStore } from '@atoll/simulation/stores/memory-entity-store.js';
+import { MemoryEventStore } from '@atoll/simulation/stores/memory-event-store.js';
+import { removeEvents } from '@atoll/simulation/stores/table-rows.js';
+import type { Command, FieldOperation } from '../ports/commands.js';
 import { LogUnavailable } from '../ports/event-log.js';
-import type { Command, FieldOperation } from '../ports/service.js';
 
 const fields = { count: counter(), name: multiValue() };
 const release = (more = {}) =>
@@ -39,17 +40,17 @@ function start(options: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> 
 
 function write(world: MemoryWorld, region: string, operation: FieldOperation, more: Partial<Command> = {}) {
   const command = { entity: note, kind: 'update', operations: [operation], caller: 'shop', ...more } as const;
-  return world.run(world.region(region).submit(command, wait));
+  return world.run(world.region(region).commands.handle(command, wait));
 }
 
 const valueIn = async (world: MemoryWorld, region: string) =>
-  (await world.run(world.region(region).read(note, wait))).value;
+  (await world.run(world.region(region).reader.read(note, wait))).value;
 
 const storedIn = (world: MemoryWorld, region: string, key = 'note/a'): number =>
   world.databases.get(region)!.shard(0).histories.get(key)?.length ?? 0;
 
 const problemsOf = async (world: MemoryWorld, region: string): Promise<string> =>
-  (await world.run(world.region(region).status())).problems.map(({ problem }) => problem).join();
+  (await world.run(world.region(region).status.read())).problems.map(({ problem }) => problem).join();
 
 /** Both regions write while they are partitioned from each other. */
 async function apart(world: MemoryWorld, inRegion: (region: string) => Promise<unknown>): Promise<void> {
@@ -60,7 +61,7 @@ async function apart(world: MemoryWorld, inRegion: (region: string) => Promise<u
 }
 
 async function conflictsIn(world: MemoryWorld, region: string) {
-  return (await world.run(world.region(region).conflicts({ state: 'open', limit: 9 }))).conflicts;
+  return (await world.run(world.region(region).conflicts.page({ state: 'open', limit: 9 }))).conflicts;
 }
 
 describe('retention', () => {
@@ -86,7 +87,7 @@ describe('retention', () => {
     const ids = Array.from({ length: 200 }, (_, at) => `${at}`);
     for (const id of ids) await write(world, 'us', increment, { entity: { type: 'note', id } });
     await world.converged();
-    const reads = vi.spyOn(MemoryEventLog.prototype, 'entityEventRows');
+    const reads = vi.spyOn(MemoryEventStore.prototype, 'entityEventRows');
     onTestFinished(() => reads.mockRestore());
     await world.clock.advance(historyMillis);
     expect(ids.filter((id) => storedIn(world, 'eu', `note/${id}`) > 0)).toEqual([]);
@@ -134,7 +135,9 @@ describe('retention', () => {
       await world.clock.advance(500);
     }
     const countAt = async (index: number) =>
-      (await world.run(world.region('eu').readAt(note, { atMillis: times[index]! }, wait))).value?.['count'];
+      (await world.run(world.region('eu').pointInTime.read(note, { atMillis: times[index]! }, wait))).value?.[
+        'count'
+      ];
     await expect(countAt(0)).rejects.toMatchObject({ code: 'history_compacted' });
     expect(await countAt(19).catch(String)).toBe(20);
   });
@@ -158,25 +161,33 @@ describe('retention', () => {
   it('reports a compaction that the database fails each time', async () => {
     const compactEvents = () => Promise.reject(new LogUnavailable('statement timeout'));
     const world = await start({
-      observe: (_region, ports) => ({ ...ports, log: Object.assign(ports.log, { compactEvents }) }),
+      observe: (_region, ports) => {
+        ports.log.compaction.compactEvents = compactEvents;
+        return ports;
+      },
     });
     await write(world, 'us', increment);
     await world.clock.advance(historyMillis);
     expect(await problemsOf(world, 'us')).toMatch(/The log is held.*statement timeout/);
   });
 
-  it.each(['watermarks', 'openErasures'] as const)(
+  it.each([
+    ['watermarks', 'retention'],
+    ['openErasures', 'erasures'],
+  ] as const)(
     'reports a damaged row that `%s` meets, serves meanwhile, and continues after the repair',
-    async (read) => {
+    async (read, subject) => {
       let isDamaged = true;
       const world = await start({
         types: defineAtoll({ entities: { note: entityOf({ fields, historyDays: 7, expires: true }) } })
           .entityTypes,
         observe: (_region, ports) => {
-          const intact = ports.log[read].bind(ports.log) as (...args: unknown[]) => Promise<unknown>;
+          const store = ports.log[subject];
+          const intact = (Reflect.get(store, read) as (...args: unknown[]) => Promise<unknown>).bind(store);
           const damaged = (...args: unknown[]) =>
             isDamaged ? Promise.reject(new OperatingError('internal', 'A row is damaged')) : intact(...args);
-          return { ...ports, log: Object.assign(ports.log, { [read]: damaged }) };
+          Object.assign(store, { [read]: damaged });
+          return ports;
         },
       });
       await write(world, 'us', increment);
@@ -273,7 +284,7 @@ describe('the policy of a field', () => {
     await world.clock.advance(historyMillis);
     // The search for outdated entities must not find it first.
     const search = vi
-      .spyOn(MemoryEventLog.prototype, 'listStates')
+      .spyOn(MemoryEntityStore.prototype, 'listStates')
       .mockRejectedValue(new LogUnavailable('timeout'));
     onTestFinished(() => search.mockRestore());
     await deploy('us', adds);
@@ -281,7 +292,7 @@ describe('the policy of a field', () => {
     await deploy('us', removes);
     // While the batch of another entity waits, both attempts are queued for the next one.
     const resume = world.pauseReads('us');
-    const submit = (region: string, command: Command) => world.region(region).submit(command, wait);
+    const submit = (region: string, command: Command) => world.region(region).commands.handle(command, wait);
     const writes = [submit('us', world.incrementCommand('note', 'b', 1))];
     await world.clock.advance(20);
     const retried = { ...world.incrementCommand('note', 'a', 1), mutationId: world.newMutationId('us') };
@@ -307,10 +318,10 @@ describe('a region that has compacted its own events', () => {
     world.databases.get('us')!.shard(0).publishedOffsets.clear();
     await world.restart('us');
     await world.clock.advance(4_000);
-    expect(world.region('us').rejection).toBeUndefined();
+    expect(world.region('us').lifecycle.rejection).toBeUndefined();
     await write(world, 'us', increment);
     await world.clock.advance(1_500);
-    expect(world.region('us').rejection).toBeUndefined();
+    expect(world.region('us').lifecycle.rejection).toBeUndefined();
     expect([...world.databases.get('us')!.shard(0).publishedOffsets.values()]).toEqual([2, 2]);
   });
 });

@@ -11,7 +11,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { ReadRejected } from '../ports/event-log.js';
-import type { Watermark } from '../ports/retention-log.js';
+import type { Watermark } from '../ports/stores/retention-store.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
@@ -83,7 +83,7 @@ export class Retention {
     const obstacle = await erasures.completeDue(state);
     if (obstacle) holds.push({ ...obstacle, events: 1 });
     if (types.length === 0) return holds;
-    const progress = await log.retentionProgress(state.shard);
+    const progress = await log.retention.retentionProgress(state.shard);
     for (const [days, ofAge] of Map.groupBy(types, ({ historyDays = Infinity }) => historyDays)) {
       const target = await watermarks.target(state.shard, days);
       for (const type of ofAge) {
@@ -104,7 +104,7 @@ export class Retention {
     const { log } = this.context;
     const { workQueue, baseSnapshots } = this.parts;
     if (covers(passed, target.upTo)) return undefined;
-    await log.deleteDiscarded(ownerOf(state), { type: type.name }, target.upTo);
+    await log.compaction.deleteDiscarded(ownerOf(state), { type: type.name }, target.upTo);
     let steps = 0;
     // A busy entity has events in each step, and its base snapshot reaches the target in the first.
     let advanced: ReadonlySet<string> = new Set();
@@ -115,7 +115,7 @@ export class Retention {
           return undefined;
         const from = seqOf(passed, actor) + 1;
         const to = Math.min(last, from + stepEvents - 1);
-        const ids = await log.entitiesIn({ shard: state.shard, actor, from, to }, type.name);
+        const ids = await log.retention.entitiesIn({ shard: state.shard, actor, from, to }, type.name);
         const obstacle = await baseSnapshots.advance(
           state,
           type,
@@ -126,7 +126,7 @@ export class Retention {
         if (obstacle)
           return { ...obstacle, events: Math.max(1, causalSize(target.upTo) - causalSize(passed)) };
         passed = withDot(passed, { actor, seq: to });
-        await log.saveRetentionProgress(ownerOf(state), type.name, passed);
+        await log.retention.saveRetentionProgress(ownerOf(state), type.name, passed);
       }
     }
     return undefined;

@@ -10,7 +10,7 @@ import {
   multiValue,
 } from '@atoll/schema';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import type { Command, FieldOperation } from '../ports/service.js';
+import type { Command, FieldOperation } from '../ports/commands.js';
 
 // us and eu compact their logs, and ap keeps its whole log. So ap has the result that the others must have too.
 
@@ -41,7 +41,7 @@ const historyMillis = 8_000;
 function write(world: MemoryWorld, region: string, operation: FieldOperation, more: Partial<Command> = {}) {
   const subject = operation.field === 'units' ? stock : cart;
   const command = { entity: subject, kind: 'update', operations: [operation], ...more } as const;
-  return world.run(world.region(region).submit(command, wait));
+  return world.run(world.region(region).commands.handle(command, wait));
 }
 
 /** The cart has 6 teas of three regions, a coupon and a name. us has an escrow of 50. Only the event of the name is left. */
@@ -75,7 +75,7 @@ function eventsIn(world: MemoryWorld, region: string): number {
 async function resultOf(world: MemoryWorld) {
   const inRegion = async (region: string) => {
     const { entities } = world.databases.get(region)!;
-    const { conflicts } = await world.run(world.region(region).conflicts({ state: 'open', limit: 9 }));
+    const { conflicts } = await world.run(world.region(region).conflicts.page({ state: 'open', limit: 9 }));
     return {
       values: ['cart/a', 'stock/a'].map((key) => JSON.parse(entities.get(key)?.value ?? 'null') as unknown),
       conflicts,
@@ -121,11 +121,13 @@ it('finds the conflicts of concurrent writes, and of a value that its client had
 it('shows what a delete has removed', async () => {
   const world = await afterCompaction();
   world.links.isolate('us', ['eu', 'ap']);
-  await world.run(world.region('us').submit({ entity: cart, kind: 'delete', operations: [] }, wait));
+  await world.run(world.region('us').commands.handle({ entity: cart, kind: 'delete', operations: [] }, wait));
   await write(world, 'eu', tea(1));
   world.links.healAll();
   await world.converged();
-  const { conflicts } = await world.run(world.region('eu').conflicts({ state: 'open', ...cart, limit: 1 }));
+  const { conflicts } = await world.run(
+    world.region('eu').conflicts.page({ state: 'open', ...cart, limit: 1 }),
+  );
   expect(conflicts[0]?.removed).toMatchObject({ lines: { tea: 6 } });
   expect(await resultOf(world)).toMatchObject({ cart: { lines: { tea: 1 } } });
 });

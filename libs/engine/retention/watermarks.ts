@@ -1,6 +1,7 @@
 import { covers, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { historyDaysMin } from '@atoll/core/entity/entity-type.js';
-import type { Watermark, OwnedShard } from '../ports/retention-log.js';
+import type { OwnedShard } from '../ports/stores/ownership-store.js';
+import type { Watermark } from '../ports/stores/retention-store.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
 
@@ -29,7 +30,7 @@ export class Watermarks {
   /** Adds a watermark if it is time for one. @returns the newest watermark, if it is not stable in time @throws LogUnavailable */
   async advance(state: ShardState): Promise<Watermark | undefined> {
     const { log, clock, timing, userTypes } = this.context;
-    const [newest] = await log.watermarks(state.shard, [0]);
+    const [newest] = await log.retention.watermarks(state.shard, [0]);
     const createdMillis = clock.wallMillis();
     // A watermark of a clock that was ahead must not stop the following ones.
     if (newest && Math.abs(createdMillis - newest.createdMillis) < timing.watermarkMillis) return undefined;
@@ -38,7 +39,7 @@ export class Watermarks {
       historyDaysMin,
       ...[...userTypes.values()].map(({ historyDays = 0 }) => historyDays),
     );
-    await log.addWatermark(
+    await log.retention.addWatermark(
       ownerOf(state),
       { cursors: storedVector(state), createdMillis },
       this.watermarksIn(days) + 1,
@@ -62,7 +63,7 @@ export class Watermarks {
   }
 
   private async pair(shard: number, age: number): Promise<CompactionTarget | undefined> {
-    const [watermark, next] = await this.context.log.watermarks(shard, [age, age - 1]);
+    const [watermark, next] = await this.context.log.retention.watermarks(shard, [age, age - 1]);
     if (!watermark || !next || !covers(this.stable(shard), next.cursors)) return undefined;
     return { upTo: watermark.cursors, next: next.cursors };
   }

@@ -1,6 +1,7 @@
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import type { Clock } from '../ports/clock.js';
 import type { Telemetry } from '../ports/telemetry.js';
+import { toClientError } from './errors.js';
 
 export interface OperatorAction {
   /** Name of the operation in gRPC and OpenAPI. */
@@ -58,7 +59,8 @@ export async function audited<T>(
     const result = await execute();
     audit({ ...line, outcome: 'done', millis: elapsedMillis() });
     return result;
-  } catch (error) {
+  } catch (thrown) {
+    const error = toClientError(thrown);
     const code = error instanceof OperatingError ? error.code : 'internal';
     const outcome = unknownOutcomes.has(code) ? 'unknown' : 'rejected';
     audit({ ...line, outcome, code, millis: elapsedMillis() });

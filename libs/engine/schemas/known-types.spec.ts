@@ -46,10 +46,12 @@ it('keeps a field that was learned while a slow read of the stored descriptions 
   const log = newLog();
   const slowRead = Promise.withResolvers<void>();
   const { known, types } = await started({
-    async learnTypes(added) {
-      const stored = await log.learnTypes(added);
-      if (added.length === 0) await slowRead.promise;
-      return stored;
+    types: {
+      async learnTypes(added) {
+        const stored = await log.types.learnTypes(added);
+        if (added.length === 0) await slowRead.promise;
+        return stored;
+      },
     },
   });
   const reading = known.readStored();

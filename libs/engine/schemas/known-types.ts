@@ -21,7 +21,7 @@ import { FieldUsage } from './field-usage.js';
 
 export interface KnownTypesParts {
   readonly types: AppliedTypes;
-  readonly log: Pick<EventLog, 'learnTypes'>;
+  readonly log: Pick<EventLog, 'types'>;
   readonly hashing: Pick<Hashing, 'sha256OfText'>;
   readonly region: string;
   /** The regions in the settings of this process. What others declared before they were removed does not count. */
@@ -177,7 +177,7 @@ export class KnownTypes {
   private async storeAndUse(added: readonly TypeDescription[]): Promise<void> {
     for (;;) {
       const { changes } = this;
-      const stored = await this.parts.log.learnTypes(added);
+      const stored = await this.parts.log.types.learnTypes(added);
       // A concurrent call may have returned later descriptions. These ones would remove fields that are in use.
       if (changes === this.changes) return this.use(stored);
     }

@@ -209,7 +209,7 @@ async function startUs(
 ): Promise<MemoryWorld> {
   const regions = ['eu', 'us', 'ap'];
   const world = await MemoryWorld.started({ regions, notStarted: ['us'], releases });
-  await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 2), wait));
+  await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 2), wait));
   await world.clock.advance(1_000);
   for (const region of unreachable) world.links.cut(region, 'us');
   await world.start('us');

@@ -25,9 +25,13 @@ it('a damaged state fails requests for its entity only, and no process stops', a
   const us = world.region('us');
 
   const error = { code: 'internal', message: expect.stringContaining('cannot be decoded') };
-  await expect(world.run(us.read(damaged, wait))).rejects.toMatchObject(error);
-  const writes = ['a', 'b', 'c'].map((id) => us.submit(world.incrementCommand('likes', id, 1), wait));
+  await expect(world.run(us.reader.read(damaged, wait))).rejects.toMatchObject(error);
+  const writes = ['a', 'b', 'c'].map((id) =>
+    us.commands.handle(world.incrementCommand('likes', id, 1), wait),
+  );
   const results = await world.run(Promise.allSettled(writes));
   expect(results.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'fulfilled']);
-  expect((await world.run(us.read({ type: 'likes', id: 'b' }, wait))).value).toMatchObject({ count: 1 });
+  expect((await world.run(us.reader.read({ type: 'likes', id: 'b' }, wait))).value).toMatchObject({
+    count: 1,
+  });
 });

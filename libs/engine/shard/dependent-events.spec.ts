@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import { SeededRandom } from '@atoll/simulation/seeded-random.js';
-import type { UnappliedRow } from '../ports/event-log.js';
+import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import { DependentEvents } from './dependent-events.js';
 
 const actors = ['us~1', 'eu~1'];

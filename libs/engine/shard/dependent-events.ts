@@ -1,8 +1,8 @@
 import { dotKey, type Actor } from '@atoll/core/clocks/dot.js';
 import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import type { UnappliedRow } from '../ports/event-log.js';
-import { causeOf } from '../ports/pending-rows.js';
+import { causeOf } from '../ports/stores/pending-rows.js';
+import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import { SortedSeqs } from './sorted-seqs.js';
 
 /** The events that wait for dependencies in one stream. */

@@ -1,7 +1,8 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
 import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
 import type { FoundState } from '../ports/entity-row.js';
-import { LogUnavailable, ReadRejected, type EventLog } from '../ports/event-log.js';
+import { LogUnavailable, ReadRejected } from '../ports/event-log.js';
+import type { EntityStore } from '../ports/stores/entity-store.js';
 
 interface Lookup {
   readonly entity: EntityRef;
@@ -30,7 +31,7 @@ export class EntityLookups {
   private running = 0;
   private isStarting = false;
 
-  constructor(private readonly log: Pick<EventLog, 'states'>) {}
+  constructor(private readonly store: Pick<EntityStore, 'states'>) {}
 
   /** @throws LogUnavailable */
   find(entity: EntityRef): Promise<FoundState> {
@@ -84,7 +85,7 @@ export class EntityLookups {
 
   private states(entities: readonly EntityRef[]): Promise<readonly FoundState[]> {
     const named = entities.map((one) => (isWellFormed(one.type) && isWellFormed(one.id) ? one : noEntity));
-    return this.log.states(named, bytesMax);
+    return this.store.states(named, bytesMax);
   }
 }
 

@@ -1,13 +1,13 @@
 import type { EntityTypes, EntityType } from '@atoll/core/entity/entity-type.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
-import type { Command } from '../ports/service.js';
 import { regionOf, sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { canonicalDotOf } from '@atoll/core/crdt/duplicates.js';
 import { votersAgainst, type PendingRevocation } from '@atoll/core/crdt/escrow/revocation.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { actorsWithEscrow, balanceOf, type Escrow } from '@atoll/core/crdt/escrow/escrow.js';
+import type { Command } from '../ports/commands.js';
 
 const fieldsByType = new WeakMap<EntityType, readonly string[]>();
 

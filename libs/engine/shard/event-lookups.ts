@@ -40,7 +40,7 @@ export class EventLookups {
     try {
       while (lookups.length > 0) {
         const { from, to } = firstRun(lookups);
-        const found = await log.eventRows({
+        const found = await log.events.eventRows({
           shard,
           actor,
           from,

@@ -5,9 +5,9 @@ import { canonicalText, escaped } from '@atoll/core/encoding/canonical-json.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { Writable } from '@atoll/core/encoding/collections.js';
 import type { Hashing } from '../ports/record-auth.js';
-import type { Command, CommandPart } from '../ports/service.js';
 import { memoryOf } from '../runtime/memory-size.js';
 import { entityKey } from '@atoll/core/events/event.js';
+import type { Command, CommandPart } from '../ports/commands.js';
 
 /** A validated command, with all that the owner of its shard needs to decide it. */
 export interface PreparedCommand extends Omit<Command, 'also'> {

@@ -12,7 +12,9 @@ it('quarantines a pending event if the policies of its type differ by the time i
   const ids = Array.from({ length: 20 }, (_, count) => `x${count}`);
   const elsewhere = ids.find((id) => world.shardOf('likes', id) !== world.shardOf('likes', 'x0'))!;
   world.links.isolate('ap', ['us']);
-  const cause = await world.run(world.region('ap').submit(world.incrementCommand('likes', 'x0', 1), wait));
+  const cause = await world.run(
+    world.region('ap').commands.handle(world.incrementCommand('likes', 'x0', 1), wait),
+  );
   const holdBack = (): (() => void) => {
     const handlers = world.region('eu').handlers as { fetch: PeerHandlers['fetch'] };
     const fetch = handlers.fetch;
@@ -26,7 +28,7 @@ it('quarantines a pending event if the policies of its type differ by the time i
     consistency: 'causal' as const,
     session: cause.session,
   };
-  await world.run(world.region('eu').submit(effect, wait));
+  await world.run(world.region('eu').commands.handle(effect, wait));
   await world.clock.until(() => world.storedOf('us', 'eu', 'likes', elsewhere) === 1, 'us stores the effect');
   releases.set('eu', appliedOtherwise(likes, 'likes'));
   await world.restart('eu');

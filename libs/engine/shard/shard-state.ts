@@ -1,10 +1,7 @@
-import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
+import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import type { HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { type VersionVector, covers, seqOf } from '@atoll/core/clocks/version-vector.js';
 import type { Event } from '@atoll/core/events/event.js';
-import type { Fence, ShardImage } from '../ports/event-log.js';
-import { isWaitingFor } from '../ports/pending-rows.js';
-import type { StoppedStream } from '../ports/service.js';
 import { StrongShard } from './strong-shard.js';
 import { noKnownMutations, type KnownMutations } from './known-mutations.js';
 import { UnappliedIndex } from './unapplied-index.js';
@@ -20,6 +17,20 @@ import {
   type JoinFact,
   type JoinState,
 } from '@atoll/core/lifecycle/join-state.js';
+import type { Fence } from '../ports/stores/ownership-store.js';
+import { isWaitingFor } from '../ports/stores/pending-rows.js';
+import type { ShardImage } from '../ports/stores/shard-store.js';
+
+/** A stream of another region of which nothing more is stored until an operator acts (INV-8). */
+export interface StoppedStream {
+  /** The first event that was not stored. */
+  readonly dot: Dot;
+  /**
+   * `fork`: the origin signed two different events for one dot. `rejected`: the database rejects the event, or a bug keeps it
+   * from being applied. `unreadable`: not even the place of the event in its stream can be read.
+   */
+  readonly reason: 'fork' | 'rejected' | 'unreadable';
+}
 
 /** How far a region has received the event stream of one actor. */
 export interface Cursor {

@@ -1,5 +1,6 @@
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
-import type { EventLog } from '../ports/event-log.js';
+import type { OwnershipStore } from '../ports/stores/ownership-store.js';
+import type { ShardStore } from '../ports/stores/shard-store.js';
 
 /**
  * The databases of a region that any shard has events of, or has accepted. The region may no longer be configured.
@@ -7,11 +8,13 @@ import type { EventLog } from '../ports/event-log.js';
  * @throws LogUnavailable
  */
 export async function storedActorsOf(
-  log: Pick<EventLog, 'cursors' | 'owners'>,
+  log: { readonly shards: Pick<ShardStore, 'cursors'>; readonly ownership: Pick<OwnershipStore, 'owners'> },
   region: string,
 ): Promise<readonly Actor[]> {
-  const writers = [...(await log.cursors()).values()].flat();
-  const accepted = (await log.owners()).flatMap(({ actors }) => actors.replacementRecords.get(region) ?? []);
+  const writers = [...(await log.shards.cursors()).values()].flat();
+  const accepted = (await log.ownership.owners()).flatMap(
+    ({ actors }) => actors.replacementRecords.get(region) ?? [],
+  );
   const actors = [...writers, ...accepted].map(({ actor }) => actor);
   return [...new Set(actors)].filter((actor) => regionOf(actor) === region);
 }

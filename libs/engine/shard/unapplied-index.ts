@@ -1,9 +1,9 @@
 import { dotKey, regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import type { UnappliedRow } from '../ports/event-log.js';
-import { isWaitingFor } from '../ports/pending-rows.js';
 import { entityKey } from '@atoll/core/events/event.js';
+import { isWaitingFor } from '../ports/stores/pending-rows.js';
+import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import { memoryOfText } from '../runtime/memory-size.js';
 import { DependentEvents } from './dependent-events.js';
 import { UnappliedSeqs, UnappliedSummary } from './unapplied-seqs.js';

@@ -1,7 +1,7 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import type { UnappliedRow } from '../ports/event-log.js';
-import { isWaitingFor } from '../ports/pending-rows.js';
+import { isWaitingFor } from '../ports/stores/pending-rows.js';
+import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import { SortedSeqs } from './sorted-seqs.js';
 
 /** Whether events that depend on this event have to wait. They do not wait for quarantined and undecided events. */

@@ -10,18 +10,20 @@ describe('unapplied events', () => {
     world.links.cut('us', 'ap');
     world.links.cut('ap', 'us');
     world.links.cut('ap', 'eu');
-    const fromUs = await world.run(world.region('us').submit(world.incrementCommand('likes', 'a', 1), wait));
+    const fromUs = await world.run(
+      world.region('us').commands.handle(world.incrementCommand('likes', 'a', 1), wait),
+    );
     await world.run(
       world
         .region('eu')
-        .submit({ ...world.incrementCommand('likes', 'a', 1), session: fromUs.session }, wait),
+        .commands.handle({ ...world.incrementCommand('likes', 'a', 1), session: fromUs.session }, wait),
     );
     await world.clock.until(
       () => world.storedOf('ap', 'eu', 'likes', 'a') === 1,
       'ap stores the event of eu',
     );
     expect(world.cursorOf('ap', 'eu', 'likes', 'a')).toMatchObject({ stored: 1, applied: 0 });
-    const early = await world.run(world.region('ap').read({ type: 'likes', id: 'a' }, wait));
+    const early = await world.run(world.region('ap').reader.read({ type: 'likes', id: 'a' }, wait));
     expect(early.value).toBeUndefined();
     world.links.heal('us', 'ap');
     world.links.heal('ap', 'us');
@@ -39,11 +41,11 @@ describe('unapplied events', () => {
     ] as const;
     for (const [from, to] of cuts) world.links.cut(from, to);
     const { session } = await world.run(
-      world.region('us').submit(world.incrementCommand('likes', 'a', 1), wait),
+      world.region('us').commands.handle(world.incrementCommand('likes', 'a', 1), wait),
     );
     for (let built = 0; built < 50; built += 1)
       await world.run(
-        world.region('eu').submit({ ...world.incrementCommand('likes', 'a', 1), session }, wait),
+        world.region('eu').commands.handle({ ...world.incrementCommand('likes', 'a', 1), session }, wait),
       );
     await world.clock.until(
       () => world.storedOf('ap', 'eu', 'likes', 'a') === 50,
@@ -52,7 +54,7 @@ describe('unapplied events', () => {
     const before = world.prepareCalls.get('ap') ?? 0;
     for (const [from, to] of cuts) world.links.heal(from, to);
     await world.converged();
-    const { value } = await world.run(world.region('ap').read({ type: 'likes', id: 'a' }, wait));
+    const { value } = await world.run(world.region('ap').reader.read({ type: 'likes', id: 'a' }, wait));
     expect(value).toMatchObject({ count: 51 });
     expect((world.prepareCalls.get('ap') ?? 0) - before).toBeLessThan(10);
   });
@@ -62,21 +64,27 @@ describe('unapplied events', () => {
       regions: ['eu', 'us'],
       skewMillis: new Map([['eu', 3_600_000]]),
     });
-    await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait));
+    await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 1), wait));
     await world.clock.until(
       () => world.storedOf('us', 'eu', 'likes', 'a') === 1,
       'us stores an event from the future',
     );
     world.setSkew('eu', 0);
-    const own = await world.run(world.region('us').submit(world.incrementCommand('likes', 'a', 10), wait));
+    const own = await world.run(
+      world.region('us').commands.handle(world.incrementCommand('likes', 'a', 10), wait),
+    );
     expect(own.replayed).toBe(false);
-    const quarantined = await world.run(world.region('us').quarantine(10));
+    const quarantined = await world.run(
+      world.region('us').log.shards.unapplied({ limit: 10, isQuarantined: true }),
+    );
     expect(quarantined).toMatchObject([{ state: 'quarantined', reason: 'beyond_drift' }]);
-    const read = await world.run(world.region('us').read({ type: 'likes', id: 'a' }, wait));
+    const read = await world.run(world.region('us').reader.read({ type: 'likes', id: 'a' }, wait));
     expect(read).toMatchObject({ quarantined: true, value: { count: 10 } });
-    await world.run(world.region('eu').submit(world.incrementCommand('likes', 'a', 1), wait));
+    await world.run(world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 1), wait));
     await world.clock.until(() => world.storedOf('us', 'eu', 'likes', 'a') === 2, 'us stores the next event');
-    const after = await world.run(world.region('us').quarantine(10));
+    const after = await world.run(
+      world.region('us').log.shards.unapplied({ limit: 10, isQuarantined: true }),
+    );
     expect(after.map(({ reason }) => reason)).toEqual(['beyond_drift', 'quarantined']);
   });
 });

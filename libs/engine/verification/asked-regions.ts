@@ -47,7 +47,7 @@ export class AskedRegions {
 
   /** @throws LogUnavailable */
   static async open(context: RegionContext, parts: AskedRegionsParts): Promise<AskedRegions> {
-    const owners = await context.log.owners();
+    const owners = await context.log.ownership.owners();
     const isRemoved = (region: string): boolean =>
       region !== context.identity.region &&
       owners.every(({ actors }) => actors.removed.get(region)?.isComplete);

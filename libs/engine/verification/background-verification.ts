@@ -75,7 +75,7 @@ export class BackgroundVerification implements Runnable {
     const { runs, workQueue, lifecycle } = this.parts;
     if (timing.verifyMillis === 0 || !workQueue.stateOf(0) || lifecycle.rejection) return false;
     // The token of the next step, or the time at which the last run has ended.
-    const record = await log.verificationRecord('background');
+    const record = await log.verification.verificationRecord('background');
     const stored = record ?? '0';
     const endedMillis = Number(stored);
     const isClean =
@@ -87,7 +87,8 @@ export class BackgroundVerification implements Runnable {
       .step({ isDeep: true, after })
       .catch(async (error: unknown) => {
         // The keys or the release have changed, or the database is a clone.
-        if (error instanceof OperatingError) await log.replaceVerificationRecord('background', record, '0');
+        if (error instanceof OperatingError && !lifecycle.rejection)
+          await log.verification.replaceVerificationRecord('background', record, '0');
         throw error;
       });
     if (skipped.length === 0) this.skipsSinceMillis = undefined;
@@ -99,7 +100,11 @@ export class BackgroundVerification implements Runnable {
     }
     for (const finding of findings)
       telemetry.log('error', 'the verification has found a difference', { ...finding });
-    await log.replaceVerificationRecord('background', record, next ?? String(Math.round(clock.wallMillis())));
+    await log.verification.replaceVerificationRecord(
+      'background',
+      record,
+      next ?? String(Math.round(clock.wallMillis())),
+    );
     return next !== undefined;
   }
 }

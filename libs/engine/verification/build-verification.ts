@@ -37,14 +37,14 @@ export function buildVerification(
     readonly memory: ShardMemory;
     readonly history: History;
     readonly replication: Replication;
-    readonly lifecycle: Pick<RegionLifecycle, 'rejection'>;
+    readonly lifecycle: RegionLifecycle;
     readonly requests: PeerRequests;
     readonly entityLog: EntityLog;
   },
 ) {
   let inProgress = 0;
   const serve = async (request: VerificationMessage): Promise<Response> => {
-    if (lifecycle.rejection) throw lifecycle.rejection;
+    lifecycle.requireServing();
     if (inProgress === requestsMax)
       throw new OperatingError('overloaded', 'too many verifications run at once');
     inProgress += 1;
@@ -79,7 +79,7 @@ export function buildVerification(
       },
     },
   } satisfies RequestHandlers;
-  const asking = { requests, serve, peerTracker };
+  const asking = { requests, serve, peerTracker, lifecycle };
   const runs = new VerificationRuns(context, asking);
   return {
     handlers,
@@ -100,7 +100,7 @@ async function respond(
     case 'applied':
       return {
         kind: 'applied',
-        cut: [...(await log.cursors()).values()].map((rows) => vectorOf(rows, 'applied')),
+        cut: [...(await log.shards.cursors()).values()].map((rows) => vectorOf(rows, 'applied')),
       };
     case 'chain':
       return checkChain(context, request.from);
@@ -115,10 +115,12 @@ async function respond(
     case 'logged': {
       const { shard, actor, seq } = request.place;
       if (shard >= identity.shards) throw new OperatingError('invalid_request', `there is no shard ${shard}`);
-      const [row] = await log.eventRows({ shard, actor, from: seq, limit: 1, bytesMax: 1 });
+      const [row] = await log.events.eventRows({ shard, actor, from: seq, limit: 1, bytesMax: 1 });
       return stored(row?.dot.seq === seq ? hashing.fromUtf8(row.bytes) : undefined);
     }
     case 'base-snapshot':
-      return stored((await log.baseSnapshots([{ type: request.type, id: request.id }], Infinity))[0]);
+      return stored(
+        (await log.compaction.baseSnapshots([{ type: request.type, id: request.id }], Infinity))[0],
+      );
   }
 }

@@ -3,9 +3,9 @@ import { seqOf } from '@atoll/core/clocks/version-vector.js';
 import { unreadableType } from '@atoll/core/events/event-codec.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import { eventOfRow, eventPage, isFullPage } from '../entity-log/stored-rows.js';
-import type { CursorRow } from '../ports/event-log.js';
-import { lastCompactedVector } from '../ports/retention-log.js';
-import type { StreamRow } from '../ports/verification.js';
+import { lastCompactedVector } from '../ports/stores/compaction-store.js';
+import type { StreamRow } from '../ports/stores/event-store.js';
+import type { CursorRow } from '../ports/stores/shard-store.js';
 import type { Request, Response } from '../protocol/messages.js';
 import { suspectsMax } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -50,7 +50,7 @@ export async function checkStream(
 ): Promise<CheckedPage> {
   const { actor, stored } = cursor;
   const size = { ...eventPage, limit: limit + overlap };
-  const page = await context.log.eventRows({ shard, actor, from, ...size });
+  const page = await context.log.events.eventRows({ shard, actor, from, ...size });
   const rows = page.filter(({ dot }) => dot.seq <= stored);
   const isEnd = !isFullPage(page, size) || (page.at(-1)?.dot.seq ?? 0) >= stored;
   const last = isEnd ? stored : (rows.at(-1 - overlap)?.dot.seq ?? from);
@@ -80,7 +80,7 @@ export async function checkStream(
       continue;
     }
     // Read after the events: it then covers every compaction that the page shows.
-    lastCompacted ??= seqOf(lastCompactedVector(await context.log.lastCompacted(shard)), actor);
+    lastCompacted ??= seqOf(lastCompactedVector(await context.log.compaction.lastCompacted(shard)), actor);
     if (seq > lastCompacted)
       events.push({
         dot: { actor, seq },
@@ -102,7 +102,7 @@ function hasFlagOf({ entity, hasMet }: StreamRow, { isUnreadable, met }: Event):
 export async function checkChain(context: RegionContext, start: LogPlace): Promise<ChainResponse> {
   const { log, clock, userTypes } = context;
   const endMillis = clock.monotonicMillis() + workMillisMax;
-  const streams = [...(await log.cursors())]
+  const streams = [...(await log.shards.cursors())]
     .flatMap(([shard, cursors]) => cursors.map((cursor) => ({ shard, cursor })))
     .filter(
       ({ shard, cursor }) => shard > start.shard || (shard === start.shard && cursor.actor >= start.actor),
@@ -128,7 +128,7 @@ export async function checkChain(context: RegionContext, start: LogPlace): Promi
       const created = events.flatMap(({ dot, entity, isFirst }) =>
         isFirst && entity && dot.seq <= cursor.applied && userTypes.has(entity.type) ? [entity] : [],
       );
-      const hasRow = created.length > 0 ? await log.hasRows(created) : [];
+      const hasRow = created.length > 0 ? await log.verification.hasRows(created) : [];
       const rowless = new Set(created.filter((_entity, at) => !hasRow[at]));
       for (const { dot, entity, isIntact } of events) {
         if (isIntact && !(entity && rowless.has(entity))) continue;

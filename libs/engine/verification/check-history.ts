@@ -63,7 +63,7 @@ export async function checkHistory(
   history: HistoryToCheck,
 ): Promise<CheckedHistory | Unfinished> {
   const { type, entity, shard, start } = history;
-  const cursors = (await context.log.cursors()).get(shard) ?? [];
+  const cursors = (await context.log.shards.cursors()).get(shard) ?? [];
   const found = await readHistory(entityLog, history, vectorOf(cursors, 'stored'));
   if (!found) return tooLong(entity);
   const { doubtful, firstEvents, commands, erasures, discarding, dependencies } = found;

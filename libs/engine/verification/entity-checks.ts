@@ -125,7 +125,7 @@ export class EntityChecks {
         'precondition_failed',
         `it has other fields or policies of ${request.type}; retry the verification after the deploy`,
       );
-    const cursors = await context.log.cursors(true);
+    const cursors = await context.log.shards.cursors(true);
     if (!request.cut.every((vector, shard) => covers(vectorOf(cursors.get(shard) ?? [], 'applied'), vector)))
       throw new OperatingError('not_caught_up', 'its database is missing events that it had reported');
     return new EntityChecks(context, entityLog, type, (shard) => request.cut[shard] ?? emptyVector);
@@ -185,7 +185,7 @@ export class EntityChecks {
 
   /** The stored base snapshot, as text. */
   async baseSnapshotOf(entity: EntityRef): Promise<string | undefined> {
-    return (await this.context.log.baseSnapshots([entity], Infinity))[0];
+    return (await this.context.log.compaction.baseSnapshots([entity], Infinity))[0];
   }
 
   /** @returns `undefined` if the base snapshot cannot be read, or the history is too long */
@@ -257,7 +257,7 @@ export class EntityChecks {
 
   /** Whether this process knows the type as the database does. If not, it may misread a correct row of another process. */
   private async isTypeCurrent(): Promise<boolean> {
-    const stored = (await this.context.log.learnTypes([])).find(({ name }) => name === this.type.name);
+    const stored = (await this.context.log.types.learnTypes([])).find(({ name }) => name === this.type.name);
     return stored === undefined || rulesText(stored) === rulesText(describeType(this.type));
   }
 
@@ -413,7 +413,7 @@ export class EntityChecks {
   }
 
   private async read(entity: EntityRef): Promise<Subject> {
-    const [row] = await this.context.log.entityRows(entity.type, entity.id, {
+    const [row] = await this.context.log.verification.entityRows(entity.type, entity.id, {
       limit: 1,
       bytesMax: pageBytesMax,
     });
@@ -427,7 +427,7 @@ export class EntityChecks {
   ): AsyncGenerator<readonly Subject[], void> {
     const isInRange = (id: string): boolean => to === undefined || compareUtf8(id, to) < 0;
     for (let next = from; isInRange(next);) {
-      const page = await this.context.log.entityRows(this.type.name, next, {
+      const page = await this.context.log.verification.entityRows(this.type.name, next, {
         limit: pageRows,
         bytesMax: pageBytesMax,
       });

@@ -7,7 +7,7 @@ import { errorOf } from '../entity-log/read-failures.js';
 import { entityRow } from '../ports/entity-row.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { EntityCheckpoints } from '../history/entity-checkpoints.js';
-import { isWaitingFor } from '../ports/pending-rows.js';
+import { isWaitingFor } from '../ports/stores/pending-rows.js';
 import type { Request } from '../protocol/messages.js';
 import type { Receiver } from '../replication/receiver.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -74,7 +74,7 @@ export class EntityRebuilds {
     // Before the statement, whose outcome may stay unknown. Only a commit fills the cache again.
     cache.remove(key);
     checkpoints.forget(key);
-    const isReplaced = await log.replaceEntity({
+    const isReplaced = await log.verification.replaceEntity({
       entity,
       shard: shard.shard,
       fence: shard.fence,

@@ -3,6 +3,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
+import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { RepairRequest, RepairResult } from '../ports/verification.js';
 import type { RequestRouter } from '../protocol/request-router.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -14,6 +15,7 @@ import { causeOf } from './comparison.js';
 import { EntityChecks, type Examined } from './entity-checks.js';
 
 export interface RepairParts extends AskedRegionsParts {
+  readonly lifecycle: Pick<RegionLifecycle, 'requireServing'>;
   readonly entityLog: EntityLog;
   readonly router: Pick<RequestRouter, 'sendToOwner'>;
 }
@@ -51,6 +53,7 @@ export class Repair {
     parts: RepairParts,
     request: RepairRequest,
   ): Promise<RepairResult> {
+    parts.lifecycle.requireServing();
     const { entity, events, from, dryRun } = request;
     const places = events.map((text) => {
       const parsed = parseDot(text);
@@ -183,7 +186,7 @@ export class Repair {
   /** Restores an event, and first its damaged successors: each names the hash of the one before. */
   private async restore(place: LogPlace): Promise<void> {
     const { shard, actor, seq } = place;
-    const cursor = (await this.context.log.cursors()).get(shard)?.find((one) => one.actor === actor);
+    const cursor = (await this.context.log.shards.cursors()).get(shard)?.find((one) => one.actor === actor);
     if (!cursor || seq > cursor.stored)
       throw new RepairRejected(`this region has never stored ${formatDot(place, shard)}`);
     const { events } = await checkStream(this.context, { shard, cursor, from: seq, limit: restoredMax });
@@ -213,7 +216,7 @@ export class Repair {
   private async store(stored: StoredEvent): Promise<void> {
     if (this.restored.size === restoredMax)
       throw new RepairRejected(`more than ${restoredMax} events are damaged; retry the repair`);
-    if (!this.request.dryRun) await this.context.log.restoreEvent(stored);
+    if (!this.request.dryRun) await this.context.log.verification.restoreEvent(stored);
     this.restored.add(`${stored.event.shard} ${dotKey(stored.event.dot)}`);
   }
 

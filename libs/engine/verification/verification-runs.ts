@@ -12,6 +12,7 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey } from '@atoll/core/events/event.js';
+import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import {
   causes,
   findingsMax,
@@ -56,15 +57,20 @@ const storedResults = object({
 
 type Results = TypeOf<typeof storedResults>;
 
+export interface VerificationRunsParts extends AskedRegionsParts {
+  readonly lifecycle: Pick<RegionLifecycle, 'requireServing'>;
+}
+
 /** Takes the steps of verifications, and keeps the results of those that cover all types. Methods throw `LogUnavailable`. */
 export class VerificationRuns {
   constructor(
     private readonly context: RegionContext,
-    private readonly parts: AskedRegionsParts,
+    private readonly parts: VerificationRunsParts,
   ) {}
 
-  /** @throws OperatingError unknown_type, invalid_request */
+  /** The next step of a comparison of all regions (PROTOCOL §18). @throws OperatingError unknown_type, invalid_request */
   async step(request: VerificationRequest): Promise<VerificationStep> {
+    this.parts.lifecycle.requireServing();
     const { context } = this;
     if (request.type !== undefined) typeNamed(request.type, context.userTypes);
     else if (request.id !== undefined) throw new OperatingError('invalid_request', 'an id needs a type');
@@ -96,7 +102,7 @@ export class VerificationRuns {
   /** Also sets the gauges. */
   async results(): Promise<VerificationResults> {
     const { log, telemetry } = this.context;
-    const results = this.decodeResults(await log.verificationRecord('results'));
+    const results = this.decodeResults(await log.verification.verificationRecord('results'));
     for (const cause of causes)
       telemetry.gauge('verification_differences', results.differences[cause], { cause });
     telemetry.gauge('verification_complete_timestamp_seconds', (results.completeMillis ?? 0) / 1_000);
@@ -134,12 +140,12 @@ export class VerificationRuns {
   ): Promise<void> {
     const { log, clock } = this.context;
     for (let isSaved = false; !isSaved;) {
-      const before = await log.verificationRecord('results');
+      const before = await log.verification.verificationRecord('results');
       const results = resultsAfter(this.decodeResults(before), run, {
         ...step,
         nowMillis: Math.round(clock.wallMillis()),
       });
-      isSaved = await log.replaceVerificationRecord(
+      isSaved = await log.verification.replaceVerificationRecord(
         'results',
         before,
         JSON.stringify(storedResults.encode(results)),

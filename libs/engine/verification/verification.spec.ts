@@ -42,7 +42,9 @@ async function worldWith(
   const world = await MemoryWorld.started({ regions, ...options });
   for (const region of ['eu', 'us']) {
     await world.run(
-      Promise.all(ids.map((id) => world.region(region).submit(world.incrementCommand('likes', id, 1), wait))),
+      Promise.all(
+        ids.map((id) => world.region(region).commands.handle(world.incrementCommand('likes', id, 1), wait)),
+      ),
     );
     await world.converged();
   }
@@ -78,7 +80,7 @@ function damage(
 
 const found = async (world: MemoryWorld, request: VerificationRequest) =>
   (await verifyIn(world, 'us', request)).found;
-const resultsOf = (world: MemoryWorld) => world.run(world.region('us').verificationResults());
+const resultsOf = (world: MemoryWorld) => world.run(world.region('us').verifications.results());
 
 async function repair(
   world: MemoryWorld,
@@ -114,7 +116,7 @@ async function compactEvents(world: MemoryWorld, id: string, inRegions = regions
       kept: [],
       untilMillis: 0,
     };
-    await new MemoryEventLog(database).compactEvents(
+    await new MemoryEventLog(database).compaction.compactEvents(
       { shard, ownerEpoch: database.shard(shard).ownerEpoch },
       [change],
     );
@@ -133,7 +135,7 @@ describe('a verification', () => {
     let isWriting = true;
     const write = (): void => {
       for (const region of regions)
-        void world.region(region).submit(world.incrementCommand('likes', 'a', 1), wait);
+        void world.region(region).commands.handle(world.incrementCommand('likes', 'a', 1), wait);
       if (isWriting) world.clock.after(10, write);
     };
     write();
@@ -184,7 +186,7 @@ describe('a verification', () => {
         const operations = [{ field: 'word', op: 'put', value: region }];
         return world
           .region(region)
-          .submit({ entity: { type: name, id: name }, kind: 'update', operations }, wait);
+          .commands.handle({ entity: { type: name, id: name }, kind: 'update', operations }, wait);
       }),
     );
     await world.run(Promise.all(writes));
@@ -271,7 +273,9 @@ describe('a verification', () => {
     const world = await worldWith(['a'], { regions: ['us', 'eu'], shards: 1, linkMillis: 50 });
     for (let at = 0; at < 1_100; at += 1)
       damage(world, `b${at}`, 'row added', { earlier: rowOf(world, 'a') });
-    expect((await world.run(world.region('us').verify(shallow))).findings.length).toBeLessThan(1_000);
+    expect((await world.run(world.region('us').verifications.step(shallow))).findings.length).toBeLessThan(
+      1_000,
+    );
     const result = await verifyIn(world, 'us', shallow);
     expect([Object.keys(result.found).length, result.skipped]).toEqual([
       1_000,
@@ -303,15 +307,13 @@ describe('a verification', () => {
     const types = new Map([['likes', { ...type, consistency: 'strong' as const }]]);
     let read = 0;
     const observe: MemoryWorldOptions['observe'] = (_region, ports) => {
-      const entityEventRows: typeof ports.log.entityEventRows = async (...query) => {
-        const events = await ports.log.entityEventRows(...query);
+      const entityEventRows = ports.log.events.entityEventRows.bind(ports.log.events);
+      ports.log.events.entityEventRows = async (...query) => {
+        const events = await entityEventRows(...query);
         read += events.length;
         return events;
       };
-      return {
-        ...ports,
-        log: Object.create(ports.log, { entityEventRows: { value: entityEventRows } }) as typeof ports.log,
-      };
+      return ports;
     };
     const limits = { replayEventsMax: 30, checkpointEvents: 40 };
     const world = await worldWith([], {
@@ -323,7 +325,7 @@ describe('a verification', () => {
       limits,
     });
     for (let at = 0; at < 80; at += 1)
-      await world.run(world.region('us').submit(world.incrementCommand('likes', 'a', 1), wait));
+      await world.run(world.region('us').commands.handle(world.incrementCommand('likes', 'a', 1), wait));
     await world.clock.until(
       () => [...world.databases.values()].every(({ checkpoints }) => checkpoints.has('likes/a')),
       'all have a checkpoint',
@@ -351,17 +353,17 @@ describe('a verification', () => {
 
   it('does not refute a difference that was found after it had begun', async () => {
     const world = await worldWith(['a'], { types: new Map([...likes, ['more', { ...type, name: 'more' }]]) });
-    const { next } = await world.run(world.region('us').verify(shallow));
+    const { next } = await world.run(world.region('us').verifications.step(shallow));
     damage(world, 'a', 'state changed');
     await found(world, shallow);
-    await world.run(world.region('us').verify({ ...shallow, after: next }));
+    await world.run(world.region('us').verifications.step({ ...shallow, after: next }));
     expect(await resultsOf(world)).toMatchObject({ last: { findings: 0 }, differences: { row: 1 } });
   });
 
   it('rejects an unknown type, an id without a type, and a false position', async () => {
     const world = await worldWith([]);
     const step = (request: Partial<VerificationRequest>) =>
-      world.region('us').verify({ ...shallow, ...request });
+      world.region('us').verifications.step({ ...shallow, ...request });
     await expect(step({ type: 'other' })).rejects.toMatchObject({ code: 'unknown_type' });
     await expect(step({ id: 'a' })).rejects.toMatchObject({ code: 'invalid_request' });
     const { next } = await world.run(step(deep));
@@ -424,11 +426,11 @@ describe('a repair', () => {
       list[at] = { ...list[at]!, bytes: Buffer.from('unreadable') };
     }
     await world.restart('eu');
-    const problems = async () => (await world.run(world.region('eu').status())).problems;
+    const problems = async () => (await world.run(world.region('eu').status.read())).problems;
     expect(await problems()).toContainEqual(expect.objectContaining({ subject: 'log', severity: 'error' }));
     // The first step checks the log of ap.
-    const { next } = await world.run(world.region('us').verify(deep));
-    const { findings } = await world.run(world.region('us').verify({ ...deep, after: next }));
+    const { next } = await world.run(world.region('us').verifications.step(deep));
+    const { findings } = await world.run(world.region('us').verifications.step({ ...deep, after: next }));
     expect(findings).toMatchObject([{ region: 'eu', entity: shardEntity(0), cause: 'log' }]);
     const named = { entity: shardEntity(0), events: [findings[0]!.event!] };
     expect(await repair(world, '', named)).toBe('repaired');

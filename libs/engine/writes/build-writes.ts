@@ -43,6 +43,7 @@ export function buildWrites(
     processRequests,
   });
   const commandHandler = new CommandHandler(context, {
+    lifecycle,
     admission,
     horizon,
     workQueue,

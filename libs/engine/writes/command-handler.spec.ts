@@ -8,12 +8,14 @@ describe('a simple write', () => {
   it('returns a session token that another region reads by', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const eu = world.region('eu');
-    const first = await world.run(eu.submit(world.incrementCommand('likes', 'a', 1), wait));
-    const second = await world.run(eu.submit(world.incrementCommand('likes', 'a', 1), wait));
+    const first = await world.run(eu.commands.handle(world.incrementCommand('likes', 'a', 1), wait));
+    const second = await world.run(eu.commands.handle(world.incrementCommand('likes', 'a', 1), wait));
     expect(first).toMatchObject({ replayed: false, confirmed: [], dot: { actor: 'eu~1' } });
     expect([...second.seen]).toEqual([['eu~1', second.dot.seq]]);
     const { session } = second;
-    const read = await world.run(world.region('us').read({ type: 'likes', id: 'a' }, { ...wait, session }));
+    const read = await world.run(
+      world.region('us').reader.read({ type: 'likes', id: 'a' }, { ...wait, session }),
+    );
     expect(read.value).toMatchObject({ count: 2 });
   });
 
@@ -21,8 +23,8 @@ describe('a simple write', () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const eu = world.region('eu');
     const command = { ...world.incrementCommand('likes', 'a', 1), mutationId: world.newMutationId('eu') };
-    const first = await world.run(eu.submit(command, wait));
-    const again = await world.run(eu.submit(command, wait));
+    const first = await world.run(eu.commands.handle(command, wait));
+    const again = await world.run(eu.commands.handle(command, wait));
     expect(again).toMatchObject({ dot: first.dot, replayed: true });
     expect([...again.seen]).toEqual([...first.seen]);
     expect(world.count('commands_total')).toBe(2);
@@ -36,23 +38,28 @@ describe('a simple write', () => {
       mutationId: world.newMutationId('eu'),
     });
     const [first, nothing] = [add(1), add(0)];
-    expect(await world.run(eu.submit(first, wait))).toMatchObject({ changed: true });
-    expect(await world.run(eu.submit(nothing, wait))).toMatchObject({ changed: false });
-    expect(await world.run(eu.submit(first, wait))).toMatchObject({ replayed: true, changed: true });
+    expect(await world.run(eu.commands.handle(first, wait))).toMatchObject({ changed: true });
+    expect(await world.run(eu.commands.handle(nothing, wait))).toMatchObject({ changed: false });
+    expect(await world.run(eu.commands.handle(first, wait))).toMatchObject({ replayed: true, changed: true });
     await world.clock.advance(1_000);
     const us = world.region('us');
-    expect(await world.run(us.submit(nothing, wait))).toMatchObject({ replayed: true, changed: false });
+    expect(await world.run(us.commands.handle(nothing, wait))).toMatchObject({
+      replayed: true,
+      changed: false,
+    });
   });
 
   it('fails once at its deadline, although it is stored later', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const eu = world.region('eu');
     const release = world.pauseReads('eu');
-    const late = world.run(eu.submit(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 100 }));
+    const late = world.run(
+      eu.commands.handle(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 100 }),
+    );
     await expect(late).rejects.toMatchObject({ code: 'deadline_exceeded' });
     release();
     await world.clock.advance(1_000);
-    const read = await world.run(eu.read({ type: 'likes', id: 'a' }, wait));
+    const read = await world.run(eu.reader.read({ type: 'likes', id: 'a' }, wait));
     expect(read.value).toMatchObject({ count: 1 });
     expect(world.count('commands_total')).toBe(1);
     expect(eu.admission.inProgress.commands).toBe(0);
@@ -63,27 +70,29 @@ describe('a simple write', () => {
     const eu = world.region('eu');
     const ids = ['a', 'b', 'c'];
     const outcomes = await world.run(
-      Promise.allSettled(ids.map((id) => eu.submit(world.incrementCommand('likes', id, 1), wait))),
+      Promise.allSettled(ids.map((id) => eu.commands.handle(world.incrementCommand('likes', id, 1), wait))),
     );
     expect(outcomes.map(({ status }) => status)).toEqual(['fulfilled', 'fulfilled', 'rejected']);
     expect(outcomes[2]).toMatchObject({ reason: { code: 'overloaded' } });
-    const next = world.run(eu.submit(world.incrementCommand('likes', 'c', 1), wait));
+    const next = world.run(eu.commands.handle(world.incrementCommand('likes', 'c', 1), wait));
     await expect(next).resolves.toMatchObject({ replayed: false });
   });
 
   it('is decided again, and counts once, after its shard had another owner', async () => {
     const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
     const eu = world.region('eu');
-    await world.run(eu.submit(world.incrementCommand('likes', 'a', 1), wait));
+    await world.run(eu.commands.handle(world.incrementCommand('likes', 'a', 1), wait));
     const lease = world.databases.get('eu')!.shard(world.shardOf('likes', 'a'));
     lease.ownerEpoch += 1;
     lease.leaseUntilMillis = -Infinity;
-    const write = world.run(eu.submit(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 20_000 }));
+    const write = world.run(
+      eu.commands.handle(world.incrementCommand('likes', 'a', 1), { maxWaitMillis: 20_000 }),
+    );
     await expect(write).resolves.toMatchObject({ replayed: false });
     const { seen } = await write;
     expect(world.count('batches_fenced_total')).toBe(1);
     expect([...seen.keys()]).toEqual(['eu~1']);
-    const read = await world.run(eu.read({ type: 'likes', id: 'a' }, wait));
+    const read = await world.run(eu.reader.read({ type: 'likes', id: 'a' }, wait));
     expect(read.value).toMatchObject({ count: 2 });
   });
 
@@ -96,7 +105,7 @@ describe('a simple write', () => {
       const commands = Array.from({ length: writes }, () => world.incrementCommand('likes', 'a', 1));
       promises = 0;
       hook.enable();
-      const answers = commands.map((command) => eu.submit(command, wait));
+      const answers = commands.map((command) => eu.commands.handle(command, wait));
       await world.run(Promise.resolve(answers.at(-1)));
       hook.disable();
       return promises;
@@ -113,10 +122,12 @@ it('counts commands by their outcome', async () => {
   const eu = world.region('eu');
   const counted = vi.spyOn(world.telemetry.get('eu')!, 'count');
   const command = { ...world.incrementCommand('likes', 'a', 1), mutationId: world.newMutationId('eu') };
-  await world.run(eu.submit(command, wait));
-  await world.run(eu.submit(command, wait));
+  await world.run(eu.commands.handle(command, wait));
+  await world.run(eu.commands.handle(command, wait));
   const reused = { ...world.incrementCommand('likes', 'a', 2), mutationId: command.mutationId };
-  await expect(world.run(eu.submit(reused, wait))).rejects.toMatchObject({ code: 'mutation_reused' });
+  await expect(world.run(eu.commands.handle(reused, wait))).rejects.toMatchObject({
+    code: 'mutation_reused',
+  });
   const labels = counted.mock.calls.flatMap(([name, label]) => (name === 'commands_total' ? [label] : []));
   expect(labels).toEqual([
     { type: 'likes', outcome: 'executed', code: '' },
@@ -131,8 +142,8 @@ it('a retried batch of commands reads their outcomes with two statements per sha
     regions: ['us'],
     shards: 2,
     observe(_region, ports) {
-      const eventRows = ports.log.eventRows.bind(ports.log);
-      ports.log.eventRows = (query) => ((statements += 1), eventRows(query));
+      const eventRows = ports.log.events.eventRows.bind(ports.log.events);
+      ports.log.events.eventRows = (query) => ((statements += 1), eventRows(query));
       return ports;
     },
   });
@@ -141,7 +152,9 @@ it('a retried batch of commands reads their outcomes with two statements per sha
     mutationId: world.newMutationId('us'),
   }));
   const submitAll = async () => {
-    const writes = commands.map((command) => world.region('us').submit(command, { maxWaitMillis: 5_000 }));
+    const writes = commands.map((command) =>
+      world.region('us').commands.handle(command, { maxWaitMillis: 5_000 }),
+    );
     return (await world.run(Promise.all(writes))).map(({ dot, seen, changed }) => ({ dot, seen, changed }));
   };
   const first = await submitAll();

@@ -9,7 +9,8 @@ import type { EscrowTransfers } from '../escrow/escrow-transfers.js';
 import type { LeasedWrites } from '../escrow/leased-writes.js';
 import { isComplete } from '../escrow/command-decider.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import { AcksIncomplete, type Command, type WriteOptions, type WriteOutcome } from '../ports/service.js';
+import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
+import { AcksIncomplete, type Command, type WriteOptions, type WriteOutcome } from '../ports/commands.js';
 import { lastDot, type DecidedCommand } from '../protocol/command-codec.js';
 import type { Sessions } from '../reads/sessions.js';
 import type { AckTracker } from '../replication/acks.js';
@@ -24,6 +25,7 @@ import { WriteResult } from './write-result.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface CommandHandlerParts {
+  readonly lifecycle: Pick<RegionLifecycle, 'requireServing'>;
   readonly admission: Admission;
   readonly horizon: MutationHorizon;
   readonly workQueue: WorkQueue;
@@ -68,8 +70,8 @@ export class CommandHandler {
    * Most writes are simple: they wait for nothing but the commit of the next batch, and cost one promise. A dozen nested
    * promises would cost as much as deciding the write.
    *
-   * @param sender `region` may send operations that clients may not
-   * @throws OperatingError in the promise
+   * @param sender `region` may send operations that clients may not, also while the region does not serve
+   * @throws OperatingError in the promise; AcksIncomplete if the write is stored but not confirmed in time
    */
   handle(
     command: Command,
@@ -77,8 +79,10 @@ export class CommandHandler {
     sender: 'client' | 'region' = 'client',
   ): Promise<WriteOutcome> {
     return new Promise((resolve, reject) => {
-      if (sender === 'client')
+      if (sender === 'client') {
+        this.parts.lifecycle.requireServing();
         validateCommand(command, { types: this.context.types, leasedWrites: this.parts.leasedWrites });
+      }
       const answer = new Answer(this.context, this.parts.admission, command, resolve, reject);
       try {
         const write = this.identify(command, options);

@@ -3,7 +3,7 @@ import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { counter } from '@atoll/core/crdt/policies.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
-import type { Command } from '../ports/service.js';
+import type { Command } from '../ports/commands.js';
 
 const types: EntityTypes = new Map([
   ['payment', strongType('payment')],
@@ -32,8 +32,8 @@ async function worldLedBy(
   options: { readonly linkMillis?: number; readonly regionsWithTwoProcesses?: readonly string[] } = {},
 ): Promise<MemoryWorld> {
   const world = await MemoryWorld.started({ regions, types, shards: 1, ...options });
-  await world.run(world.region(leader).submit(set('first'), wait));
-  await world.run(world.region(leader).handover(0, leader, false));
+  await world.run(world.region(leader).commands.handle(set('first'), wait));
+  await world.run(world.region(leader).leaderAdmin.handover(0, leader, false));
   await world.converged();
   return world;
 }
@@ -65,20 +65,20 @@ describe.each(['owner', 'other'] as const)('a strong write to the %s process', (
   it('reaches the new owner of its shard, which moved while the old leader had the write', async () => {
     const world = await worldLedBy('us', { regionsWithTwoProcesses: ['ap'] });
     world.links.delay('ap', 'us', 900);
-    const writing = world.region(processOf(world, 'ap', role)).submit(set('second'), wait);
+    const writing = world.region(processOf(world, 'ap', role)).commands.handle(set('second'), wait);
     await world.clock.advance(10);
     moveShard(world, 'ap');
-    await world.run(world.region('eu').handover(0, 'eu', true));
+    await world.run(world.region('eu').leaderAdmin.handover(0, 'eu', true));
     await expect(world.run(writing)).resolves.toMatchObject({ dot: { actor: 'eu~1' } });
   });
 
   it('reaches the new owner of its shard, which moved before the term of the leader started', async () => {
     const world = await worldLedBy('eu', { regionsWithTwoProcesses: ['us'] });
     const owner = world.region(processOf(world, 'us', 'owner'));
-    const handover = failureOf(world.region('us').handover(0, 'us', true));
-    await world.clock.until(() => owner.leaders().get(0)?.region === 'us', 'us wins the election');
+    const handover = failureOf(world.region('us').leaderAdmin.handover(0, 'us', true));
+    await world.clock.until(() => owner.status.leaders().get(0)?.region === 'us', 'us wins the election');
     world.links.isolate('us', ['eu', 'ap']);
-    const writing = world.region(processOf(world, 'us', role)).submit(set('second'), wait);
+    const writing = world.region(processOf(world, 'us', role)).commands.handle(set('second'), wait);
     await world.clock.advance(10);
     moveShard(world, 'us');
     await world.clock.advance(1_000);
@@ -93,8 +93,8 @@ it('the event of a forwarded command names the caller', async () => {
   const entity = { type: 'note', id: 'n1' };
   const operations = [{ field: 'count', op: 'increment', by: 1 }];
   const command = { entity, kind: 'update', operations, caller: 'cart-service' } as const;
-  await world.run(world.region(processOf(world, 'us', 'other')).submit(command, wait));
-  const history = await world.run(world.region('us').history(entity, { limit: 1 }));
+  await world.run(world.region(processOf(world, 'us', 'other')).commands.handle(command, wait));
+  const history = await world.run(world.region('us').history.ofEntity(entity, { limit: 1 }));
   expect(history[0]?.event.caller).toBe('cart-service');
 });
 
@@ -102,13 +102,13 @@ describe('a strong write', () => {
   it('keeps the reason of its rejection at the deadline, although an earlier attempt got no answer', async () => {
     const world = await worldLedBy('eu');
     const mutationId = world.newMutationId('us');
-    await world.run(world.region('us').submit(set('second', { mutationId }), wait));
+    await world.run(world.region('us').commands.handle(set('second', { mutationId }), wait));
     world.links.cut('us', 'eu');
     const deadlineMillis = world.clock.monotonicMillis() + 3_000;
     const failure = failureOf(
-      world.region('us').submit(set('third', { mutationId }), { maxWaitMillis: 3_000 }),
+      world.region('us').commands.handle(set('third', { mutationId }), { maxWaitMillis: 3_000 }),
     );
-    await world.run(world.region('us').handover(0, 'us', true));
+    await world.run(world.region('us').leaderAdmin.handover(0, 'us', true));
     // The next attempt is decided here, in the last milliseconds.
     const release = world.pauseReads('us');
     await world.clock.advance(deadlineMillis - 5 - world.clock.monotonicMillis());
@@ -123,19 +123,21 @@ describe('a strong write', () => {
       kind: 'update',
       operations: [{ field: 'count', op: 'increment', by: 1 }],
     };
-    await world.run(world.region('us').submit(note, wait));
+    await world.run(world.region('us').commands.handle(note, wait));
     await world.converged();
     const entity = { type: 'payment', id: 'p2' };
     world.links.isolate('eu', ['us', 'ap']);
     world.pauseReads('ap');
-    const undecided = failureOf(world.region('us').submit(set('undecided', { entity }), wait));
+    const undecided = failureOf(world.region('us').commands.handle(set('undecided', { entity }), wait));
     const { unapplied } = world.databases.get('us')!.shard(0);
     await world.clock.until(() => unapplied.size === 1, 'us stores the event', 1_000);
-    const failure = failureOf(world.region('ap').submit(set('next', { entity }), { maxWaitMillis: 1_000 }));
+    const failure = failureOf(
+      world.region('ap').commands.handle(set('next', { entity }), { maxWaitMillis: 1_000 }),
+    );
     await world.clock.advance(985);
     // The commit of `note` wakes the waiting command, and another attempt would not end before the deadline.
     world.pauseReads('us');
-    await world.run(world.region('us').submit(note, wait));
+    await world.run(world.region('us').commands.handle(note, wait));
     expect(await world.run(failure)).toMatchObject({ code: 'not_caught_up' });
     await world.run(undecided);
   });
@@ -149,17 +151,17 @@ describe('a strong write', () => {
       const entity = { type: 'payment', id: 'p2' };
       const { unapplied } = world.databases.get('us')!.shard(0);
       world.links.isolate('us', ['eu', 'ap']);
-      const undecided = failureOf(us.submit(set('undecided', { entity }), wait));
+      const undecided = failureOf(us.commands.handle(set('undecided', { entity }), wait));
       await world.clock.until(() => unapplied.size === 1, 'us stores the event', 1_000);
-      await world.run(world.region('eu').handover(0, 'eu', true));
+      await world.run(world.region('eu').leaderAdmin.handover(0, 'eu', true));
       await world.clock.advance(100 + laterMillis);
       const release = world.pauseReads('us');
-      const before = us.submit(set('before', { entity: { type: 'payment', id: 'p3' } }), wait);
+      const before = us.commands.handle(set('before', { entity: { type: 'payment', id: 'p3' } }), wait);
       await world.clock.advance(1);
-      const writing = us.submit(set('next', { entity }), wait);
+      const writing = us.commands.handle(set('next', { entity }), wait);
       world.links.reconnect('us', ['ap']);
       // Fetches the new term start from ap.
-      const reading = failureOf(us.read(entity, { ...wait, level: { kind: 'quorum' } }));
+      const reading = failureOf(us.reader.read(entity, { ...wait, level: { kind: 'quorum' } }));
       await world.clock.advance(100);
       release();
       await world.clock.advance(100);

@@ -1,7 +1,7 @@
 import { othersNeeded, strongAcks, type Acks } from '@atoll/core/sessions/acks.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { Command } from '../ports/service.js';
+import type { Command } from '../ports/commands.js';
 
 export interface RequiredAcks {
   /** Regions that have to store the write before it is answered, besides the one that decides it. */

@@ -8,8 +8,8 @@ import { mutationIdLengthMax, originOf } from '@atoll/core/events/mutation-id.js
 import { partitionKey, shardOfEntity } from '@atoll/core/events/sharding.js';
 import type { LeasedWrites } from '../escrow/leased-writes.js';
 import type { Clock } from '../ports/clock.js';
+import type { Command, CommandPart } from '../ports/commands.js';
 import type { Timing } from '../ports/limits.js';
-import type { Command, CommandPart } from '../ports/service.js';
 import { internalOperationIndex } from '../shard/escrow-fields.js';
 import type { MutationHorizon } from '../shard/known-mutations.js';
 

@@ -2,8 +2,8 @@ import type { Dot } from '@atoll/core/clocks/dot.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { Epoch } from '@atoll/core/consensus/epoch.js';
+import type { PartOutcome, WriteOutcome } from '../ports/commands.js';
 import type { Sessions } from '../reads/sessions.js';
-import type { PartOutcome, WriteOutcome } from '../ports/service.js';
 
 type WriteFields = Omit<WriteOutcome, 'session' | 'hasUnread' | 'also' | 'epoch'> & {
   readonly hasUnread: WriteOutcome['hasUnread'] | undefined;

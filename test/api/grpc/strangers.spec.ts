@@ -6,9 +6,9 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } 
 import { grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
 import { batchBodyBytesMax, jsonValuesMax, requestReceiveMillisMax } from '@atoll/api/limits.js';
 import { limitsDefault } from '@atoll/engine/ports/limits.js';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { unidentifiedConnectionsMax } from '@atoll/adapters/grpc/unidentified-connections.js';
 import { publicCallsMax } from '@atoll/adapters/grpc/public-rules.js';
+import { MemoryOwnershipStore } from '@atoll/simulation/stores/memory-ownership-store.js';
 import { GrpcTestClient } from '../grpc-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 import { messageStart, RawGrpcClient } from '../raw-grpc-client.js';
@@ -156,7 +156,7 @@ describe('health checks and reflection, which need no token,', () => {
   });
 
   it('share one query of the database', async () => {
-    const query = vi.spyOn(MemoryEventLog.prototype, 'owners');
+    const query = vi.spyOn(MemoryOwnershipStore.prototype, 'owners');
     await Promise.all(Array.from({ length: 200 }, () => check()));
     // The regions also read the owners at intervals.
     expect(query.mock.calls.length).toBeLessThan(50);

@@ -4,9 +4,9 @@ import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import { newMutationId } from '@atoll/client';
 import { boundedCounter, counter, custom, defineAtoll, entity, minRegister } from '@atoll/schema';
 import { hashToShard } from '@atoll/core/events/sharding.js';
-import type { Components } from '@atoll/engine/region/build-components.js';
 import { feedClientsMax, pageSizeMax } from '@atoll/api/limits.js';
 import { errorCatalogue } from '@atoll/api/error-catalogue.js';
+import type { ReaderParts } from '@atoll/engine/reads/reader.js';
 import { invalidRequests, type InvalidRequest } from '../invalid-requests.js';
 import { openFeed } from '../feed-client.js';
 import { sendRequest, type TestResponse } from '../http-client.js';
@@ -308,10 +308,10 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
   },
   async internal() {
     const { process, reported } = apiServers.at('us');
-    const { owners } = process;
-    process.owners = () => Promise.reject(new TypeError('an internal detail'));
+    const { readLocal } = process.status;
+    process.status.readLocal = () => Promise.reject(new TypeError('an internal detail'));
     const response = await get('/v1/admin/shards');
-    process.owners = owners;
+    process.status.readLocal = readLocal;
     expect(reported.splice(0)).toMatchObject([{ message: 'an internal detail' }]);
     expect(JSON.stringify(response.body)).not.toContain('internal detail');
     return response;
@@ -369,12 +369,13 @@ describe('the error codes', () => {
   it('include owner_moved and unavailable, when the shards have no owner and the region is not ready', async () => {
     await guarded.at('us').process.stop();
     const { process } = guarded.at('us');
-    const submitted = process.submit(
+    const submitted = process.commands.handle(
       { entity: { type: 'cart', id: '1' }, kind: 'delete', operations: [] },
       { maxWaitMillis: 100 },
     );
     await expect(submitted).rejects.toMatchObject({ code: 'owner_moved' });
-    process.whyNotReady = () => Promise.resolve(new OperatingError('unavailable', 'A shard has no owner.'));
+    process.readiness.whyNotReady = () =>
+      Promise.resolve(new OperatingError('unavailable', 'A shard has no owner.'));
     const { body } = await send(base.guarded, { method: 'GET', url: '/readyz' });
     expect(body.code).toBe('unavailable');
   });
@@ -394,8 +395,8 @@ describe('the error codes', () => {
   it('include session_lost_writes, with a token that the client can continue with', async () => {
     const { body } = await patch('lost', { coupon: 'A' });
     const { shard, dot } = parseDot(String(body.dot))!;
-    const { components } = apiServers.at('us').process as unknown as { components: Components };
-    const state = components.workQueue.stateOf(shard)!;
+    const { parts } = apiServers.at('us').process.reader as unknown as { parts: ReaderParts };
+    const state = parts.workQueue.stateOf(shard)!;
     const { actors } = state;
     state.actors = { ...actors, lastSeqs: new Map([[dot.actor, dot.seq - 1]]) };
     const rejected = await get('/v1/entities/cart/lost', { 'atoll-session': body.session });

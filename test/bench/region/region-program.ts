@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hashToShard, shardsDefault } from '@atoll/core/events/sharding.js';
-import type { FieldOperation } from '@atoll/engine/ports/service.js';
+import type { FieldOperation } from '@atoll/engine/ports/commands.js';
 import type { RegionPorts } from '@atoll/engine/ports/region-ports.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import { serveContender } from '../contender.js';
@@ -59,9 +59,9 @@ export async function openRegionProgram(settings: RegionProgramSettings) {
   /** Adds a few operations per batch and none per event, except with `recordsCommits`. */
   const instrument = (ports: RegionPorts): RegionPorts => {
     const { log, telemetry } = ports;
-    const commit = log.commit.bind(log);
+    const commit = log.shards.commit.bind(log.shards);
     if (recordsCommits)
-      log.commit = async (shards) => {
+      log.shards.commit = async (shards) => {
         const result = await commit(shards);
         const now = sharedMillis();
         for (const { shard, events } of shards) {
@@ -89,7 +89,7 @@ export async function openRegionProgram(settings: RegionProgramSettings) {
   const load = documentLoad(documents, isOwned);
 
   const submit = async (type: string, id: string, operations: readonly FieldOperation[]): Promise<void> => {
-    await engine.submit({ entity: { type, id }, kind: 'update', operations }, { maxWaitMillis });
+    await engine.commands.handle({ entity: { type, id }, kind: 'update', operations }, { maxWaitMillis });
   };
 
   return {
@@ -155,9 +155,9 @@ export async function openRegionProgram(settings: RegionProgramSettings) {
 /** Waits until the processes of the region have shared the shards evenly. */
 async function waitForShards(engine: RegionProcess, share: number): Promise<ReadonlySet<number>> {
   for (;;) {
-    const { owned } = await engine.localStatus();
+    const { owned } = await engine.status.readLocal();
     // A region with a new database rejects requests until the other regions have accepted it.
-    if (owned.length === share && engine.rejection === undefined) return new Set(owned);
+    if (owned.length === share && engine.lifecycle.rejection === undefined) return new Set(owned);
     await sleep(50);
   }
 }

@@ -16,27 +16,27 @@ export function bookkeepingContract(opened: Opened): void {
     );
     await writer.write({ receivedKeys: [first] });
     await writer.write({ receivedKeys: [second] });
-    const { mutations } = await log.prepare({ entities: [], mutations: ['k'] });
+    const { mutations } = await log.entities.prepare({ entities: [], mutations: ['k'] });
     expect(mutations).toEqual([second]);
   });
 
   test('stores a published offset per shard and cluster, which may decrease', async () => {
     const { log } = opened();
-    await log.savePublishedOffsets([
+    await log.shards.savePublishedOffsets([
       { shard: 0, cluster: 'eu', seq: 5 },
       { shard: 0, cluster: 'us', seq: 7 },
       { shard: 1, cluster: 'eu', seq: 1 },
     ]);
-    await log.savePublishedOffsets([{ shard: 0, cluster: 'us', seq: 3 }]);
-    await log.savePublishedOffsets([]);
-    expect((await log.loadShard(0)).publishedOffsets).toEqual(
+    await log.shards.savePublishedOffsets([{ shard: 0, cluster: 'us', seq: 3 }]);
+    await log.shards.savePublishedOffsets([]);
+    expect((await log.shards.loadShard(0)).publishedOffsets).toEqual(
       new Map([
         ['eu', 5],
         ['us', 3],
       ]),
     );
-    expect((await log.loadShard(1)).publishedOffsets).toEqual(new Map([['eu', 1]]));
-    expect((await log.loadShard(2)).publishedOffsets).toEqual(new Map());
+    expect((await log.shards.loadShard(1)).publishedOffsets).toEqual(new Map([['eu', 1]]));
+    expect((await log.shards.loadShard(2)).publishedOffsets).toEqual(new Map());
   });
 
   test('drops only mutations that are both old and stable, and stores the horizon', async () => {
@@ -51,21 +51,21 @@ export function bookkeepingContract(opened: Opened): void {
       mutationRow({ actor: otherActor, seq: 1 }, { id: 'of-other', createdMillis: 100 }),
     ];
     await writer.write({ mutations: records });
-    expect(await log.mutationHorizonMillis()).toBe(0);
-    expect(await log.dropMutations(200, new Map([[0, new Map([[actor, 3]])]]))).toBe(2);
-    const left = await log.prepare({ entities: [], mutations: records.map(({ id }) => id) });
+    expect(await log.mutations.mutationHorizonMillis()).toBe(0);
+    expect(await log.mutations.dropMutations(200, new Map([[0, new Map([[actor, 3]])]]))).toBe(2);
+    const left = await log.entities.prepare({ entities: [], mutations: records.map(({ id }) => id) });
     expect(left.mutations.map(({ id }) => id).sort()).toEqual(['not-stable', 'of-other', 'young']);
-    expect(await other.mutationHorizonMillis()).toBe(200);
+    expect(await other.mutations.mutationHorizonMillis()).toBe(200);
 
-    expect(await log.dropMutations(50, new Map())).toBe(0);
-    expect(await log.mutationHorizonMillis()).toBe(200);
+    expect(await log.mutations.dropMutations(50, new Map())).toBe(0);
+    expect(await log.mutations.mutationHorizonMillis()).toBe(200);
   });
 
   test('returns the clock of the database to all processes', async () => {
     const { log, other } = opened();
     const before = Date.now();
-    const first = await log.nowMillis();
-    const second = await other.nowMillis();
+    const first = await log.health.nowMillis();
+    const second = await other.health.nowMillis();
     // The tests and the database use the clock of the same machine, with different rounding.
     expect(first).toBeGreaterThan(before - 1_000);
     expect(second).toBeGreaterThanOrEqual(first);
@@ -76,14 +76,14 @@ export function bookkeepingContract(opened: Opened): void {
     const { log, other } = opened();
     const writer = await Writer.of(log);
     const idOf = (region: string, millis: string): string => `${region}.${millis}-7000-8000-0123456789ab`;
-    expect(await log.newestMutationMillis([])).toEqual(new Map());
+    expect(await log.mutations.newestMutationMillis([])).toEqual(new Map());
     const ids = [
       ...[idOf('eu', '00000000-0002'), idOf('eu', '00000000-0001'), idOf('eu-b', '00000000-0009')],
       ...['eu.late-key', 'us.0-key', 'order-17'],
     ];
     const { actor } = log.identity;
     await writer.write({ mutations: ids.map((id, at) => mutationRow({ actor, seq: at + 1 }, { id })) });
-    expect(await other.newestMutationMillis(['eu', 'us', 'ap', 'eu-b'])).toEqual(
+    expect(await other.mutations.newestMutationMillis(['eu', 'us', 'ap', 'eu-b'])).toEqual(
       new Map([
         ['eu', 2],
         ['us', Infinity],

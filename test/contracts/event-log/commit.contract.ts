@@ -1,10 +1,7 @@
 import { expect, test } from 'vitest';
-import {
-  CommitRejected,
-  type EventLog,
-  type MutationRow,
-  type ShardCommit,
-} from '@atoll/engine/ports/event-log.js';
+import { CommitRejected, type EventLog } from '@atoll/engine/ports/event-log.js';
+import type { MutationRow } from '@atoll/engine/ports/stores/mutation-store.js';
+import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
 import {
   allCarts,
   cart,
@@ -41,17 +38,17 @@ function rowsOfEachKind(log: EventLog, seq = 1): Partial<ShardCommit> {
 /** Counts the stored rows of `rowsOfEachKind`. */
 async function countRows(log: EventLog): Promise<Record<string, number>> {
   const { actor } = log.identity;
-  const prepared = await log.prepare({ entities: [cart('1')], mutations: [`m-${actor}-1`] });
-  const image = await log.loadShard(0);
+  const prepared = await log.entities.prepare({ entities: [cart('1')], mutations: [`m-${actor}-1`] });
+  const image = await log.shards.loadShard(0);
   return {
     events:
-      (await log.range({ shard: 0, actor, from: 1, limit: 10, bytesMax: 1e6 })).length +
-      (await log.range({ shard: 0, actor: otherActor, from: 1, limit: 10, bytesMax: 1e6 })).length,
+      (await log.events.range({ shard: 0, actor, from: 1, limit: 10, bytesMax: 1e6 })).length +
+      (await log.events.range({ shard: 0, actor: otherActor, from: 1, limit: 10, bytesMax: 1e6 })).length,
     entities: prepared.entities.length,
     cursors: image.cursors.length,
     mutations: prepared.mutations.length,
     unapplied: image.unapplied.length,
-    conflicts: (await log.entitiesWithConflicts(allCarts)).length,
+    conflicts: (await log.conflicts.entitiesWithConflicts(allCarts)).length,
     floor: image.hybridFloorMillis,
   };
 }
@@ -75,31 +72,31 @@ export function commitContract(opened: Opened): void {
     const stale = await owned(log);
     const writer = await Writer.of(log);
     await writer.write({ ...rowsOfEachKind(log), promised: '1.7' });
-    expect((await log.loadShard(0)).promised).toBe('1.7');
+    expect((await log.shards.loadShard(0)).promised).toBe('1.7');
     const discarded = { dot, entity: cart('1'), epoch: '1.7', mutationId: `m-${dot.actor}-1` };
     await writer.write({ lastSeq: 1, discarded: [discarded], discardedMutations: [mutationRow(dot)] });
-    expect((await log.loadShard(0)).promised).toBe('1.7');
-    expect(await log.discarded({ limit: 10 })).toEqual([{ ...discarded, shard: 0 }]);
-    const discardedOf = (...mutationIds: string[]) => log.discarded({ mutationIds, limit: 10 });
+    expect((await log.shards.loadShard(0)).promised).toBe('1.7');
+    expect(await log.shards.discarded({ limit: 10 })).toEqual([{ ...discarded, shard: 0 }]);
+    const discardedOf = (...mutationIds: string[]) => log.shards.discarded({ mutationIds, limit: 10 });
     expect(await discardedOf('another', discarded.mutationId)).toHaveLength(1);
     expect([await discardedOf('another'), await discardedOf()]).toEqual([[], []]);
-    const { mutations } = await log.prepare({ entities: [], mutations: [discarded.mutationId] });
+    const { mutations } = await log.entities.prepare({ entities: [], mutations: [discarded.mutationId] });
     expect(mutations).toEqual([]);
-    expect(await log.commit([part(stale, { promised: '1.9' })])).toEqual({ fenced: [0] });
-    expect((await log.loadShard(0)).promised).toBe('1.7');
+    expect(await log.shards.commit([part(stale, { promised: '1.9' })])).toEqual({ fenced: [0] });
+    expect((await log.shards.loadShard(0)).promised).toBe('1.7');
   });
 
   test('stores all rows of a commit and advances the fence', async () => {
     const { log } = opened();
     const fence = await owned(log);
-    expect(await log.commit([part(fence, rowsOfEachKind(log))])).toEqual({ fenced: [] });
+    expect(await log.shards.commit([part(fence, rowsOfEachKind(log))])).toEqual({ fenced: [] });
     expect(await countRows(log)).toEqual(allRows);
-    expect((await log.loadShard(0)).fence).toEqual({ ownerEpoch: 1, batch: 1, lastSeq: 1 });
+    expect((await log.shards.loadShard(0)).fence).toEqual({ ownerEpoch: 1, batch: 1, lastSeq: 1 });
   });
 
   test('accepts a batch without commits', async () => {
     const { log } = opened();
-    expect(await log.commit([])).toEqual({ fenced: [] });
+    expect(await log.shards.commit([])).toEqual({ fenced: [] });
   });
 
   test.each([
@@ -109,9 +106,11 @@ export function commitContract(opened: Opened): void {
   ])('writes nothing if the %s of the fence does not match', async (_what, wrong) => {
     const { log } = opened();
     const fence = await owned(log);
-    expect(await log.commit([part({ ...fence, ...wrong }, rowsOfEachKind(log))])).toEqual({ fenced: [0] });
+    expect(await log.shards.commit([part({ ...fence, ...wrong }, rowsOfEachKind(log))])).toEqual({
+      fenced: [0],
+    });
     expect(await countRows(log)).toEqual(noRows);
-    expect((await log.loadShard(0)).fence).toEqual(fence);
+    expect((await log.shards.loadShard(0)).fence).toEqual(fence);
   });
 
   test('stores the commits of other shards if one is fenced', async () => {
@@ -127,11 +126,11 @@ export function commitContract(opened: Opened): void {
       }),
     );
     const fenced = part({ ...fence, batch: 5 }, rowsOfEachKind(log));
-    expect(await log.commit([...parts, fenced])).toEqual({ fenced: [0] });
+    expect(await log.shards.commit([...parts, fenced])).toEqual({ fenced: [0] });
     expect(await countRows(log)).toEqual(noRows);
-    expect((await log.prepare({ entities: [cart('c0'), cart('c1')], mutations: [] })).entities).toHaveLength(
-      2,
-    );
+    expect(
+      (await log.entities.prepare({ entities: [cart('c0'), cart('c1')], mutations: [] })).entities,
+    ).toHaveLength(2);
   });
 
   test('stores nothing if one of several shards that depend on each other is fenced', async () => {
@@ -142,16 +141,16 @@ export function commitContract(opened: Opened): void {
       part(second, { shard: 1, entities: [entityRow(cart('effect'), 1)] }),
     ];
     const effect = async (): Promise<number> =>
-      (await log.prepare({ entities: [cart('effect')], mutations: [] })).entities.length;
-    await other.raiseOwnerEpoch(0, 1);
-    expect(await log.commit(parts(), true)).toEqual({ fenced: [0, 1] });
+      (await log.entities.prepare({ entities: [cart('effect')], mutations: [] })).entities.length;
+    await other.ownership.raiseOwnerEpoch(0, 1);
+    expect(await log.shards.commit(parts(), true)).toEqual({ fenced: [0, 1] });
     expect([await countRows(log), await effect()]).toEqual([noRows, 0]);
-    expect((await log.loadShard(1)).fence).toEqual(fences[1]);
+    expect((await log.shards.loadShard(1)).fence).toEqual(fences[1]);
 
     const current = { ...fences[0]!, ownerEpoch: 2 };
     const outcomes = await Promise.all([
-      log.commit(parts(current), true),
-      other.commit(parts(current), true),
+      log.shards.commit(parts(current), true),
+      other.shards.commit(parts(current), true),
     ]);
     expect(outcomes.map(({ fenced }) => fenced.length).sort()).toEqual([0, 2]);
     expect([await countRows(log), await effect()]).toEqual([allRows, 1]);
@@ -160,12 +159,12 @@ export function commitContract(opened: Opened): void {
   test('fences the former owner after a takeover and after a raised epoch', async () => {
     const { log, other } = opened();
     const fence = await owned(log);
-    await log.release([{ shard: 0, ownerEpoch: 1 }]);
-    await other.takeOver(0, processB, longLeaseMillis);
-    expect(await log.commit([part(fence, rowsOfEachKind(log))])).toEqual({ fenced: [0] });
-    const current = (await other.loadShard(0)).fence;
-    await other.raiseOwnerEpoch(0, 2);
-    expect(await other.commit([part(current, rowsOfEachKind(log))])).toEqual({ fenced: [0] });
+    await log.ownership.release([{ shard: 0, ownerEpoch: 1 }]);
+    await other.ownership.takeOver(0, processB, longLeaseMillis);
+    expect(await log.shards.commit([part(fence, rowsOfEachKind(log))])).toEqual({ fenced: [0] });
+    const current = (await other.shards.loadShard(0)).fence;
+    await other.ownership.raiseOwnerEpoch(0, 2);
+    expect(await other.shards.commit([part(current, rowsOfEachKind(log))])).toEqual({ fenced: [0] });
     expect(await countRows(log)).toEqual(noRows);
   });
 
@@ -174,9 +173,9 @@ export function commitContract(opened: Opened): void {
     let fence = await owned(log);
     for (let round = 0; round < 20; round += 1) {
       const next = part(fence, { lastSeq: fence.lastSeq + 1 });
-      const outcomes = await Promise.all([log.commit([next]), other.commit([next])]);
+      const outcomes = await Promise.all([log.shards.commit([next]), other.shards.commit([next])]);
       expect(outcomes.map(({ fenced }) => fenced.length).sort()).toEqual([0, 1]);
-      fence = (await log.loadShard(0)).fence;
+      fence = (await log.shards.loadShard(0)).fence;
       expect(fence).toMatchObject({ batch: round + 1, lastSeq: round + 1 });
     }
   });
@@ -189,9 +188,9 @@ export function commitContract(opened: Opened): void {
       const parts = shards.map((shard) => part(fences[shard]!, { shard }));
       const renewal = fences.map(({ ownerEpoch }, shard) => ({ shard, ownerEpoch }));
       const outcomes = await Promise.all([
-        log.commit(parts),
-        other.renew(processB, [...renewal].reverse(), longLeaseMillis),
-        other.commit([...parts].reverse()),
+        log.shards.commit(parts),
+        other.ownership.renew(processB, [...renewal].reverse(), longLeaseMillis),
+        other.shards.commit([...parts].reverse()),
       ]);
       expect(outcomes[0].fenced.length + outcomes[2].fenced.length).toBe(3);
     }
@@ -209,13 +208,15 @@ export function commitContract(opened: Opened): void {
       entities: [entityRow(cart('x'))],
     });
     const otherShard = second.next({ entities: [entityRow(cart('y'), 1)] });
-    await expect(log.commit([again, otherShard])).rejects.toBeInstanceOf(CommitRejected);
-    expect((await log.prepare({ entities: [cart('x'), cart('y')], mutations: [] })).entities).toEqual([]);
+    await expect(log.shards.commit([again, otherShard])).rejects.toBeInstanceOf(CommitRejected);
+    expect(
+      (await log.entities.prepare({ entities: [cart('x'), cart('y')], mutations: [] })).entities,
+    ).toEqual([]);
 
     await writer.write({ events: [storedEvent({ dot: { ...dot, seq: 2 }, entity: cart('1') })], lastSeq: 2 });
-    expect(await log.range({ shard: 0, actor: dot.actor, from: 1, limit: 10, bytesMax: 1e6 })).toHaveLength(
-      2,
-    );
+    expect(
+      await log.events.range({ shard: 0, actor: dot.actor, from: 1, limit: 10, bytesMax: 1e6 }),
+    ).toHaveLength(2);
   });
 
   test('rejects a second mutation with the same id, group index and actor, but accepts one of another actor', async () => {
@@ -224,14 +225,14 @@ export function commitContract(opened: Opened): void {
     const dot = { actor: log.identity.actor, seq: 1 };
     await writer.write({ mutations: [mutationRow(dot, { id: 'm' })] });
     const again = writer.next({ mutations: [mutationRow({ ...dot, seq: 2 }, { id: 'm' })] });
-    await expect(log.commit([again])).rejects.toBeInstanceOf(CommitRejected);
+    await expect(log.shards.commit([again])).rejects.toBeInstanceOf(CommitRejected);
     await writer.write({
       mutations: [
         mutationRow({ actor: otherActor, seq: 1 }, { id: 'm' }),
         mutationRow({ ...dot, seq: 3 }, { id: 'm', groupIndex: 1 }),
       ],
     });
-    expect((await log.prepare({ entities: [], mutations: ['m'] })).mutations).toHaveLength(3);
+    expect((await log.entities.prepare({ entities: [], mutations: ['m'] })).mutations).toHaveLength(3);
   });
 
   test('keeps the mutations of each access token apart', async () => {
@@ -245,7 +246,7 @@ export function commitContract(opened: Opened): void {
       ...row,
       dot: { ...row.dot, actor: otherActor },
     }));
-    const stored = async () => (await log.prepare({ entities: [], mutations: ['m'] })).mutations;
+    const stored = async () => (await log.entities.prepare({ entities: [], mutations: ['m'] })).mutations;
     await writer.write({ mutations: [cart, billing] });
     await writer.write({ receivedKeys: [first!, second!] });
     expect(await stored()).toHaveLength(4);
@@ -258,7 +259,7 @@ export function commitContract(opened: Opened): void {
     const { log } = opened();
     const writer = await Writer.of(log);
     const invalid = writer.next({ entities: [entityRow(cart('a\0b'))] });
-    await expect(log.commit([invalid])).rejects.toBeInstanceOf(CommitRejected);
+    await expect(log.shards.commit([invalid])).rejects.toBeInstanceOf(CommitRejected);
     await writer.write({ entities: [entityRow(cart('a'))] });
   });
 
@@ -273,7 +274,7 @@ export function commitContract(opened: Opened): void {
       { mutations: [mutationRow(dot, { id: 'm' })] },
     );
     const valid = second.next({ entities: [entityRow(cart('y'), 1)] });
-    expect(await log.commit([stale, valid])).toEqual({ fenced: [0] });
+    expect(await log.shards.commit([stale, valid])).toEqual({ fenced: [0] });
   });
 
   test('overwrites entities, cursors and unapplied events, and removes newly applied ones', async () => {
@@ -286,16 +287,16 @@ export function commitContract(opened: Opened): void {
       cursors: [cursorRow(otherActor, 5, 3)],
       unapplied: [{ dot, entity: cart('2'), state: 'quarantined', reason: 'unknown policy version' }],
     });
-    const image = await log.loadShard(0);
+    const image = await log.shards.loadShard(0);
     expect(image.unapplied).toEqual([
       { dot, entity: cart('2'), state: 'quarantined', reason: 'unknown policy version' },
     ]);
     expect(image.cursors.find(({ actor }) => actor === otherActor)).toEqual(cursorRow(otherActor, 5, 3));
-    const { entities } = await log.prepare({ entities: [cart('1')], mutations: [] });
+    const { entities } = await log.entities.prepare({ entities: [cart('1')], mutations: [] });
     expect(entities).toEqual([{ entity: cart('1'), shard: 0, state: '{"state":2}' }]);
 
     await writer.write({ newlyApplied: [dot, { actor: 'ap~unknown', seq: 3 }] });
-    expect((await log.loadShard(0)).unapplied).toEqual([]);
+    expect((await log.shards.loadShard(0)).unapplied).toEqual([]);
   });
 
   test('never lowers the clock floor of a shard', async () => {
@@ -303,7 +304,7 @@ export function commitContract(opened: Opened): void {
     const writer = await Writer.of(log);
     await writer.write({ hybridFloorMillis: 1_700_000_000_500 });
     await writer.write({ hybridFloorMillis: 1_700_000_000_100 });
-    expect((await log.loadShard(0)).hybridFloorMillis).toBe(1_700_000_000_500);
+    expect((await log.shards.loadShard(0)).hybridFloorMillis).toBe(1_700_000_000_500);
   });
 
   test('fails an assertion if a batch writes a row twice', async () => {
@@ -311,10 +312,10 @@ export function commitContract(opened: Opened): void {
     const writer = await Writer.of(log);
     const dot = { actor: otherActor, seq: 1 };
     const row = { dot, entity: cart('1'), state: 'pending', waitsFor: dot } as const;
-    await expect(log.commit([writer.next({ unapplied: [row], newlyApplied: [dot] })])).rejects.toThrow(
+    await expect(log.shards.commit([writer.next({ unapplied: [row], newlyApplied: [dot] })])).rejects.toThrow(
       'unapplied or as newly applied',
     );
     const twice = writer.next({ entities: [entityRow(cart('1')), entityRow(cart('1'))] });
-    await expect(log.commit([twice])).rejects.toThrow('writes an entity at most once');
+    await expect(log.shards.commit([twice])).rejects.toThrow('writes an entity at most once');
   });
 }

@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest';
 import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
-import type { OpenRange } from '@atoll/engine/ports/conflicts.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
-import { undecidedReason, type EventLog } from '@atoll/engine/ports/event-log.js';
+import type { EventLog } from '@atoll/engine/ports/event-log.js';
+import type { OpenRange } from '@atoll/engine/ports/stores/conflict-store.js';
+import { undecidedReason } from '@atoll/engine/ports/stores/shard-store.js';
 import { allCarts, cart, conflictedRow, entityRow, otherActor, storedEvent, Writer } from './fixtures.js';
 
 type Opened = () => { readonly log: EventLog };
@@ -21,7 +22,7 @@ const rows: readonly EntityRow[] = [
 ];
 
 async function idsIn(log: EventLog, range: Partial<OpenRange> = {}): Promise<readonly string[]> {
-  return (await log.entitiesWithConflicts({ ...allCarts, ...range })).map(({ id }) => id);
+  return (await log.conflicts.entitiesWithConflicts({ ...allCarts, ...range })).map(({ id }) => id);
 }
 
 export function conflictsContract(opened: Opened): void {
@@ -30,7 +31,7 @@ export function conflictsContract(opened: Opened): void {
     await (await Writer.of(log)).write({ entities: rows });
     expect(await idsIn(log)).toEqual(['B', 'b', '😀']);
     expect(await idsIn(log, { from: 'b', limit: 1 })).toEqual(['b']);
-    expect(await log.entitiesWithConflicts({ ...allCarts, needsDecision: true })).toEqual([
+    expect(await log.conflicts.entitiesWithConflicts({ ...allCarts, needsDecision: true })).toEqual([
       { id: 'b', fields: ['lines', 'name'] },
     ]);
   });
@@ -39,7 +40,7 @@ export function conflictsContract(opened: Opened): void {
     const { log } = opened();
     await (await Writer.of(log)).write({ entities: rows });
     const counts = async (range: Partial<OpenRange>) =>
-      (await log.countConflicts({ ...allCarts, ...range }))
+      (await log.conflicts.countConflicts({ ...allCarts, ...range }))
         .map(({ field, conflicts, entities }) => `${field} ${conflicts} in ${entities}`)
         .sort();
     expect(await counts({})).toEqual(['* 1 in 1', 'lines 5 in 2', 'name 1 in 1', 'note 1 in 1']);
@@ -56,7 +57,7 @@ export function conflictsContract(opened: Opened): void {
       const { fence } = writer.next({});
       if (how === 'commit') await writer.write({ entities: [row] });
       else
-        await log.replaceEntity({
+        await log.verification.replaceEntity({
           entity,
           shard: 0,
           fence,
@@ -64,7 +65,7 @@ export function conflictsContract(opened: Opened): void {
           baseSnapshotBefore: undefined,
           baseSnapshot: undefined,
         });
-      expect(await log.entityRows('cart', '', size)).toEqual([row]);
+      expect(await log.verification.entityRows('cart', '', size)).toEqual([row]);
       expect(await idsIn(log)).toEqual(row.conflicts ? ['1'] : []);
       expect(await idsIn(log, { needsDecision: true })).toEqual(row.needsDecision ? ['1'] : []);
     }
@@ -77,9 +78,9 @@ export function conflictsContract(opened: Opened): void {
     await (
       await Writer.of(log)
     ).write({ events: [storedEvent({ dot: dotAt(1), entity: cart('a') }), ...events] });
-    expect(await log.entitiesWithMet(allCarts)).toEqual(['b', 'c', 'd']);
-    expect(await log.entitiesWithMet({ type: 'cart', from: 'c', limit: 1 })).toEqual(['c']);
-    expect(await log.hasMet(['d', 'a', 'x', 'b'].map(cart))).toEqual([true, false, false, true]);
+    expect(await log.conflicts.entitiesWithMet(allCarts)).toEqual(['b', 'c', 'd']);
+    expect(await log.conflicts.entitiesWithMet({ type: 'cart', from: 'c', limit: 1 })).toEqual(['c']);
+    expect(await log.conflicts.hasMet(['d', 'a', 'x', 'b'].map(cart))).toEqual([true, false, false, true]);
   });
 
   test('orders the events with `met` by the name of their actor, whichever actor was stored first', async () => {
@@ -90,7 +91,7 @@ export function conflictsContract(opened: Opened): void {
     });
     await writer.write({ events: [withMet(dotAt(1, 'ap~c'), cart('2')), withMet(dotAt(2, 'ap~c'))] });
     const read = async (limit: number, above = emptyVector) =>
-      (await log.dotsWithMet(cart('1'), above, limit)).map(dotKey);
+      (await log.conflicts.dotsWithMet(cart('1'), above, limit)).map(dotKey);
     expect(await read(2)).toEqual(['ap~c:2', 'us~other:1']);
     expect(await read(9, new Map([[otherActor, 1]]))).toEqual(['ap~c:2', 'us~other:3']);
   });
@@ -108,17 +109,18 @@ export function conflictsContract(opened: Opened): void {
         { dot: dotAt(4), entity, state: 'quarantined' },
       ],
     });
-    expect(await log.dotsWithMet(entity, emptyVector, 1)).toEqual([dotAt(5)]);
+    expect(await log.conflicts.dotsWithMet(entity, emptyVector, 1)).toEqual([dotAt(5)]);
     await writer.write({ newlyApplied: [dotAt(3)] });
-    expect(await log.dotsWithMet(entity, emptyVector, 9)).toEqual([dotAt(3), dotAt(5)]);
+    expect(await log.conflicts.dotsWithMet(entity, emptyVector, 9)).toEqual([dotAt(3), dotAt(5)]);
   });
 
   test('restores the flag of a damaged or missing event', async () => {
     const { log } = opened();
     const plain = (seq: number) => storedEvent({ dot: dotAt(seq), entity: cart('1') });
     await (await Writer.of(log)).write({ events: [plain(1), withMet(dotAt(2))] });
-    for (const event of [withMet(dotAt(1)), plain(2), withMet(dotAt(3))]) await log.restoreEvent(event);
-    const stored = await log.eventRows({ shard: 0, actor: otherActor, from: 1, ...size });
+    for (const event of [withMet(dotAt(1)), plain(2), withMet(dotAt(3))])
+      await log.verification.restoreEvent(event);
+    const stored = await log.events.eventRows({ shard: 0, actor: otherActor, from: 1, ...size });
     expect(stored.map(({ hasMet }) => hasMet)).toEqual([true, false, true]);
   });
 }

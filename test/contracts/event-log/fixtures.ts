@@ -2,9 +2,12 @@ import { createHash } from 'node:crypto';
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import { encodeEvent } from '@atoll/core/events/event-codec.js';
 import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js';
-import type { OpenRange } from '@atoll/engine/ports/conflicts.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
-import type { CursorRow, EventLog, Fence, MutationRow, ShardCommit } from '@atoll/engine/ports/event-log.js';
+import type { EventLog } from '@atoll/engine/ports/event-log.js';
+import type { OpenRange } from '@atoll/engine/ports/stores/conflict-store.js';
+import type { MutationRow } from '@atoll/engine/ports/stores/mutation-store.js';
+import type { Fence } from '@atoll/engine/ports/stores/ownership-store.js';
+import type { CursorRow, ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
 
 /** A region of the implementation under test. */
 export interface EventLogRegion {
@@ -113,9 +116,9 @@ export function part(fence: Fence, changes: Partial<ShardCommit> = {}): ShardCom
 
 /** Takes over a shard for process A and returns its fence. */
 export async function owned(log: EventLog, shard = 0): Promise<Fence> {
-  const outcome = await log.takeOver(shard, processA, longLeaseMillis);
+  const outcome = await log.ownership.takeOver(shard, processA, longLeaseMillis);
   if (outcome.kind !== 'taken') throw new Error(`shard ${shard} is held by ${outcome.by.owner}`);
-  return (await log.loadShard(shard)).fence;
+  return (await log.shards.loadShard(shard)).fence;
 }
 
 /** Commits to one shard as its owner, with the correct fence for each batch. */
@@ -141,7 +144,7 @@ export class Writer {
 
   async write(changes: Partial<ShardCommit>): Promise<void> {
     const next = this.next(changes);
-    const { fenced } = await this.log.commit([next]);
+    const { fenced } = await this.log.shards.commit([next]);
     if (fenced.length > 0) throw new Error(`shard ${this.shard} was fenced`);
     this.fence = { ...this.fence, batch: this.fence.batch + 1, lastSeq: next.lastSeq };
   }

@@ -5,9 +5,9 @@ import { encodeEntity, storedValue } from '@atoll/core/entity/entity-state.js';
 import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
 import type { IndexDefinition } from '@atoll/core/entity/index-definition.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
-import type { IndexPage, IndexQuery } from '@atoll/engine/ports/entity-indexes.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type { EventLog } from '@atoll/engine/ports/event-log.js';
+import type { IndexPage, IndexQuery } from '@atoll/engine/ports/stores/index-store.js';
 import { defineAtoll, entity, type Fields, type IndexSchema } from '@atoll/schema';
 import { eventOf } from '../../properties/make-event.js';
 
@@ -45,19 +45,19 @@ export function rowAfter(type: EntityType, id: string, ...operations: readonly F
 
 /** Declares an index, and builds it to the end. */
 export async function build(log: EventLog, index: IndexDefinition): Promise<void> {
-  do await log.declareIndexes([index]);
-  while (!(await log.buildIndex(index)).isReady);
+  do await log.indexes.declareIndexes([index]);
+  while (!(await log.indexes.buildIndex(index)).isReady);
 }
 
 /** Removes all indexes, with their entries. */
 export async function removeIndexes(log: EventLog): Promise<void> {
-  while (await log.removeUnusedIndexes(0));
+  while (await log.indexes.removeUnusedIndexes(0));
 }
 
 export type PartialQuery = Pick<IndexQuery, 'index'> & Partial<IndexQuery>;
 
 export async function pageOf(log: EventLog, query: PartialQuery): Promise<IndexPage> {
-  const page = await log.queryIndex({ where: [], order: 'asc', limit: 1_000, ...query });
+  const page = await log.indexes.queryIndex({ where: [], order: 'asc', limit: 1_000, ...query });
   if (page.kind !== 'page') throw new Error('the index is not ready');
   return page;
 }

@@ -5,7 +5,8 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import type { FieldOperation } from '@atoll/core/entity/decide-change.js';
 import type { IndexDefinition, KeyRange } from '@atoll/core/entity/index-definition.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
-import type { EventLog, UnappliedRow } from '@atoll/engine/ports/event-log.js';
+import type { EventLog } from '@atoll/engine/ports/event-log.js';
+import type { UnappliedRow } from '@atoll/engine/ports/stores/shard-store.js';
 import {
   addWinsSet,
   boundedCounter,
@@ -362,19 +363,19 @@ export function indexesContract(opened: () => { readonly log: EventLog; readonly
   test('answer only between the end of the build and the removal', async () => {
     const { log, other } = opened();
     const outcomeOf = (index: IndexDefinition) =>
-      other.queryIndex({ index, where: ['ada'], order: 'asc', limit: 1 });
+      other.indexes.queryIndex({ index, where: ['ada'], order: 'asc', limit: 1 });
     const notStored = { isReady: false, done: 0, total: 0 };
     await (await Writer.of(log)).write({ entities: [row('a'), row('b'), { ...row('c'), value: null }] });
-    expect(await log.buildIndex(byOwner)).toEqual(notStored);
-    await Promise.all([log, other].map((one) => one.declareIndexes([byOwner, byTag, byOwner])));
+    expect(await log.indexes.buildIndex(byOwner)).toEqual(notStored);
+    await Promise.all([log, other].map((one) => one.indexes.declareIndexes([byOwner, byTag, byOwner])));
     expect(await outcomeOf(byOwner)).toMatchObject({
       kind: 'not-ready',
       progress: { isReady: false, done: 0 },
     });
     await build(log, byOwner);
-    expect(await other.buildIndex(byOwner)).toEqual({ isReady: true, done: 2, total: 2 });
+    expect(await other.indexes.buildIndex(byOwner)).toEqual({ isReady: true, done: 2, total: 2 });
     expect(await outcomeOf(byTag)).toMatchObject({ kind: 'not-ready' });
-    expect(await other.removeUnusedIndexes(3_600_000)).toBe(false);
+    expect(await other.indexes.removeUnusedIndexes(3_600_000)).toBe(false);
     expect(await outcomeOf(byOwner)).toMatchObject({ kind: 'page' });
     await removeIndexes(log);
     expect(await outcomeOf(byOwner)).toEqual({ kind: 'not-ready', progress: notStored });

@@ -1,7 +1,9 @@
 import { expect, test } from 'vitest';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
-import { undecidedReason, type EventLog, type StateRow } from '@atoll/engine/ports/event-log.js';
-import type { EventRow } from '@atoll/engine/ports/verification.js';
+import type { EventLog } from '@atoll/engine/ports/event-log.js';
+import type { StateRow } from '@atoll/engine/ports/stores/entity-store.js';
+import type { EventRow } from '@atoll/engine/ports/stores/event-store.js';
+import { undecidedReason } from '@atoll/engine/ports/stores/shard-store.js';
 import {
   cart,
   cursorRow,
@@ -29,9 +31,9 @@ export function readsContract(opened: Opened): void {
     await writer.write({ events: events.slice(0, 2) });
     await writer.write({ events: events.slice(2) });
     expect(
-      (await other.range({ shard: 0, actor, from: 1, limit: 100, bytesMax: 1e9 })).map(plainEvent),
+      (await other.events.range({ shard: 0, actor, from: 1, limit: 100, bytesMax: 1e9 })).map(plainEvent),
     ).toEqual(events.map(plainEvent));
-    const encoded = await other.rangeBytes({ shard: 0, actor, from: 1, limit: 100, bytesMax: 1e9 });
+    const encoded = await other.events.rangeBytes({ shard: 0, actor, from: 1, limit: 100, bytesMax: 1e9 });
     expect(encoded.map(({ bytes }) => Buffer.from(bytes))).toEqual(
       events.map(({ bytes }) => Buffer.from(bytes)),
     );
@@ -54,19 +56,23 @@ export function readsContract(opened: Opened): void {
     );
     await writer.write({ events });
     const seqs = async (from: number, limit: number, bytesMax: number): Promise<readonly number[]> =>
-      (await log.range({ shard: 0, actor, from, limit, bytesMax })).map(({ event }) => event.dot.seq);
-    expect(await log.rangeBytes({ shard: 0, actor, from: 2, limit: 3, bytesMax: 1e9 })).toHaveLength(3);
-    expect(await log.rangeBytes({ shard: 0, actor, from: 1, limit: 100, bytesMax: 1_500 })).toHaveLength(2);
-    expect(await log.rangeBytes({ shard: 0, actor, from: 6, limit: 100, bytesMax: 1e9 })).toEqual([]);
+      (await log.events.range({ shard: 0, actor, from, limit, bytesMax })).map(({ event }) => event.dot.seq);
+    expect(await log.events.rangeBytes({ shard: 0, actor, from: 2, limit: 3, bytesMax: 1e9 })).toHaveLength(
+      3,
+    );
+    expect(
+      await log.events.rangeBytes({ shard: 0, actor, from: 1, limit: 100, bytesMax: 1_500 }),
+    ).toHaveLength(2);
+    expect(await log.events.rangeBytes({ shard: 0, actor, from: 6, limit: 100, bytesMax: 1e9 })).toEqual([]);
     expect(await seqs(2, 3, 1e9)).toEqual([2, 3, 4]);
     expect(await seqs(2, 100, 1)).toEqual([2]);
     expect(await seqs(2, 100, 0)).toEqual([2]);
     expect(await seqs(1, 100, 1_500)).toEqual([1, 2]);
     expect(await seqs(6, 100, 1e9)).toEqual([]);
-    expect(await log.range({ shard: 1, actor, from: 1, limit: 100, bytesMax: 1e9 })).toEqual([]);
-    expect(await log.range({ shard: 0, actor: 'ap~unknown', from: 1, limit: 100, bytesMax: 1e9 })).toEqual(
-      [],
-    );
+    expect(await log.events.range({ shard: 1, actor, from: 1, limit: 100, bytesMax: 1e9 })).toEqual([]);
+    expect(
+      await log.events.range({ shard: 0, actor: 'ap~unknown', from: 1, limit: 100, bytesMax: 1e9 }),
+    ).toEqual([]);
   });
 
   test('returns the events of entities in the order of their ranges, up to the limits', async () => {
@@ -90,7 +96,7 @@ export function readsContract(opened: Opened): void {
       { ...all, actor: 'us~B' },
     ];
     const read = async (limit: number, bytesMax: number): Promise<readonly string[]> =>
-      (await log.entityEventRows(ranges, { limit, bytesMax })).map(
+      (await log.events.entityEventRows(ranges, { limit, bytesMax })).map(
         ({ range, dot }) => `${range} ${dot.actor}:${dot.seq}`,
       );
     const expected = ['0 us~b:3', '0 us~b:6', '1 eu~a:12', '2 us~b:1', '2 us~b:3', '6 us~B:4'];
@@ -118,13 +124,13 @@ export function readsContract(opened: Opened): void {
     await (await Writer.of(log, 1)).write({ discarded: [discardedAt(3)] });
     const seqs = async (limit = 9): Promise<readonly number[]> => {
       const range = { entity, shard: 0, actor: otherActor, from: 1, to: 9, limit };
-      return (await log.entityEventRows([range], { limit, bytesMax: 1e6 })).map(({ dot }) => dot.seq);
+      return (await log.events.entityEventRows([range], { limit, bytesMax: 1e6 })).map(({ dot }) => dot.seq);
     };
     expect([await seqs(), await seqs(2)]).toEqual([
       [3, 4, 5],
       [3, 4],
     ]);
-    expect(await log.entityHistory(entity, 0, { limit: 9 })).toHaveLength(5);
+    expect(await log.events.entityHistory(entity, 0, { limit: 9 })).toHaveLength(5);
   });
 
   test('keeps the checkpoint of an entity that has the most events', async () => {
@@ -135,11 +141,11 @@ export function readsContract(opened: Opened): void {
       events,
       state: `{"text":"ü\\u0000","events":${events}}`,
     });
-    expect(await log.checkpoint(cart('1'))).toBeUndefined();
-    for (const events of [3, 7, 5]) await log.saveCheckpoint(row('1', events));
-    await log.saveCheckpoint(row('2', 4));
-    expect(await log.checkpoint(cart('1'))).toEqual(row('1', 7));
-    expect(await log.checkpoint(cart('2'))).toEqual(row('2', 4));
+    expect(await log.entities.checkpoint(cart('1'))).toBeUndefined();
+    for (const events of [3, 7, 5]) await log.entities.saveCheckpoint(row('1', events));
+    await log.entities.saveCheckpoint(row('2', 4));
+    expect(await log.entities.checkpoint(cart('1'))).toEqual(row('1', 7));
+    expect(await log.entities.checkpoint(cart('2'))).toEqual(row('2', 4));
   });
 
   test('returns the history of an entity in pages, by arrival, newest first', async () => {
@@ -158,23 +164,26 @@ export function readsContract(opened: Opened): void {
     await writer.write({ events: events.slice(3) });
     const namesOf = (page: readonly EventRow[]): readonly string[] =>
       page.map(({ dot }) => `${dot.actor}:${dot.seq}`);
-    expect(namesOf(await log.entityHistory(cart('1'), 0, { limit: 100 }))).toEqual([
+    expect(namesOf(await log.events.entityHistory(cart('1'), 0, { limit: 100 }))).toEqual([
       ...['eu~a:3', 'eu~a:2', 'us~b:8', 'eu~a:1', 'us~b:7'],
     ]);
     const above = new Map([
       ['unknown~c', 9],
       ['eu~a', 2],
     ]);
-    expect(namesOf(await log.entityHistory(cart('1'), 0, { limit: 2 }, above))).toEqual(['eu~a:3', 'us~b:8']);
-    const first = await log.entityHistory(cart('1'), 0, { limit: 2 });
+    expect(namesOf(await log.events.entityHistory(cart('1'), 0, { limit: 2 }, above))).toEqual([
+      'eu~a:3',
+      'us~b:8',
+    ]);
+    const first = await log.events.entityHistory(cart('1'), 0, { limit: 2 });
     expect(namesOf(first)).toEqual(['eu~a:3', 'eu~a:2']);
     await writer.write({ events: [storedEvent({ dot: { actor: 'eu~a', seq: 4 }, entity: cart('1') })] });
-    const second = await log.entityHistory(cart('1'), 0, { limit: 2, before: first[1]!.arrival });
+    const second = await log.events.entityHistory(cart('1'), 0, { limit: 2, before: first[1]!.arrival });
     expect(namesOf(second), 'a new event moves no other one').toEqual(['us~b:8', 'eu~a:1']);
-    const last = await log.entityHistory(cart('1'), 0, { limit: 2, before: second[1]!.arrival });
+    const last = await log.events.entityHistory(cart('1'), 0, { limit: 2, before: second[1]!.arrival });
     expect(namesOf(last)).toEqual(['us~b:7']);
     const lengthWithin = async (bytesMax: number): Promise<number> =>
-      (await log.entityHistory(cart('1'), 0, { limit: 4, bytesMax })).length;
+      (await log.events.entityHistory(cart('1'), 0, { limit: 4, bytesMax })).length;
     expect(await lengthWithin(1)).toBe(1);
     expect(await lengthWithin(events[0]!.bytes.length + 1)).toBe(2);
     expect(await lengthWithin(2 ** 40)).toBe(4);
@@ -195,7 +204,7 @@ export function readsContract(opened: Opened): void {
       entities: [row, gone],
       mutations: [record, mutationRow({ actor, seq: 2 }, { id: 'eu.2' })],
     });
-    const prepared = await log.prepare({
+    const prepared = await log.entities.prepare({
       entities: [cart('absent'), cart('ü/1'), cart('gone'), cart('ü/1')],
       mutations: ['eu.absent', 'eu.1', 'eu.1'],
     });
@@ -206,15 +215,18 @@ export function readsContract(opened: Opened): void {
     expect(prepared.mutations).toEqual([record]);
     const entities = prepared.entities.map(({ entity }) => entity);
     const bytes = prepared.entities.reduce((sum, { state }) => sum + Buffer.byteLength(state), 0);
-    expect((await log.prepare({ entities, mutations: [], bytesMax: bytes })).entities).toHaveLength(
+    expect((await log.entities.prepare({ entities, mutations: [], bytesMax: bytes })).entities).toHaveLength(
       entities.length,
     );
-    expect(await log.prepare({ entities, mutations: [], bytesMax: bytes - 1 })).toEqual({
+    expect(await log.entities.prepare({ entities, mutations: [], bytesMax: bytes - 1 })).toEqual({
       entities: [],
       mutations: [],
       isTooLarge: true,
     });
-    expect(await log.prepare({ entities: [], mutations: [] })).toEqual({ entities: [], mutations: [] });
+    expect(await log.entities.prepare({ entities: [], mutations: [] })).toEqual({
+      entities: [],
+      mutations: [],
+    });
   });
 
   test('returns entity states in the given order up to a size, and whether events are unapplied', async () => {
@@ -240,13 +252,13 @@ export function readsContract(opened: Opened): void {
     ];
     const states = ['{"state":1}', undefined, long, '{"€":"🦀 \\u0000"}', '{"state":2}'];
     const found = states.map((state, at) => ({ state, hasUnapplied: at === 1 || at === 3 }));
-    expect(await log.states(requested, Infinity)).toEqual(found);
+    expect(await log.entities.states(requested, Infinity)).toEqual(found);
     const bytes = new TextEncoder().encode(`{"state":1}${long}`).length;
-    expect(await log.states(requested, bytes + 1)).toEqual(found.slice(0, 4));
-    expect(await log.states(requested, bytes)).toEqual(found.slice(0, 3));
-    expect(await log.states([cart('long'), cart('long')], 1)).toEqual([found[2]]);
-    expect(await log.states([cart('long'), cart('long')], Infinity)).toEqual([found[2], found[2]]);
-    expect(await log.states([], 1_000)).toEqual([]);
+    expect(await log.entities.states(requested, bytes + 1)).toEqual(found.slice(0, 4));
+    expect(await log.entities.states(requested, bytes)).toEqual(found.slice(0, 3));
+    expect(await log.entities.states([cart('long'), cart('long')], 1)).toEqual([found[2]]);
+    expect(await log.entities.states([cart('long'), cart('long')], Infinity)).toEqual([found[2], found[2]]);
+    expect(await log.entities.states([], 1_000)).toEqual([]);
   });
 
   test('stores numbers up to the largest safe integer', async () => {
@@ -258,7 +270,7 @@ export function readsContract(opened: Opened): void {
       hybridFloorMillis: seq - 1,
       cursors: [cursorRow(otherActor, seq, 2 ** 40 + 3)],
     });
-    expect(await log.loadShard(0)).toMatchObject({
+    expect(await log.shards.loadShard(0)).toMatchObject({
       fence: { lastSeq: seq },
       hybridFloorMillis: seq - 1,
       cursors: [cursorRow(otherActor, seq, 2 ** 40 + 3)],
@@ -274,7 +286,7 @@ export function readsContract(opened: Opened): void {
         { dot: { actor: otherActor, seq: 3 }, entity: cart('1'), state: 'quarantined', reason: 'drift' },
       ],
     });
-    const cursors = await log.cursors();
+    const cursors = await log.shards.cursors();
     expect([...cursors.keys()].sort()).toEqual([0, 1, 2]);
     expect(cursors.get(0)).toEqual([]);
     expect(cursors.get(1)).toEqual([
@@ -293,7 +305,7 @@ export function readsContract(opened: Opened): void {
       unapplied: [unapplied(2, 'quarantined'), unapplied(5, 'pending'), unapplied(7, 'pending')],
     });
     const causal = async (): Promise<readonly (readonly [string, number])[]> =>
-      ((await log.cursors()).get(0) ?? []).map(({ actor, causal: seq }) => [actor, seq]);
+      ((await log.shards.cursors()).get(0) ?? []).map(({ actor, causal: seq }) => [actor, seq]);
     expect(await causal()).toEqual([
       ['ap~x', 3],
       [otherActor, 4],
@@ -326,16 +338,16 @@ export function readsContract(opened: Opened): void {
       { ...pending, shard: 0 },
       { ...inOtherShard, shard: 1 },
     ];
-    expect(await log.unapplied({ limit: 10 })).toEqual(rows);
-    expect(await log.unapplied({ limit: 2 })).toEqual(rows.slice(0, 2));
-    expect(await log.unapplied({ shard: 1, limit: 10 })).toEqual(rows.slice(2));
-    expect(await log.unapplied({ entity: cart('1'), limit: 10 })).toEqual(rows.slice(1));
-    expect(await log.unapplied({ shard: 0, entity: cart('1'), limit: 10 })).toEqual(rows.slice(1, 2));
-    expect((await log.loadShard(0)).unapplied).toEqual([quarantined, pending]);
+    expect(await log.shards.unapplied({ limit: 10 })).toEqual(rows);
+    expect(await log.shards.unapplied({ limit: 2 })).toEqual(rows.slice(0, 2));
+    expect(await log.shards.unapplied({ shard: 1, limit: 10 })).toEqual(rows.slice(2));
+    expect(await log.shards.unapplied({ entity: cart('1'), limit: 10 })).toEqual(rows.slice(1));
+    expect(await log.shards.unapplied({ shard: 0, entity: cart('1'), limit: 10 })).toEqual(rows.slice(1, 2));
+    expect((await log.shards.loadShard(0)).unapplied).toEqual([quarantined, pending]);
     const vector = new Map(Object.entries({ 'us~b': 2, 'eu~a': 8, 'ap~unknown': 9 }));
-    expect(await log.unappliedOfType('cart', new Map([[0, vector]]), 10)).toEqual(rows.slice(1, 2));
-    expect(await log.unappliedOfType('carts', new Map([[0, vector]]), 10)).toEqual([]);
-    expect(await log.unappliedOfType('cart', new Map(), 10)).toEqual([]);
+    expect(await log.shards.unappliedOfType('cart', new Map([[0, vector]]), 10)).toEqual(rows.slice(1, 2));
+    expect(await log.shards.unappliedOfType('carts', new Map([[0, vector]]), 10)).toEqual([]);
+    expect(await log.shards.unappliedOfType('cart', new Map(), 10)).toEqual([]);
   });
 
   test('lists the existing entities of a type in pages, in byte order of their ids', async () => {
@@ -350,17 +362,17 @@ export function readsContract(opened: Opened): void {
       ],
     });
     const list = async (after: string | undefined, limit: number): Promise<readonly string[]> =>
-      (await log.listEntities('cart', after, limit)).map(({ entity }) => entity.id);
+      (await log.entities.listEntities('cart', after, limit)).map(({ entity }) => entity.id);
     expect(await list(undefined, 100)).toEqual(['B', 'a', 'a-1', 'b', 'ä', '\uff5e', '😀']);
     expect(await list('a-1', 2)).toEqual(['b', 'ä']);
     expect(await list('zzz', 100)).toEqual(['ä', '\uff5e', '😀']);
     const bytesEach = Buffer.byteLength(entityRow(cart('b')).state);
     const lengthWithin = async (bytesMax: number): Promise<number> =>
-      (await log.listEntities('cart', undefined, 4, bytesMax)).length;
+      (await log.entities.listEntities('cart', undefined, 4, bytesMax)).length;
     expect([await lengthWithin(1), await lengthWithin(bytesEach + 1), await lengthWithin(2 ** 40)]).toEqual([
       1, 2, 4,
     ]);
-    expect(await log.listEntities('cart', 'a-1', 1)).toEqual([
+    expect(await log.entities.listEntities('cart', 'a-1', 1)).toEqual([
       { ...entityRow(cart('b')), isQuarantined: false },
     ]);
   });
@@ -370,15 +382,14 @@ export function readsContract(opened: Opened): void {
     const rows = [entityRow(cart('B')), { ...entityRow(cart('a')), value: null }, entityRow(cart('ä'))];
     await (await Writer.of(log)).write({ entities: [entityRow({ type: 'carts', id: 'c' }), ...rows] });
     const states = rows.map(({ entity, shard, state }) => ({ entity, shard, state }));
-    expect((await log.listEntities('cart', 'B', 9, 1e6, true)).map(({ value }) => value === null)).toEqual([
-      true,
-      false,
-    ]);
-    expect(await log.listStates('cart', undefined, 2)).toEqual(states.slice(0, 2));
-    expect(await log.listStates('cart', 'a', 9)).toEqual(states.slice(2));
+    expect(
+      (await log.entities.listEntities('cart', 'B', 9, 1e6, true)).map(({ value }) => value === null),
+    ).toEqual([true, false]);
+    expect(await log.entities.listStates('cart', undefined, 2)).toEqual(states.slice(0, 2));
+    expect(await log.entities.listStates('cart', 'a', 9)).toEqual(states.slice(2));
     const firstBytes = Buffer.byteLength(states[0]?.state ?? '');
-    expect(await log.listStates('cart', undefined, 9, firstBytes)).toEqual(states.slice(0, 1));
-    expect(await log.listStates('cart', undefined, 9, firstBytes + 1)).toEqual(states.slice(0, 2));
+    expect(await log.entities.listStates('cart', undefined, 9, firstBytes)).toEqual(states.slice(0, 1));
+    expect(await log.entities.listStates('cart', undefined, 9, firstBytes + 1)).toEqual(states.slice(0, 2));
   });
 
   test('marks listed entities that have a quarantined event', async () => {
@@ -398,7 +409,7 @@ export function readsContract(opened: Opened): void {
         { ...quarantined, reason: 'beyond_drift' },
       ],
     });
-    const listed = await log.listEntities('cart', undefined, 10);
+    const listed = await log.entities.listEntities('cart', undefined, 10);
     expect(listed.filter(({ isQuarantined }) => isQuarantined).map(({ entity }) => entity.id)).toEqual([
       'quarantined',
     ]);

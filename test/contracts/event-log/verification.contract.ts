@@ -10,10 +10,16 @@ export function verificationContract(opened: Opened): void {
     const { log } = opened();
     const rows = [entityRow(cart('a')), { ...entityRow(cart('b')), value: null }, entityRow(cart('c'))];
     await (await Writer.of(log)).write({ entities: [...rows, entityRow({ type: 'profile', id: 'b' })] });
-    expect(await log.entityRows('cart', 'b', { limit: 10, bytesMax: 1_000 })).toEqual(rows.slice(1));
-    expect(await log.entityRows('cart', '', { limit: 2, bytesMax: 1_000 })).toEqual(rows.slice(0, 2));
-    expect(await log.entityRows('cart', '', { limit: 10, bytesMax: 1 })).toEqual(rows.slice(0, 1));
-    expect(await log.hasRows([cart('c'), cart('d'), cart('b')])).toEqual([true, false, true]);
+    expect(await log.verification.entityRows('cart', 'b', { limit: 10, bytesMax: 1_000 })).toEqual(
+      rows.slice(1),
+    );
+    expect(await log.verification.entityRows('cart', '', { limit: 2, bytesMax: 1_000 })).toEqual(
+      rows.slice(0, 2),
+    );
+    expect(await log.verification.entityRows('cart', '', { limit: 10, bytesMax: 1 })).toEqual(
+      rows.slice(0, 1),
+    );
+    expect(await log.verification.hasRows([cart('c'), cart('d'), cart('b')])).toEqual([true, false, true]);
   });
 
   test('reads events after a gap, and restores a missing and a damaged one', async () => {
@@ -23,11 +29,11 @@ export function verificationContract(opened: Opened): void {
     const events = [eventAt(1, 'wrong'), eventAt(3)];
     await (await Writer.of(log)).write({ events, cursors: [cursorRow(otherActor, 3)] });
     const range = { shard: 0, actor: otherActor, from: 1, limit: 10, bytesMax: 100_000 };
-    expect((await log.eventRows(range)).map(({ dot }) => dot.seq)).toEqual([1, 3]);
-    for (const seq of [2, 1]) await log.restoreEvent(eventAt(seq));
+    expect((await log.events.eventRows(range)).map(({ dot }) => dot.seq)).toEqual([1, 3]);
+    for (const seq of [2, 1]) await log.verification.restoreEvent(eventAt(seq));
     const hashes = [1, 2, 3].map((seq) => eventAt(seq).hash);
-    expect((await log.eventRows(range)).map(({ hash }) => hash)).toEqual(hashes);
-    expect((await log.eventRows(range)).map(({ hasMet }) => hasMet)).toEqual([false, true, false]);
+    expect((await log.events.eventRows(range)).map(({ hash }) => hash)).toEqual(hashes);
+    expect((await log.events.eventRows(range)).map(({ hasMet }) => hasMet)).toEqual([false, true, false]);
     expect(await storedEventsOf(log, cart('1'), 0)).toHaveLength(3);
     expect(await storedEventsOf(log, cart('wrong'), 0)).toEqual([]);
   });
@@ -36,10 +42,10 @@ export function verificationContract(opened: Opened): void {
     const { log } = opened();
     const stored = storedEvent({ dot: { actor: otherActor, seq: 1 }, entity: cart('1') });
     await (await Writer.of(log)).write({ events: [stored], cursors: [cursorRow(otherActor, 1)] });
-    await log.restoreEvent({ ...stored, bytes: Buffer.from('damaged') });
+    await log.verification.restoreEvent({ ...stored, bytes: Buffer.from('damaged') });
     const range = { shard: 0, actor: otherActor, from: 1, limit: 1, bytesMax: 1 };
-    expect(await log.eventRows(range)).toMatchObject([{ bytes: Buffer.from('damaged') }]);
-    await expect(log.range(range)).rejects.toMatchObject({ code: 'internal' });
+    expect(await log.events.eventRows(range)).toMatchObject([{ bytes: Buffer.from('damaged') }]);
+    await expect(log.events.range(range)).rejects.toMatchObject({ code: 'internal' });
   });
 
   test('replaces row and base snapshot only at the expected fence and base snapshot, and deletes the checkpoint', async () => {
@@ -47,7 +53,7 @@ export function verificationContract(opened: Opened): void {
     const writer = await Writer.of(log);
     const entity = cart('1');
     await writer.write({ entities: [entityRow(entity)] });
-    await log.saveCheckpoint({ entity, shard: 0, events: 1, state: '{}' });
+    await log.entities.saveCheckpoint({ entity, shard: 0, events: 1, state: '{}' });
     const { fence } = writer.next({});
     const row = { state: '{"state":2}', value: null };
     const change = {
@@ -58,34 +64,38 @@ export function verificationContract(opened: Opened): void {
       baseSnapshotBefore: undefined,
       baseSnapshot: { state: '{"baseSnapshot":1}', events: 1 },
     };
-    expect(await log.replaceEntity({ ...change, fence: { ...fence, batch: fence.batch - 1 } })).toBe(false);
-    expect(await log.replaceEntity({ ...change, baseSnapshotBefore: '{}' })).toBe(false);
-    expect(await log.entityRows('cart', '', { limit: 10, bytesMax: 1_000 })).toEqual([entityRow(entity)]);
-    expect(await log.replaceEntity(change)).toBe(true);
-    expect(await log.entityRows('cart', '', { limit: 10, bytesMax: 1_000 })).toEqual([
+    expect(
+      await log.verification.replaceEntity({ ...change, fence: { ...fence, batch: fence.batch - 1 } }),
+    ).toBe(false);
+    expect(await log.verification.replaceEntity({ ...change, baseSnapshotBefore: '{}' })).toBe(false);
+    expect(await log.verification.entityRows('cart', '', { limit: 10, bytesMax: 1_000 })).toEqual([
+      entityRow(entity),
+    ]);
+    expect(await log.verification.replaceEntity(change)).toBe(true);
+    expect(await log.verification.entityRows('cart', '', { limit: 10, bytesMax: 1_000 })).toEqual([
       { entity, shard: 0, ...row },
     ]);
-    expect(await log.checkpoint(entity)).toBeUndefined();
+    expect(await log.entities.checkpoint(entity)).toBeUndefined();
     expect(
-      await log.replaceEntity({
+      await log.verification.replaceEntity({
         ...change,
         row: undefined,
         baseSnapshotBefore: '{"baseSnapshot":1}',
         baseSnapshot: undefined,
       }),
     ).toBe(true);
-    expect(await log.entityRows('cart', '', { limit: 10, bytesMax: 1_000 })).toEqual([
+    expect(await log.verification.entityRows('cart', '', { limit: 10, bytesMax: 1_000 })).toEqual([
       { entity, shard: 0, state: '', value: null },
     ]);
   });
 
   test('keeps the records of verifications for all processes, and replaces only the expected one', async () => {
     const { log, other } = opened();
-    expect(await log.replaceVerificationRecord('results', undefined, 'first')).toBe(true);
-    expect(await other.replaceVerificationRecord('results', undefined, 'lost')).toBe(false);
-    expect(await log.replaceVerificationRecord('results', 'first', 'second')).toBe(true);
-    expect(await other.replaceVerificationRecord('results', 'first', 'lost')).toBe(false);
-    expect(await other.verificationRecord('results')).toBe('second');
-    expect(await other.verificationRecord('background')).toBeUndefined();
+    expect(await log.verification.replaceVerificationRecord('results', undefined, 'first')).toBe(true);
+    expect(await other.verification.replaceVerificationRecord('results', undefined, 'lost')).toBe(false);
+    expect(await log.verification.replaceVerificationRecord('results', 'first', 'second')).toBe(true);
+    expect(await other.verification.replaceVerificationRecord('results', 'first', 'lost')).toBe(false);
+    expect(await other.verification.verificationRecord('results')).toBe('second');
+    expect(await other.verification.verificationRecord('background')).toBeUndefined();
   });
 }

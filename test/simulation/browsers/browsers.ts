@@ -6,8 +6,8 @@ import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { entityValue } from '@atoll/core/entity/entity-state.js';
 import { entityKey } from '@atoll/core/events/event.js';
+import type { Command } from '@atoll/engine/ports/commands.js';
 import { timingDefault } from '@atoll/engine/ports/limits.js';
-import type { Command } from '@atoll/engine/ports/service.js';
 import type { LiveRules } from '@atoll/nestjs';
 import type { LiveService } from '@atoll/nestjs/internal';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
@@ -272,7 +272,7 @@ export class Browsers {
     const command = { entity, kind: 'erase', operations: [], mutationId } as const;
     world.note(`${region} erases the entity of the browsers`);
     this.record(command, mutationId);
-    await request(world, region, (service) => service.submit(command, { maxWaitMillis: 1_000 }));
+    await request(world, region, (service) => service.commands.handle(command, { maxWaitMillis: 1_000 }));
   }
 
   /** The other checks then expect no exact counters of the entity. */
@@ -297,7 +297,9 @@ export class Browsers {
   private async splice(region: string): Promise<void> {
     const operations = [{ field: 'body', op: 'splice', index: 0, delete: 0, insert: 'x' }];
     const command = { entity: this.entity, kind: 'update', operations } as const;
-    await request(this.world, region, (service) => service.submit(command, { maxWaitMillis: 1_000 }));
+    await request(this.world, region, (service) =>
+      service.commands.handle(command, { maxWaitMillis: 1_000 }),
+    );
   }
 
   private move(browser: SimBrowser, requests: string, streams = requests): void {

@@ -5,13 +5,13 @@ import { combineRegions, type Clock, type RegionClient } from '@atoll/client/int
 import { formatDot } from '@atoll/core/clocks/dot.js';
 import { union } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { RegionService } from '@atoll/engine/ports/service.js';
 import { Signal } from '@atoll/engine/runtime/signal.js';
 import { LiveService } from '@atoll/nestjs/internal';
 import { readCall } from '@atoll/region/operations/call.js';
 import { createRegionApi, type RegionApi, type UnaryName } from '@atoll/region/operations/region-api.js';
 import { readRequestContext, type RequestContext } from '@atoll/region/operations/request-context.js';
 import type { RequestOf, ResponseOf } from '@atoll/api/operations.js';
+import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { readEvent } from '../checks/commit-checks.js';
 import { compactedFrom } from '../checks/compacted-events.js';
@@ -55,17 +55,18 @@ export function createSimService(surroundings: Surroundings, nearest: string): L
  * events (PROTOCOL §16). The service for browsers would take the smaller version for one from before an erasure.
  */
 function withKeptEvents(world: SimWorld, { service, region }: SimProcess): SimProcess['service'] {
-  const submit: RegionService['submit'] = async (...request) => {
-    const outcome = await service.submit(...request);
+  const handle: RegionProcess['commands']['handle'] = async (...request) => {
+    const outcome = await service.commands.handle(...request);
     const { events } = compactedFrom(world.database(region).memory);
     const deleted = outcome.replayed && events.get(formatDot(outcome.dot, outcome.shard));
     if (!deleted) return outcome;
     return { ...outcome, seen: union(outcome.seen, readEvent(deleted.record.bytes).context) };
   };
   if (!world.shape.compactsEvents) return service;
-  return new Proxy(service, {
-    get: (target, name): unknown => (name === 'submit' ? submit : Reflect.get(target, name)),
+  const commands = new Proxy(service.commands, {
+    get: (target, name): unknown => (name === 'handle' ? handle : Reflect.get(target, name)),
   });
+  return { ...service, commands };
 }
 
 type Options = Parameters<RegionClient['change']>[2];
@@ -166,7 +167,7 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
       'idempotency-key': mutationId,
     };
     const answer = process.call(async () => {
-      const { rejection } = process.service;
+      const { rejection } = process.service.lifecycle;
       if (rejection) throw rejection;
       const request = readRequestContext({ requestId: '', header: (name) => headers[name], names: [] });
       return operation(this.apiOf(process), { ...request, maxWaitMillis: maxWaitMillis / pace }, process);

@@ -23,8 +23,8 @@ import { balanceOf, regionsWithEscrow, type Escrow } from '@atoll/core/crdt/escr
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
-import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
-import { lastCompactedVector } from '@atoll/engine/ports/retention-log.js';
+import { lastCompactedVector } from '@atoll/engine/ports/stores/compaction-store.js';
+import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { findSeq, type MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { typesOfRelease, type Release } from '../world/entity-types.js';

@@ -2,8 +2,8 @@ import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { entityKey } from '@atoll/core/events/event.js';
-import type { DiscardedRow } from '@atoll/engine/ports/event-log.js';
-import { lastCompactedVector } from '@atoll/engine/ports/retention-log.js';
+import { lastCompactedVector } from '@atoll/engine/ports/stores/compaction-store.js';
+import type { DiscardedRow } from '@atoll/engine/ports/stores/shard-store.js';
 import { findSeq, type EventRecord, type MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { check } from './commit-checks.js';
 

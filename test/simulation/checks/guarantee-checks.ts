@@ -3,8 +3,9 @@ import { includes } from '@atoll/core/clocks/version-vector.js';
 import { majorityOf, type Acks } from '@atoll/core/sessions/acks.js';
 import type { Level } from '@atoll/core/sessions/level.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import type { WriteOutcome } from '@atoll/engine/ports/commands.js';
 import type { Ack } from '@atoll/engine/ports/peers.js';
-import type { ReadOutcome, WriteOutcome } from '@atoll/engine/ports/service.js';
+import type { ReadOutcome } from '@atoll/engine/reads/read-result.js';
 import type { ObservedWorld } from './observed-world.js';
 import { check } from './commit-checks.js';
 

@@ -3,7 +3,7 @@ import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { keysOf, matchesWhere, type IndexDefinition } from '@atoll/core/entity/index-definition.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
-import type { ReadOutcome } from '@atoll/engine/ports/service.js';
+import type { ReadOutcome } from '@atoll/engine/reads/read-result.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { check, seenOf } from './commit-checks.js';
 

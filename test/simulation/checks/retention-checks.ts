@@ -2,7 +2,7 @@ import { dotKey, formatDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { decodeVector } from '@atoll/core/clocks/version-vector.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
-import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
+import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { check } from './commit-checks.js';
 import { compactedFrom } from './compacted-events.js';

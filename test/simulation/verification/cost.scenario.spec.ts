@@ -2,6 +2,7 @@ import { beforeAll, describe, expect, it } from 'vitest';
 import { shardsDefault } from '@atoll/core/events/sharding.js';
 import type { RegionPorts } from '@atoll/engine/ports/region-ports.js';
 import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { wrapStores } from '@atoll/simulation/stores/wrap-stores.js';
 import { sized } from '../../scenario-size.js';
 import { damages } from './damage.js';
 import { verifyIn } from './verify-in.js';
@@ -26,15 +27,19 @@ class Meter {
         this.bytes.set(one, (this.bytes.get(one) ?? 0) + payload.length + response.length + 2 * frameBytes);
       return response;
     };
-    const counted = reads.map((name) => async (...query: unknown[]) => {
-      const rows = await (ports.log[name] as (...all: unknown[]) => Promise<readonly unknown[]>)(...query);
-      this.rows.push(rows.length);
-      return rows;
-    });
+    const counted = <Store extends object>(store: Store): Store => {
+      const methods = reads.map((name) => async (...query: unknown[]) => {
+        const read = Reflect.get(store, name) as (...all: unknown[]) => Promise<readonly unknown[]>;
+        const rows = await read(...query);
+        this.rows.push(rows.length);
+        return rows;
+      });
+      return replacing(store, Object.fromEntries(reads.map((name, at) => [name, methods[at]])));
+    };
     return {
       ...ports,
       peers: replacing(ports.peers, { request }),
-      log: replacing(ports.log, Object.fromEntries(reads.map((name, at) => [name, counted[at]]))),
+      log: wrapStores(ports.log, counted),
     };
   };
 
@@ -67,7 +72,9 @@ async function write(world: MemoryWorld, ids: readonly string[]): Promise<void> 
     const region = world.region(regions[(from / 500) % regions.length]!);
     await world.run(
       Promise.all(
-        ids.slice(from, from + 500).map((id) => region.submit(world.incrementCommand('likes', id, 1), wait)),
+        ids
+          .slice(from, from + 500)
+          .map((id) => region.commands.handle(world.incrementCommand('likes', id, 1), wait)),
       ),
     );
   }

@@ -5,8 +5,8 @@ import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { withDescriptions } from '@atoll/core/entity/known-types.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import type { FieldOperation } from '@atoll/engine/ports/commands.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
-import type { FieldOperation } from '@atoll/engine/ports/service.js';
 import type { Cause, Finding } from '@atoll/engine/ports/verification.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
@@ -88,7 +88,7 @@ export class DamagedRegions {
     const restarted = this.plant({ kind: 'state changed', entity: busy }, undefined);
     for (const process of world.processesOf(restarted)) process.crash();
     await this.eventually(() =>
-      world.processesOf(restarted).some(({ service }) => !service.rejection)
+      world.processesOf(restarted).some(({ service }) => !service.lifecycle.rejection)
         ? undefined
         : `${restarted} does not serve`,
     );
@@ -173,7 +173,7 @@ export class DamagedRegions {
     const mutationId = this.world.mutationId(region);
     await this.eventually(async () => {
       const outcome = await request(this.world, region, (service) =>
-        service.submit({ entity, kind: 'update', operations, mutationId }, { maxWaitMillis: 1_000 }),
+        service.commands.handle({ entity, kind: 'update', operations, mutationId }, { maxWaitMillis: 1_000 }),
       );
       return outcome && !(outcome instanceof OperatingError)
         ? undefined

@@ -8,7 +8,7 @@ export async function verifyIn(world: MemoryWorld, region: string, request: Veri
   let entities = 0;
   let after: string | undefined;
   do {
-    const step = await world.run(world.region(region).verify({ ...request, after }));
+    const step = await world.run(world.region(region).verifications.step({ ...request, after }));
     for (const finding of step.findings) found[`${finding.region} ${finding.entity?.id}`] ??= finding.cause;
     for (const reason of step.skipped) skipped.add(reason);
     entities += step.entities;

@@ -1,6 +1,6 @@
 import { OperatingError } from '@atoll/core/errors.js';
-import type { RegionService } from '@atoll/engine/ports/service.js';
 import type { Finding } from '@atoll/engine/ports/verification.js';
+import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { check } from '../checks/commit-checks.js';
 import type { SimWorld } from '../world/sim-world.js';
@@ -11,7 +11,7 @@ const commandMillisMax = 30_000;
 export async function command<T>(
   world: SimWorld,
   region: string,
-  send: (service: RegionService) => Promise<T>,
+  send: (service: RegionProcess) => Promise<T>,
 ) {
   const process = world.anyProcess(region);
   return (
@@ -29,7 +29,7 @@ export async function verifyRegions(world: SimWorld, region: string, isDeep: boo
   let whyIncomplete: string | undefined;
   let after: string | undefined;
   do {
-    const step = await command(world, region, (service) => service.verify({ isDeep, after }));
+    const step = await command(world, region, (service) => service.verifications.step({ isDeep, after }));
     if (step === undefined || step instanceof OperatingError)
       return { findings, whyIncomplete: `${region} cannot verify: ${String(step)}` };
     findings.push(...step.findings);

@@ -8,10 +8,10 @@ import {
   AcksIncomplete,
   type Command,
   type CommandPart,
-  type EntityQuery,
-  type RegionService,
   type WriteOutcome,
-} from '@atoll/engine/ports/service.js';
+} from '@atoll/engine/ports/commands.js';
+import type { EntityQuery } from '@atoll/engine/queries/check-query.js';
+import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { BrokenInvariant } from '../checks/commit-checks.js';
 import { compactedFrom } from '../checks/compacted-events.js';
@@ -31,12 +31,12 @@ const outboxMax = 8;
 export function request<T>(
   world: SimWorld,
   region: string,
-  send: (service: RegionService) => Promise<T>,
+  send: (service: RegionProcess) => Promise<T>,
 ): Promise<T | OperatingError | undefined> {
   const process = world.anyProcess(region);
   if (!process) return Promise.resolve(undefined);
   const admitted = async (): Promise<T> => {
-    const rejection = process.engine.process.rejection;
+    const rejection = process.engine.process.lifecycle.rejection;
     if (rejection) throw rejection;
     return send(process.service);
   };
@@ -179,7 +179,7 @@ export class Client {
     const { command, mutationId } = sent;
     const { entity } = command;
     const response = await request(world, region, (service) =>
-      service.submit(command, { maxWaitMillis, acks }),
+      service.commands.handle(command, { maxWaitMillis, acks }),
     );
     const acknowledge = (outcome: WriteOutcome, confirmedAs: Acks | undefined): void => {
       const { dot, shard, replayed, confirmed } = outcome;
@@ -211,7 +211,7 @@ export class Client {
     const past = session === undefined ? new Set<string>() : world.observer.oracle.pastOf(this.id);
     const invokedMillis = world.now;
     const options = { level, maxWaitMillis, ...(session !== undefined && { session }) };
-    const read = await request(world, region, (service) => service.read(entity, options));
+    const read = await request(world, region, (service) => service.reader.read(entity, options));
     if (read === undefined || read instanceof OperatingError)
       return this.rejected(`${level.kind} read in ${region}`, read);
     world.tally(`${level.kind} read`);
@@ -266,7 +266,7 @@ export class Client {
     const { memory } = world.database(region);
     const [before, invokedMillis] = [rowsOf(memory, type), world.now];
     const options = { level, maxWaitMillis, ...(session !== undefined && { session }) };
-    const page = await request(world, region, (service) => service.query(type, query, options));
+    const page = await request(world, region, (service) => service.queries.query(type, query, options));
     if (page === undefined || page instanceof OperatingError) {
       this.rejected(`${level.kind} query in ${region}`, page);
       return undefined;
@@ -311,7 +311,7 @@ export class Client {
     const reads = await request(world, region, (service) => {
       const entities =
         this.swarm.has('deploys') || this.swarm.has('disputes') ? [...accounts, vault] : accounts;
-      return service.readMany(entities, { level, maxWaitMillis });
+      return service.reader.readMany(entities, { level, maxWaitMillis });
     });
     if (reads === undefined || reads instanceof OperatingError) return;
     world.tally('read of a group');

@@ -19,9 +19,9 @@ import {
 } from '@atoll/core/crdt/policies.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
-import type { FieldOperation } from '@atoll/engine/ports/service.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import type { PartitionRule } from '@atoll/core/events/sharding.js';
+import type { FieldOperation } from '@atoll/engine/ports/commands.js';
 
 /** Draws an operation on a field. `unique` makes written values unique. */
 type Draw = (

@@ -24,7 +24,7 @@ const faults: Readonly<Record<string, Fault>> = {
   'link cut one way': (world, region, random) => world.links.cut(region, random.pick(world.others(region))),
   'region partitioned': (world, region) => world.links.separate(region, world.others(region)),
   'leader partitioned': (world, region, random) => {
-    const leaders = [...(world.anyProcess(region)?.service.leaders().values() ?? [])];
+    const leaders = [...(world.anyProcess(region)?.service.status.leaders().values() ?? [])];
     const leader = leaders.length > 0 ? random.pick(leaders).region : region;
     return world.links.separate(leader, world.others(leader));
   },
@@ -44,7 +44,7 @@ const faults: Readonly<Record<string, Fault>> = {
     return () => (world.recordDuplication = 0);
   },
   'topics read again': (world, region) =>
-    void world.anyProcess(region)?.service.rewind().catch(toRejection).catch(world.fail),
+    void world.anyProcess(region)?.service.consumer.rewind().catch(toRejection).catch(world.fail),
   'Kafka down': (world, region) => world.stopKafka(region),
   'Kafka loses its tail': (world, region, random) => {
     const shard = random.between(0, world.shards - 1);

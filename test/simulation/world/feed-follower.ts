@@ -32,8 +32,8 @@ export class FeedFollower {
       const query = this.position === undefined ? {} : { after: this.position };
       let isCurrent = true;
       const feed =
-        process && !process.life.isPaused && !process.engine.process.rejection
-          ? process.service.changes(query, async ({ dot, position }) => {
+        process && !process.life.isPaused && !process.engine.process.lifecycle.rejection
+          ? process.service.feeds.follow(query, async ({ dot, position }) => {
               if (!isCurrent) return;
               this.announced.add(dot);
               this.position = position;

@@ -7,9 +7,12 @@ import {
   type TypeDescription,
 } from '@atoll/core/entity/type-compatibility.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { Fork, JoinStatement, ServiceStatus, TypeMove } from '@atoll/engine/ports/service.js';
+import type { TypeMove } from '@atoll/engine/consensus/type-admin.js';
+import type { JoinStatement } from '@atoll/engine/lifecycle/join-command.js';
 import type { OperatorStep } from '@atoll/engine/ports/unfinished-operation.js';
+import type { Fork } from '@atoll/engine/protocol/process-report.js';
 import type { Region } from '@atoll/engine/region/build-region.js';
+import type { ServiceStatus } from '@atoll/engine/region/region-status.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { typesOfRelease, type Release } from './entity-types.js';
 import type { SimProcess } from './sim-process.js';
@@ -74,7 +77,7 @@ export class Operator {
       if (removes) void this.remove(region, random.pick(world.others(region)));
       if (isDestroyed && random.chance(0.5))
         void this.run(successor, `escrow revoke --from ${region}`, ({ process }) =>
-          process.revokeEscrow(region, true),
+          process.escrowAdmin.revoke(region, true),
         );
     }
     await isBack;
@@ -89,7 +92,9 @@ export class Operator {
         swarm.has('lateDisputes') ? this.deployRivalFirst(random) : this.deployRivals(random, region),
       escrow: (random, region) => {
         const to = random.pick(world.others(region));
-        return this.run(region, `escrow drain --to ${to}`, ({ process }) => process.drainEscrow(to, true));
+        return this.run(region, `escrow drain --to ${to}`, ({ process }) =>
+          process.escrowAdmin.drain(to, true),
+        );
       },
       moves: (random, region) =>
         this.moveType(region, {
@@ -105,7 +110,7 @@ export class Operator {
           random.chance(0.5),
         ];
         return this.run(region, `leader of ${shard} to ${to}`, ({ process }) =>
-          process.handover(shard, to, force),
+          process.leaderAdmin.handover(shard, to, force),
         );
       },
     };
@@ -153,7 +158,7 @@ export class Operator {
 
   moveType(region: string, { type, to, isAbort }: Omit<TypeMove, 'dryRun'>) {
     return this.run(region, `type ${type} to ${to}${isAbort ? ', aborted' : ''}`, ({ process }) =>
-      process.moveType({ type, to, isAbort, dryRun: false }, { maxWaitMillis: waitMillis }),
+      process.typeAdmin.move({ type, to, isAbort, dryRun: false }, { maxWaitMillis: waitMillis }),
     );
   }
 
@@ -163,7 +168,7 @@ export class Operator {
       ? { kind: 'remove', region, isStopped: false }
       : { kind: 'add', region, isWitness: random.chance(0.2) };
     return this.run(from, `voter ${change.kind} ${region}`, ({ process }) =>
-      process.changeVoters(change, { dryRun: false, maxWaitMillis: 3_000 }),
+      process.membershipAdmin.change(change, { dryRun: false, maxWaitMillis: 3_000 }),
     );
   }
 
@@ -188,7 +193,7 @@ export class Operator {
     const processes = world.regions.flatMap((region) => world.processesOf(region));
     for (const process of processes) {
       const problem = await world.respond(
-        process.call(() => process.service.whyNotReady()),
+        process.call(() => process.service.readiness.whyNotReady()),
         waitMillis,
       );
       if (problem) return `${process.id} is not ready: ${problem.message}`;
@@ -212,7 +217,7 @@ export class Operator {
   private async attend(region: string, random: SeededRandom): Promise<void> {
     const process = this.world.anyProcess(region);
     if (!process) return;
-    const rejection = process.engine.process.rejection;
+    const rejection = process.engine.process.lifecycle.rejection;
     if (rejection?.code === 'database_replaced') return this.join(region, random);
     if (rejection?.message.includes('Start the region with an empty database')) return this.rebuild(region);
     // The region waits for evidence about its database. Mostly the operator waits too.
@@ -252,7 +257,7 @@ export class Operator {
         return void (await this.moveType(from, step));
       case 'change-voters':
         return void (await this.run(from, `voter ${step.change.kind} ${step.change.region}`, ({ process }) =>
-          process.changeVoters(step.change, options),
+          process.membershipAdmin.change(step.change, options),
         ));
       // `remove` stops the region, faults start it, and `finishDeploys` deploys. No region stays away.
       case 'stop':
@@ -266,7 +271,7 @@ export class Operator {
 
   private async statusOf(process: SimProcess): Promise<ServiceStatus | undefined> {
     const status = await this.world.respond(
-      process.call(() => process.service.status()),
+      process.call(() => process.service.status.read()),
       statusMillisMax,
     );
     return status instanceof OperatingError ? undefined : status;
@@ -274,7 +279,7 @@ export class Operator {
 
   private async forksOf(process: SimProcess): Promise<readonly Fork[]> {
     const forks = await this.world.respond(
-      process.call(() => process.service.forks()),
+      process.call(() => process.service.forks.find()),
       statusMillisMax,
     );
     return forks === undefined || forks instanceof OperatingError ? [] : forks;
@@ -325,7 +330,7 @@ export class Operator {
   private remove(region: string, from: string): Promise<unknown> {
     this.removed.add(region);
     return this.run(from, `region remove ${region}`, ({ process }) =>
-      process.removeRegion(region, true, waitMillis),
+      process.removalAdmin.remove(region, { apply: true, waitMillis }),
     );
   }
 

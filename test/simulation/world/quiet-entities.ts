@@ -1,6 +1,6 @@
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
-import type { Command, FieldOperation } from '@atoll/engine/ports/service.js';
+import type { Command, FieldOperation } from '@atoll/engine/ports/commands.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import type { Client } from './clients.js';
 import { addedField, drawFieldOperation, visitsField } from './entity-types.js';
@@ -70,7 +70,7 @@ export class QuietEntities {
     const { world } = this;
     const isDeployed = (): boolean =>
       world.releaseOf(region) !== 'first' &&
-      world.processesOf(region).some(({ service }) => !service.rejection);
+      world.processesOf(region).some(({ service }) => !service.lifecycle.rejection);
     for (; !isDeployed(); await world.pause(pollMillis)) if (world.now >= this.untilMillis) return;
     const random = this.random.branch(`migration ${region}`);
     await world.pause(random.between(0, 800));

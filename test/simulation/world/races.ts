@@ -1,5 +1,5 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
-import type { Command } from '@atoll/engine/ports/service.js';
+import type { Command } from '@atoll/engine/ports/commands.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import type { Client } from './clients.js';
 import { drawFieldOperation, drawOperations } from './entity-types.js';

@@ -1,7 +1,7 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import type { ConflictQuery, ListedConflict } from '@atoll/engine/ports/conflicts.js';
-import type { RegionService } from '@atoll/engine/ports/service.js';
+import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { check } from '../checks/commit-checks.js';
 import { checkSidesStored, ConflictChecks } from '../checks/conflict-checks.js';
@@ -30,7 +30,7 @@ export async function reviewConflicts(world: SimWorld, random: SeededRandom): Pr
     let after: string | undefined;
     do {
       const page = await read(world, random.pick(regions), (service) =>
-        service.conflicts({ state, after, limit }),
+        service.conflicts.page({ state, after, limit }),
       );
       check(
         page.skipped.length === 0,
@@ -53,7 +53,7 @@ export async function reviewConflicts(world: SimWorld, random: SeededRandom): Pr
     ...[...unnamed].map(async ([entity, writes]) => {
       const region = random.pick(world.regions);
       const history = await read(world, region, (service) =>
-        service.history(entity, { limit: historyEventsMax }),
+        service.history.ofEntity(entity, { limit: historyEventsMax }),
       );
       checks.checkMarkedLost(world.database(region).memory, entity, writes, history);
     }),
@@ -63,7 +63,7 @@ export async function reviewConflicts(world: SimWorld, random: SeededRandom): Pr
 async function read<T>(
   world: SimWorld,
   region: string,
-  send: (service: RegionService) => Promise<T>,
+  send: (service: RegionProcess) => Promise<T>,
 ): Promise<T> {
   const response = await command(world, region, send);
   check(

@@ -1,17 +1,13 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
-import {
-  CommitUnknown,
-  LogUnavailable,
-  type EventLog,
-  type RegionIdentity,
-  type ShardCommit,
-} from '@atoll/engine/ports/event-log.js';
+import { CommitUnknown, LogUnavailable, type EventLog, type Stores } from '@atoll/engine/ports/event-log.js';
 import type { BootstrapSource, RegionDatabase } from '@atoll/engine/ports/region-database.js';
+import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryRegionDatabase } from '@atoll/simulation/memory-region-database.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import type { ManualClock } from '@atoll/simulation/manual-clock.js';
+import { wrapStores } from '@atoll/simulation/stores/wrap-stores.js';
 import { recordCompaction } from '../checks/compacted-events.js';
 import type { Compaction } from '../checks/retention-checks.js';
 import type { ProcessLife } from './process-life.js';
@@ -59,13 +55,14 @@ export interface SimDatabase {
   readonly bootstrapped: () => void;
 }
 
+type Methods = Record<string, (...args: unknown[]) => Promise<unknown>>;
+
 /** Longest delay of a commit whose response was lost. */
 const lateCommitMillisMax = 400;
 
 /** The in-memory event log with latency, outages, and commits of unknown outcome. */
-export class SimLog implements EventLog {
-  readonly identity: RegionIdentity;
-  readonly bootstrapSource: BootstrapSource;
+export class SimLog {
+  readonly log: EventLog;
   private connected: {
     readonly memory: MemoryDatabase;
     readonly log: MemoryEventLog;
@@ -77,13 +74,16 @@ export class SimLog implements EventLog {
     private readonly life: ProcessLife,
     private readonly crash: () => void,
   ) {
-    this.identity = database.memory.identity;
     this.connected = this.connect();
-    this.bootstrapSource = {
+    const bootstrapSource: BootstrapSource = {
       format: this.inner.bootstrapSource.format,
       openSnapshot: (region) => this.call(() => this.inner.bootstrapSource.openSnapshot(region)),
       closeSnapshot: (region) => this.call(() => this.inner.bootstrapSource.closeSnapshot(region)),
       read: (snapshot, work) => this.call(() => this.inner.bootstrapSource.read(snapshot, work)),
+    };
+    this.log = {
+      ...wrapStores(this.inner, (store, subject) => this.withFaults(store, subject)),
+      bootstrapSource,
     };
   }
 
@@ -124,95 +124,40 @@ export class SimLog implements EventLog {
     replaceActor: (replaces) => this.call(() => this.connected.database.replaceActor(replaces)),
   };
 
-  readonly takeOver: EventLog['takeOver'] = (...args) => this.call(() => this.inner.takeOver(...args));
-  readonly raiseOwnerEpoch: EventLog['raiseOwnerEpoch'] = (...args) =>
-    this.call(() => this.inner.raiseOwnerEpoch(...args));
-  readonly renew: EventLog['renew'] = (...args) => this.call(() => this.inner.renew(...args));
-  readonly countRenewal: EventLog['countRenewal'] = () => this.call(() => this.inner.countRenewal());
-  readonly saveActors: EventLog['saveActors'] = (...args) => this.call(() => this.inner.saveActors(...args));
-  readonly release: EventLog['release'] = (...args) => this.call(() => this.inner.release(...args));
-  readonly stillOwned: EventLog['stillOwned'] = (...args) => this.call(() => this.inner.stillOwned(...args));
-  readonly owners: EventLog['owners'] = () => this.call(() => this.inner.owners());
-  readonly processes: EventLog['processes'] = () => this.call(() => this.inner.processes());
-  readonly loadShard: EventLog['loadShard'] = (...args) => this.call(() => this.inner.loadShard(...args));
-  readonly prepare: EventLog['prepare'] = (...args) => this.call(() => this.inner.prepare(...args));
-  readonly states: EventLog['states'] = (...args) => this.call(() => this.inner.states(...args));
-  readonly entityEventRows: EventLog['entityEventRows'] = (...args) =>
-    this.call(() => this.inner.entityEventRows(...args));
-  readonly learnTypes: EventLog['learnTypes'] = (types) => this.call(() => this.inner.learnTypes(types));
-  readonly checkpoint: EventLog['checkpoint'] = (entity) => this.call(() => this.inner.checkpoint(entity));
-  readonly saveCheckpoint: EventLog['saveCheckpoint'] = (row) =>
-    this.call(() => this.inner.saveCheckpoint(row));
-  readonly entityHistory: EventLog['entityHistory'] = (...args) =>
-    this.call(() => this.inner.entityHistory(...args));
-  readonly range: EventLog['range'] = (range) => this.call(() => this.inner.range(range));
-  readonly rangeBytes: EventLog['rangeBytes'] = (range) => this.call(() => this.inner.rangeBytes(range));
-  readonly cursors: EventLog['cursors'] = (...args) => this.call(() => this.inner.cursors(...args));
-  readonly unapplied: EventLog['unapplied'] = (...args) => this.call(() => this.inner.unapplied(...args));
-  readonly unappliedOfType: EventLog['unappliedOfType'] = (...args) =>
-    this.call(() => this.inner.unappliedOfType(...args));
-  readonly listEntities: EventLog['listEntities'] = (...args) =>
-    this.call(() => this.inner.listEntities(...args));
-  readonly entityRows: EventLog['entityRows'] = (...args) => this.call(() => this.inner.entityRows(...args));
-  readonly eventRows: EventLog['eventRows'] = (...args) => this.call(() => this.inner.eventRows(...args));
-  readonly restoreEvent: EventLog['restoreEvent'] = (...args) =>
-    this.call(() => this.inner.restoreEvent(...args));
-  readonly replaceEntity: EventLog['replaceEntity'] = (...args) =>
-    this.call(() => this.inner.replaceEntity(...args));
-  readonly hasRows: EventLog['hasRows'] = (...args) => this.call(() => this.inner.hasRows(...args));
-  readonly replaceVerificationRecord: EventLog['replaceVerificationRecord'] = (...args) =>
-    this.call(() => this.inner.replaceVerificationRecord(...args));
-  /** Draws no latency: each process reads it once a minute, which must not change the other random numbers of a run. */
-  readonly verificationRecord: EventLog['verificationRecord'] = (name) => this.inner.verificationRecord(name);
-  readonly listStates: EventLog['listStates'] = (...args) => this.call(() => this.inner.listStates(...args));
-  readonly declareIndexes: EventLog['declareIndexes'] = (...args) =>
-    this.call(() => this.inner.declareIndexes(...args));
-  readonly buildIndex: EventLog['buildIndex'] = (...args) => this.call(() => this.inner.buildIndex(...args));
-  readonly removeUnusedIndexes: EventLog['removeUnusedIndexes'] = (...args) =>
-    this.call(() => this.inner.removeUnusedIndexes(...args));
-  readonly queryIndex: EventLog['queryIndex'] = (...args) => this.call(() => this.inner.queryIndex(...args));
-  readonly entitiesWithConflicts: EventLog['entitiesWithConflicts'] = (...args) =>
-    this.call(() => this.inner.entitiesWithConflicts(...args));
-  readonly countConflicts: EventLog['countConflicts'] = (...args) =>
-    this.call(() => this.inner.countConflicts(...args));
-  readonly entitiesWithMet: EventLog['entitiesWithMet'] = (...args) =>
-    this.call(() => this.inner.entitiesWithMet(...args));
-  readonly hasMet: EventLog['hasMet'] = (...args) => this.call(() => this.inner.hasMet(...args));
-  readonly dotsWithMet: EventLog['dotsWithMet'] = (...args) =>
-    this.call(() => this.inner.dotsWithMet(...args));
-  readonly discarded: EventLog['discarded'] = (...args) => this.call(() => this.inner.discarded(...args));
-  readonly newestMutationMillis: EventLog['newestMutationMillis'] = (...args) =>
-    this.call(() => this.inner.newestMutationMillis(...args));
-  readonly savePublishedOffsets: EventLog['savePublishedOffsets'] = (...args) =>
-    this.call(() => this.inner.savePublishedOffsets(...args));
-  readonly dropMutations: EventLog['dropMutations'] = (...args) =>
-    this.call(() => this.inner.dropMutations(...args));
-  readonly mutationHorizonMillis: EventLog['mutationHorizonMillis'] = () =>
-    this.call(() => this.inner.mutationHorizonMillis());
-  readonly baseSnapshots: EventLog['baseSnapshots'] = (...args) =>
-    this.afterCompactions(() => this.inner.baseSnapshots(...args));
-  readonly compactEvents: EventLog['compactEvents'] = (owner, changes) =>
-    this.compacting(owner.shard, () => this.inner.compactEvents(owner, changes), changes);
-  readonly deleteDiscarded: EventLog['deleteDiscarded'] = (...args) =>
-    this.compacting(args[0].shard, () => this.inner.deleteDiscarded(...args));
-  readonly lastCompacted: EventLog['lastCompacted'] = (...args) =>
-    this.afterCompactions(() => this.inner.lastCompacted(...args));
-  readonly watermarks: EventLog['watermarks'] = (...args) =>
-    this.ofRetention(() => this.inner.watermarks(...args));
-  readonly addWatermark: EventLog['addWatermark'] = (...args) =>
-    this.call(() => this.inner.addWatermark(...args));
-  readonly entitiesIn: EventLog['entitiesIn'] = (...args) => this.call(() => this.inner.entitiesIn(...args));
-  readonly retentionProgress: EventLog['retentionProgress'] = (...args) =>
-    this.call(() => this.inner.retentionProgress(...args));
-  readonly saveRetentionProgress: EventLog['saveRetentionProgress'] = (...args) =>
-    this.call(() => this.inner.saveRetentionProgress(...args));
-  readonly erasuresOf: EventLog['erasuresOf'] = (...args) => this.call(() => this.inner.erasuresOf(...args));
-  readonly openErasures: EventLog['openErasures'] = (...args) =>
-    this.afterCompactions(() => this.inner.openErasures(...args));
-  readonly completeErasure: EventLog['completeErasure'] = (...args) =>
-    this.call(() => this.inner.completeErasure(...args));
-  readonly checkWritable: EventLog['checkWritable'] = () => this.call(() => this.inner.checkWritable());
-  readonly nowMillis: EventLog['nowMillis'] = () => this.call(() => this.inner.nowMillis());
+  /** The calls that have faults or checks of their own. */
+  private readonly specialCalls: { readonly [Subject in keyof Stores]?: Partial<Stores[Subject]> } = {
+    shards: {
+      commit: (parts, isAllOrNone) => this.commit(parts, isAllOrNone),
+    },
+    verification: {
+      /** Draws no latency: each process reads it once a minute, which must not change the other random numbers of a run. */
+      verificationRecord: (name) => this.inner.verification.verificationRecord(name),
+    },
+    compaction: {
+      baseSnapshots: (...args) => this.afterCompactions(() => this.inner.compaction.baseSnapshots(...args)),
+      compactEvents: (owner, changes) =>
+        this.compacting(owner.shard, () => this.inner.compaction.compactEvents(owner, changes), changes),
+      deleteDiscarded: (...args) =>
+        this.compacting(args[0].shard, () => this.inner.compaction.deleteDiscarded(...args)),
+      lastCompacted: (...args) => this.afterCompactions(() => this.inner.compaction.lastCompacted(...args)),
+    },
+    retention: {
+      watermarks: (...args) => this.ofRetention(() => this.inner.retention.watermarks(...args)),
+    },
+    erasures: {
+      openErasures: (...args) => this.afterCompactions(() => this.inner.erasures.openErasures(...args)),
+    },
+  };
+
+  /** Each other call goes through `call`, to the database that is connected by then. */
+  private withFaults<Store extends object>(store: Store, subject: keyof Stores): Store {
+    return new Proxy(store, {
+      get: (_store, method: string): unknown =>
+        Reflect.get(this.specialCalls[subject] ?? {}, method) ??
+        ((...args: unknown[]) =>
+          this.call(() => (this.inner[subject] as unknown as Methods)[method]!(...args))),
+    });
+  }
 
   private compacting(
     shard: number,
@@ -239,7 +184,7 @@ export class SimLog implements EventLog {
   }
 
   /** The only call whose outcome can be unknown. */
-  commit(
+  private commit(
     parts: readonly ShardCommit[],
     isAllOrNone = false,
   ): Promise<{ readonly fenced: readonly number[] }> {
@@ -280,7 +225,7 @@ export class SimLog implements EventLog {
     parts: readonly ShardCommit[],
     isAllOrNone: boolean,
   ): Promise<{ readonly fenced: readonly number[] }> {
-    const result = await this.inner.commit(parts, isAllOrNone);
+    const result = await this.inner.shards.commit(parts, isAllOrNone);
     if (isAllOrNone && parts.length > 1 && result.fenced.length === 0)
       this.database.tally('commit of dependent shards');
     const stored = parts.filter(({ shard }) => !result.fenced.includes(shard));
@@ -298,7 +243,7 @@ export class SimLog implements EventLog {
     const { memory, outages } = this.database;
     if (outages > 0) return false;
     if (memory === this.connected.memory) return true;
-    if (memory.identity.actor === this.identity.actor) this.connected = this.connect();
+    if (memory.identity.actor === this.log.identity.actor) this.connected = this.connect();
     else this.crash();
     return this.life.isAlive;
   }

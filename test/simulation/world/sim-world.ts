@@ -3,7 +3,6 @@ import { assert } from '@atoll/core/encoding/assert.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { timingDefault, type Timing } from '@atoll/engine/ports/limits.js';
-import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable } from '@atoll/engine/ports/peers.js';
 import { DeploymentProblems } from '@atoll/engine/ports/deployment-problems.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
@@ -121,7 +120,7 @@ export class SimWorld {
   async start(): Promise<void> {
     for (const [region, { slots }] of this.sites) for (const slot of slots) this.spawn(slot, region);
     const areServing = (): boolean =>
-      [...this.processes.values()].every(({ engine }) => !engine.process.rejection);
+      [...this.processes.values()].every(({ engine }) => !engine.process.lifecycle.rejection);
     assert(await this.step(areServing, 30_000), 'the regions start');
   }
 
@@ -378,7 +377,7 @@ export class SimWorld {
 /** The response of the API server to an error. @throws any error that it would report as internal */
 export function toRejection(error: unknown): OperatingError {
   if (error instanceof OperatingError) return error;
-  if (error instanceof LogUnavailable || error instanceof PeerUnavailable)
+  if (isStorageError(error) || error instanceof PeerUnavailable)
     return new OperatingError('unavailable', error.message);
   throw error;
 }

@@ -273,8 +273,8 @@ async function probe(world: SimWorld, region: string): Promise<void> {
     } as const;
     await eventually(world, async () => {
       const status = await request(world, region, async (service) => {
-        await service.submit(command, { maxWaitMillis: 1_000 });
-        return service.writeStatus(mutationId);
+        await service.commands.handle(command, { maxWaitMillis: 1_000 });
+        return service.history.writeStatus(mutationId);
       });
       if (status instanceof OperatingError) return `${region} rejects a write of ${type}: ${status.message}`;
       return status?.state === 'converged'
@@ -352,7 +352,7 @@ async function checkPointInTimeReads({ world, swarm, random }: Run): Promise<voi
     if (!earlier) continue;
     const { atMillis } = earlier;
     const read = await request(world, region, (service) =>
-      service.readAt(entity, { atMillis }, { maxWaitMillis: 1_000 }),
+      service.pointInTime.read(entity, { atMillis }, { maxWaitMillis: 1_000 }),
     );
     if (read instanceof OperatingError && read.code === 'history_compacted') {
       const { untilMillis } = JSON.parse(memory.baseSnapshots.get(entityKey(entity))!.state) as {

@@ -4,9 +4,11 @@ import { formatDot } from '@atoll/core/clocks/dot.js';
 import { formatEpoch } from '@atoll/core/consensus/epoch.js';
 import { mayLead, type VoterChange, type Membership } from '@atoll/core/consensus/membership.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { EscrowOperationResult, JoinReport, ShardMode } from '@atoll/engine/ports/service.js';
 import { audited as withAudit, type OperatorAction } from '@atoll/engine/runtime/audited.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
+import type { ShardMode } from '@atoll/engine/consensus/type-admin.js';
+import type { EscrowOperationResult } from '@atoll/engine/escrow/escrow-admin.js';
+import type { JoinReport } from '@atoll/engine/lifecycle/join-command.js';
 import type { ApiContext } from '../api-context.js';
 import type { Call, Handlers } from '../call.js';
 import type { RequestContext } from '../request-context.js';
@@ -36,7 +38,7 @@ export function clusterHandlers({
   };
   /** Result of a dry run. @throws OperatingError */
   const planHandover = async (shard: number, to: string): Promise<Result<ResponseOf<'HandOver'>>> => {
-    const { membership, shards } = await service.voters();
+    const { membership, shards } = await service.membershipAdmin.show();
     if (!mayLead(membership, to))
       throw new OperatingError('invalid_request', `'${to}' is not a voter that can lead a shard`);
     const found = shards.find((one) => one.shard === shard);
@@ -48,7 +50,7 @@ export function clusterHandlers({
 
   return {
     async GetVoters() {
-      const { membership, former, shards } = await service.voters();
+      const { membership, former, shards } = await service.membershipAdmin.show();
       return {
         body: {
           region,
@@ -67,7 +69,7 @@ export function clusterHandlers({
     ChangeVoters({ request, body: { dryRun, ...change } }) {
       const { maxWaitMillis } = request;
       return audited(request, { action: 'ChangeVoters', target: change, dryRun }, async () => {
-        const result = await service.changeVoters(voterChange(change), { dryRun, maxWaitMillis });
+        const result = await service.membershipAdmin.change(voterChange(change), { dryRun, maxWaitMillis });
         const [before, after] = [describeMembership(result.before), describeMembership(result.after)];
         return { body: { region, applied: result.isApplied, before, after } };
       });
@@ -77,7 +79,7 @@ export function clusterHandlers({
       const target = { shard, to, force };
       return audited(request, { action: 'HandOver', target, dryRun }, async () => {
         if (dryRun) return planHandover(shard, to);
-        const { region: leader, epoch } = await service.handover(shard, to, force);
+        const { region: leader, epoch } = await service.leaderAdmin.handover(shard, to, force);
         return { body: { region, shard, applied: true, leader, epoch: formatEpoch(epoch) } };
       });
     },
@@ -92,17 +94,16 @@ export function clusterHandlers({
 
     RemoveRegion({ request, body: { region: removed, dryRun } }) {
       return audited(request, { action: 'RemoveRegion', target: { removed }, dryRun }, async () => {
-        const { state, isApplied: applied } = await service.removeRegion(
-          removed,
-          !dryRun,
-          request.maxWaitMillis,
-        );
+        const { state, isApplied: applied } = await service.removalAdmin.remove(removed, {
+          apply: !dryRun,
+          waitMillis: request.maxWaitMillis,
+        });
         return { body: { region, applied, removed, state } };
       });
     },
 
     async GetTypes() {
-      const types = await service.typeModes();
+      const types = await service.typeAdmin.show();
       const described = types.map(({ shards, ...rest }) => ({ ...rest, shards: shards.map(describeMode) }));
       return { body: { region, types: described } };
     },
@@ -110,7 +111,7 @@ export function clusterHandlers({
     MoveType({ request, path: { type }, body: { to, abort, dryRun } }) {
       const { maxWaitMillis } = request;
       return audited(request, { action: 'MoveType', target: { type, to, abort }, dryRun }, async () => {
-        const result = await service.moveType({ type, to, isAbort: abort, dryRun }, { maxWaitMillis });
+        const result = await service.typeAdmin.move({ type, to, isAbort: abort, dryRun }, { maxWaitMillis });
         const { goal, isApplied, isDone, shards } = result;
         const modes = shards.map(describeMode);
         return { body: { region, type, goal, applied: isApplied, done: isDone, shards: modes } };
@@ -129,9 +130,9 @@ export function clusterHandlers({
       const { maxWaitMillis, caller } = request;
       const entity = { type, id };
       return audited(request, { action: 'EraseEntity', target: { type, id, reason }, dryRun }, async () => {
-        const exists = (await service.read(entity, { maxWaitMillis })).value !== undefined;
+        const exists = (await service.reader.read(entity, { maxWaitMillis })).value !== undefined;
         if (dryRun) return { body: { region, applied: false, exists, dot: null } };
-        const { dot, shard } = await service.submit(
+        const { dot, shard } = await service.commands.handle(
           { entity, kind: 'erase', operations: [], note: reason, ...(caller && { caller: caller.name }) },
           { maxWaitMillis },
         );
@@ -141,12 +142,12 @@ export function clusterHandlers({
 
     DrainEscrow: ({ request, body: { to, dryRun } }) =>
       audited(request, { action: 'DrainEscrow', target: { to }, dryRun }, async () =>
-        describeEscrowOperation(region, await service.drainEscrow(to, !dryRun)),
+        describeEscrowOperation(region, await service.escrowAdmin.drain(to, !dryRun)),
       ),
 
     RevokeEscrow: ({ request, body: { from, dryRun } }) =>
       audited(request, { action: 'RevokeEscrow', target: { from }, dryRun }, async () =>
-        describeEscrowOperation(region, await service.revokeEscrow(from, !dryRun)),
+        describeEscrowOperation(region, await service.escrowAdmin.revoke(from, !dryRun)),
       ),
   };
 }

@@ -18,13 +18,13 @@ export function conflictHandlers(context: ApiContext): Handlers<keyof typeof con
   return {
     async ListConflicts({ query }) {
       if (query.type !== undefined) assertField(assertType(context, query.type), query.field ?? everyField);
-      const page = await service.conflicts({ ...query, bytesMax: pageBytesMax });
+      const page = await service.conflicts.page({ ...query, bytesMax: pageBytesMax });
       const conflicts = page.conflicts.map((conflict) => conflictResponse(context, conflict, query));
       return { body: { conflicts, skipped: page.skipped, next: page.next ?? null, region } };
     },
 
     async SummarizeConflicts() {
-      return { body: { fields: await service.conflictSummary(summarizedEntitiesMax), region } };
+      return { body: { fields: await service.conflicts.summary(summarizedEntitiesMax), region } };
     },
   };
 }

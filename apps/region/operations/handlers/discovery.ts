@@ -2,7 +2,7 @@ import { hash } from 'node:crypto';
 import type { discoveryOperations } from '@atoll/api/operations/discovery.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
-import type { ProcessRoute } from '@atoll/engine/ports/service.js';
+import type { ProcessRoute } from '@atoll/engine/executor/shard-owners.js';
 import type { ApiContext } from '../api-context.js';
 import type { Handlers } from '../call.js';
 import { shownTypes } from './entities.js';
@@ -22,7 +22,7 @@ export function discoveryHandlers(context: ApiContext): Handlers<keyof typeof di
 
     /** What a client needs to call the owner of a shard (ADR 0042). */
     async GetRoutes() {
-      const processes = service.routes();
+      const processes = service.owners.routes;
       const partitionKeys: Record<string, string> = {};
       for (const { name, partitionBy } of types.values())
         if (partitionBy) partitionKeys[name] = partitionBy.idBefore;
@@ -34,7 +34,7 @@ export function discoveryHandlers(context: ApiContext): Handlers<keyof typeof di
 
 /** For the header `Atoll-Routes`; `undefined` if clients can call no process directly. */
 export function routesVersion({ service }: ApiContext): string | undefined {
-  const routes = service.routes();
+  const routes = service.owners.routes;
   return routes.length === 0 ? undefined : versionOf(routes);
 }
 

@@ -13,14 +13,12 @@ import { isRemovedType, removedValues, shownChange, shownValue } from '@atoll/co
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { EntityRef, FieldChange } from '@atoll/core/events/event.js';
 import type { ChangedEntity } from '@atoll/engine/ports/point-in-time.js';
-import {
-  TooStale,
-  type HistoryEntry,
-  type ReadOptions,
-  type ReadOutcome,
-} from '@atoll/engine/ports/service.js';
 import { countedEntitiesMax, pageBytesMax } from '@atoll/api/limits.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import type { HistoryEntry } from '@atoll/engine/reads/event-history.js';
+import { TooStale } from '@atoll/engine/reads/fresh-reads.js';
+import type { ReadOutcome } from '@atoll/engine/reads/read-result.js';
+import type { ReadOptions } from '@atoll/engine/reads/reader.js';
 import type { RequestContext } from '../request-context.js';
 import { encodeVersion, epochField, vectorObject, type Result } from '../result.js';
 import type { ApiContext } from '../api-context.js';
@@ -34,7 +32,7 @@ export function entityHandlers(context: ApiContext): Handlers<keyof typeof entit
   return {
     async GetEntity({ request, path: ref }) {
       assertType(context, ref.type);
-      const outcome = await service.read(ref, readOptions(request)).catch(throwTooStale);
+      const outcome = await service.reader.read(ref, readOptions(request)).catch(throwTooStale);
       return entityResult(context, request, outcome);
     },
 
@@ -42,19 +40,19 @@ export function entityHandlers(context: ApiContext): Handlers<keyof typeof entit
       assertType(context, ref.type);
       const before = query.before === undefined ? undefined : parseDot(query.before);
       const moment = before ? { before } : { atMillis: Date.parse(query.at ?? '') };
-      const outcome = await service.readAt(ref, moment, readOptions(request)).catch(throwTooStale);
+      const outcome = await service.pointInTime.read(ref, moment, readOptions(request)).catch(throwTooStale);
       return entityResult(context, request, outcome, 'did not exist then.');
     },
 
     async ListChangedEntities({ request, path: { type }, body: { since, until, caller, ...page } }) {
       assertType(context, type);
       const deadline = performance.now() + request.maxWaitMillis;
-      await service.awaitLevel(type, readOptions(request)).catch(throwTooStale);
+      await service.queries.awaitLevel(type, readOptions(request)).catch(throwTooStale);
       const maxWaitMillis = Math.max(0, deadline - performance.now());
       const untilMillis = until === undefined ? Infinity : Date.parse(until);
       const period = { sinceMillis: Date.parse(since), untilMillis, caller };
       const query = { ...page, type, period, bytesMax: pageBytesMax };
-      const { entities, next } = await service.changedEntities(query, { maxWaitMillis });
+      const { entities, next } = await service.pointInTime.changed(query, { maxWaitMillis });
       return {
         body: { entities: entities.map((one) => changedEntity(context, one)), next: next ?? null, region },
       };
@@ -63,7 +61,7 @@ export function entityHandlers(context: ApiContext): Handlers<keyof typeof entit
     async GetEntities({ request, path: { type }, body: { ids, texts } }) {
       assertType(context, type);
       const refs = ids.map((id) => ({ type, id }));
-      const outcomes = await service.readMany(refs, readOptions(request)).catch(throwTooStale);
+      const outcomes = await service.reader.readMany(refs, readOptions(request)).catch(throwTooStale);
       const session = sessionAfter(context, request, outcomes);
       const entities = outcomes.map((outcome) =>
         texts
@@ -77,7 +75,7 @@ export function entityHandlers(context: ApiContext): Handlers<keyof typeof entit
     async ListEntities({ request, path: { type }, query: page }) {
       const known = page.removed ? assertKnownType(context, type) : assertType(context, type);
       await waitForSession(context, request, type);
-      const { outcomes, isLast } = await service.list(type, page.after, {
+      const { outcomes, isLast } = await service.reader.list(type, page.after, {
         limit: page.limit,
         bytesMax: pageBytesMax,
         withDeleted: page.deleted,
@@ -99,12 +97,12 @@ export function entityHandlers(context: ApiContext): Handlers<keyof typeof entit
     async GetHistory({ path: ref, query: { limit, after } }) {
       const type = assertType(context, ref.type);
       const before = after === undefined ? {} : { before: readArrival(region, after) };
-      const entries = await service.history(ref, { limit, bytesMax: pageBytesMax, ...before });
+      const entries = await service.history.ofEntity(ref, { limit, bytesMax: pageBytesMax, ...before });
       const bytes = entries.reduce((sum, entry) => sum + entry.bytes, 0);
       const isLast = entries.length < limit && bytes < pageBytesMax;
       const next = isLast ? null : nextInRegion(region, String(entries.at(-1)?.arrival));
       // After the page, so that it covers a compaction at the same time.
-      const untilMillis = await service.compactedUntilMillis(ref);
+      const untilMillis = await service.history.compactedUntilMillis(ref);
       const compactedUntil = untilMillis === undefined ? null : new Date(untilMillis).toISOString();
       const shown = entries.map((entry) => historyEntry(type, entry));
       return { body: { ...ref, entries: shown, next, compactedUntil, region } };
@@ -127,7 +125,7 @@ async function query(
     count,
     session,
     stalenessMillis,
-  } = await context.service.query(type, { ...page, ...limits }, options).catch(throwTooStale);
+  } = await context.service.queries.query(type, { ...page, ...limits }, options).catch(throwTooStale);
   const entities = outcomes.map((outcome) => listedEntity(context, outcome));
   return {
     body: { entities, next, ...(count !== undefined && { count }), region: context.region, session },
@@ -148,7 +146,7 @@ async function waitForSession(
       'A list is read at level eventual or session. Read the entities with POST …/get for other levels.',
     );
   if (level.kind === 'session' && session !== undefined)
-    await service.awaitSession(type, session, { maxWaitMillis });
+    await service.queries.awaitSession(type, session, { maxWaitMillis });
 }
 
 /** The types that some release declares. */
@@ -228,7 +226,7 @@ function sessionAfter(
   const previous = session === undefined || isCovered ? [] : [session];
   const [first] = outcomes;
   if (first !== undefined && outcomes.length === 1 && previous.length === 0) return first.session;
-  return service.combineSessions([...previous, ...outcomes.map(({ after }) => after)]);
+  return service.sessions.combine([...previous, ...outcomes.map(({ after }) => after)]);
 }
 
 /** @throws OperatingError invalid_request, level_not_available, unknown_field */

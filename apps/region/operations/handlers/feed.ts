@@ -3,8 +3,9 @@ import type { feedOperations } from '@atoll/api/operations/feed.js';
 import { isRemovedType } from '@atoll/core/entity/removed-fields.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { FairShare } from '@atoll/engine/overload/fair-share.js';
-import type { ChangeNotification, RunningFeed } from '@atoll/engine/ports/service.js';
 import { feedClientsMax } from '@atoll/api/limits.js';
+import type { ChangeNotification } from '@atoll/engine/feed/change-feed.js';
+import type { RunningFeed } from '@atoll/engine/feed/change-feeds.js';
 import { encodeVersion, vectorObject } from '../result.js';
 import { assertType, valueForClients } from './entities.js';
 import type { ApiContext } from '../api-context.js';
@@ -38,7 +39,7 @@ export function createFeeds(context: ApiContext) {
         ...(id === undefined ? {} : { id }),
         ...(after === undefined ? {} : { after }),
       };
-      const feed = service.changes(query, async (notification) => {
+      const feed = service.feeds.follow(query, async (notification) => {
         const known = context.types.get(notification.entity.type);
         if (known && isRemovedType(known)) return;
         await deliver(
@@ -66,12 +67,12 @@ export function feedHandlers({
 }: ApiContext): Handlers<Exclude<keyof typeof feedOperations, 'FollowChanges'>> {
   return {
     async CreateBarrier() {
-      return { body: { token: await service.barrier(), region } };
+      return { body: { token: await service.barriers.create(), region } };
     },
 
     async AwaitBarrier({ request: { maxWaitMillis }, path: { token } }) {
-      const { reached, missing, quarantined } = await service
-        .awaitBarrier(token, { maxWaitMillis })
+      const { reached, missing, quarantined } = await service.barriers
+        .wait(token, { maxWaitMillis })
         .catch(throwBarrierNotFound);
       return { body: { reached, missing, quarantined, region } };
     },

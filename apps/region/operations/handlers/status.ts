@@ -4,8 +4,10 @@ import type { Quantiles } from '@atoll/adapters/metrics/prometheus.js';
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { formatEpoch, noEpoch } from '@atoll/core/consensus/epoch.js';
 import { erasureStatement } from '@atoll/core/entity/erasure.js';
-import type { ShardOwner } from '@atoll/engine/ports/event-log.js';
-import type { Fork, LocalStatus, RegionService } from '@atoll/engine/ports/service.js';
+import type { ShardOwner } from '@atoll/engine/ports/stores/ownership-store.js';
+import type { Fork } from '@atoll/engine/protocol/process-report.js';
+import type { RegionProcess } from '@atoll/engine/region/region-process.js';
+import type { LocalStatus } from '@atoll/engine/region/region-status.js';
 import type { ApiContext } from '../api-context.js';
 import type { Handlers } from '../call.js';
 import { describeOperation } from './describe-operation.js';
@@ -53,9 +55,9 @@ export function statusHandlers(context: ApiContext): Handlers<keyof typeof statu
   return {
     async GetTopology() {
       const [status, problem, found, storage] = await Promise.all([
-        service.status(),
-        service.whyNotReady(),
-        service.forks(),
+        service.status.read(),
+        service.readiness.whyNotReady(),
+        service.forks.find(),
         describeStorage(context),
       ]);
       const byDot = new Map(
@@ -66,7 +68,7 @@ export function statusHandlers(context: ApiContext): Handlers<keyof typeof statu
         kind: fork.kind,
         detail: describeFork(fork, region),
       }));
-      const { state, step, waitsFor } = service.standing();
+      const { state, step, waitsFor } = service.lifecycle.standing;
       const ready = {
         ready: problem === undefined,
         problem: problem?.message ?? null,
@@ -99,18 +101,21 @@ export function statusHandlers(context: ApiContext): Handlers<keyof typeof statu
     },
 
     async GetLinks() {
-      const { links } = await service.regionStatus();
+      const { links } = await service.status.readRegion();
       return { body: { region, links } };
     },
 
     async GetShards() {
-      const [status, owners] = await Promise.all([service.localStatus(), service.owners()]);
-      const shards = owners.map((owner) => describeShard(owner, status, service.leaders()));
+      const [status, owners] = await Promise.all([
+        service.status.readLocal(),
+        service.log.ownership.owners(),
+      ]);
+      const shards = owners.map((owner) => describeShard(owner, status, service.status.leaders()));
       return { body: { region, shards } };
     },
 
     async GetQuarantine({ query: { limit } }) {
-      const rows = await service.quarantine(limit);
+      const rows = await service.log.shards.unapplied({ limit, isQuarantined: true });
       const events = rows.map(({ dot, shard, entity, state, waitsFor, waitsForShard, reason }) => ({
         dot: formatDot(dot, shard),
         ...entity,
@@ -122,7 +127,7 @@ export function statusHandlers(context: ApiContext): Handlers<keyof typeof statu
     },
 
     async GetDiscarded({ query: { limit } }) {
-      const rows = await service.discarded(limit);
+      const rows = await service.log.shards.discarded({ limit });
       const events = rows.map(({ dot, shard, entity, epoch, mutationId }) => ({
         dot: formatDot(dot, shard),
         ...entity,
@@ -133,7 +138,12 @@ export function statusHandlers(context: ApiContext): Handlers<keyof typeof statu
     },
 
     async Verify({ body: { deep, ...request } }) {
-      const { entities, skipped, next = null, ...step } = await service.verify({ ...request, isDeep: deep });
+      const {
+        entities,
+        skipped,
+        next = null,
+        ...step
+      } = await service.verifications.step({ ...request, isDeep: deep });
       const findings = step.findings.map(({ entity, event = null, ...finding }) => ({
         ...finding,
         type: entity?.type ?? null,
@@ -144,7 +154,7 @@ export function statusHandlers(context: ApiContext): Handlers<keyof typeof statu
     },
 
     async GetVerification() {
-      const { last: run, completeMillis } = await service.verificationResults();
+      const { last: run, completeMillis } = await service.verifications.results();
       const last = run && {
         endedAt: new Date(run.endedMillis).toISOString(),
         deep: run.isDeep,
@@ -157,7 +167,7 @@ export function statusHandlers(context: ApiContext): Handlers<keyof typeof statu
     },
 
     async GetErasures({ query: entity }) {
-      const erasures = (await service.erasures(entity)).map(
+      const erasures = (await service.history.erasures(entity)).map(
         ({ event, appliedMillis, completedMillis, isSigned }) => ({
           dot: formatDot(event.dot, event.shard),
           caller: event.caller ?? null,
@@ -174,7 +184,10 @@ export function statusHandlers(context: ApiContext): Handlers<keyof typeof statu
     },
 
     async GetSlo() {
-      const [status, problem] = await Promise.all([service.regionStatus(), service.whyNotReady()]);
+      const [status, problem] = await Promise.all([
+        service.status.readRegion(),
+        service.readiness.whyNotReady(),
+      ]);
       const [lag, commits, staleness, acks] = await Promise.all([
         context.quantiles('lag_millis'),
         context.quantiles('commit_millis'),
@@ -205,7 +218,7 @@ export function statusHandlers(context: ApiContext): Handlers<keyof typeof statu
 function describeShard(
   owner: ShardOwner,
   { cursors }: LocalStatus,
-  leaders: ReturnType<RegionService['leaders']>,
+  leaders: ReturnType<RegionProcess['status']['leaders']>,
 ) {
   const { region, epoch } = leaders.get(owner.shard) ?? { region: null, epoch: noEpoch };
   const ofShard = cursors.get(owner.shard) ?? new Map();

@@ -13,7 +13,7 @@ import {
   type CommandPart,
   type Precondition,
   type WriteOutcome,
-} from '@atoll/engine/ports/service.js';
+} from '@atoll/engine/ports/commands.js';
 import type { ApiContext } from '../api-context.js';
 import type { Call, Handlers } from '../call.js';
 import { assertKnownType, assertType } from './entities.js';
@@ -80,7 +80,7 @@ export function writeHandlers(context: ApiContext): Handlers<keyof typeof writeO
       const written = attempts.flatMap((attempt) => (attempt.ok ? [attempt.outcome.after] : []));
       const previous = request.session === undefined ? [] : [request.session];
       const session =
-        written.length === 0 ? request.session : service.combineSessions([...previous, ...written]);
+        written.length === 0 ? request.session : service.sessions.combine([...previous, ...written]);
       const outcomes = attempts.map((attempt): BatchOutcome => {
         if (!attempt.ok) return attempt;
         const { entity, outcome } = attempt;
@@ -98,8 +98,8 @@ export function writeHandlers(context: ApiContext): Handlers<keyof typeof writeO
       const [first, ...also] = changes.map((change, index) => commandPart(change, `/changes/${index}`));
       if (first === undefined) throw new OperatingError('invalid_request', 'The request has no changes.');
       const { maxWaitMillis, acks } = request;
-      const outcome = await service
-        .submit(
+      const outcome = await service.commands
+        .handle(
           { ...first, also, ...omitUndefined({ note }), ...commandHeaders(request) },
           { maxWaitMillis, acks },
         )
@@ -114,8 +114,8 @@ export function writeHandlers(context: ApiContext): Handlers<keyof typeof writeO
     async GetWrite({ request: { caller }, path: { mutationId } }) {
       const isOperator = caller?.role === 'admin' || caller?.role === 'observe';
       const status =
-        (await service.writeStatus(mutationId, caller?.name ?? '')) ??
-        (isOperator ? await service.writeStatus(mutationId) : undefined);
+        (await service.history.writeStatus(mutationId, caller?.name ?? '')) ??
+        (isOperator ? await service.history.writeStatus(mutationId) : undefined);
       if (status === undefined)
         throw new OperatingError('write_not_found', `There is no write '${mutationId}' here.`);
       const { entity, state, attempts, note = null } = status;
@@ -153,8 +153,8 @@ async function submit(
   if (command.kind === 'delete') assertKnownType(context, command.entity.type);
   else assertType(context, command.entity.type);
   const { maxWaitMillis, acks } = request;
-  return context.service
-    .submit({ ...command, ...commandHeaders(request) }, { maxWaitMillis, acks })
+  return context.service.commands
+    .handle({ ...command, ...commandHeaders(request) }, { maxWaitMillis, acks })
     .catch(throwIncompleteWrite);
 }
 

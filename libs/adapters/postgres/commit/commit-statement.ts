@@ -1,4 +1,4 @@
-import type { ShardCommit } from '@atoll/engine/ports/event-log.js';
+import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
 import type { ArrayWriter } from '../protocol/binary-array.js';
 import type { ParameterWriter, Statement } from '../protocol/binary-query.js';
 import {

@@ -4,7 +4,7 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { addWinsSet, lastWriterWins } from '@atoll/schema';
-import { scanIndex } from '@atoll/simulation/scan-index.js';
+import { scanIndex } from '@atoll/simulation/stores/scan-index.js';
 import { cart, cursorRow, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
 import {
   build,
@@ -103,7 +103,7 @@ describe('the build of an index', () => {
     const log = await open();
     await insertCarts(2, `'board', 'a'`);
     const commit = await holding(moveTo('b', 0));
-    await log.declareIndexes([byBoard]);
+    await log.indexes.declareIndexes([byBoard]);
     expect(await countOf('atoll.entity_index')).toBe(0);
     await (await Writer.of(log)).write({ entities: [row(1, { board: 'b' })] });
     await commit.query('commit');
@@ -124,14 +124,14 @@ describe('the build of an index', () => {
   test('ends a step at a locked row, waits for it in the next one, and reads its new value', async () => {
     const log = await open();
     await insertCarts(3, `'board', 'a'`);
-    await log.declareIndexes([byBoard]);
+    await log.indexes.declareIndexes([byBoard]);
     const commit = await holding(moveTo('b', 1));
-    expect(await log.buildIndex(byBoard)).toEqual({ isReady: false, done: 1, total: 3 });
+    expect(await log.indexes.buildIndex(byBoard)).toEqual({ isReady: false, done: 1, total: 3 });
     const built = build(log, byBoard);
     await expect.poll(() => countOf(waitsForLock('atoll'))).toBe(1);
     // The waiting step holds no earlier row, and another builder does not wait for it.
     await commit.query(moveTo('b', 0));
-    expect(await log.buildIndex(byBoard)).toMatchObject({ isReady: false, done: 1 });
+    expect(await log.indexes.buildIndex(byBoard)).toMatchObject({ isReady: false, done: 1 });
     await commit.query('commit');
     await built;
     expect([await idsOn(log, 'a'), await idsOn(log, 'b')]).toEqual([[idOf(2)], [idOf(0), idOf(1)]]);
@@ -141,7 +141,7 @@ describe('the build of an index', () => {
     const log = await open();
     await insertCarts(2, `'board', 'a'`);
     await query(`update atoll.entity set value = null where id = '${idOf(0)}'`);
-    await log.declareIndexes([byBoard]);
+    await log.indexes.declareIndexes([byBoard]);
     const commit = await holding(moveTo('a', 0));
     await build(log, byBoard);
     await commit.query('commit');
@@ -160,7 +160,7 @@ describe('the build of an index', () => {
     async function write(log: PostgresEventLog, shard: number): Promise<void> {
       const writer = await Writer.of(log, shard);
       for (let round = 0; !isOver; round += 1) {
-        const outcome = await log.queryIndex({ index: byBoard, where: [0], order: 'asc', limit: 1 });
+        const outcome = await log.indexes.queryIndex({ index: byBoard, where: [0], order: 'asc', limit: 1 });
         const done = outcome.kind === 'not-ready' ? outcome.progress.done : round * 50;
         const near = Array.from({ length: 60 }, (_, at) => (done + count + 45 - at) % (count - 1));
         const entities = near
@@ -179,7 +179,7 @@ describe('the build of an index', () => {
 
     async function read(): Promise<void> {
       while (!isOver) {
-        const outcome = await declaring.queryIndex({
+        const outcome = await declaring.indexes.queryIndex({
           index: byBoard,
           where: [0],
           order: 'asc',
@@ -205,7 +205,7 @@ describe('the build of an index', () => {
     const running = [write(declaring, 0), write(withoutIndex, 1), read(), buildTwice()];
     await Promise.race(running).finally(() => (isOver = true));
     await Promise.all(running);
-    const entities = await declaring.listEntities('cart', undefined, count);
+    const entities = await declaring.entities.listEntities('cart', undefined, count);
     let entries = 0;
     for (const index of [byBoard, byTag])
       for (let key = 0; key <= 7; key += 1) {
@@ -226,11 +226,11 @@ test('an index is removed when no process has declared it for a day, also while 
   for (const index of [byBoard, byTag]) await build(log, index);
   await holding('select from atoll.entity');
   await query(`update atoll.entity_index set declared_at = now() - interval '25 hours'`);
-  await log.declareIndexes([byBoard]);
-  expect(await log.removeUnusedIndexes(day)).toBe(true);
+  await log.indexes.declareIndexes([byBoard]);
+  expect(await log.indexes.removeUnusedIndexes(day)).toBe(true);
   expect(await countOf('atoll.index_entry'), 'a step deletes a part').toBeGreaterThan(3);
   await expect(pageOf(log, { index: byTag, where: [1] })).rejects.toThrow('not ready');
-  while (await log.removeUnusedIndexes(day));
+  while (await log.indexes.removeUnusedIndexes(day));
   const writer = await Writer.of(log);
   await writer.write({ entities: [row(3, { board: 'a', tags: [1] })] });
   expect([await countOf('atoll.entity_index'), await countOf('atoll.index_entry')]).toEqual([1, 4]);
@@ -335,7 +335,7 @@ describe('atoll_data.ids', () => {
     const log = await open();
     await log.createTypeViews([viewedType(type)]);
     await insertCarts(2_000, `'board', n / 2, 'rank', -n`);
-    await log.declareIndexes([byBoard]);
+    await log.indexes.declareIndexes([byBoard]);
     await expect(query(select('[1]'))).rejects.toThrow(`the index 'it' of the type 'cart' is not ready`);
     await build(log, byBoard);
     expect(await query(`${select('[1.0]')} order by id`)).toEqual([[idOf(2)], [idOf(3)]]);

@@ -86,7 +86,7 @@ describe('behind PgBouncer', () => {
     const settings = `select name, setting from pg_settings where name <> 'application_name'`;
     const before = await execute(url, settings);
     await writer.write(eventOf(log, 1));
-    await log.checkWritable();
+    await log.health.checkWritable();
     await log.database.read();
     await log.createTypeViews([{ name: 'cart', fields: [] }]);
 
@@ -103,7 +103,7 @@ describe('behind PgBouncer', () => {
     await writer.write(eventOf(log, 1));
     const spies = [vi.spyOn(pg.Connection.prototype, 'sync'), vi.spyOn(pg.Connection.prototype, 'query')];
     await writer.write(eventOf(log, 2));
-    await log.owners();
+    await log.ownership.owners();
     expect(spies.map((spy) => spy.mock.calls.length)).toEqual([2, 0]);
     for (const spy of spies) spy.mockRestore();
   });
@@ -114,7 +114,7 @@ describe('behind PgBouncer', () => {
     await writer.write(eventOf(log, 1));
     const again = writer.write({ ...eventOf(log, 1), entities: [entityRow(cart('1'))] });
     await expect(again).rejects.toBeInstanceOf(CommitRejected);
-    expect(await log.listEntities('cart', undefined, 1)).toEqual([]);
+    expect(await log.entities.listEntities('cart', undefined, 1)).toEqual([]);
     await writer.write(eventOf(log, 2));
   });
 

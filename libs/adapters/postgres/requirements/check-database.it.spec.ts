@@ -71,17 +71,17 @@ test('a process reports a password that was changed, while its connections still
   const role = await database.createRole();
   await database.superuser.query(`grant create on database ${database.name} to ${role.name}`);
   const log = await open({ url: role.url });
-  await log.owners();
+  await log.ownership.owners();
   await database.superuser.query(`alter role ${role.name} password 'another'`);
   expect(await log.findProblems()).toMatchObject([
     { severity: 'error', remedy: expect.stringContaining('password') },
   ]);
-  expect(await log.owners()).toHaveLength(4);
+  expect(await log.ownership.owners()).toHaveLength(4);
 });
 
 test('tables that were changed are reported by a running process, and rejected with the statements that repair them', async () => {
   const log = await open();
-  await log.declareIndexes([{ type: 'cart', by: [], orderBy: null }]);
+  await log.indexes.declareIndexes([{ type: 'cart', by: [], orderBy: null }]);
   await database.sql.query(`
     alter table atoll.event set unlogged;
     alter table atoll.cursor enable row level security, force row level security;
@@ -90,7 +90,7 @@ test('tables that were changed are reported by a running process, and rejected w
   expect(await errors()).toMatchObject([
     { subject: 'Postgres', remedy: expect.stringContaining('set logged') },
   ]);
-  await expect(log.cursors(), 'row security hides no rows').rejects.toThrow(/row-level security/);
+  await expect(log.shards.cursors(), 'row security hides no rows').rejects.toThrow(/row-level security/);
 
   const statements = (await rejectionOf()).split('\n').filter((line) => line.endsWith(';'));
   expect(statements.toSorted()).toEqual([

@@ -144,7 +144,7 @@ test('a role without any privilege cannot keep a region from starting, or from l
     }
     await open(database.url);
     const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 4 });
-    const learned = log.learnTypes([
+    const learned = log.types.learnTypes([
       { name: 'cart', schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual', fields: {} },
     ]);
     await expect(learned.finally(() => log.close())).resolves.toHaveLength(1);

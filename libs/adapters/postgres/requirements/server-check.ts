@@ -1,7 +1,13 @@
 import type { ClientBase } from 'pg';
 import { ServerUnchecked } from '@atoll/engine/ports/event-log.js';
-import type { Connections } from '../connections.js';
-import { isServerChecked } from '../ownership.js';
+import type { StorePool } from '../stores/store-pool.js';
+
+/**
+ * False after a start of the server, until that is checked (PROTOCOL §9). The database may have been restored since the last
+ * `countRenewal`, so no statement without a fence may store what the process remembers.
+ */
+export const isServerChecked =
+  'exists (select from atoll.region_identity where server_started_at = pg_postmaster_start_time())';
 
 const askIfChecked = { name: 'atoll_is_server_checked', text: `select ${isServerChecked} as is_checked` };
 
@@ -16,7 +22,7 @@ export class ServerCheck {
   /** How many of them were opened before a check that has ended. */
   private clearedConnections = 0;
 
-  constructor(private readonly pool: Connections) {}
+  constructor(private readonly pool: StorePool) {}
 
   /** Call it before the first use of each connection. @throws the errors of `pg` */
   async noteConnection(client: ClientBase): Promise<void> {

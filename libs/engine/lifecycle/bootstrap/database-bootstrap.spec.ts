@@ -30,7 +30,7 @@ async function afterCompaction(options: Partial<MemoryWorldOptions> = {}) {
 }
 
 const reaches = (world: MemoryWorld, name: string, state: string): Promise<void> =>
-  world.clock.until(() => world.region(name).standing().state === state, `${name} is ${state}`);
+  world.clock.until(() => world.region(name).lifecycle.standing.state === state, `${name} is ${state}`);
 
 const progressOf = (world: MemoryWorld): BootstrapProgress | undefined =>
   world.databases.get('eu')?.bootstrapping?.progress;
@@ -68,8 +68,14 @@ it('bootstraps only after the command, shows its progress, and can pass on the e
   await loseDatabase(world);
   expect(sent(world, 'bootstrap-events')).toEqual([]);
   await untilTables(world);
-  expect(world.region('eu').standing()).toEqual({ state: 'joining', step: 'bootstrap', waitsFor: ['ap'] });
-  expect(world.region('eu').rejection?.message).toMatch(/bootstraps its database from ap.*It has 8 events/);
+  expect(world.region('eu').lifecycle.standing).toEqual({
+    state: 'joining',
+    step: 'bootstrap',
+    waitsFor: ['ap'],
+  });
+  expect(world.region('eu').lifecycle.rejection?.message).toMatch(
+    /bootstraps its database from ap.*It has 8 events/,
+  );
   expect(await world.run(world.guarded('eu').join(true))).toMatchObject({
     state: 'joining',
     isApplied: false,
@@ -138,5 +144,5 @@ it('stops a database that has begun to join before it learned of the compaction'
   const { world, backup } = await afterCompaction();
   await world.restore('eu', backup.withActor('eu~2', ['eu~1']));
   await reaches(world, 'eu', 'stopped');
-  expect(world.region('eu').rejection?.message).toContain('too old');
+  expect(world.region('eu').lifecycle.rejection?.message).toContain('too old');
 });

@@ -1,5 +1,5 @@
 import { formatDot } from '@atoll/core/clocks/dot.js';
-import type { EventLog } from '../../ports/event-log.js';
+import type { ShardStore } from '../../ports/stores/shard-store.js';
 import { streamKey } from '../../runtime/stream-key.js';
 import type { DatabaseResponses } from '../ask-about-databases.js';
 
@@ -19,11 +19,11 @@ export interface MissingHistory {
  * @throws LogUnavailable
  */
 export async function findMissingHistory(
-  log: Pick<EventLog, 'cursors'>,
+  log: { readonly shards: Pick<ShardStore, 'cursors'> },
   responses: DatabaseResponses,
 ): Promise<MissingHistory | undefined> {
   if ([...responses.values()].every(({ compacted = [] }) => compacted.length === 0)) return undefined;
-  const cursors = await log.cursors();
+  const cursors = await log.shards.cursors();
   const missing = new Map<string, { readonly dot: string; readonly compactedIn: string[] }>();
   for (const [region, { compacted = [] }] of responses)
     for (const { shard, actor, seq } of compacted) {

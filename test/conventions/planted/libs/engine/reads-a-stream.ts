@@ -1,3 +1,3 @@
-export function readUnchecked(log: { range(): readonly string[] }): readonly string[] {
-  return log.range();
+export function readUnchecked(log: { events: { range(): readonly string[] } }): readonly string[] {
+  return log.events.range();
 }

@@ -1,3 +1,3 @@
-export function readUnchecked(log: { entityEventRows(): readonly string[] }): readonly string[] {
-  return log.entityEventRows();
+export function readUnchecked(store: { entityEventRows(): readonly string[] }): readonly string[] {
+  return store.entityEventRows();
 }

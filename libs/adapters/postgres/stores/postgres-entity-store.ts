@@ -1,0 +1,240 @@
+import type { EntityRef } from '@atoll/core/events/event.js';
+import type { FoundState, ListedRow } from '@atoll/engine/ports/entity-row.js';
+import type {
+  BatchRead,
+  BatchRows,
+  StateRow,
+  CheckpointRow,
+  EntityStore,
+} from '@atoll/engine/ports/stores/entity-store.js';
+import type { MutationRow } from '@atoll/engine/ports/stores/mutation-store.js';
+import { readDot } from '../actors.js';
+import { readError } from '../failures.js';
+import { writeTextArray } from '../protocol/binary-array.js';
+import type { Statement, Row, ParameterWriter } from '../protocol/binary-query.js';
+import { isServerChecked } from '../requirements/server-check.js';
+import type { StoreContext } from './store-context.js';
+
+/** Two kinds of rows in one round trip. The columns of the other kind are null. */
+const prepareBatch: Statement = {
+  name: 'atoll_prepare',
+  text: `
+    select entity.type, entity.id, entity.shard,
+           case when sum(octet_length(entity.state)) over () <= $4::int4 then entity.state end,
+           null as mutation_id, null as digest, null as actor, null::int8 as seq, null::int4 as group_index,
+           null::int8 as created_millis, null as caller
+    from unnest($1::text[], $2::text[]) as wanted (type, id)
+    join atoll.entity on entity.type = wanted.type and entity.id = wanted.id
+    union all
+    select mutation.entity_type, mutation.entity_id, mutation.shard, null, mutation.id, mutation.digest, actor.name,
+           mutation.seq, mutation.group_index, mutation.created_millis, mutation.caller
+    from unnest($3::text[]) as wanted (id)
+    join atoll.mutation on mutation.id = wanted.id
+    join atoll.actor on actor.id = mutation.actor`,
+  binaryColumns: [false, false, false, true, false, false, false, false, false, false, false],
+};
+
+/** Index of `mutation_id`, which is null in the row of a state. */
+const mutationIdAt = 4;
+const stateAt = 3;
+const int4Max = 2 ** 31 - 1;
+
+/** `state` is a binary column: it arrives as text. */
+function readState([type, id, shard, state]: Row): StateRow {
+  return { entity: { type: type as string, id: id as string }, shard: Number(shard), state: state as string };
+}
+
+/** Reads the second kind of row of `prepare`: the first three columns are those of a state. */
+function readMutation(row: Row): MutationRow {
+  const [type, entityId, shard, , id, digest, actor, seq, groupIndex, createdMillis, caller] = row;
+  return {
+    id: id as string,
+    caller: caller as string,
+    digest: digest as string,
+    entity: { type: type as string, id: entityId as string },
+    shard: Number(shard),
+    dot: readDot(actor, seq),
+    groupIndex: Number(groupIndex),
+    createdMillis: Number(createdMillis),
+  };
+}
+
+/** `octet_length` does not read a state that is stored out of line (TOAST). */
+const readStates: Statement = {
+  name: 'atoll_states',
+  text: `
+    select state, unapplied
+    from (
+      select wanted.at, entity.state,
+             (select 1 from atoll.unapplied_event where entity_type = wanted.type and entity_id = wanted.id limit 1) as unapplied,
+             sum(octet_length(entity.state)) over (order by wanted.at rows between unbounded preceding and 1 preceding) as before
+      from unnest($1::text[], $2::text[]) with ordinality as wanted (type, id, at)
+      left join atoll.entity on entity.type = wanted.type and entity.id = wanted.id
+    ) as found
+    where coalesce(before, 0) < $3::int4
+    order by at`,
+  binaryColumns: [true, false],
+};
+
+const readStatePage: Statement = {
+  name: 'atoll_list_states',
+  text: `
+    select type, id, shard, state
+    from (
+      select page.*, sum(octet_length(state)) over (order by id rows unbounded preceding) - octet_length(state) as before
+      from (select type, id, shard, state from atoll.entity where type = $1 and id > $2 order by id limit $3::int8) as page
+    ) as entity
+    where before = 0 or before < $4::int8
+    order by id`,
+  binaryColumns: [false, false, false, true],
+};
+
+/**
+ * What `readListed` reads, of a row named `entity`.
+ *
+ * @param mayBeQuarantined a condition that saves a lookup for each row if it is false
+ */
+export function listedColumns(mayBeQuarantined = 'true'): string {
+  return `entity.type, entity.id, entity.shard, entity.state, entity.value, ${mayBeQuarantined} and exists (
+    select from atoll.unapplied_event as unapplied
+    where unapplied.entity_type = entity.type and unapplied.entity_id = entity.id and unapplied.state = 'quarantined')`;
+}
+
+const readEntityPage: Statement = {
+  name: 'atoll_list_entities',
+  text: `
+    select ${listedColumns()}
+    from (
+      select page.*, sum(octet_length(state)) over (order by id rows unbounded preceding) - octet_length(state) as before
+      from (
+        select * from atoll.entity
+        where entity.type = $1 and entity.id > $2 and (entity.value is not null or $5::bool)
+        order by entity.id limit $3::int8
+      ) as page
+    ) as entity
+    where before = 0 or before < $4::int8
+    order by entity.id`,
+};
+
+/** Keeps a leading byte order mark: it is part of the text. */
+const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
+
+export function readListed([type, id, shard, state, value, isQuarantined]: Row): ListedRow {
+  return {
+    entity: { type: type as string, id: id as string },
+    shard: Number(shard),
+    state: utf8.decode(state as Buffer),
+    value: value === null ? null : utf8.decode(value as Buffer),
+    isQuarantined: isQuarantined as boolean,
+  };
+}
+
+const readCheckpoint: Statement = {
+  name: 'atoll_checkpoint',
+  text: `
+    select shard, events, convert_from(state, 'UTF8') from atoll.checkpoint
+    where entity_type = $1 and entity_id = $2`,
+};
+
+/** Not fenced: the content follows from committed events, so that of a former owner of the shard is as good. */
+const upsertCheckpoint: Statement = {
+  name: 'atoll_save_checkpoint',
+  text: `
+    insert into atoll.checkpoint (entity_type, entity_id, shard, events, state)
+    select $1::text, $2::text, $3::int2, $4::int8, convert_to($5, 'UTF8') where ${isServerChecked}
+    on conflict (entity_type, entity_id) do update set events = excluded.events, state = excluded.state
+    where checkpoint.events <= excluded.events`,
+};
+
+export class PostgresEntityStore implements EntityStore {
+  constructor(private readonly context: StoreContext) {}
+
+  async prepare(wanted: BatchRead): Promise<BatchRows> {
+    const refs = [...new Map(wanted.entities.map((ref) => [`${ref.type}\n${ref.id}`, ref])).values()];
+    const texts = [refs.map(({ type }) => type), refs.map(({ id }) => id), [...new Set(wanted.mutations)]];
+    const { brief, serverCheck } = this.context;
+    const read = brief.runBinary(prepareBatch, [
+      ...texts.map(
+        (values): ParameterWriter =>
+          (to) =>
+            writeTextArray(to, values),
+      ),
+      (to) => to.int32(Math.min(wanted.bytesMax ?? int4Max, int4Max)),
+    ]);
+    const rows = await serverCheck.trusted(read);
+    const entities: StateRow[] = [];
+    const mutations: MutationRow[] = [];
+    for (const row of rows) {
+      if (row[mutationIdAt] === null) entities.push(readState(row));
+      else mutations.push(readMutation(row));
+    }
+    const isTooLarge = rows.some((row) => row[mutationIdAt] === null && row[stateAt] === null);
+    return isTooLarge ? { entities: [], mutations, isTooLarge } : { entities, mutations };
+  }
+
+  async states(entities: readonly EntityRef[], bytesMax: number): Promise<readonly FoundState[]> {
+    const [types, ids] = [entities.map(({ type }) => type), entities.map(({ id }) => id)];
+    const { brief, serverCheck } = this.context;
+    const read = brief.runBinary(
+      readStates,
+      [
+        (to) => writeTextArray(to, types),
+        (to) => writeTextArray(to, ids),
+        (to) => to.int32(Math.min(bytesMax, int4Max)),
+      ],
+      readError,
+    );
+    const rows = await serverCheck.trusted(read);
+    return rows.map(([state, unapplied]) => ({
+      state: (state as string | null) ?? undefined,
+      hasUnapplied: unapplied !== null,
+    }));
+  }
+
+  /** Entities that exist, in the byte order of their ids, after the id `after`. `octet_length` does not read long states. */
+  async listEntities(
+    type: string,
+    after: string | undefined,
+    limit: number,
+    bytesMax = Number.MAX_SAFE_INTEGER,
+    withDeleted = false,
+  ): Promise<readonly ListedRow[]> {
+    const { reads, serverCheck } = this.context;
+    const read = reads.run(readEntityPage, [type, after ?? '', limit, bytesMax, withDeleted]);
+    return (await serverCheck.trusted(read)).map(readListed);
+  }
+
+  async listStates(
+    type: string,
+    after: string | undefined,
+    limit: number,
+    bytesMax = Number.MAX_SAFE_INTEGER,
+  ): Promise<readonly StateRow[]> {
+    const { reads, serverCheck } = this.context;
+    const read = reads.runBinary(readStatePage, [
+      (to) => to.text(type, 'utf8'),
+      (to) => to.text(after ?? '', 'utf8'),
+      (to) => to.int64(limit),
+      (to) => to.int64(bytesMax),
+    ]);
+    const rows = await serverCheck.trusted(read);
+    return rows.map(readState);
+  }
+
+  async checkpoint(entity: EntityRef): Promise<CheckpointRow | undefined> {
+    const [row] = await this.context.reads.run(readCheckpoint, [entity.type, entity.id]);
+    if (!row) return undefined;
+    const [shard, events, state] = row;
+    return { entity, shard: Number(shard), events: Number(events), state: state as string };
+  }
+
+  async saveCheckpoint({ entity, shard, events, state }: CheckpointRow): Promise<void> {
+    await this.context.reads.run(upsertCheckpoint, [
+      entity.type,
+      entity.id,
+      String(shard),
+      String(events),
+      state,
+    ]);
+  }
+}

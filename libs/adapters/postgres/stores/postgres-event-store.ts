@@ -1,0 +1,232 @@
+import { emptyVector } from '@atoll/core/clocks/version-vector.js';
+import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
+import type { EntityRef, EventBytes, StoredEvent } from '@atoll/core/events/event.js';
+import {
+  type ArrivalPage,
+  type ArrivedRow,
+  type EntityEventRange,
+  type RowOfRange,
+  type EventRange,
+  damagedEvent,
+  type EventRow,
+  type PageSize,
+  type StreamRow,
+  type EventStore,
+} from '@atoll/engine/ports/stores/event-store.js';
+import { undecidedReason } from '@atoll/engine/ports/stores/shard-store.js';
+import { readDot } from '../actors.js';
+import { writeTextArray, writeInt8Array } from '../protocol/binary-array.js';
+import type { Statement, Row, ParameterWriter } from '../protocol/binary-query.js';
+import type { StoreContext } from './store-context.js';
+
+/** The bytes of an event are canonical JSON in UTF-8. As a binary column they arrive as text. */
+const eventColumns = `event.bytes, encode(event.hash, 'hex')`;
+const eventBinaryColumns = [true, false];
+function readEvent([text, hash]: Row): StoredEvent {
+  const event = decodeStoredEvent(text as string);
+  if (!event) throw damagedEvent();
+  return { event, bytes: Buffer.from(text as string), hash: hash as string };
+}
+
+/** For events that are passed on without decoding. */
+const eventBytesColumns = `${eventColumns}, event.entity_type, event.entity_id, encode(event.proof, 'hex'), event.seq`;
+const eventBytesBinaryColumns = [...eventBinaryColumns, false, false, false, false];
+function readEventBytes([text, hash, type, id, proof]: Row): EventBytes {
+  return {
+    event: { entity: { type: type as string, id: id as string } },
+    bytes: Buffer.from(text as string),
+    hash: hash as string,
+    ...(proof !== '' && { proof: Buffer.from(proof as string, 'hex') }),
+  };
+}
+
+/**
+ * The index contains a hash of the entity, so a read also compares type and id. `shard + 0` keeps the planner from
+ * using the primary key, which would read the whole shard.
+ */
+const isOfEntity = `hashtextextended(event.entity_type || E'\\n' || event.entity_id, 0)
+        = hashtextextended($1::text || E'\\n' || $2::text, 0)
+      and event.entity_type = $1 and event.entity_id = $2 and event.shard + 0 = $3::int4`;
+
+/** A condition on `event`. `offset 0` keeps it one lookup by primary key per event, whatever the statistics say. */
+export const isNotDiscarded = `not exists (
+        select from atoll.discarded_event as discarded
+        where discarded.shard = event.shard and discarded.actor = event.actor and discarded.seq = event.seq offset 0)`;
+
+const isNotUndecided = `not exists (
+        select from atoll.unapplied_event as unapplied
+        where unapplied.shard = event.shard and unapplied.actor = event.actor and unapplied.seq = event.seq
+          and unapplied.reason = '${undecidedReason}' offset 0)`;
+
+/** Bytes that are not UTF-8 arrive changed, and so do not have their hash either. */
+function readEventRow(entity: EntityRef, actor: unknown, [text, hash, seq]: Row): EventRow {
+  return { dot: readDot(actor, seq), entity, bytes: Buffer.from(text as string), hash: hash as string };
+}
+
+/**
+ * Reads one part of the index per range, so that the cost does not depend on the length of a history. The inner limit keeps the planner
+ * from flattening the subquery, so the rows are in the order of the ranges. The outer limit ends the loop, because nothing is sorted.
+ */
+const readEntityEventRows: Statement = {
+  name: 'atoll_entity_event_rows',
+  text: `
+    select ${eventColumns}, event.seq, event.at
+    from (
+      select page.*, sum(octet_length(bytes)) over (rows unbounded preceding) - octet_length(bytes) as before
+      from (
+        select event.*, wanted.at
+        from unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::int8[], $6::int8[], $7::int8[])
+          with ordinality as wanted (type, id, shard, actor, first_seq, last_seq, events_max, at)
+        cross join lateral (
+          select event.seq, event.bytes, event.hash from atoll.event
+          where hashtextextended(event.entity_type || E'\\n' || event.entity_id, 0)
+              = hashtextextended(wanted.type || E'\\n' || wanted.id, 0)
+            and event.entity_type = wanted.type and event.entity_id = wanted.id and event.shard + 0 = wanted.shard
+            and event.actor = (select actor.id from atoll.actor where actor.name = wanted.actor)
+            and event.seq between wanted.first_seq and wanted.last_seq
+            and ${isNotDiscarded} and ${isNotUndecided}
+          order by event.seq limit wanted.events_max
+        ) as event
+        limit $8::int8
+      ) as page
+    ) as event
+    where before = 0 or before < $9::int8`,
+  binaryColumns: [...eventBinaryColumns, false, false],
+};
+
+const readEntityHistory: Statement = {
+  name: 'atoll_entity_history',
+  text: `
+    select ${eventColumns}, event.seq, event.arrival, (select name from atoll.actor where actor.id = event.actor)
+    from (
+      select page.*,
+        sum(octet_length(bytes)) over (order by arrival desc rows unbounded preceding) - octet_length(bytes) as bytes_before
+      from (
+        select event.arrival, event.actor, event.seq, event.bytes, event.hash from atoll.event
+        where ${isOfEntity} and event.arrival < $5::int8
+          and not exists (
+            select from unnest($7::text[], $8::int8[]) as above (name, seq) join atoll.actor using (name)
+            where actor.id = event.actor and event.seq <= above.seq)
+        order by event.arrival desc limit $4::int8
+      ) as page
+    ) as event
+    where bytes_before = 0 or bytes_before < $6::int8
+    order by event.arrival desc`,
+  binaryColumns: [...eventBinaryColumns, false, false, false],
+};
+
+function parametersOfEntity({ type, id }: EntityRef, shard: number): readonly ParameterWriter[] {
+  return [(to) => to.text(type, 'utf8'), (to) => to.text(id, 'utf8'), (to) => to.int32(shard)];
+}
+
+/**
+ * Reads events in the order of their sequence numbers until `limit` events or `bytesMax` bytes, but at least one. With
+ * synchronous commits, visible events are flushed, so everything that it returns is durable (INV-2).
+ */
+function rangeStatement(name: string, columns: string, binaryColumns: readonly boolean[]): Statement {
+  const text = `
+    select ${columns}
+    from (
+      select page.*, sum(octet_length(bytes)) over (order by seq rows unbounded preceding) - octet_length(bytes) as before
+      from (
+        select event.seq, event.bytes, event.hash, event.proof, event.entity_type, event.entity_id, event.has_met from atoll.event
+        where event.shard = $1::int2 and event.seq >= $3::int8
+          and event.actor = (select actor.id from atoll.actor where actor.name = $2)
+        order by event.seq limit $4::int8
+      ) as page
+    ) as event
+    where before = 0 or before < $5::int8
+    order by seq`;
+  return { name, text, binaryColumns };
+}
+
+const readRange = rangeStatement('atoll_range', eventColumns, eventBinaryColumns);
+const readRangeBytes = rangeStatement('atoll_range_bytes', eventBytesColumns, eventBytesBinaryColumns);
+
+function parametersOfRange({ shard, actor, from, limit, bytesMax }: EventRange): readonly ParameterWriter[] {
+  return [
+    (to) => to.int16(shard),
+    (to) => to.text(actor, 'utf8'),
+    (to) => to.int64(from),
+    (to) => to.int64(limit),
+    (to) => to.int64(bytesMax),
+  ];
+}
+
+const readEventRows = rangeStatement(
+  'atoll_event_rows',
+  `event.bytes, encode(event.hash, 'hex'), event.seq, event.entity_type, event.entity_id, event.has_met::int4`,
+  [true, false, false, false, false, false],
+);
+
+export class PostgresEventStore implements EventStore {
+  constructor(private readonly context: StoreContext) {}
+
+  async entityEventRows(ranges: readonly EntityEventRange[], size: PageSize): Promise<readonly RowOfRange[]> {
+    const texts =
+      (of: (range: EntityEventRange) => string): ParameterWriter =>
+      (to) =>
+        writeTextArray(to, ranges.map(of));
+    const numbers =
+      (of: (range: EntityEventRange) => number): ParameterWriter =>
+      (to) =>
+        writeInt8Array(to, ranges.map(of));
+    const { reads, serverCheck } = this.context;
+    const read = reads.runBinary(readEntityEventRows, [
+      texts(({ entity }) => entity.type),
+      texts(({ entity }) => entity.id),
+      numbers(({ shard }) => shard),
+      texts(({ actor }) => actor),
+      numbers(({ from }) => from),
+      numbers(({ to }) => to),
+      numbers(({ limit }) => Math.min(limit, size.limit)),
+      (to) => to.int64(size.limit),
+      (to) => to.int64(size.bytesMax),
+    ]);
+    const rows = await serverCheck.trusted(read);
+    return rows.map((row) => {
+      const range = Number(row[3]) - 1;
+      const { entity, actor } = ranges[range] as EntityEventRange;
+      return { ...readEventRow(entity, actor, row), range };
+    });
+  }
+
+  async entityHistory(
+    entity: EntityRef,
+    shard: number,
+    { limit, before = Number.MAX_SAFE_INTEGER, bytesMax = Number.MAX_SAFE_INTEGER }: ArrivalPage,
+    above = emptyVector,
+  ): Promise<readonly ArrivedRow[]> {
+    const { reads, serverCheck } = this.context;
+    const read = reads.runBinary(readEntityHistory, [
+      ...parametersOfEntity(entity, shard),
+      (to) => to.int64(limit),
+      (to) => to.int64(before),
+      (to) => to.int64(bytesMax),
+      (to) => writeTextArray(to, [...above.keys()]),
+      (to) => writeInt8Array(to, [...above.values()]),
+    ]);
+    const rows = await serverCheck.trusted(read);
+    return rows.map((row) => ({ ...readEventRow(entity, row[4], row), arrival: Number(row[3]) }));
+  }
+
+  async range(of: EventRange): Promise<readonly StoredEvent[]> {
+    return (await this.context.reads.runBinary(readRange, parametersOfRange(of))).map((row) =>
+      readEvent(row),
+    );
+  }
+
+  async rangeBytes(of: EventRange): Promise<readonly EventBytes[]> {
+    const rows = await this.context.reads.runBinary(readRangeBytes, parametersOfRange(of));
+    return rows.filter((row, index) => Number(row.at(-1)) === of.from + index).map(readEventBytes);
+  }
+
+  async eventRows(range: EventRange): Promise<readonly StreamRow[]> {
+    const rows = await this.context.reads.runBinary(readEventRows, parametersOfRange(range));
+    return rows.map((row) => {
+      const [type, id, hasMet] = row.slice(3);
+      const entity = { type: type as string, id: id as string };
+      return { ...readEventRow(entity, range.actor, row), hasMet: Number(hasMet) === 1 };
+    });
+  }
+}

@@ -1,0 +1,77 @@
+import { formatDot } from '@atoll/core/clocks/dot.js';
+import { covers, includes } from '@atoll/core/clocks/version-vector.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import { firstUncovered, type SessionCursors } from '@atoll/core/sessions/session-token.js';
+import type { RegionCursors } from '../anti-entropy/region-cursors.js';
+import type { CallOptions } from '../ports/commands.js';
+import type { Sessions } from '../reads/sessions.js';
+import type { RegionContext } from '../runtime/region-context.js';
+
+export interface BarrierState {
+  readonly reached: boolean;
+  /** Dots of the barrier that are not applied here yet: at most one per shard and actor. */
+  readonly missing: readonly string[];
+  /** Events of the barrier that are stored here and need an operator. Nothing waits for them. */
+  readonly quarantined: readonly string[];
+}
+
+export interface BarriersParts {
+  readonly cursors: RegionCursors;
+  readonly sessions: Sessions;
+}
+
+/** Unapplied events of a shard that are searched for quarantined ones. */
+const unappliedRowsMax = 1_000;
+
+/** Lets a client wait until one region has caught up with another region. */
+export class Barriers {
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: BarriersParts,
+  ) {}
+
+  /** A token that covers everything stored in this region now. */
+  async create(): Promise<string> {
+    const { sessions, cursors } = this.parts;
+    await cursors.readOthers(0);
+    return sessions.sign(cursors.all('stored'));
+  }
+
+  /** Waits until this region has applied everything that the token covers, except for quarantined events. */
+  async wait(token: string, options: CallOptions): Promise<BarrierState> {
+    const { sessions, cursors } = this.parts;
+    const session = sessions.readPosition(token);
+    try {
+      await cursors.waitUntilCovered(
+        session,
+        'settled',
+        this.context.clock.monotonicMillis() + options.maxWaitMillis,
+      );
+      return { reached: true, missing: [], quarantined: await this.quarantinedIn(session) };
+    } catch (error) {
+      if (!(error instanceof OperatingError) || error.code !== 'not_caught_up') throw error;
+      const missing = [...session].flatMap(([shard, vector]) => {
+        const first = firstUncovered(new Map([[shard, vector]]), (of) => cursors.vector(of, 'settled'));
+        return first ? [formatDot(first.dot, shard)] : [];
+      });
+      return {
+        reached: missing.length === 0,
+        missing,
+        quarantined: await this.quarantinedIn(session),
+      };
+    }
+  }
+
+  /** The quarantined events that a session covers: the first ones of each shard. */
+  private async quarantinedIn(session: SessionCursors): Promise<BarrierState['quarantined']> {
+    const { cursors } = this.parts;
+    const found = await Promise.all(
+      [...session].map(async ([shard, vector]) => {
+        if (covers(cursors.vector(shard, 'applied'), vector)) return [];
+        const rows = await this.context.log.shards.unapplied({ shard, limit: unappliedRowsMax });
+        return rows.filter(({ state, dot }) => state === 'quarantined' && includes(vector, dot));
+      }),
+    );
+    return found.flat().map(({ dot, shard }) => formatDot(dot, shard));
+  }
+}

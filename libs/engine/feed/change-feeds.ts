@@ -1,0 +1,38 @@
+import type { RegionContext } from '../runtime/region-context.js';
+import { ChangeFeed, type FeedFilter, type ChangeNotification, type ChangeFeedParts } from './change-feed.js';
+
+export interface RunningFeed {
+  stop(): void;
+  /** Resolves with the position from which the feed delivers, before the first notification; rejects if the feed cannot start. */
+  readonly started: Promise<string>;
+  /** Rejects if the feed ends with an error. */
+  readonly ended: Promise<void>;
+}
+
+/** The open change feeds of a process. */
+export class ChangeFeeds {
+  private readonly open = new Set<ChangeFeed>();
+
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: ChangeFeedParts,
+  ) {}
+
+  /**
+   * Delivers change notifications after a position (absent: from now on) until `stop` is called. A slow consumer
+   * does not delay others.
+   */
+  follow(
+    { after, ...filter }: FeedFilter & { readonly after?: string },
+    deliver: (notification: ChangeNotification) => Promise<void>,
+  ): RunningFeed {
+    const feed = new ChangeFeed(this.context, this.parts, filter, deliver);
+    this.open.add(feed);
+    const ended = feed.run(after).finally(() => this.open.delete(feed));
+    return { stop: () => feed.stop(), started: feed.started, ended };
+  }
+
+  stopAll(): void {
+    for (const feed of this.open) feed.stop();
+  }
+}

@@ -1,0 +1,109 @@
+import type { Dot } from '@atoll/core/clocks/dot.js';
+import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { Epoch } from '@atoll/core/consensus/epoch.js';
+import type { Json } from '@atoll/core/encoding/json.js';
+import { OperatingError } from '@atoll/core/errors.js';
+import type { EntityRef } from '@atoll/core/events/event.js';
+import type { Acks } from '@atoll/core/sessions/acks.js';
+import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
+
+/** `{ field, op, … }` as the client sent it. The API server has checked its size, not its meaning. */
+export interface FieldOperation {
+  readonly field: string;
+  readonly op: string;
+  readonly [argument: string]: Json;
+}
+
+/** The command fails unless the entity's `seen` equals one of these versions, the entity exists, or it does not exist. */
+export type Precondition = readonly VersionVector[] | 'exists' | 'absent';
+
+/** A change of one entity. */
+export interface CommandPart {
+  readonly entity: EntityRef;
+  /** `erase`: a delete that also takes the effect from concurrent changes, and ends the history (PROTOCOL §17). */
+  readonly kind: 'update' | 'delete' | 'erase';
+  readonly operations: readonly FieldOperation[];
+  /**
+   * The version that the client had read, from an ETag. A write to a multi-value field replaces only siblings
+   * within it.
+   */
+  readonly observed?: VersionVector;
+  readonly ifMatch?: Precondition;
+}
+
+/** An atomic change of one entity, or of several strong entities with the same partition key. */
+export interface Command extends CommandPart {
+  /** Changes of further entities; all of them are made or none (PROTOCOL §8). */
+  readonly also?: readonly CommandPart[];
+  /** Makes a retry safe: a command with the same id is executed once. Absent: the service creates one. */
+  readonly mutationId?: string;
+  /** Session token as the client sent it. */
+  readonly session?: string;
+  /**
+   * Every region applies the event only after the events that the session token covers (PROTOCOL §3). Absent:
+   * only the client's own session is kept consistent.
+   */
+  readonly consistency?: 'causal';
+  /** W3C `traceparent` of the request. */
+  readonly trace?: string;
+  /** Name of the access token that the request was sent with; its events carry it. Absent: the region itself sends the command. */
+  readonly caller?: string;
+  /** Why the client makes the change; its events carry it. */
+  readonly note?: string;
+}
+
+export interface CallOptions {
+  /** How long the caller waits, from now. */
+  readonly maxWaitMillis: number;
+}
+
+export interface WriteOptions extends CallOptions {
+  /**
+   * Number of other regions that must store the write before the call returns. Absent: none, or a majority
+   * for a strong type.
+   */
+  readonly acks?: Acks | undefined;
+}
+
+/** Result of a write for one entity. */
+export interface PartOutcome {
+  readonly dot: Dot;
+  /** The version of the entity after the write. */
+  readonly seen: VersionVector;
+  /** False if the entity had the same values before. */
+  readonly changed: boolean;
+}
+
+export interface WriteOutcome extends PartOutcome {
+  readonly mutationId: string;
+  readonly shard: number;
+  /** The version covers concurrent values that the client has not read. */
+  readonly hasUnread?: boolean;
+  /** Results for `Command.also`, in the same order. */
+  readonly also?: readonly PartOutcome[];
+  /** Epoch of the leader that decided the write. Strong types only. */
+  readonly epoch?: Epoch;
+  /** Everything that a client which knows of this write depends on. */
+  readonly after: SessionCursors;
+  /** Session token that covers `after`. */
+  readonly session: string;
+  /** True if the command had been executed before; the result is that of the first execution. */
+  readonly replayed: boolean;
+  /**
+   * Regions other than the origin that are known to store the write durably. Complete only up to the number
+   * that `acks` asked for.
+   */
+  readonly confirmed: readonly string[];
+}
+
+/** The write is stored, as `outcome` says, but fewer regions than requested have confirmed it in time. */
+export class AcksIncomplete extends OperatingError {
+  constructor(
+    readonly outcome: WriteOutcome,
+    /** Regions without a confirmation. They receive the write later, unless the origin is lost first. */
+    readonly unconfirmed: readonly string[],
+  ) {
+    const regions = unconfirmed.join(', ');
+    super('acks_incomplete', `the write is stored, but ${regions} did not confirm it in time`);
+  }
+}

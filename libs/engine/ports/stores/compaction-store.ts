@@ -1,0 +1,58 @@
+import type { Dot } from '@atoll/core/clocks/dot.js';
+import { type VersionVector, emptyVector, withDot } from '@atoll/core/clocks/version-vector.js';
+import type { EntityRef } from '@atoll/core/events/event.js';
+import type { OwnedShard } from './ownership-store.js';
+
+/** A new base snapshot of an entity, which replaces its oldest events (PROTOCOL §16). */
+export interface BaseSnapshotChange {
+  readonly entity: EntityRef;
+  /** Canonical JSON. */
+  readonly baseSnapshot: string;
+  /** Number of events in the base snapshot. */
+  readonly events: number;
+  /** Number of events in the base snapshot that it replaces; 0 for the first one. */
+  readonly eventsBefore: number;
+  /** The events in the base snapshot. */
+  readonly upTo: VersionVector;
+  /** Those of them that stay in the log. */
+  readonly kept: readonly Dot[];
+  /** See `BaseSnapshot`. */
+  readonly untilMillis: number;
+}
+
+/** The last event of a type in one stream that may be compacted. All later ones of the type are stored. */
+export interface LastCompacted {
+  readonly shard: number;
+  readonly type: string;
+  readonly dot: Dot;
+  /** The latest `untilMillis` of the base snapshots that have raised it. */
+  readonly untilMillis: number;
+}
+
+/** Above this vector, the streams of the rows have no gaps. @param rows of one shard */
+export function lastCompactedVector(rows: readonly LastCompacted[]): VersionVector {
+  return rows.reduce((vector, { dot }) => withDot(vector, dot), emptyVector);
+}
+
+/** Replaces old events by base snapshots (PROTOCOL §16). */
+export interface CompactionStore {
+  /** As `EntityStore.states`, for base snapshots. `undefined` for an entity that has all its events. */
+  baseSnapshots(entities: readonly EntityRef[], bytesMax: number): Promise<readonly (string | undefined)[]>;
+  /**
+   * Stores base snapshots of different entities. With each it deletes its events and a checkpoint that is not
+   * ahead of it, and raises the last compacted numbers. A change has no effect if the stored base snapshot is neither the earlier nor the new one.
+   *
+   * Very many events are deleted in several transactions, of which the first one stores the base snapshots.
+   *
+   * @returns the number of deleted events
+   */
+  compactEvents(owner: OwnedShard, changes: readonly BaseSnapshotChange[]): Promise<number>;
+  /** Deletes the discarded events of a type or of one entity within a vector. @returns their number */
+  deleteDiscarded(
+    owner: OwnedShard,
+    of: { readonly type: string; readonly id?: string },
+    upTo: VersionVector,
+  ): Promise<number>;
+  /** Ordered by shard, actor and type. @param shard absent: of all shards */
+  lastCompacted(shard?: number): Promise<readonly LastCompacted[]>;
+}

@@ -1,0 +1,42 @@
+import type { Dot } from '@atoll/core/clocks/dot.js';
+import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { EntityRef } from '@atoll/core/events/event.js';
+
+/** The first entities of a type in id order, from the id `from` on. */
+export interface IdRange {
+  readonly type: string;
+  readonly from: string;
+  readonly limit: number;
+}
+
+/** A range of the entities that have open conflicts. */
+export interface OpenRange extends IdRange {
+  /** Only entities with `needsDecision`. They have an index of their own, because they are few among many. */
+  readonly needsDecision: boolean;
+}
+
+export interface ConflictedEntity {
+  readonly id: string;
+  /** The fields with open conflicts. */
+  readonly fields: readonly string[];
+}
+
+/** The open conflicts of a field, or of `*`. */
+export interface ConflictCount {
+  readonly field: string;
+  readonly conflicts: number;
+  readonly entities: number;
+}
+
+/** Finds conflicts. It reads neither states nor events. */
+export interface ConflictStore {
+  entitiesWithConflicts(range: OpenRange): Promise<readonly ConflictedEntity[]>;
+  /** Of each field that has open conflicts in the range, in any order. */
+  countConflicts(range: OpenRange): Promise<readonly ConflictCount[]>;
+  /** The ids of the entities of which a stored event has `met`. */
+  entitiesWithMet(range: IdRange): Promise<readonly string[]>;
+  /** For each entity, in their order: whether one of its stored events has `met`. */
+  hasMet(entities: readonly EntityRef[]): Promise<readonly boolean[]>;
+  /** The first applied events of an entity that have `met` and are not in `above`, ordered by actor and sequence number. */
+  dotsWithMet(entity: EntityRef, above: VersionVector, limit: number): Promise<readonly Dot[]>;
+}

@@ -1,0 +1,67 @@
+import type { EntityRef } from '@atoll/core/events/event.js';
+import type { EntityRow, FoundState, ListedRow } from '../entity-row.js';
+import type { MutationRow } from './mutation-store.js';
+
+/** The merge state without the columns that follow from it. */
+export type StateRow = Pick<EntityRow, 'entity' | 'shard' | 'state'>;
+
+/**
+ * The state of an entity after its oldest events, so that it can be rebuilt without them. It can be deleted at any time:
+ * the base snapshot of the entity and the events above it remain.
+ */
+export interface CheckpointRow extends StateRow {
+  /** Number of events in the state. */
+  readonly events: number;
+}
+
+export interface BatchRead {
+  readonly entities: readonly EntityRef[];
+  /** Mutation ids. */
+  readonly mutations: readonly string[];
+  /** Of the states together. Absent: no limit. */
+  readonly bytesMax?: number;
+}
+
+export interface BatchRows {
+  readonly entities: readonly StateRow[];
+  readonly mutations: readonly MutationRow[];
+  /** The states have more than `bytesMax`, and `entities` is empty. */
+  readonly isTooLarge?: true;
+}
+
+/** The states of entities, and their checkpoints. */
+export interface EntityStore {
+  /**
+   * Reads the entity states and mutation records that a batch needs and that are not in memory, in one round trip.
+   * Entities that were never written are absent from the result.
+   */
+  prepare(wanted: BatchRead): Promise<BatchRows>;
+  /**
+   * The first of the entities, in their order, from one snapshot. The list ends with the state that reaches `bytesMax` together with
+   * those before it.
+   *
+   * @throws ReadRejected, LogUnavailable
+   */
+  states(entities: readonly EntityRef[], bytesMax: number): Promise<readonly FoundState[]>;
+  /**
+   * Entities of a type in id order, after the id `after`. Ends at `limit` entities, or when their states have `bytesMax` bytes, but
+   * returns at least one.
+   */
+  listEntities(
+    type: string,
+    after: string | undefined,
+    limit: number,
+    bytesMax?: number,
+    withDeleted?: boolean,
+  ): Promise<readonly ListedRow[]>;
+  /** As `listEntities`, but only the states, and also those of entities that do not exist, such as deleted ones. */
+  listStates(
+    type: string,
+    after: string | undefined,
+    limit: number,
+    bytesMax?: number,
+  ): Promise<readonly StateRow[]>;
+  checkpoint(entity: EntityRef): Promise<CheckpointRow | undefined>;
+  /** Replaces the entity's checkpoint, unless that has more events, or a start of the server is not checked yet. */
+  saveCheckpoint(checkpoint: CheckpointRow): Promise<void>;
+}

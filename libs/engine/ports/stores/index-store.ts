@@ -1,0 +1,85 @@
+import type { Json } from '@atoll/core/encoding/json.js';
+import type { IndexDefinition, KeyRange } from '@atoll/core/entity/index-definition.js';
+import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
+import type { ListedRow } from '../entity-row.js';
+
+/** How far an index is built. An index that is not stored has `{ isReady: false, done: 0, total: 0 }`. */
+export interface IndexProgress {
+  readonly isReady: boolean;
+  /** Entities that the build has passed. */
+  readonly done: number;
+  /** Entities of the type when the build began. `done` can exceed it. */
+  readonly total: number;
+}
+
+/** The place of an entity in the order of an index. It is the same in all regions. */
+export interface IndexPosition {
+  /** The key of `orderBy` as bytes that sort, at most `sortKeyBytesMax`. A client can send any bytes. */
+  readonly sortKey: Uint8Array;
+  readonly id: string;
+}
+
+export const sortKeyBytesMax = 300;
+
+/**
+ * One page of an index. The ascending order of `orderBy` is: null, false, true, numbers, strings by their first `sortedTextBytesMax`
+ * bytes, and then arrays and objects, which are all equal. Equal keys are ordered by the bytes of the id. `desc` reverses all of it.
+ */
+export interface IndexQuery {
+  readonly index: IndexDefinition;
+  /** One key for each field of `by`, in that order. Strings are well-formed. */
+  readonly where: readonly Json[];
+  /** Only for an index with `orderBy`. */
+  readonly range?: KeyRange | undefined;
+  readonly order: 'asc' | 'desc';
+  /** Position of the last entity on the previous page. */
+  readonly after?: IndexPosition | undefined;
+  readonly limit: number;
+  /** The page ends when its states have so many bytes, but has at least one entity. */
+  readonly bytesMax?: number | undefined;
+  /** Also counts the entities that match `where` and `range`, on all pages, up to this number. */
+  readonly countMax?: number | undefined;
+}
+
+/** All of it is of one snapshot of the database. */
+export interface IndexPage {
+  readonly kind: 'page';
+  readonly rows: readonly ListedRow[];
+  /** Position of the last row if more entities match; otherwise `undefined`. */
+  readonly next: IndexPosition | undefined;
+  /** `undefined` without `countMax`. */
+  readonly count: number | undefined;
+  /**
+   * Per shard and actor, the highest stored sequence number that is not unapplied. It is above the cursor `applied` if an earlier
+   * event waits. Streams and shards without such an event are absent.
+   */
+  readonly lastApplied: SessionCursors;
+}
+
+/**
+ * The indexes in a region's database (PROTOCOL §14). Each commit maintains all stored indexes, whichever process sends it. Several
+ * processes may call each method at the same time.
+ */
+export interface IndexStore {
+  /**
+   * Stores the definitions that are new, and notes that all of them are declared now. It does not wait long for other
+   * transactions: a new definition may stay unstored, and the caller retries the call.
+   */
+  declareIndexes(indexes: readonly IndexDefinition[]): Promise<void>;
+  /**
+   * Does one short step of the build, and stores its progress. Changes nothing if the index is ready or not stored.
+   *
+   * @returns the progress after the step
+   */
+  buildIndex(index: IndexDefinition): Promise<IndexProgress>;
+  /**
+   * Does one short step of removing the indexes that no process has declared for `unusedMillis`, by the clock of the database.
+   *
+   * @returns whether more is left to remove
+   */
+  removeUnusedIndexes(unusedMillis: number): Promise<boolean>;
+  /** Checks that the index is ready in the snapshot that it reads. */
+  queryIndex(
+    query: IndexQuery,
+  ): Promise<IndexPage | { readonly kind: 'not-ready'; readonly progress: IndexProgress }>;
+}

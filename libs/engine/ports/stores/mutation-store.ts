@@ -1,0 +1,39 @@
+import type { Dot } from '@atoll/core/clocks/dot.js';
+import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { EntityRef } from '@atoll/core/events/event.js';
+
+/** Record of an executed command, by which a retry is recognized. One per event. */
+export interface MutationRow {
+  /** Mutation id of the command. */
+  readonly id: string;
+  /** Name of the access token that sent the command; empty if the region itself did. Each name has mutation ids of its own. */
+  readonly caller: string;
+  /** Hash of the command's content. A retry must have the same content. */
+  readonly digest: string;
+  readonly entity: EntityRef;
+  readonly shard: number;
+  readonly dot: Dot;
+  /** Position of the event in its atomic group; 0 without a group. */
+  readonly groupIndex: number;
+  /**
+   * When the client created the command, from the mutation id, or else when it was stored here. Milliseconds
+   * since 1970.
+   */
+  readonly createdMillis: number;
+}
+
+/** The age and the deletion of mutation records (PROTOCOL §5). */
+export interface MutationStore {
+  /**
+   * Deletes mutation records created at or before the horizon whose events are stable, and raises the stored
+   * horizon. Deletes none while a start of the server is not checked. Returns the number of deleted records.
+   */
+  dropMutations(horizonMillis: number, stable: ReadonlyMap<number, VersionVector>): Promise<number>;
+  /** Records of commands created at or before this time may have been deleted. Milliseconds since 1970. */
+  mutationHorizonMillis(): Promise<number>;
+  /**
+   * Per region, the latest creation time of a mutation record whose id names the region: `-Infinity` if there
+   * is none, `Infinity` if unknown. Includes everything committed before the call.
+   */
+  newestMutationMillis(regions: readonly string[]): Promise<ReadonlyMap<string, number>>;
+}

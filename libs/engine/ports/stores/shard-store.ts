@@ -1,0 +1,141 @@
+import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
+import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js';
+import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
+import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
+import type { EntityRow } from '../entity-row.js';
+import type { MutationRow } from './mutation-store.js';
+import type { Fence } from './ownership-store.js';
+
+/** How far the stream of one actor is stored and applied in one shard. */
+export interface CursorRow {
+  readonly actor: Actor;
+  /** All events up to this sequence number are stored. */
+  readonly stored: number;
+  /** SHA-256 of the event at `stored`, the head of the hash chain. */
+  readonly hash: string;
+  /** All events up to this sequence number are applied. */
+  readonly applied: number;
+}
+
+/** A committed cursor, as read by a process that does not own the shard. */
+export interface RegionCursorRow extends CursorRow {
+  /**
+   * All events up to this sequence number are stored and none of them is pending. Dependencies are checked
+   * against it.
+   */
+  readonly causal: number;
+}
+
+/** An event is unapplied for this reason until it is decided or discarded. */
+export const undecidedReason = 'undecided';
+
+/** An event that is stored but not applied. `pending-rows.ts` writes and reads why a pending one waits. */
+export interface UnappliedRow {
+  readonly dot: Dot;
+  readonly entity: EntityRef;
+  readonly state: 'pending' | 'quarantined';
+  readonly waitsFor?: Dot;
+  readonly waitsForShard?: number;
+  /** Of a quarantined event: a `QuarantinedReason`. */
+  readonly reason?: string;
+}
+
+/** A strong event that a new leader excluded, or an event that had seen a lost one. It is kept for operators and never applied (INV-11). */
+export interface DiscardedRow {
+  readonly dot: Dot;
+  readonly entity: EntityRef;
+  readonly epoch: string;
+  readonly mutationId: string;
+}
+
+/** Everything that one batch writes to one shard. It commits completely or not at all (INV-1). */
+export interface ShardCommit {
+  readonly shard: number;
+  /** Expected before the commit. */
+  readonly fence: Fence;
+  /** Value after the commit; `batch` grows by 1. */
+  readonly lastSeq: number;
+  /** Highest timestamp created or received in this shard. The clock of the next owner starts above it. */
+  readonly hybridFloorMillis: number;
+  readonly events: readonly StoredEvent[];
+  readonly entities: readonly EntityRow[];
+  readonly cursors: readonly CursorRow[];
+  readonly mutations: readonly MutationRow[];
+  /**
+   * Records of received events with a plain idempotency key. Their region may have accepted the key before, so each replaces the
+   * record with the same id, caller, group index and actor.
+   */
+  readonly receivedKeys: readonly MutationRow[];
+  /** Events that are stored with this batch and not applied, or whose state has changed. */
+  readonly unapplied: readonly UnappliedRow[];
+  /** Events that were unapplied until this batch. */
+  readonly newlyApplied: readonly Dot[];
+  /** The epoch that this region promises from now on. Absent: unchanged. */
+  readonly promised?: string;
+  readonly discarded: readonly DiscardedRow[];
+  /** Records of commands whose events were discarded; the commands may be executed again. */
+  readonly discardedMutations: readonly MutationRow[];
+  /** The erasures that the batch applies. Absent: none. */
+  readonly erasures?: readonly Event[];
+}
+
+/** Committed state of a shard, as its new owner loads it. */
+export interface ShardImage {
+  readonly fence: Fence;
+  /** Highest epoch that this region has promised in the shard; '' for none. */
+  readonly promised: string;
+  readonly hybridFloorMillis: number;
+  readonly cursors: readonly CursorRow[];
+  readonly unapplied: readonly UnappliedRow[];
+  /** Per cluster (by region name): this region's events up to this sequence number are known to be published there. */
+  readonly publishedOffsets: ReadonlyMap<string, number>;
+  readonly actors: ShardActors;
+}
+
+/** Commits batches, and keeps the progress of each shard: its cursors, its unapplied events and its published offsets. */
+export interface ShardStore {
+  /** Call it after `OwnershipStore.takeOver` has committed, in a transaction of its own. */
+  loadShard(shard: number): Promise<ShardImage>;
+  /**
+   * Commits all parts in one transaction. Parts whose fence does not match are left out and returned in
+   * `fenced`.
+   *
+   * @param isAllOrNone whether the parts depend on each other. If one fence does not match, all parts are left out.
+   * @throws CommitRejected, CommitTimedOut, CommitUnknown, LogUnavailable
+   */
+  commit(
+    shards: readonly ShardCommit[],
+    isAllOrNone?: boolean,
+  ): Promise<{ readonly fenced: readonly number[] }>;
+  /**
+   * Committed cursors of all shards.
+   *
+   * @param isOnlyChecked throws `ServerUnchecked` too. For a caller that promises that the region has no later events
+   */
+  cursors(isOnlyChecked?: boolean): Promise<ReadonlyMap<number, readonly RegionCursorRow[]>>;
+  unapplied(query: {
+    readonly shard?: number;
+    readonly entity?: EntityRef;
+    /** Leaves out pending events. Not with `entity`. */
+    readonly isQuarantined?: true;
+    readonly limit: number;
+  }): Promise<readonly (UnappliedRow & { readonly shard: number })[]>;
+  /** The unapplied events of a type that the cursors cover, ordered by shard, actor and sequence number. */
+  unappliedOfType(
+    type: string,
+    within: SessionCursors,
+    limit: number,
+  ): Promise<readonly (UnappliedRow & { readonly shard: number })[]>;
+  /**
+   * Discarded events of the whole region or of the given commands, ordered by shard, actor and
+   * sequence number.
+   */
+  discarded(query: {
+    readonly mutationIds?: readonly string[];
+    readonly limit: number;
+  }): Promise<readonly (DiscardedRow & { readonly shard: number })[]>;
+  /** May lag behind: an offset that is too low only causes events to be published twice. */
+  savePublishedOffsets(
+    marks: readonly { readonly shard: number; readonly cluster: string; readonly seq: number }[],
+  ): Promise<void>;
+}

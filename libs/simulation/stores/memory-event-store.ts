@@ -1,0 +1,92 @@
+import { compareDots, dotKey } from '@atoll/core/clocks/dot.js';
+import { includes, emptyVector } from '@atoll/core/clocks/version-vector.js';
+import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
+import type { EntityRef, EventBytes, StoredEvent } from '@atoll/core/events/event.js';
+import {
+  type ArrivalPage,
+  type ArrivedRow,
+  type EntityEventRange,
+  type RowOfRange,
+  type EventRange,
+  damagedEvent,
+  type EventRow,
+  type PageSize,
+  type EventStore,
+} from '@atoll/engine/ports/stores/event-store.js';
+import { undecidedReason } from '@atoll/engine/ports/stores/shard-store.js';
+import { findSeq, type EventRecord, type MemoryDatabase } from '../memory-database.js';
+import { firstBytes, historyOf, requireCheckedServer } from './table-rows.js';
+
+const utf8 = new TextDecoder();
+
+export class MemoryEventStore implements EventStore {
+  constructor(private readonly database: MemoryDatabase) {}
+
+  async entityEventRows(
+    ranges: readonly EntityEventRange[],
+    { limit, bytesMax }: PageSize,
+  ): Promise<readonly RowOfRange[]> {
+    requireCheckedServer(this.database);
+    const rows = ranges.flatMap((one, range) =>
+      this.recordsOf(one).map((record) => ({ ...toEventRow(record), range })),
+    );
+    return firstBytes(rows.slice(0, limit), bytesMax, ({ bytes }) => bytes.length);
+  }
+
+  async entityHistory(
+    entity: EntityRef,
+    shard: number,
+    { limit, before = Infinity, bytesMax = Infinity }: ArrivalPage,
+    above = emptyVector,
+  ): Promise<readonly ArrivedRow[]> {
+    requireCheckedServer(this.database);
+    const page = historyOf(this.database, entity, shard)
+      .filter((record) => !includes(above, record))
+      .map((record) => ({ ...toEventRow(record), arrival: record.arrival }))
+      .filter(({ arrival }) => arrival < before)
+      .reverse()
+      .slice(0, limit);
+    return firstBytes(page, bytesMax, ({ bytes }) => bytes.length);
+  }
+
+  async range(range: EventRange): Promise<readonly StoredEvent[]> {
+    return this.recordsIn(range).map(read);
+  }
+
+  async rangeBytes(range: EventRange): Promise<readonly EventBytes[]> {
+    return this.recordsIn(range)
+      .filter(({ seq }, index) => seq === range.from + index)
+      .map(({ entity, bytes, hash, proof }) => ({ event: { entity }, bytes, hash, ...(proof && { proof }) }));
+  }
+
+  async eventRows(range: EventRange): ReturnType<EventStore['eventRows']> {
+    return this.recordsIn(range).map((record) => ({ ...toEventRow(record), hasMet: record.hasMet }));
+  }
+
+  private recordsOf({ entity, shard, actor, from, to, limit }: EntityEventRange): readonly EventRecord[] {
+    const { discarded, unapplied } = this.database.shard(shard);
+    const counts = (key: string): boolean =>
+      !discarded.has(key) && unapplied.get(key)?.reason !== undecidedReason;
+    return historyOf(this.database, entity, shard)
+      .filter((one) => one.actor === actor && one.seq >= from && one.seq <= to && counts(dotKey(one)))
+      .sort(compareDots)
+      .slice(0, limit);
+  }
+
+  private recordsIn({ shard, actor, from, limit, bytesMax }: EventRange): readonly EventRecord[] {
+    const stream = this.database.shard(shard).events.get(actor) ?? [];
+    const start = findSeq(stream, from).at;
+    return firstBytes(stream.slice(start, start + limit), bytesMax, ({ bytes }) => bytes.length);
+  }
+}
+
+function read(record: EventRecord): StoredEvent {
+  const event = decodeStoredEvent(utf8.decode(record.bytes));
+  if (!event) throw damagedEvent();
+  const { bytes, hash, proof } = record;
+  return { event, bytes, hash, ...(proof && { proof }) };
+}
+
+function toEventRow({ actor, seq, entity, bytes, hash }: EventRecord): EventRow {
+  return { dot: { actor, seq }, entity, bytes, hash };
+}

@@ -1,0 +1,100 @@
+import { compareDots, type Dot } from '@atoll/core/clocks/dot.js';
+import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import type { EntityRow, ListedRow } from '@atoll/engine/ports/entity-row.js';
+import { ServerUnchecked } from '@atoll/engine/ports/event-log.js';
+import type { Fence, OwnedShard } from '@atoll/engine/ports/stores/ownership-store.js';
+import type { CursorRow, UnappliedRow } from '@atoll/engine/ports/stores/shard-store.js';
+import { findSeq, type EventRecord, type MemoryDatabase, type ShardTable } from '../memory-database.js';
+
+export function requireCheckedServer(database: MemoryDatabase): void {
+  if (!database.isServerChecked) throw new ServerUnchecked();
+}
+
+export function ownedTable(
+  database: MemoryDatabase,
+  { shard, ownerEpoch }: OwnedShard,
+): ShardTable | undefined {
+  const table = database.shard(shard);
+  return table.ownerEpoch === ownerEpoch && database.isServerChecked ? table : undefined;
+}
+
+export function historyOf(
+  database: MemoryDatabase,
+  entity: EntityRef,
+  shard: number,
+): readonly EventRecord[] {
+  return database.shard(shard).histories.get(entityKey(entity)) ?? [];
+}
+
+/** The entities of a type that exist. */
+export function entitiesOf(
+  database: MemoryDatabase,
+  type: string,
+  withDeleted = false,
+): readonly EntityRow[] {
+  return [...database.entities.values()].filter(
+    (row) => row.entity.type === type && (withDeleted || row.value !== null),
+  );
+}
+
+export function listed(
+  database: MemoryDatabase,
+  rows: readonly EntityRow[],
+  bytesMax: number,
+): readonly ListedRow[] {
+  return firstBytes(rows, bytesMax, ({ state }) => Buffer.byteLength(state)).map((row) => ({
+    entity: row.entity,
+    shard: row.shard,
+    state: row.state,
+    value: row.value,
+    isQuarantined: unappliedOf(database.shard(row.shard)).some(
+      ({ state, entity }) => state === 'quarantined' && entityKey(entity) === entityKey(row.entity),
+    ),
+  }));
+}
+
+export function fenceOf(table: ShardTable): Fence {
+  return { ownerEpoch: table.ownerEpoch, batch: table.batch, lastSeq: table.lastSeq };
+}
+
+export function cursorsOf(table: ShardTable): readonly CursorRow[] {
+  return [...table.cursors.values()].sort((a, b) => compareBytes(a.actor, b.actor));
+}
+
+export function unappliedOf(table: ShardTable): readonly UnappliedRow[] {
+  return [...table.unapplied.values()].sort((a, b) => compareDots(a.dot, b.dot));
+}
+
+/** Removes stored events of an entity. @returns their number */
+export function removeEvents(table: ShardTable, entity: EntityRef, isRemoved: (dot: Dot) => boolean): number {
+  const history = table.histories.get(entityKey(entity)) ?? [];
+  const removed = history.filter(isRemoved);
+  for (const { actor, seq } of removed) {
+    const stream = table.events.get(actor) ?? [];
+    stream.splice(findSeq(stream, seq).at, 1);
+  }
+  const left = history.filter((record) => !isRemoved(record));
+  if (left.length > 0) table.histories.set(entityKey(entity), left);
+  else table.histories.delete(entityKey(entity));
+  return removed.length;
+}
+
+/** Order of Postgres' collation "C": by UTF-8 bytes. */
+export function compareBytes(a: string, b: string): number {
+  return Buffer.compare(Buffer.from(a), Buffer.from(b));
+}
+
+/** The first rows with `bytesMax` bytes together, but at least one. */
+export function firstBytes<Row>(
+  rows: readonly Row[],
+  bytesMax: number,
+  bytesOf: (row: Row) => number,
+): readonly Row[] {
+  let bytes = 0;
+  const end = rows.findIndex((row, index) => {
+    const isFull = index > 0 && bytes >= bytesMax;
+    bytes += bytesOf(row);
+    return isFull;
+  });
+  return end < 0 ? rows : rows.slice(0, end);
+}
