@@ -10,7 +10,7 @@ export {
   type RecordStore,
   type TabMessage,
 } from './live/environment.js';
-export type { EntityRecord } from './live/record.js';
+export type { EntityRecord } from './live/entity/record.js';
 export * from './live/wire.js';
 export { digestOf, RequestIds } from './request-ids.js';
 export { pagesOf, readAllConflicts } from './pages.js';

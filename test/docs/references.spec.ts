@@ -147,7 +147,7 @@ const client: Reference = {
           ...['Live', 'LiveApi', 'LiveType', 'LiveObject', 'LiveRows', 'LiveState', 'SaveStatus'],
           ...['ObjectSnapshot', 'RowsSnapshot', 'Row', 'TabSnapshot', 'Saved', 'ChangeRejection'],
         ],
-        'libs/client/live/record.ts': ['StoredRejection'],
+        'libs/client/live/entity/record.ts': ['StoredRejection'],
         'libs/client/live/observable.ts': ['Subscribable'],
         'libs/client/live/text.ts': ['liveText', 'TextSnapshot'],
       },

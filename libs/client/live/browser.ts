@@ -1,7 +1,7 @@
 /// <reference lib="dom" />
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { createMemoryStore, type Environment, type RecordStore, type TabMessage } from './environment.js';
-import type { EntityRecord } from './record.js';
+import type { EntityRecord } from './entity/record.js';
 import type { SyncResponse, WatchEvent } from './wire.js';
 
 type HeaderValues = Readonly<Record<string, string>>;
@@ -99,7 +99,7 @@ function lock(name: string, stealAfterMillis: number): Promise<() => void> {
       // A stolen lock rejects too. That has no effect, because it was granted before.
       navigator.locks.request(name, options, () => new Promise<void>(granted)).catch(failed);
     });
-  // A browser that blocks cookies rejects all locks. The rule `round` keeps a record correct without one.
+  // A browser that blocks cookies rejects all locks. A record stays correct without one: only its latest request counts.
   return request({ signal: AbortSignal.timeout(stealAfterMillis) })
     .catch(() => request({ steal: true }))
     .catch(() => () => {});

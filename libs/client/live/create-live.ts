@@ -1,7 +1,7 @@
 import type { EntityRef, FieldOperation } from '@atoll/api/types.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { AtollError } from '../errors.js';
-import type { Entity } from './entity.js';
+import type { Entity } from './entity/entity.js';
 import type { Environment } from './environment.js';
 import type { List } from './list.js';
 import { LiveTab } from './live-tab.js';
@@ -57,7 +57,7 @@ function createObject(tab: LiveTab, entity: EntityRef): object {
     subscribe(listener: () => void) {
       const target = tab.entity(entity);
       const stop = tab.subscribe(target.snapshots, listener);
-      if (!target.isRead) target.read();
+      if (!target.local.isLoaded) target.local.reload();
       return stop;
     },
     current: () => tab.entity(entity).snapshots.current(),

@@ -1,9 +1,14 @@
-import type { EntityRecord } from './record.js';
+import type { EntityRecord } from './entity/record.js';
 import type { SyncRequest, SyncResponse, WatchEvent, WatchRequest } from './wire.js';
 
 /** An HTTP status other than 200. */
 export interface HttpFailure {
   readonly status: number;
+}
+
+/** A guard of the service responds with 401 or 403. */
+export function isDenial({ status }: HttpFailure): boolean {
+  return status === 401 || status === 403;
 }
 
 /** Tells other tabs to read a record again, or that all records were deleted. */
@@ -80,38 +85,4 @@ export function createMemoryStore(): RecordStore {
 
 export function randomHex(environment: Environment, digits: number): string {
   return Array.from({ length: digits }, () => Math.floor(environment.random() * 16).toString(16)).join('');
-}
-
-const backoffMillisMax = 30_000;
-
-/** A timer that only says whether it runs. */
-export class Pause {
-  private cancel: (() => void) | undefined;
-
-  constructor(
-    private readonly environment: Environment,
-    private readonly onEnd: () => void,
-  ) {}
-
-  get isRunning(): boolean {
-    return this.cancel !== undefined;
-  }
-
-  start(millis: number): void {
-    this.stop();
-    this.cancel = this.environment.after(millis, () => {
-      this.cancel = undefined;
-      this.onEnd();
-    });
-  }
-
-  /** Exponential backoff with jitter: 200 to 400 ms after the first attempt, and at most 30 s. */
-  backOff(attempts: number): void {
-    this.start(Math.min(backoffMillisMax, 200 * 2 ** attempts) * (0.5 + this.environment.random() / 2));
-  }
-
-  stop(): void {
-    this.cancel?.();
-    this.cancel = undefined;
-  }
 }

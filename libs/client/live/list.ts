@@ -1,23 +1,22 @@
 import type { EntityRef, JsonObject } from '@atoll/api/types.js';
-import type { Entity, Tab } from './entity.js';
+import type { Entity } from './entity/entity.js';
+import { initialListState, nextListState, type ListFact } from './list-state.js';
 import { Observable } from './observable.js';
-import type { Watcher } from './stream.js';
+import type { Watcher, WatcherEvent } from './stream/watch-connection.js';
+import type { Tab } from './tab.js';
 import type { LiveState, Row, RowsSnapshot } from './types.js';
 import { covers } from './values.js';
-import type { ListQuery, ListResult, ListRow, WatchEvent } from './wire.js';
+import type { ListQuery, ListResult, ListRow } from './wire.js';
 
-/** Those of a region's query. */
+/** The same limits as for a query in a region. */
 const limitDefault = 100;
 const limitMax = 1_000;
 
-/** The result of a query, as the stream sends it. */
+/** The result of a query, as the stream sends it. list-state.ts draws its states. */
 export class List implements Watcher {
-  readonly snapshots = new Observable(() => this.#snapshot());
-  result: ListResult | undefined;
-  #denied: string | undefined;
-  /** True if `result` is from the stream, for the present limit. */
-  #isCurrent = false;
-  readonly #firstLimit: number;
+  readonly snapshots = new Observable(() => this.snapshot());
+  private listState = initialListState;
+  private readonly firstLimit: number;
 
   /** @param entityOf returns the entity if the tab has it in memory */
   constructor(
@@ -25,7 +24,7 @@ export class List implements Watcher {
     public watched: ListQuery,
     private readonly entityOf: (entity: EntityRef) => Entity | undefined,
   ) {
-    this.#firstLimit = watched.limit ?? limitDefault;
+    this.firstLimit = watched.limit ?? limitDefault;
   }
 
   get isObserved(): boolean {
@@ -36,59 +35,75 @@ export class List implements Watcher {
     return !this.isObserved;
   }
 
+  get result(): ListResult | undefined {
+    return this.listState.result;
+  }
+
+  /** The state that the user sees. */
   get state(): LiveState {
-    return this.snapshots.current().state;
+    const { listState, tab } = this;
+    if (listState.name === 'denied') return 'denied';
+    if (tab.problem) return tab.problem;
+    if (listState.name === 'loading') return 'loading';
+    if (listState.name === 'outdated' || !tab.stream.isFresh) return 'syncing';
+    return listState.result.rows.some((row) => this.entityAheadOf(row)) ? 'syncing' : 'fresh';
   }
 
   loadMore(): void {
-    const limit = Math.min(limitMax, (this.watched.limit ?? limitDefault) + this.#firstLimit);
+    const limit = Math.min(limitMax, (this.watched.limit ?? limitDefault) + this.firstLimit);
     if (limit === this.watched.limit) return;
     this.watched = { ...this.watched, limit };
-    this.#isCurrent = false;
+    this.step({ kind: 'limit-raised' });
     this.tab.update();
   }
 
-  receive(event: WatchEvent): void {
-    this.result = 'rows' in event ? event : undefined;
-    this.#denied = 'denied' in event ? event.denied : undefined;
-    this.#isCurrent = true;
-    // The region of the list may never get the version of such an object.
-    for (const row of this.result?.rows ?? []) {
-      const entity = this.#objectOf(row);
-      if (entity?.pending === 0) entity.ask();
+  receive(event: WatcherEvent): void {
+    if ('denied' in event) this.step({ kind: 'denied', reason: event.denied });
+    if (!('rows' in event)) return;
+    this.step({ kind: 'rows-received', result: event });
+    for (const row of event.rows) {
+      // The row is missing a saved version. The region that has this version may have failed, and a refresh finds that out.
+      const entity = this.entityAheadOf(row);
+      if (entity?.view.pending === 0) entity.refresh();
     }
   }
 
-  leave(): void {
-    this.#isCurrent = false;
+  onUnwatched(): void {
+    this.step({ kind: 'unwatched' });
   }
 
-  /** After `clear` or `close`. */
-  forget(): void {
-    this.result = this.#denied = undefined;
+  /** Called after `clear` or `close`. */
+  dropMemory(): void {
+    this.step({ kind: 'memory-dropped' });
   }
 
-  /** The live object, if it has to replace the row: the row may contain its pending changes already, or be missing its saved ones. */
-  #objectOf({ id, seen }: ListRow): Entity | undefined {
+  private step(fact: ListFact): void {
+    this.listState = nextListState(this.listState, fact);
+  }
+
+  /** The entity, if the list must show it instead of the row. The row may contain its pending changes, or be missing its saved ones. */
+  private entityAheadOf({ id, seen }: ListRow): Entity | undefined {
     const entity = this.entityOf({ type: this.watched.type, id });
-    if (entity?.record.value === undefined) return undefined;
-    return entity.pending > 0 || !covers(seen, entity.record.seen) ? entity : undefined;
+    if (entity?.view.record.value === undefined) return undefined;
+    const { pending, record } = entity.view;
+    return pending > 0 || !covers(seen, record.seen) ? entity : undefined;
   }
 
-  #snapshot(): RowsSnapshot<JsonObject> {
-    const denied = this.#denied;
-    const { tab, result } = this;
-    let isFresh = this.#isCurrent && tab.stream.isFresh;
-    const rows = (result?.rows ?? []).flatMap((row): Row<JsonObject>[] => {
-      const entity = this.#objectOf(row);
-      if (entity === undefined)
-        return [{ id: row.id, value: row.value, pending: 0, conflicts: row.conflicts }];
-      isFresh = false;
-      const { value, pending, record } = entity;
-      return value ? [{ id: row.id, value, pending, conflicts: record.conflicts }] : [];
-    });
-    const own = result === undefined ? 'loading' : isFresh ? 'fresh' : 'syncing';
-    const state = denied === undefined ? (tab.problem ?? own) : 'denied';
-    return { rows, hasMore: result?.hasMore ?? false, state, reason: denied };
+  /** Returns `undefined` if the entity is deleted. */
+  private shownRow(row: ListRow): Row<JsonObject> | undefined {
+    const entity = this.entityAheadOf(row);
+    if (entity === undefined) return { id: row.id, value: row.value, pending: 0, conflicts: row.conflicts };
+    const { value, pending, record } = entity.view;
+    return value ? { id: row.id, value, pending, conflicts: record.conflicts } : undefined;
+  }
+
+  private snapshot(): RowsSnapshot<JsonObject> {
+    const { listState, result, state } = this;
+    return {
+      rows: result?.rows.flatMap((row) => this.shownRow(row) ?? []) ?? [],
+      hasMore: result?.hasMore ?? false,
+      state,
+      reason: listState.name === 'denied' ? listState.reason : undefined,
+    };
   }
 }

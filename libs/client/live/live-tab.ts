@@ -1,16 +1,19 @@
 import type { EntityRef } from '@atoll/api/types.js';
 import { AtollError } from '../errors.js';
-import { Entity, keyOf, type Tab } from './entity.js';
+import { Entity } from './entity/entity.js';
+import { isDisposable, keyOf, type Addition, type EntityRecord, type TextCodec } from './entity/record.js';
 import type { Environment, TabMessage } from './environment.js';
 import { List } from './list.js';
 import { Observable } from './observable.js';
-import { isDisposable, type Addition, type EntityRecord, type TextCodec } from './record.js';
-import { Stream } from './stream.js';
+import type { StreamProblem } from './stream/stream-state.js';
+import { Stream } from './stream/stream.js';
+import { initialTabState, nextTabState } from './tab-state.js';
+import type { Tab } from './tab.js';
 import type { LiveState, TabSnapshot } from './types.js';
 import type { FieldDescriptions, ListQuery } from './wire.js';
 
 const recordsMax = 1_000;
-/** In memory. Rendering a full list must not replace the objects of its own rows. */
+/** The limit on entities in memory. Rendering a full list must not replace the objects of its own rows. */
 const entitiesMax = 2_000;
 const listsMax = 200;
 /** Further requests would wait for a connection until their time is over. */
@@ -18,22 +21,20 @@ const requestsMax = 16;
 
 /** The live objects and lists of one user in one tab. It decides when the stream is open, and which requests start. */
 export class LiveTab implements Tab {
-  readonly snapshots = new Observable(() => this.#snapshot());
+  readonly snapshots = new Observable(() => this.snapshot());
   readonly stream: Stream;
   codec: TextCodec | undefined;
-  stops = 0;
-  /** A cleared tab runs again with its next subscription or change. */
-  #phase: 'starting' | 'running' | 'cleared' | 'closed' = 'starting';
-  readonly #started: Promise<void>;
-  readonly #stopListening: () => void;
-  /** By key; the one that has sent a request last is the last. */
-  readonly #entities = new Map<string, Entity>();
-  readonly #lists = new Map<string, List>();
-  readonly #descriptions = new Map<string, FieldDescriptions>();
+  private state = initialTabState;
+  private readonly started: Promise<void>;
+  private readonly stopListening: () => void;
+  /** By key. An entity moves to the end when it sends a request, so all entities get their turn. */
+  private readonly entities = new Map<string, Entity>();
+  private readonly lists = new Map<string, List>();
+  private readonly descriptions = new Map<string, FieldDescriptions>();
   /** For each stored record, when it was written; `Infinity` if it must not be deleted. */
-  readonly #usedMillis = new Map<string, number>();
-  #hasStoreFailed = false;
-  #isScheduled = false;
+  private readonly usedMillis = new Map<string, number>();
+  private hasStoreFailed = false;
+  private isScheduled = false;
 
   constructor(
     readonly environment: Environment,
@@ -42,77 +43,85 @@ export class LiveTab implements Tab {
     this.stream = new Stream({
       environment,
       user,
-      onHeartbeat: () => this.#entities.forEach((entity) => entity.onHeartbeat()),
+      onHeartbeat: () => this.entities.forEach((entity) => entity.onHeartbeat()),
       onChange: () => this.update(),
     });
-    this.#stopListening = environment.listen(
-      (message) => this.#onMessage(message),
-      () => this.#onWake(),
+    this.stopListening = environment.listen(
+      (message) => this.onMessage(message),
+      () => this.onWake(),
     );
-    this.#started = this.#start();
+    this.started = this.start();
   }
 
-  get problem(): 'denied' | 'offline' | undefined {
-    if (this.#phase === 'cleared' || this.stream.problem === 'denied') return 'denied';
-    return this.#phase === 'closed' || !this.environment.isVisible() ? 'offline' : this.stream.problem;
+  get generation(): number {
+    return this.state.generation;
+  }
+
+  get problem(): StreamProblem | undefined {
+    if (this.state.name === 'cleared' || this.stream.problem === 'denied') return 'denied';
+    return this.state.name === 'closed' || !this.environment.isVisible() ? 'offline' : this.stream.problem;
   }
 
   entity({ type, id }: EntityRef): Entity {
     const create = (): Entity => new Entity(this, { type, id });
-    return cached(this.#entities, keyOf({ type, id }), entitiesMax, create);
+    return cached(this.entities, keyOf({ type, id }), entitiesMax, create);
   }
 
   list(query: ListQuery): List {
-    const create = (): List => new List(this, query, (entity) => this.#entities.get(keyOf(entity)));
-    return cached(this.#lists, JSON.stringify(query), listsMax, create);
+    const create = (): List => new List(this, query, (entity) => this.entities.get(keyOf(entity)));
+    return cached(this.lists, JSON.stringify(query), listsMax, create);
   }
 
-  /** Before each subscription, change and `saved`. @throws AtollError `invalid_request` after `close` */
+  /**
+   * Called before each subscription, change and `saved`.
+   *
+   * @throws AtollError `invalid_request` after `close`
+   */
   resume(): void {
-    if (this.#phase === 'closed')
+    if (this.state.name === 'closed')
       throw new AtollError('invalid_request', 'close() was called; call connectLive() again', {
         retryable: false,
       });
-    if (this.#phase === 'cleared') this.#phase = 'running';
+    this.state = nextTabState(this.state, 'used');
   }
 
   subscribe(snapshots: Observable<unknown>, listener: () => void): () => void {
     this.resume();
     const stop = snapshots.listen(listener);
-    this.#schedule();
+    this.schedule();
     return () => {
       stop();
-      this.#schedule();
+      this.schedule();
     };
   }
 
   async saved(): Promise<void> {
     this.resume();
-    await this.#started;
-    const unsaved = [...this.#entities.values()].filter((entity) => !entity.isIdle);
+    await this.started;
+    const unsaved = [...this.entities.values()].filter((entity) => !entity.isIdle);
     await Promise.all(unsaved.map((entity) => entity.saved()));
   }
 
   async clear(): Promise<void> {
     this.resume();
-    this.#stop();
+    this.dropMemory();
     await this.environment.store.clear();
-    if (this.#phase !== 'closed') this.environment.broadcast({ isCleared: true });
+    if (this.state.name !== 'closed') this.environment.broadcast({ isCleared: true });
   }
 
   close(): void {
-    this.#phase = 'closed';
+    this.state = nextTabState(this.state, 'closed');
     this.stream.restart();
     // The last changes are still on their way to the store.
-    void this.#settled().then(() => {
-      this.#stop();
-      this.#stopListening();
+    void this.settled().then(() => {
+      this.dropMemory();
+      this.stopListening();
     });
   }
 
   lookUp({ type, id }: EntityRef): Pick<Addition, 'fields' | 'row'> {
-    let fields = this.#descriptions.get(type);
-    for (const { watched, result, isObserved } of this.#lists.values()) {
+    let fields = this.descriptions.get(type);
+    for (const { watched, result, isObserved } of this.lists.values()) {
       if (watched.type !== type || result === undefined || !isObserved) continue;
       fields = result.fields;
       const row = result.rows.find((one) => one.id === id);
@@ -122,88 +131,88 @@ export class LiveTab implements Tab {
   }
 
   onStored(key: string, record: EntityRecord | undefined): void {
-    this.#hasStoreFailed = false;
-    const isNew = !this.#usedMillis.has(key);
-    this.#note(key, record);
-    if (isNew && record) this.#evict();
+    this.hasStoreFailed = false;
+    const isNew = !this.usedMillis.has(key);
+    this.noteStored(key, record);
+    if (isNew && record) this.evict();
   }
 
   onStoreFailed(error: unknown): void {
-    this.#hasStoreFailed = true;
+    this.hasStoreFailed = true;
     this.environment.report(error);
     this.update();
   }
 
   update(): void {
-    const entities = [...this.#entities.values()].filter(({ isObserved }) => isObserved);
+    const entities = [...this.entities.values()].filter(({ isObserved }) => isObserved);
     const texts = entities.flatMap(({ textReaders }) => [...textReaders]);
-    for (const { snapshots } of [...entities, ...texts, ...this.#lists.values(), this])
+    for (const { snapshots } of [...entities, ...texts, ...this.lists.values(), this])
       snapshots.publish((error) => this.environment.report(error));
-    this.#schedule();
+    this.schedule();
   }
 
   /** Finds the records with changes to send or rejections to show. */
-  async #start(): Promise<void> {
+  private async start(): Promise<void> {
     try {
       const records = await this.environment.store.readAll();
-      for (const record of this.stops === 0 ? records : []) {
-        this.#note(keyOf(record), record);
-        if (!isDisposable(record)) this.entity(record).read();
+      const wasDropped = this.generation > 0;
+      for (const record of wasDropped ? [] : records) {
+        this.noteStored(keyOf(record), record);
+        if (!isDisposable(record)) this.entity(record).local.reload();
       }
     } catch (error) {
       this.onStoreFailed(error);
     }
-    await this.#settled();
-    if (this.#phase === 'starting') this.#phase = 'running';
+    await this.settled();
+    this.state = nextTabState(this.state, 'records-read');
     this.update();
   }
 
-  #settled(): Promise<unknown> {
-    return Promise.all([...this.#entities.values()].map((entity) => entity.settled()));
+  private settled(): Promise<unknown> {
+    return Promise.all([...this.entities.values()].map((entity) => entity.local.settled()));
   }
 
-  /** Forgets everything in memory. */
-  #stop(): void {
-    if (this.#phase !== 'closed') this.#phase = 'cleared';
-    this.stops += 1;
-    this.#usedMillis.clear();
+  private dropMemory(): void {
+    this.state = nextTabState(this.state, 'memory-dropped');
+    this.usedMillis.clear();
     this.stream.restart();
-    for (const one of [...this.#entities.values(), ...this.#lists.values()]) one.forget();
+    for (const one of [...this.entities.values(), ...this.lists.values()]) one.dropMemory();
     this.update();
   }
 
-  #onMessage(message: TabMessage): void {
-    if ('isCleared' in message) return this.#stop();
+  private onMessage(message: TabMessage): void {
+    if ('isCleared' in message) return this.dropMemory();
     const [type = '', ...id] = message.changed.split('/');
-    this.entity({ type, id: id.join('/') }).onOtherTab();
+    this.entity({ type, id: id.join('/') }).onWriteOfOtherTab();
   }
 
-  #onWake(): void {
+  private onWake(): void {
     this.stream.restart();
-    for (const entity of this.#entities.values()) entity.wake();
+    for (const entity of this.entities.values()) entity.onWake();
     this.update();
   }
 
   /** Runs `startRequests` once for all updates of a task. */
-  #schedule(): void {
-    if (this.#isScheduled) return;
-    this.#isScheduled = true;
+  private schedule(): void {
+    if (this.isScheduled) return;
+    this.isScheduled = true;
     void Promise.resolve().then(() => {
-      this.#isScheduled = false;
-      this.#startRequests();
+      this.isScheduled = false;
+      this.startRequests();
     });
   }
 
-  #startRequests(): void {
-    const entities = this.#entities;
-    const { stream } = this;
-    if (this.#phase === 'cleared' || this.#phase === 'closed') return stream.follow(undefined);
+  private startRequests(): void {
+    const { entities, stream, state } = this;
+    if (state.name === 'cleared' || state.name === 'closed') return stream.stop();
     const due = [...entities.values()].filter((entity) => entity.isDue);
-    const watchers = this.#watchers();
+    const watchers = this.watchers();
+    const isObserved = watchers.length > 0 || this.snapshots.isObserved;
+    const needsHeartbeat = due.length > 0 && !stream.maySend;
     // HTTP/1.1 has six connections for all tabs. So a hidden tab closes its stream as soon as it has a heartbeat.
-    if (this.environment.isVisible() && (watchers.length > 0 || this.snapshots.isObserved))
-      stream.follow(watchers);
-    else stream.follow(due.length > 0 && !stream.maySend ? [] : undefined);
+    if (isObserved && this.environment.isVisible()) stream.follow(watchers);
+    else if (needsHeartbeat) stream.follow([]);
+    else stream.stop();
     if (!stream.maySend) return;
     const running = [...entities.values()].filter(({ isSending }) => isSending).length;
     for (const entity of due.slice(0, Math.max(0, requestsMax - running))) {
@@ -214,50 +223,54 @@ export class LiveTab implements Tab {
     }
   }
 
-  /** In an order that does not depend on requests. */
-  #watchers(): readonly (Entity | List)[] {
-    return [...this.#entities, ...this.#lists]
+  /** Sorted by key. Requests reorder `entities`, and another order would open a new connection. */
+  private watchers(): readonly (Entity | List)[] {
+    return [...this.entities, ...this.lists]
       .filter(([, { isObserved }]) => isObserved)
       .sort(([a], [b]) => (a < b ? -1 : 1))
       .map(([, watcher]) => watcher);
   }
 
-  #note(key: string, record: EntityRecord | undefined): void {
-    if (record === undefined) this.#usedMillis.delete(key);
-    else this.#usedMillis.set(key, isDisposable(record) ? record.usedMillis : Infinity);
-    if (record?.fields) this.#descriptions.set(record.type, record.fields);
+  private noteStored(key: string, record: EntityRecord | undefined): void {
+    if (record === undefined) this.usedMillis.delete(key);
+    else this.usedMillis.set(key, isDisposable(record) ? record.usedMillis : Infinity);
+    if (record?.fields) this.descriptions.set(record.type, record.fields);
   }
 
   /** Deletes the oldest records above the limit, except those that this tab uses. */
-  #evict(): void {
-    const excess = this.#usedMillis.size - recordsMax;
+  private evict(): void {
+    const excess = this.usedMillis.size - recordsMax;
     if (excess <= 0) return;
-    const oldest = [...this.#usedMillis]
-      .filter(([key, millis]) => millis < Infinity && this.#entities.get(key)?.isIdle !== false)
+    const oldest = [...this.usedMillis]
+      .filter(([key, millis]) => millis < Infinity && this.entities.get(key)?.isIdle !== false)
       .sort(([, a], [, b]) => a - b);
     for (const [key] of oldest.slice(0, excess)) {
-      this.#usedMillis.delete(key);
-      this.#entities.delete(key);
+      this.usedMillis.delete(key);
+      this.entities.delete(key);
       this.environment.store
         .update(key, (record) => (record && isDisposable(record) ? undefined : record))
         .catch((error: unknown) => this.onStoreFailed(error));
     }
   }
 
-  #snapshot(): TabSnapshot {
-    const entities = [...this.#entities.values()];
-    const pending = entities.reduce((sum, entity) => sum + entity.pending, 0);
-    const isSyncing =
-      pending > 0 || this.#watchers().some(({ state }) => state === 'loading' || state === 'syncing');
-    const own: LiveState = this.#phase === 'starting' ? 'loading' : isSyncing ? 'syncing' : 'fresh';
-    const rejecting = entities.filter(({ rejections }) => rejections.length > 0);
+  private shownState(pending: number): LiveState {
+    if (this.problem) return this.problem;
+    if (this.state.name === 'starting') return 'loading';
+    const isWaiting = this.watchers().some(({ state }) => state === 'loading' || state === 'syncing');
+    return pending > 0 || isWaiting ? 'syncing' : 'fresh';
+  }
+
+  private snapshot(): TabSnapshot {
+    const entities = [...this.entities.values()];
+    const pending = entities.reduce((sum, entity) => sum + entity.view.pending, 0);
+    const rejecting = entities.filter(({ view }) => view.rejections.length > 0);
     return {
-      state: this.problem ?? own,
+      state: this.shownState(pending),
       pending,
       rejections: rejecting
         .sort((a, b) => (keyOf(a.watched) < keyOf(b.watched) ? -1 : 1))
-        .flatMap(({ rejections }) => rejections),
-      isDurable: this.environment.store.isDurable() && !this.#hasStoreFailed,
+        .flatMap(({ view }) => view.rejections),
+      isDurable: this.environment.store.isDurable() && !this.hasStoreFailed,
     };
   }
 }

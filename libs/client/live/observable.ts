@@ -10,34 +10,35 @@ export interface Subscribable<Snapshot> {
 
 /** A snapshot that is computed on demand, and its listeners. */
 export class Observable<Snapshot> {
-  readonly #listeners = new Set<{ readonly listener: () => void }>();
-  #latest: Snapshot | undefined;
-  #published: Snapshot | undefined;
+  private readonly listeners = new Set<{ readonly listener: () => void }>();
+  private latest: Snapshot | undefined;
+  private published: Snapshot | undefined;
 
   constructor(private readonly compute: () => Snapshot) {}
 
   get isObserved(): boolean {
-    return this.#listeners.size > 0;
+    return this.listeners.size > 0;
   }
 
   current(): Snapshot {
-    return (this.#latest = share(this.#latest, this.compute()));
+    this.latest = share(this.latest, this.compute());
+    return this.latest;
   }
 
   listen(listener: () => void): () => void {
-    if (!this.isObserved) this.#published = this.current();
+    if (!this.isObserved) this.published = this.current();
     const entry = { listener };
-    this.#listeners.add(entry);
-    return () => void this.#listeners.delete(entry);
+    this.listeners.add(entry);
+    return () => void this.listeners.delete(entry);
   }
 
   /** Calls the listeners if the snapshot differs from the one that they were last called for. */
   publish(report: (error: unknown) => void): void {
-    if (!this.isObserved || this.#published === this.current()) return;
-    this.#published = this.#latest;
-    for (const entry of [...this.#listeners]) {
+    if (!this.isObserved || this.published === this.current()) return;
+    this.published = this.latest;
+    for (const entry of [...this.listeners]) {
       try {
-        if (this.#listeners.has(entry)) entry.listener();
+        if (this.listeners.has(entry)) entry.listener();
       } catch (error) {
         report(error);
       }

@@ -5,9 +5,10 @@ import { decodeBase64, encodeBase64 } from '@atoll/core/encoding/base64.js';
 import type { EntityOperation } from '@atoll/schema';
 import { AtollError } from '../errors.js';
 import { origins } from './create-live.js';
+import { isInVersion, textUpdateOf } from './entity/change.js';
+import type { TextCodec } from './entity/record.js';
 import { Observable, type Subscribable } from './observable.js';
 import type { LiveTab } from './live-tab.js';
-import { textUpdateOf, type TextCodec } from './record.js';
 import type { LiveObject, SaveStatus } from './types.js';
 
 export interface TextSnapshot extends SaveStatus {
@@ -55,8 +56,8 @@ export function liveText<E>(object: LiveObject<E>, field: TextField<EntityOperat
 /** Keeps a `Y.Doc` equal to the confirmed document with the pending updates of all tabs. */
 class FollowedText implements LiveText {
   private text: Y.Text;
-  /** `stops` of the tab and `resets` of the record that the document belongs to. `resets` is unknown before the record is read. */
-  private stops: number;
+  /** `generation` of the tab and `resets` of the record that the document belongs to. `resets` is unknown before the record is read. */
+  private generation: number;
   private resets: number | undefined;
   /** The updates of the record that the document has. */
   private applied: ReadonlySet<string> = new Set();
@@ -67,7 +68,7 @@ class FollowedText implements LiveText {
     private readonly entity: EntityRef,
     private readonly field: string,
   ) {
-    this.stops = tab.stops;
+    this.generation = tab.generation;
     this.text = this.createText();
   }
 
@@ -78,7 +79,7 @@ class FollowedText implements LiveText {
     const stop = this.tab.subscribe(this.snapshots, listener);
     const reader = { field: this.field, snapshots: this.snapshots, onRecord: () => this.follow() };
     entity.textReaders.add(reader);
-    entity.read();
+    entity.local.reload();
     return () => {
       entity.textReaders.delete(reader);
       stop();
@@ -86,7 +87,8 @@ class FollowedText implements LiveText {
   };
 
   private snapshot(): TextSnapshot {
-    const { state, pending, rejections, record } = this.tab.entity(this.entity);
+    const { state, view } = this.tab.entity(this.entity);
+    const { pending, rejections, record } = view;
     const isLoaded = record.texts[this.field] !== undefined;
     const isLoading = !isLoaded && (state === 'syncing' || state === 'fresh');
     return { text: this.text, isLoaded, state: isLoading ? 'loading' : state, pending, rejections };
@@ -94,18 +96,19 @@ class FollowedText implements LiveText {
 
   private follow(): void {
     const { tab, field } = this;
-    const { record } = tab.entity(this.entity);
+    const { record } = tab.entity(this.entity).view;
     const resets = record.resets[field] ?? 0;
-    // `reset`
-    if (this.stops !== tab.stops || (this.resets ?? resets) !== resets) {
+    // Yjs cannot remove an update from a document. After edits were taken back, a new document replaces it.
+    if (this.generation !== tab.generation || (this.resets ?? resets) !== resets) {
       this.text = this.createText();
       this.applied = new Set();
     }
-    [this.stops, this.resets] = [tab.stops, resets];
+    this.generation = tab.generation;
+    this.resets = resets;
     const confirmed = record.texts[field];
-    // After a replacement by the rule `hash`, kept updates can have what the region has lost.
+    // Edits that the confirmed version contains are skipped. They could bring back text that the region has lost.
     const edits = record.changes
-      .filter(({ dot }) => !dot || (confirmed?.seen[dot.actor] ?? 0) < dot.seq)
+      .filter((change) => !isInVersion(change, confirmed?.seen ?? {}))
       .flatMap((change) => textUpdateOf(change) ?? [])
       .filter((edit) => edit.field === field);
     const updates = new Set([
@@ -126,7 +129,7 @@ class FollowedText implements LiveText {
       const operations = [{ field: this.field, op: 'update', update: encodeBase64(update) }];
       this.tab.resume();
       // An editor that still has a replaced document gets rejections.
-      const resets = text === this.text && this.stops === this.tab.stops ? this.resets : -1;
+      const resets = text === this.text && this.generation === this.tab.generation ? this.resets : -1;
       this.tab.entity(this.entity).change({ kind: 'update', operations }, { resets, text });
     });
     return text;

@@ -2,7 +2,7 @@ import type { ConflictPlace, EntityRef } from '@atoll/api/types.js';
 import type { Atoll, EntityOperation, EntityValue, IndexName } from '@atoll/schema';
 import type { QueryArguments } from '../session/selection.js';
 import type { Subscribable } from './observable.js';
-import type { StoredRejection } from './record.js';
+import type { StoredRejection } from './entity/record.js';
 
 /**
  * The first that applies:

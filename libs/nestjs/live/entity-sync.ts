@@ -24,7 +24,7 @@ const workMillisMax = 7_000;
 /** Wait in the region. It leaves time to try another region. */
 const maxWaitMillis = 2_000;
 
-/** `pin`: all steps of one attempt use the same region. A session that continued in another region could be missing the earlier changes. */
+/** All steps of one attempt use the same region. A session that continued in another region could be missing the earlier changes. */
 interface Attempt {
   readonly region: RegionClient;
   readonly signal: AbortSignal;
@@ -40,7 +40,7 @@ interface Attempt {
 
 type RejectedOutcome = Extract<SyncOutcome, { readonly rejected: string }>;
 
-/** One `POST /sync`: reads the entity, executes the changes in order, and reads it again. ADR 0034 explains the rules in backticks. */
+/** One `POST /sync`: reads the entity, executes the changes in order, and reads it again. ADR 0034 explains the rules. */
 export class EntitySync {
   private readonly entity: EntityRef;
   private readonly deadlineMillis: number;
@@ -94,10 +94,10 @@ export class EntitySync {
     const before = await this.read(attempt);
     const earlier = findErasure([after], before);
     if (earlier) return earlier;
-    // `after`
+    // A change must see all that the browser has seen. A region that is missing a part of it executes nothing.
     const isBehind = !covers(before.seen, after);
     const outcomes = isBehind ? [] : await this.executeAll(attempt);
-    // `tries`: the browser would conclude that the changes without an outcome are not stored.
+    // An earlier attempt may have stored further changes. Without an outcome, the browser would take them as not stored.
     if (outcomes.length < attempt.doubtfulCount) throw unavailable();
     const read = outcomes.length === 0 ? before : await this.read(attempt);
     const erasure = findErasure([after, ...attempt.written], read);
@@ -127,7 +127,7 @@ export class EntitySync {
       if (index > 0 && !isDoubtful && this.isLate) break;
       const outcome = (await this.check(change, attempt)) ?? (await this.execute(change, index, attempt));
       outcomes.push(isDoubtful ? afterUnansweredAttempt(outcome) : outcome);
-      // `stop`: otherwise a retried request could store this change after the later ones.
+      // Later changes must wait. Otherwise a retried request could store this change after the later ones.
       if (!('dot' in outcome)) break;
     }
     return outcomes;
@@ -156,7 +156,7 @@ export class EntitySync {
 
   /** @throws AtollError if another attempt may succeed */
   private async execute(change: SyncChange, index: number, attempt: Attempt): Promise<SyncOutcome> {
-    // `observed`
+    // The region must have the version that the change is based on.
     if (!covers(attempt.seen, change.observed ?? {})) return { missingDependency: true };
     try {
       const { dot, seen, session } = await this.write(change, attempt);
@@ -171,7 +171,7 @@ export class EntitySync {
       if (!(error instanceof AtollError)) throw error;
       const { code } = error;
       if (isAboutInput(error)) {
-        // `relay`
+        // The update refers to text that the region is missing. The browser then sends that text first.
         const isDependencyMissing = code === 'precondition_failed' && isTextUpdate(change, attempt.fields);
         return isDependencyMissing ? { missingDependency: true } : { rejected: reasonOf(error), code };
       }
@@ -201,7 +201,11 @@ export function seenOf(version: string): Seen {
   return Object.fromEntries(decodeVersion(version) ?? []);
 }
 
-/** `erased`. @param versions of which the browser has values. An empty one has none */
+/**
+ * The response for a browser that has values from before an erasure. It must drop them, or it could send them again.
+ *
+ * @param versions the versions whose values the browser has. An empty version has no values
+ */
 function findErasure(
   versions: readonly Seen[],
   { erasureVersion: id }: ListedEntity,
@@ -227,7 +231,7 @@ function rejection(code: string, reason: string | undefined): RejectedOutcome | 
   return reason === undefined ? undefined : { rejected: reason, code };
 }
 
-/** `tries`: another region may have stored the change, so "not stored" would be wrong. */
+/** Another region may have stored the change, so "not stored" would be wrong. */
 function afterUnansweredAttempt(outcome: SyncOutcome): SyncOutcome {
   if ('rejected' in outcome) return { ...outcome, isUndecided: true };
   return 'missingDependency' in outcome ? { failed: 'not_caught_up' } : outcome;

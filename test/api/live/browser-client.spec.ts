@@ -279,7 +279,13 @@ describe('a change', () => {
     await expect.poll(async () => (await browser.store.readAll())[0]?.changes.length).toBe(2);
     const oldKey = (at: number) => `us.00000000-0001-7000-8000-00000000000${at}`;
     await browser.alter('expired', ({ changes }) => ({
-      changes: changes.map((change, at) => ({ ...change, key: oldKey(at), tries: 1 - at })),
+      changes: changes.map((change, at) => ({
+        ...change,
+        state: 'sent',
+        key: oldKey(at),
+        dot: undefined,
+        tries: 1 - at,
+      })),
     }));
     browser.setOnline(true);
     const { rejections } = await browser.open().item('expired').saved();

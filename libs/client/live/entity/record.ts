@@ -1,40 +1,13 @@
 /**
- * What all tabs of a user store about one entity, and how a new change enters it. `round.ts` takes the changes from there.
- *
- * ```
- * waiting ──key──▶ unanswered ──dot──▶ stored ──value taken──▶ kept (the last 100; not pending)
- *                    │     ▲                                     │
- *                rejection  └────── missing in the region ──────┘
- * ```
- *
- * All functions are pure. The names in backticks before comments are those of the rules in ADR 0034.
+ * What all tabs of a user store about one entity, and how a new change enters it. round.ts takes the changes from there, and draws
+ * the states of a record. All functions are pure.
  */
 import type { ConflictPlace, EntityRef, FieldOperation, Json, JsonObject, Seen } from '@atoll/api/types.js';
 import { operationIn, type PolicyDefinition } from '@atoll/core/policies/policy-definition.js';
-import { preview, targetOf, valueAt } from './preview.js';
-import { covers } from './values.js';
-import type { FieldDescriptions, ListRow, SyncChange } from './wire.js';
-
-export interface Edit extends Pick<SyncChange, 'kind' | 'operations'> {
-  readonly id: string;
-}
-
-export interface Change extends Edit {
-  /** The version at which the browser last showed the fields of the change without a pending change. */
-  readonly seen: Seen;
-  /** The values that the user saw where the change writes multi-value fields. */
-  readonly saw: readonly Json[];
-  /** Absent while the change is waiting. With a key, the content does not change: it is part of the mutation id. */
-  readonly key?: string | undefined;
-  readonly observed?: Seen | undefined;
-  /** Attempts that may have stored it. */
-  readonly tries: number;
-  readonly dot?: { readonly actor: string; readonly seq: number } | undefined;
-  /** True if a fresh region was missing what the change is based on. */
-  readonly wasDependencyMissing?: boolean;
-  /** True if `value` of the record contains the change. */
-  readonly isInValue?: boolean;
-}
+import { preview, targetOf, valueAt } from '../preview.js';
+import { covers } from '../values.js';
+import type { FieldDescriptions, ListRow } from '../wire.js';
+import { isPending, textUpdateOf, type Change, type Edit } from './change.js';
 
 export interface StoredRejection extends Edit {
   /** For the user. */
@@ -57,6 +30,13 @@ export interface ConfirmedText {
   readonly differs: boolean;
 }
 
+export type RecordStatus =
+  | { readonly name: 'normal' }
+  /** The region of the last response did not cover `after`. */
+  | { readonly name: 'behind' }
+  /** The service rejects reads of the entity. */
+  | { readonly name: 'denied'; readonly reason: string };
+
 export interface EntityRecord extends EntityRef {
   /** `undefined` before the first response; `null` if the entity does not exist. */
   readonly value: JsonObject | null | undefined;
@@ -66,10 +46,7 @@ export interface EntityRecord extends EntityRef {
   readonly session?: string | undefined;
   /** What a region must have to execute changes. It covers `seen` and all dots, unless the browser continues behind. */
   readonly after: Seen;
-  /** True if the last region did not cover `after`. */
-  readonly isBehind?: boolean;
-  /** Why the service rejects reads of the entity. */
-  readonly denied?: string | undefined;
+  readonly status: RecordStatus;
   /** Names the latest request. */
   readonly round?: string | undefined;
   /** Limits the changes of a request, after the service rejected one as a whole. */
@@ -110,6 +87,11 @@ const rejectionsMax = 1_000;
 /** In base64 characters. A merged update has to fit into a request. */
 const mergedUpdateLengthMax = 32_768;
 
+/** Names the record of an entity in the store, and its lock. */
+export function keyOf({ type, id }: EntityRef): string {
+  return `${type}/${id}`;
+}
+
 export function emptyRecord({ type, id }: EntityRef): EntityRecord {
   return {
     type,
@@ -118,6 +100,7 @@ export function emptyRecord({ type, id }: EntityRef): EntityRecord {
     seen: {},
     conflicts: [],
     after: {},
+    status: { name: 'normal' },
     changes: [],
     rejections: [],
     texts: {},
@@ -126,15 +109,19 @@ export function emptyRecord({ type, id }: EntityRef): EntityRecord {
   };
 }
 
-/** Without values, changes and rejections. @param texts has the names of the fields whose `Y.Doc` is replaced */
-export function cleared(record: EntityRecord, texts: object = record.texts): EntityRecord {
-  const resets = { ...record.resets };
-  for (const field in texts) resets[field] = (resets[field] ?? 0) + 1;
-  return { ...emptyRecord(record), fields: record.fields, resets };
+/**
+ * The record without its value, changes and rejections.
+ *
+ * @param textFields the fields whose `Y.Doc` the tabs must replace
+ */
+export function cleared(record: EntityRecord, textFields = Object.keys(record.texts)): EntityRecord {
+  const { fields, resets } = textFields.reduce(withTextReset, record);
+  return { ...emptyRecord(record), fields, resets };
 }
 
-export function isPending({ dot, isInValue }: Change): boolean {
-  return dot === undefined || !isInValue;
+/** Makes each tab replace its `Y.Doc` of the field. Yjs cannot remove an update from a document. */
+export function withTextReset(record: EntityRecord, field: string): EntityRecord {
+  return { ...record, resets: { ...record.resets, [field]: (record.resets[field] ?? 0) + 1 } };
 }
 
 /** True if deleting the record loses nothing that the user made. */
@@ -142,16 +129,17 @@ export function isDisposable({ changes, rejections }: EntityRecord): boolean {
   return rejections.length === 0 && !changes.some(isPending);
 }
 
-/** The field and the Yjs update, if the change is an edit of a live text. */
-export function textUpdateOf({ operations }: Edit): { field: string; update: string } | undefined {
-  const [{ field, op, update } = {} as FieldOperation, second] = operations;
-  return op === 'update' && typeof update === 'string' && !second ? { field, update } : undefined;
+/** True if the value of `next` is missing something that the user may have seen in `before`. */
+export function goesBack(before: EntityRecord, next: EntityRecord): boolean {
+  if (next.value === undefined) return false;
+  const isTextReset = before.value !== undefined && !covers(before.resets, next.resets);
+  return isTextReset || !covers(next.seen, before.seen);
 }
 
 /** The value with the pending changes. Before the first response, they apply to an entity that does not exist. */
-export function shownValue({ value, fields, changes, denied }: EntityRecord): JsonObject | null | undefined {
+export function shownValue({ value, fields, changes, status }: EntityRecord): JsonObject | null | undefined {
   const unseen = changes.filter(({ isInValue }) => !isInValue);
-  if (fields === undefined || denied !== undefined || unseen.length === 0) return value;
+  if (fields === undefined || status.name === 'denied' || unseen.length === 0) return value;
   return unseen.reduce((before, change) => preview(fields, before, change), value ?? null);
 }
 
@@ -173,37 +161,30 @@ export function createChange(record: EntityRecord, shown: Json | undefined, edit
   const sharesField = (other: Edit): boolean =>
     [kind, other.kind].includes('delete') ||
     other.operations.some(({ field }) => operations.some((own) => own.field === field));
-  // `observed`: an earlier change hides what has arrived since it was made.
+  // An earlier pending change hides the values that have arrived since it was made. The user has not seen them.
   const { seen } = record.changes.find((other) => !other.isInValue && sharesField(other)) ?? record;
-  return { id, kind, operations, seen, saw: replacedValues(record.fields, shown, operations), tries: 0 };
+  const saw = replacedValues(record.fields, shown, operations);
+  return { state: 'waiting', id, kind, operations, seen, saw, tries: 0 };
 }
 
-/** Starts from the row of a list if that is newer. Without pending changes, the row cannot contain one. */
+/** Takes the value from the row of a live list, if the row is newer than the record. */
 export function withRow(record: EntityRecord, { fields, row }: Omit<Addition, 'change'>): EntityRecord {
   const described = record.fields || !fields ? record : { ...record, fields };
-  // `feed`
+  // The row may contain a pending change already, which would then show twice.
   if (row === undefined || record.changes.some(isPending)) return described;
   const { value, seen, conflicts, erased = {} } = row;
   if (!covers(seen, record.after) || covers(record.seen, seen)) return described;
-  // The response to a request that is on its way may be older.
-  return {
-    // `erased`
-    ...(covers(record.after, erased) ? described : cleared(described)),
-    value,
-    seen,
-    conflicts,
-    after: seen,
-    isBehind: false,
-    denied: undefined,
-    round: undefined,
-  };
+  // Saved changes and texts from before an erasure must never be sent again.
+  const kept = covers(record.after, erased) ? described : cleared(described);
+  // The response to a request that is on its way may be older than the row. Without `round`, it is ignored.
+  return { ...kept, value, seen, conflicts, after: seen, status: { name: 'normal' }, round: undefined };
 }
 
 export function add(stored: EntityRecord, addition: Addition, codec?: TextCodec): EntityRecord {
   const record = withRow(stored, addition);
   const { change, origin } = addition;
   const field = textUpdateOf(change)?.field ?? '';
-  // `reset`: the edit may refer to characters that were taken back.
+  // The edit was made in a `Y.Doc` that has been replaced. It may refer to characters that were taken back.
   if (origin?.resets !== undefined && origin.resets !== (record.resets[field] ?? 0)) {
     const { id, kind, operations } = change;
     const reason = 'The text was reset before this edit was saved.';
@@ -217,15 +198,21 @@ export function withRejection(record: EntityRecord, rejection: StoredRejection):
   return { ...record, rejections: [...record.rejections, rejection].slice(-rejectionsMax) };
 }
 
+export function withoutRejection(record: EntityRecord, id: string): EntityRecord {
+  const rejections = record.rejections.filter((rejection) => rejection.id !== id);
+  return rejections.length === record.rejections.length ? record : { ...record, rejections };
+}
+
 /** Appends a change. An earlier one that writes the same places is merged into it, if only other such writes wait between them. */
 function enqueue({ changes, fields }: EntityRecord, change: Change, codec?: TextCodec): readonly Change[] {
   const places = placesOf(fields, change);
   for (let at = changes.length - 1; places && at >= 0; at -= 1) {
     const earlier = changes[at] as Change;
-    const others = earlier.key === undefined && placesOf(fields, earlier);
+    const others = earlier.state === 'waiting' ? placesOf(fields, earlier) : undefined;
     if (!others) break;
     if (!others.some((place) => places.includes(place))) continue;
-    const operations = others.join() === places.join() && mergedOperations(fields, earlier, change, codec);
+    if (others.join() !== places.join()) break;
+    const operations = mergedOperations(fields, earlier, change, codec);
     if (!operations) break;
     return [...changes.toSpliced(at, 1), { ...earlier, operations }];
   }

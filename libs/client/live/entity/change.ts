@@ -1,0 +1,104 @@
+/**
+ * The states of one change of a user. round.ts reports the facts.
+ *
+ *                a request            a response            the record takes a
+ *                takes it             has its dot           value that contains it
+ *     waiting ─────────────► sent ─────────────► stored ─────────────────────────► saved
+ *        ▲                   │ │ ▲                 │                                 │
+ *        └───────────────────┘ │ └─────────────────┴─────────────────────────────────┘
+ *         its key has expired  │     the browser continues in a region that is missing it
+ *                              ▼
+ *             a rejection replaces it in the record
+ *
+ * A change is pending until it is `saved`. A record keeps its last saved changes, to send them again after a failover.
+ *
+ * The service derives the mutation id from the key and the content. So a change keeps both for all attempts, or it could be stored
+ * twice. Only a `waiting` change can be merged with a later one.
+ */
+import type { Json, Seen } from '@atoll/api/types.js';
+import type { SyncChange } from '../wire.js';
+
+export interface Edit extends Pick<SyncChange, 'kind' | 'operations'> {
+  readonly id: string;
+}
+
+/** Names the event that has stored a change. */
+interface Dot {
+  readonly actor: string;
+  readonly seq: number;
+}
+
+interface ChangeDetails extends Edit {
+  /** The version at which the browser last showed the fields of the change without a pending change. */
+  readonly seen: Seen;
+  /** The values that the user saw where the change writes multi-value fields. */
+  readonly saw: readonly Json[];
+  /** The version that a write of a multi-value field, or a `splice`, is based on. It is chosen together with the key. */
+  readonly observed?: Seen | undefined;
+  /** The number of attempts that may have stored the change. */
+  readonly tries: number;
+  /** True if a fresh region was missing what the change is based on. */
+  readonly wasDependencyMissing?: boolean;
+  /** True if the value of the record contains the change. It stays true while a saved change is sent again. */
+  readonly isInValue?: boolean;
+}
+
+type ChangeState =
+  | { readonly state: 'waiting'; readonly key?: undefined; readonly dot?: undefined }
+  | { readonly state: 'sent'; readonly key: string; readonly dot?: undefined }
+  | { readonly state: 'stored' | 'saved'; readonly key: string; readonly dot: Dot };
+
+export type Change = ChangeDetails & ChangeState;
+
+export type ChangeFact =
+  | { readonly kind: 'attempted'; readonly key: string; readonly observed: Seen | undefined }
+  | { readonly kind: 'stored'; readonly dot: Dot }
+  /** The last attempt certainly did not store the change. An earlier attempt may have. */
+  | { readonly kind: 'not-executed' }
+  | { readonly kind: 'key-expired' | 'value-taken' | 'missing-in-region' };
+
+export function nextChange(change: Change, fact: ChangeFact): Change {
+  switch (fact.kind) {
+    case 'attempted':
+      if (isInRegion(change)) return change;
+      return { ...change, state: 'sent', key: fact.key, observed: fact.observed, tries: change.tries + 1 };
+    case 'stored':
+      if (change.state !== 'sent') return change;
+      return { ...change, state: change.isInValue ? 'saved' : 'stored', dot: fact.dot };
+    case 'not-executed':
+      return change.state === 'sent' ? { ...change, tries: change.tries - 1 } : change;
+    case 'key-expired':
+      return change.state === 'sent' ? { ...change, state: 'waiting', key: undefined } : change;
+    case 'value-taken':
+      return change.state === 'stored' ? { ...change, state: 'saved', isInValue: true, saw: [] } : change;
+    case 'missing-in-region':
+      return isInRegion(change) ? { ...change, state: 'sent', dot: undefined } : change;
+  }
+}
+
+export function isPending({ state }: Change): boolean {
+  return state !== 'saved';
+}
+
+/** True if a response has confirmed that a region has stored the change. */
+export function isInRegion(change: Change): change is Extract<Change, { readonly dot: Dot }> {
+  return change.state === 'stored' || change.state === 'saved';
+}
+
+/** True if the browser does not know whether a region has stored the change. */
+export function isInDoubt(change: Change): boolean {
+  return !isInRegion(change) && change.tries > 0;
+}
+
+/** True if this version of the entity is known to contain the change. */
+export function isInVersion(change: Change, seen: Seen): boolean {
+  return isInRegion(change) && (seen[change.dot.actor] ?? 0) >= change.dot.seq;
+}
+
+/** The field and the Yjs update, if the change is an edit of a live text. */
+export function textUpdateOf({ operations }: Edit): { field: string; update: string } | undefined {
+  const [operation] = operations;
+  if (operations.length !== 1 || operation?.op !== 'update') return undefined;
+  const { field, update } = operation;
+  return typeof update === 'string' ? { field, update } : undefined;
+}

@@ -1,0 +1,114 @@
+import { describe, expect, it } from 'vitest';
+import type { HttpFailure } from '../environment.js';
+import type { SyncOutcome, SyncResponse, SyncResult } from '../wire.js';
+import type { Change } from './change.js';
+import { createChange, emptyRecord, type EntityRecord, type RecordStatus } from './record.js';
+import { begin, finish, type FinishedRound, type RoundResult } from './round.js';
+
+type Response = (SyncResponse | HttpFailure) & { readonly hasWaited?: true };
+
+const seen = { us: 1 };
+const loaded = { ...emptyRecord({ type: 'item', id: '1' }), fields: {}, value: {}, seen, after: seen };
+const change = (id: string): Change => createChange(loaded, null, { id, kind: 'delete', operations: [] });
+const withOneChange: EntityRecord = { ...loaded, changes: [change('a')] };
+
+function result(...outcomes: SyncOutcome[]): SyncResult {
+  return {
+    outcomes,
+    value: null,
+    seen: { us: 2 },
+    conflicts: [],
+    isBehind: false,
+    stalenessMs: 0,
+    session: 'token',
+    fields: {},
+  };
+}
+
+const dot = { actor: 'us', seq: 2 };
+const stored = result({ dot });
+const failed = result({ failed: 'unavailable' });
+const rejected = result({ rejected: 'No.', code: 'permission_denied' });
+const expired = result({ rejected: 'Too old.', code: 'mutation_expired' });
+const denied = { denied: 'Not yours.' };
+const behind = { ...result(), seen: {}, isBehind: true };
+const behindAfterWait: Response = { ...behind, hasWaited: true };
+
+/** Runs one round for each response. The keys are `key-1`, `key-2` and so on. */
+function afterRounds(responses: readonly Response[], first = withOneChange): FinishedRound {
+  let keys = 0;
+  const start = { name: 'round', newKey: () => `key-${(keys += 1)}`, textFields: [] };
+  let finished: FinishedRound = { record: first, result: 'no-progress', isRefreshed: false };
+  for (const response of responses) {
+    const { record, round } = begin(finished.record, start);
+    finished = finish(record, round, response, { hasWaited: response.hasWaited ?? false, codec: undefined });
+  }
+  return finished;
+}
+
+describe('a change', () => {
+  it.each<[string, Response[], Partial<Change>]>([
+    ['is saved with the value that contains it', [stored], { state: 'saved', dot, isInValue: true }],
+    ['is not sent again when it is saved', [stored, result()], { state: 'saved', tries: 1 }],
+    ['keeps its key for a retry', [failed, { status: 502 }], { state: 'sent', key: 'key-1', tries: 2 }],
+    ['counts no attempt that was not executed', [{ status: 429 }, behind], { state: 'sent', tries: 0 }],
+    ['waits again if its key expired unused', [expired], { state: 'waiting', key: undefined }],
+    ['stays saved while the browser waits for a region', [stored, behind], { state: 'saved' }],
+    ['is sent again to a region that is missing it', [stored, behindAfterWait], { state: 'sent' }],
+    ['keeps its key after a failover', [stored, behindAfterWait, stored], { state: 'saved', key: 'key-1' }],
+  ])('%s', (_name, responses, expected) => {
+    expect(afterRounds(responses).record).toMatchObject({ changes: [expected], rejections: [] });
+  });
+
+  it.each<[string, Response[], string, boolean]>([
+    ['by a rule', [rejected], 'permission_denied', false],
+    ['as undecided after an attempt without a result', [failed, rejected], 'permission_denied', true],
+    ['as undecided if its key expires after such an attempt', [failed, expired], 'mutation_expired', true],
+    ['with the read of its entity', [denied], 'permission_denied', false],
+    ['if it is too large alone', [{ status: 413 }], 'too_large', false],
+  ])('is rejected %s', (_name, responses, code, isUndecided) => {
+    expect(afterRounds(responses).record).toMatchObject({ changes: [], rejections: [{ code, isUndecided }] });
+  });
+});
+
+describe('a round', () => {
+  const withTwoChanges = { ...loaded, changes: [change('a'), change('b')] };
+
+  it.each<[string, Response[], RecordStatus['name'], RoundResult, boolean]>([
+    ['makes progress with a stored change', [stored], 'normal', 'progress', true],
+    ['makes no progress with a read', [stored, result()], 'normal', 'no-progress', true],
+    ['fails with its first change', [failed], 'normal', 'failed', true],
+    ['fails at an HTTP error', [{ status: 502 }], 'normal', 'failed', false],
+    ['waits for a region that is behind', [behind], 'behind', 'region-behind', false],
+    ['continues when the region has caught up', [behind, stored], 'normal', 'progress', true],
+    ['continues after the wait', [behind, behindAfterWait], 'normal', 'no-progress', true],
+    ['ends the wait at a denial', [behind, denied], 'denied', 'progress', true],
+    ['ends a denial with a value', [denied, result()], 'normal', 'no-progress', true],
+  ])('%s', (_name, responses, name, expected, isRefreshed) => {
+    expect(afterRounds(responses)).toMatchObject({
+      record: { status: { name } },
+      result: expected,
+      isRefreshed,
+    });
+  });
+
+  it('takes no value while a change is in doubt', () => {
+    const { record } = afterRounds([result({ dot }, { failed: 'unavailable' })], withTwoChanges);
+    expect(record).toMatchObject({ seen, changes: [{ state: 'stored' }, { state: 'sent' }] });
+  });
+
+  it('halves a request that is too large', () => {
+    expect(afterRounds([{ status: 413 }], withTwoChanges)).toMatchObject({
+      record: { changesMax: 1, rejections: [] },
+      result: 'progress',
+    });
+  });
+
+  it('ignores its response if a later round has begun', () => {
+    const start = { name: 'earlier', newKey: () => 'key', textFields: [] };
+    const earlier = begin(withOneChange, start);
+    const { record } = begin(earlier.record, { ...start, name: 'later' });
+    const finished = finish(record, earlier.round, stored, { hasWaited: false, codec: undefined });
+    expect(finished).toEqual({ record, result: 'failed', isRefreshed: false });
+  });
+});

@@ -1,0 +1,458 @@
+/**
+ * A round is one request for one entity. `begin` runs in a transaction before the request, and `finish` in a transaction after it.
+ * Both are pure. They move each change through its states (change.ts), and the record through these:
+ *
+ *                the service rejects              the region is missing a version
+ *                the read, in any state           that the browser has seen
+ *     denied ◄────────────────────────── normal ─────────────────────────────────► behind
+ *        │                                ▲  ▲                                       │
+ *        └────────────────────────────────┘  └───────────────────────────────────────┘
+ *           the service allows the read        a region has that version, or the
+ *                                              browser has waited for 5 s
+ *
+ * A region that is behind executes nothing, and the browser does not take its value: the screen would go back, and "remove tea" would
+ * not see "add tea". But the region with the missing version may have failed. So after the wait, the browser continues with the older
+ * version, and sends the changes again that this version is missing.
+ *
+ * A denial or an erasure removes all that the browser has read. ADR 0034 lists the rules, each with the failure that it prevents.
+ */
+import type { Seen } from '@atoll/api/types.js';
+import type { HttpFailure } from '../environment.js';
+import { targetOf } from '../preview.js';
+import { covers, intersection, isEqual } from '../values.js';
+import {
+  hashOfText,
+  syncChangesMax,
+  type Erasure,
+  type Heartbeat,
+  type SyncChange,
+  type SyncOutcome,
+  type SyncRequest,
+  type SyncResponse,
+  type SyncResult,
+} from '../wire.js';
+import {
+  isInDoubt,
+  isInRegion,
+  isInVersion,
+  isPending,
+  nextChange,
+  textUpdateOf,
+  type Change,
+} from './change.js';
+import {
+  add,
+  cleared,
+  createChange,
+  isDisposable,
+  replacedValues,
+  shownValue,
+  withRejection,
+  withTextReset,
+  type EntityRecord,
+  type StoredRejection,
+  type TextCodec,
+} from './record.js';
+
+export interface Round {
+  readonly name: string;
+  readonly request: Omit<SyncRequest, 'user'>;
+}
+
+export interface RoundStart {
+  /** Unique among all tabs. */
+  readonly name: string;
+  readonly newKey: () => string;
+  /** The text fields that this tab can merge. */
+  readonly textFields: readonly string[];
+}
+
+export interface RoundEnd {
+  /** True if regions had been behind `after` for `behindMillisMax` when the request began. */
+  readonly hasWaited: boolean;
+  readonly codec: TextCodec | undefined;
+}
+
+export type RoundResult =
+  /** A change was stored or rejected, or the limit on the changes of a request is new. */
+  | 'progress'
+  /** The region has only read the entity. */
+  | 'no-progress'
+  | 'region-behind'
+  /** The request must be retried after a backoff. */
+  | 'failed';
+
+export interface FinishedRound {
+  readonly record: EntityRecord;
+  readonly result: RoundResult;
+  /** False after an HTTP error, if the region is behind, or if the response is ignored. */
+  readonly isRefreshed: boolean;
+}
+
+type Reason = Pick<StoredRejection, 'reason' | 'code' | 'text'>;
+
+/** How long a browser waits for a region that is behind. A region that is staler than this may be missing changes that still exist. */
+export const behindMillisMax = 5_000;
+const requestBytesMax = 65_536;
+/** A record keeps this many saved changes, to send them again after a failover. */
+const savedChangesMax = 100;
+/** The Yjs state vector of an empty document. */
+const noStateVector = 'AA==';
+/** The service responds with these before it executes anything. */
+const statusesWithoutEffect = [400, 401, 403, 413, 429];
+/** These statuses mean that one of the changes can never be sent. */
+const reasonsByStatus: Readonly<Record<number, Reason>> = {
+  400: { reason: 'The change is malformed.', code: 'invalid_request' },
+  413: { reason: 'The change is too large.', code: 'too_large' },
+};
+const textLost: Reason = { reason: 'This edit is based on text that was lost.', code: 'precondition_failed' };
+
+export function isFresh({ stalenessMs }: Pick<Heartbeat, 'stalenessMs'>): boolean {
+  return stalenessMs !== null && stalenessMs <= behindMillisMax;
+}
+
+/** Builds the request, and counts an attempt for each of its changes. The tab may be closed before the response arrives. */
+export function begin(record: EntityRecord, start: RoundStart): { record: EntityRecord; round: Round } {
+  const { type, id, after } = record;
+  const { name, newKey, textFields } = start;
+  const batch = nextBatch(record, newKey);
+  const changes = record.changes.map((change) => {
+    const sent = batch.get(change);
+    return sent ? nextChange(change, { kind: 'attempted', key: sent.key, observed: sent.observed }) : change;
+  });
+  const texts = Object.fromEntries(textFields.map((field) => [field, stateVectorToSend(record, field)]));
+  const request = { type, id, after, changes: [...batch.values()], ...(textFields.length > 0 && { texts }) };
+  return { record: { ...record, round: name, changes }, round: { name, request } };
+}
+
+/** The changes for the next request, in their order, each with the form in which it is sent. */
+function nextBatch(record: EntityRecord, newKey: () => string): ReadonlyMap<Change, SyncChange> {
+  const { fields, changesMax = syncChangesMax } = record;
+  const batch = new Map<Change, SyncChange>();
+  // Without the description of the type, the browser cannot tell which changes need `observed`. The response will have it.
+  if (fields === undefined) return batch;
+  let bytes = 0;
+  for (const change of record.changes) {
+    if (isInRegion(change)) continue;
+    const { kind, operations } = change;
+    const needsObserved = change.state === 'waiting' && isBasedOnRead(record, change);
+    const observed = needsObserved ? observedBy(record, change) : change.observed;
+    // A retry has the key of the first attempt, so the region stores the change only once.
+    const key = change.key ?? newKey();
+    const onWire = { key, kind, operations, ...(observed && { observed }) };
+    bytes += new TextEncoder().encode(JSON.stringify(onWire)).length;
+    const isFull = batch.size >= changesMax || bytes > requestBytesMax;
+    // `observed` must contain the user's earlier changes. So a change that needs it waits for their response.
+    if (batch.size > 0 && (isFull || needsObserved)) break;
+    batch.set(change, onWire);
+  }
+  return batch;
+}
+
+function hasSplice({ fields }: EntityRecord, { operations }: Change): boolean {
+  return operations.some((one) => {
+    const { definition, operation } = targetOf(fields, one);
+    return definition.kind === 'text' && operation.op === 'splice';
+  });
+}
+
+function isBasedOnRead(record: EntityRecord, change: Change): boolean {
+  return hasSplice(record, change) || replacedValues(record.fields, null, change.operations).length > 0;
+}
+
+/**
+ * The version that a change is based on. A write must not replace a value that the user has not seen. So it names the present version
+ * only if its fields still have the values that the user saw. The positions of a `splice` always belong to the earlier version.
+ */
+function observedBy(record: EntityRecord, change: Change): Seen {
+  const present = replacedValues(record.fields, record.value, change.operations);
+  return !hasSplice(record, change) && isEqual(present, change.saw) ? record.seen : change.seen;
+}
+
+/** If a text differs from that of the region, the browser requests the whole document as soon as no change is pending. */
+function stateVectorToSend({ texts, changes }: EntityRecord, field: string): string {
+  const text = texts[field];
+  return text === undefined || (text.differs && !changes.some(isPending)) ? noStateVector : text.stateVector;
+}
+
+export function finish(
+  record: EntityRecord,
+  round: Round,
+  response: SyncResponse | HttpFailure,
+  end: RoundEnd,
+): FinishedRound {
+  // Another tab has taken the lock and begun a later round, or a list had a newer row. The response may be older than the record.
+  if (record.round !== round.name) return { record, result: 'failed', isRefreshed: false };
+  const next = afterResponse(record, round, response, end);
+  const isRefreshed = !('status' in response) && next.status.name !== 'behind';
+  return { record: next, result: resultOf(record, next, response), isRefreshed };
+}
+
+function resultOf(
+  before: EntityRecord,
+  next: EntityRecord,
+  response: SyncResponse | HttpFailure,
+): RoundResult {
+  const outcomes = 'outcomes' in response ? response.outcomes : [];
+  const hasProgress =
+    outcomes.some((outcome) => 'dot' in outcome) ||
+    next.rejections.length > before.rejections.length ||
+    next.changesMax !== before.changesMax;
+  const hasFailed = 'status' in response || outcomes.some((outcome) => 'failed' in outcome);
+  if (hasFailed && !hasProgress) return 'failed';
+  if (next.status.name === 'behind') return 'region-behind';
+  return hasProgress ? 'progress' : 'no-progress';
+}
+
+function afterResponse(
+  record: EntityRecord,
+  round: Round,
+  response: SyncResponse | HttpFailure,
+  end: RoundEnd,
+): EntityRecord {
+  if ('status' in response) return afterHttpFailure(record, round, response, end);
+  if ('erased' in response) return afterErasure(record, response);
+  if ('denied' in response) return afterDenial(withOutcomes(record, round, []), response.denied, end);
+  return afterResult(record, round, response, end);
+}
+
+function afterResult(record: EntityRecord, round: Round, response: SyncResult, end: RoundEnd): EntityRecord {
+  let next = withFields(withOutcomes(record, round, response.outcomes), response);
+  if (response.isBehind) {
+    if (!end.hasWaited) return { ...next, status: { name: 'behind' } };
+    next = withChangesToResend(next, response.seen);
+  }
+  next = { ...next, after: response.seen, status: { name: 'normal' } };
+  const merged = withTexts(next, round, response, end);
+  next = afterFirstUnstored(merged.record, round, response, end);
+  // The value may contain a change that is in doubt. With its preview, that change would show twice.
+  if (next.changes.some(isInDoubt)) return next;
+  return withValue(next, { ...response, value: response.value && { ...merged.strings, ...response.value } });
+}
+
+/** Applies its outcome to each change of the request. A change without an outcome was not executed. */
+function withOutcomes(
+  record: EntityRecord,
+  { request }: Round,
+  outcomes: readonly SyncOutcome[],
+): EntityRecord {
+  const outcomesByKey = new Map(request.changes.map(({ key }, at) => [key, outcomes[at]]));
+  const changes = record.changes.map((change) => {
+    if (change.state !== 'sent' || !outcomesByKey.has(change.key)) return change;
+    const outcome = outcomesByKey.get(change.key);
+    if (outcome && 'dot' in outcome) return nextChange(change, { kind: 'stored', dot: outcome.dot });
+    const mayBeStored = outcome && ('failed' in outcome || ('rejected' in outcome && outcome.isUndecided));
+    return mayBeStored ? change : nextChange(change, { kind: 'not-executed' });
+  });
+  return { ...record, changes };
+}
+
+/** The browser continues at an older version. Its own changes must not disappear with the region that has stored them. */
+function withChangesToResend(record: EntityRecord, seen: Seen): EntityRecord {
+  const changes = record.changes.map((change) =>
+    isInVersion(change, seen) ? change : nextChange(change, { kind: 'missing-in-region' }),
+  );
+  return { ...record, changes };
+}
+
+/**
+ * Takes the description of the type. Changes from before the first description are added again: only now can the browser merge them,
+ * and compute which values they replace.
+ */
+function withFields(record: EntityRecord, { fields }: SyncResult): EntityRecord {
+  if (record.fields) return { ...record, fields };
+  let described: EntityRecord = { ...record, fields, changes: [] };
+  for (const edit of record.changes) {
+    const needsValue = replacedValues(fields, null, edit.operations).length > 0;
+    described = add(described, {
+      change: createChange(described, needsValue ? shownValue(described) : null, edit),
+    });
+  }
+  return described;
+}
+
+/** Takes the value and marks the stored changes as saved, in one step. With two steps, a change would disappear or show twice. */
+function withValue(record: EntityRecord, { value, seen, conflicts, session }: SyncResult): EntityRecord {
+  const saved = record.changes
+    .filter(isInRegion)
+    .slice(-savedChangesMax)
+    .map((change) => nextChange(change, { kind: 'value-taken' }));
+  const pending = record.changes.filter((change) => !isInRegion(change));
+  const changesMax = pending.length > 0 ? record.changesMax : undefined;
+  return { ...record, value, seen, conflicts, session, changesMax, changes: [...saved, ...pending] };
+}
+
+/** Merges the texts of the response. Also returns the string of each, because the value of the response may omit it. */
+function withTexts(
+  record: EntityRecord,
+  { request }: Round,
+  response: SyncResult,
+  { codec }: RoundEnd,
+): { record: EntityRecord; strings: Record<string, string> } {
+  const strings: Record<string, string> = {};
+  if (codec === undefined) return { record, strings };
+  let next = record;
+  for (const [field, { update, hash }] of Object.entries(response.texts ?? {})) {
+    const own = record.texts[field];
+    const merged = codec.load(own ? [own.document, update] : [update]);
+    // Another hash means that the browser has edits which the region is missing. A stale region may still receive them.
+    // A fresh region never will, so its document replaces that of the browser.
+    const differs = hashOfText(merged.text) !== hash;
+    const isWholeDocument = request.texts?.[field] === noStateVector;
+    const mayReplace = isWholeDocument && isFresh(response) && !record.changes.some(isPending);
+    const { text, document, stateVector } = differs && mayReplace ? codec.load([update]) : merged;
+    if (text !== merged.text) next = withTextReset(next, field);
+    const confirmed = { document, stateVector, seen: response.seen, differs: differs && !mayReplace };
+    next = { ...next, texts: { ...next.texts, [field]: confirmed } };
+    strings[field] = text;
+  }
+  return { record: next, strings };
+}
+
+/** The service stops at the first change that it does not store. This decides whether that change is retried or rejected. */
+function afterFirstUnstored(
+  record: EntityRecord,
+  round: Round,
+  response: SyncResult,
+  end: RoundEnd,
+): EntityRecord {
+  const at = response.outcomes.findIndex((outcome) => !('dot' in outcome));
+  const outcome = response.outcomes[at];
+  const change = sentChange(record, round, at);
+  if (!outcome || !change) return record;
+  if ('missingDependency' in outcome) return afterMissingDependency(record, change, response, end);
+  if (!('rejected' in outcome)) return record;
+  // A new key cannot store the change twice if no attempt was executed, or if it is a Yjs update, which is idempotent.
+  if (outcome.code === 'mutation_expired' && (!isInDoubt(change) || textUpdateOf(change)))
+    return replace(record, change, nextChange(change, { kind: 'key-expired' }));
+  return reject(record, change, { reason: outcome.rejected, code: outcome.code }, end);
+}
+
+/**
+ * The browser continues in a region that is missing what the change is based on. The browser has waited for 5 s. So if the region is
+ * fresh, no region will ever have it: it was lost with a database, together with every stored attempt of this change.
+ */
+function afterMissingDependency(
+  record: EntityRecord,
+  change: Change,
+  response: SyncResult,
+  end: RoundEnd,
+): EntityRecord {
+  const retry = retryTextEdit(record, change, response, end) ?? retryObservedWrite(record, change, response);
+  if (retry) return retry;
+  // The region may have caught up between the change and the read. So only the second such response rejects the change.
+  const isLost = isFresh(response);
+  if (isLost && change.wasDependencyMissing) return reject(record, change, textLost, end);
+  return replace(record, change, { ...change, wasDependencyMissing: isLost });
+}
+
+/**
+ * An edit of a live text refers to the characters beside it, which other users may have typed. If the browser has characters that the
+ * region is missing, it sends them before the edit. Returns `undefined` if that does not apply.
+ */
+function retryTextEdit(
+  record: EntityRecord,
+  change: Change,
+  response: SyncResult,
+  { codec }: RoundEnd,
+): EntityRecord | undefined {
+  const edit = textUpdateOf(change);
+  if (edit === undefined) return undefined;
+  const inBrowser = record.texts[edit.field];
+  const inRegion = response.texts?.[edit.field];
+  // Only a tab that has loaded Yjs can decide. The change waits for such a tab.
+  if (!inBrowser || !inRegion || !codec) return record;
+  const update = codec.relay(inBrowser.document, inRegion.stateVector);
+  if (update === undefined || update === edit.update) return undefined;
+  const operations = [{ field: edit.field, op: 'update', update }];
+  const missingText = createChange(record, null, { id: `${record.round}`, kind: 'update', operations });
+  return replace(record, change, missingText, change);
+}
+
+/**
+ * A write of a multi-value field can be based on the part of its version that the region has. It then replaces fewer values. The
+ * positions of a `splice` need their exact version. Returns `undefined` if the change cannot be adapted.
+ */
+function retryObservedWrite(
+  record: EntityRecord,
+  change: Change,
+  response: SyncResult,
+): EntityRecord | undefined {
+  const { observed } = change;
+  if (observed === undefined) return undefined;
+  if (covers(response.seen, observed)) return record;
+  if (hasSplice(record, change)) return undefined;
+  // Another version gives another mutation id. The change must wait while some region may have an earlier attempt.
+  if (isInDoubt(change) && !isFresh(response)) return record;
+  return replace(record, change, { ...change, observed: intersection(observed, response.seen) });
+}
+
+function afterHttpFailure(
+  record: EntityRecord,
+  round: Round,
+  { status }: HttpFailure,
+  end: RoundEnd,
+): EntityRecord {
+  if (!statusesWithoutEffect.includes(status)) return record;
+  const next = withOutcomes(record, round, []);
+  const reason = reasonsByStatus[status];
+  const first = sentChange(next, round, 0);
+  if (!reason || !first) return next;
+  // The status does not say which change is the cause. The browser halves its requests until that change is alone.
+  const count = round.request.changes.length;
+  if (count > 1) return { ...next, changesMax: Math.floor(count / 2) };
+  return reject({ ...next, changesMax: undefined }, first, reason, end);
+}
+
+/** Changes, texts and rejections can all contain erased values, so all are dropped. One rejection reports that to the user. */
+function afterErasure(record: EntityRecord, { erased, rejection }: Erasure): EntityRecord {
+  // A tab can also have typed into a text that it has not loaded, so every field is reset.
+  const empty = cleared(record, Object.keys(record.fields ?? record.texts));
+  return { ...empty, after: erased, rejections: isDisposable(record) ? [] : [rejection] };
+}
+
+/** Rejects all changes that are not stored, and removes everything that was read. */
+function afterDenial(record: EntityRecord, reason: string, end: RoundEnd): EntityRecord {
+  let next = record;
+  for (const change of record.changes) {
+    // An edit of a text may have been rejected together with an earlier edit.
+    if (isInRegion(change) || !next.changes.includes(change)) continue;
+    next = reject(next, change, { reason, code: 'permission_denied' }, end);
+  }
+  return { ...cleared(next), rejections: next.rejections, status: { name: 'denied', reason } };
+}
+
+/** The change of the record that the request had at this position. */
+function sentChange(record: EntityRecord, { request }: Round, at: number): Change | undefined {
+  const sent = request.changes[at];
+  return sent && record.changes.find(({ key }) => key === sent.key);
+}
+
+function replace(record: EntityRecord, change: Change, ...others: readonly Change[]): EntityRecord {
+  return { ...record, changes: record.changes.flatMap((one) => (one === change ? others : [one])) };
+}
+
+function reject(record: EntityRecord, change: Change, reason: Reason, { codec }: RoundEnd): EntityRecord {
+  const field = textUpdateOf(change)?.field;
+  if (field === undefined || change.isInValue) return rejectTogether(record, [change], reason);
+  // Later edits of the text may refer to the characters of this edit, so they are rejected with it.
+  const edits = record.changes.filter((one) => textUpdateOf(one)?.field === field);
+  const later = edits.slice(edits.indexOf(change) + 1).filter((one) => !isInRegion(one) && !one.isInValue);
+  // The rejection has the whole text, from which the user can copy what was typed.
+  const updates = [record.texts[field]?.document, ...edits.map((one) => textUpdateOf(one)?.update)];
+  const text = codec?.load(updates.filter((update) => update !== undefined)).text;
+  return rejectTogether(withTextReset(record, field), [change, ...later], { ...reason, text });
+}
+
+/** Replaces the changes with one rejection. It is undecided if an attempt without a response may have stored one of them. */
+function rejectTogether(
+  record: EntityRecord,
+  rejected: readonly [Change, ...Change[]],
+  reason: Reason,
+): EntityRecord {
+  const [{ id, kind }] = rejected;
+  const operations = rejected.flatMap((change) => change.operations);
+  const rejection = { id, kind, operations, ...reason, isUndecided: rejected.some(isInDoubt) };
+  const changes = record.changes.filter((change) => !rejected.includes(change));
+  return withRejection({ ...record, changes }, rejection);
+}

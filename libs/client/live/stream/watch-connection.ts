@@ -1,0 +1,90 @@
+import type { EntityRef } from '@atoll/api/types.js';
+import { isDenial, type Environment } from '../environment.js';
+import { Timer } from '../timer.js';
+import type { Heartbeat, ListQuery, WatchEvent } from '../wire.js';
+import { silenceMillisMax, type StreamProblem } from './stream-state.js';
+
+export type WatcherEvent = Exclude<WatchEvent, Heartbeat>;
+
+/** An entity or a list that the stream reports on. */
+export interface Watcher<Watched = EntityRef | ListQuery> {
+  /** Each watcher has its own object. If the watcher replaces it, the stream opens a new connection. */
+  readonly watched: Watched;
+  /** @param isFirst true for the first event of a connection for this watcher */
+  receive(event: WatcherEvent, isFirst: boolean): void;
+  /** Called when the stream stops reporting on the watcher. */
+  onUnwatched(): void;
+}
+
+export interface WatchConnectionOptions {
+  readonly environment: Environment;
+  readonly user: string;
+  readonly watchers: readonly Watcher[];
+  readonly onHeartbeat: (heartbeat: Heartbeat, isFirst: boolean) => void;
+  /** Called after each event, also after a heartbeat. */
+  readonly onEvent: () => void;
+  /** Called when the service ends a connection that has worked. */
+  readonly onEnd: () => void;
+  readonly onFailure: (problem: StreamProblem) => void;
+}
+
+/** One `watch` request. It passes each event to its watcher. After `close`, it calls nothing. */
+export class WatchConnection {
+  private readonly request = new AbortController();
+  private readonly silenceTimer: Timer;
+  private readonly entities: readonly Watcher<EntityRef>[];
+  private readonly lists: readonly Watcher<ListQuery>[];
+  /** The watchers that have received an event. */
+  private readonly informed = new Set<Watcher>();
+  private heartbeats = 0;
+
+  constructor(private readonly options: WatchConnectionOptions) {
+    this.silenceTimer = new Timer(options.environment, () => options.onFailure('offline'));
+    this.entities = options.watchers.filter((one): one is Watcher<EntityRef> => 'id' in one.watched);
+    this.lists = options.watchers.filter((one): one is Watcher<ListQuery> => !('id' in one.watched));
+  }
+
+  async run(): Promise<void> {
+    const { environment, user, onEnd, onFailure } = this.options;
+    const { signal } = this.request;
+    const entities = this.entities.map(({ watched }) => watched);
+    const queries = this.lists.map(({ watched }) => watched);
+    this.silenceTimer.start(silenceMillisMax);
+    const failure = await environment
+      .watch({ user, entities, queries }, (event) => this.receive(event), signal)
+      .catch(() => 'broken' as const);
+    if (signal.aborted) return;
+    if (failure === 'broken') onFailure('offline');
+    else if (failure) onFailure(isDenial(failure) ? 'denied' : 'offline');
+    // The service sends the first heartbeat at once. Only the second shows that the connection works.
+    else if (this.heartbeats < 2) onFailure('offline');
+    else onEnd();
+  }
+
+  close(): void {
+    this.request.abort();
+    this.silenceTimer.stop();
+  }
+
+  private receive(event: WatchEvent): void {
+    if (this.request.signal.aborted) return;
+    this.silenceTimer.start(silenceMillisMax);
+    if ('now' in event) {
+      this.heartbeats += 1;
+      this.options.onHeartbeat(event, this.heartbeats === 1);
+    } else {
+      this.deliver(event);
+    }
+    this.options.onEvent();
+  }
+
+  private deliver(event: WatcherEvent): void {
+    const watcher =
+      'query' in event
+        ? this.lists[event.query]
+        : this.entities.find(({ watched }) => watched.type === event.type && watched.id === event.id);
+    if (watcher === undefined) return;
+    watcher.receive(event, !this.informed.has(watcher));
+    this.informed.add(watcher);
+  }
+}

@@ -1,0 +1,25 @@
+import type { EntityRef } from '@atoll/api/types.js';
+import type { Addition, EntityRecord, TextCodec } from './entity/record.js';
+import type { Environment } from './environment.js';
+import type { StreamProblem } from './stream/stream-state.js';
+import type { Stream } from './stream/stream.js';
+
+/** What the entities and lists of one tab share. `LiveTab` implements it. */
+export interface Tab {
+  readonly environment: Environment;
+  readonly user: string;
+  readonly stream: Stream;
+  /** If present, all entities and lists show it as their state. */
+  readonly problem: StreamProblem | undefined;
+  /** Rises with each `clear` or `close`. Work that began in an earlier generation must have no effect. */
+  readonly generation: number;
+  /** Absent until the tab has a live text. */
+  readonly codec: TextCodec | undefined;
+  /** The description of the type, and the row of the entity in a live list, as far as the tab has them. */
+  lookUp(entity: EntityRef): Pick<Addition, 'fields' | 'row'>;
+  /** Called after each transaction, with its result. */
+  onStored(key: string, record: EntityRecord | undefined): void;
+  onStoreFailed(error: unknown): void;
+  /** Calls the listeners whose snapshots differ, and starts the requests that are due. */
+  update(): void;
+}
