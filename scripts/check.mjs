@@ -1,5 +1,5 @@
 /**
- * `npm run check`: lint, types, folder rules and format. Runs as many steps at the same time as there are cores.
+ * `npm run check`: lint, types, folder rules, format and `buf lint`. Runs as many steps at the same time as there are cores.
  *
  * Prints the output of failed steps. The last line has the number of passed steps and the duration.
  */
@@ -47,6 +47,7 @@ const steps = [
       ],
     ],
   },
+  { name: 'proto files', args: [tool('@bufbuild', 'buf', 'bin', 'buf'), 'lint', 'libs/api/proto'] },
 ];
 
 /** The output is buffered, so it must not contain colours. */

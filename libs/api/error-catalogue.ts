@@ -26,13 +26,15 @@ export interface ErrorEntry {
   /** The cause, and whether anything was written. */
   readonly meaning: string;
   readonly whatToDo: string;
+  /** The further properties that a problem with this code can have. */
+  readonly properties?: readonly string[];
 }
 
 /**
  * HTTP status, gRPC status and texts of every error code. docs/reference/errors.md is generated from it.
  *
  * To add an error, add its code to `ErrorCode` in libs/core/errors.ts (also to `retryableCodes`, if the same request can
- * succeed later), and an entry here.
+ * succeed later), and an entry here. An error with `properties` needs a case in test/api/grpc/same-as-http.spec.ts.
  */
 export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
   invalid_request: {
@@ -142,6 +144,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
       'The operation needs more units of a bounded counter than this region holds in escrow, and the other regions did not transfer the rest within `Atoll-Max-Wait`. They have no units left, need them, or are unreachable; `detail` says which. `availableHere` is what this region could use, `availableEverywhere` what all regions hold together, as far as this region knows. `regions` names the other regions that may have some. The region does not wait if those that respond have too few together. Nothing was written.',
     whatToDo:
       'If `availableEverywhere` is too low, the counter is used up, for example sold out: a retry does not help. Otherwise send the command again with a longer `Atoll-Max-Wait`, or to one of `regions`, as `@atoll/client` does.',
+    properties: ['availableHere', 'availableEverywhere', 'regions'],
   },
   not_yet_stable: {
     httpStatus: 503,
@@ -219,6 +222,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
       'As far as this region knows, the entity was never written, or it is deleted. `seen` in the response is empty if it was never written.',
     whatToDo:
       'Create the entity by writing to it. If you expect an earlier write, read with the session token of that write.',
+    properties: ['seen', 'version', 'session', 'quarantined', 'stalenessMs', 'epoch'],
   },
   event_not_found: {
     httpStatus: 404,
@@ -254,6 +258,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
       'A history lists events in the order in which they arrived in a region, which differs between regions. `after` is a place in the list of the region in `regions`.',
     whatToDo:
       'Send the request to that region, or start again without `after`. Behind a load balancer, read all pages from one region.',
+    properties: ['regions'],
   },
   write_not_found: {
     httpStatus: 404,
@@ -310,6 +315,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
       'A region has lost its database, or returned to an earlier state of it, and no other region had these writes. `lostWrites` lists them, by the `dot` that each write was answered with: `first` to `last`. The request was not executed.',
     whatToDo:
       'Continue with the token in `session`: the next request succeeds. Read again what depends on the lost writes, and repeat them if they are still wanted. The client for TypeScript takes the token over by itself.',
+    properties: ['lostWrites', 'session'],
   },
   not_caught_up: {
     httpStatus: 503,
@@ -326,6 +332,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     meaning:
       'The index is new in this region, and its build did not finish within `Atoll-Max-Wait`. `progress` has the entities that are `done`, and their `total` when the build began.',
     whatToDo: 'Retry, or use another region. `atoll status` shows the progress.',
+    properties: ['progress'],
   },
   entity_quarantined: {
     httpStatus: 423,
@@ -353,6 +360,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
       'The read asked for `bounded` staleness, and this region may be missing changes that are older than the bound. With `else=reject` the read fails at once, with `else=redirect` if no other region is fresh enough, and with `else=fetch` if the missing changes did not arrive within `Atoll-Max-Wait`. `stalenessMs` gives the staleness that the read would have had.',
     whatToDo:
       'Retry, allow a larger bound, use another region, or read at level `eventual` and check the staleness of the response.',
+    properties: ['stalenessMs', 'regions'],
   },
   read_redirected: {
     httpStatus: 421,
@@ -361,6 +369,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     meaning:
       'The read asked for `bounded` staleness with `else=redirect`. This region is staler than the bound; the regions in `regions` have just confirmed that they are not.',
     whatToDo: 'Send the same read to one of `regions`.',
+    properties: ['stalenessMs', 'regions'],
   },
   no_quorum: {
     httpStatus: 503,
@@ -378,6 +387,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
       'The write took effect and is durable in its region. `confirmed` lists the other regions that have confirmed it, `unconfirmed` those that have not yet. They will receive it, unless its region is lost first.',
     whatToDo:
       'Send the write again with the same mutation id to continue waiting. It is executed at most once.',
+    properties: ['mutationId', 'dot', 'version', 'seen', 'changed', 'changes', 'session', 'replayed', 'confirmed', 'unconfirmed', 'epoch'],
   },
   level_not_available: {
     httpStatus: 501,
@@ -453,6 +463,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     meaning:
       'The database of the region is unreachable, or the service is starting or stopping, or the process or leader that executes the command did not respond. A write may still take effect.',
     whatToDo: 'Retry with the same mutation id, in this or another region.',
+    properties: ['state', 'step', 'waitsFor'],
   },
   database_replaced: {
     httpStatus: 503,
@@ -462,6 +473,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
       'The database is missing events of this region: it is empty, was restored, or was promoted from a standby that lagged behind. The region would answer as if this data had never existed, and use the numbers of these events again, so it serves nothing. Nothing was written.',
     whatToDo:
       'Use another region. Operators: connect the region to the database that has all of its events. If that is lost, run `atoll region join`. To give up the data of all regions and start anew, stop all regions, and give each a new database and a new `ATOLL_DEPLOYMENT`.',
+    properties: ['state', 'step', 'waitsFor'],
   },
   clock_out_of_bounds: {
     httpStatus: 503,

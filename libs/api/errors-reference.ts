@@ -4,9 +4,10 @@ import { errorCatalogue, grpcStatusNumbers } from './error-catalogue.js';
 const intro = `# Errors
 
 Every error is an RFC 9457 problem (\`application/problem+json\`) over HTTP. Over gRPC it is a rich status: \`google.rpc.Status\` in
-\`grpc-status-details-bin\`, with \`ErrorInfo\` (the code as \`reason\`; \`retryable\`, \`requestId\` and \`region\` as metadata) and
-\`BadRequest\` (the field errors). Both have the same properties. The trailing metadata \`atoll-error-code\` and \`atoll-retryable\` repeat the
-two that a program decides by, for clients that do not decode the rich status.
+\`grpc-status-details-bin\`, with \`ErrorInfo\` (the code as \`reason\`; the other properties as metadata) and
+\`BadRequest\` (the field errors, up to 3,000 bytes). In the metadata, a string is itself, and any other value is JSON text. A failed change of a
+\`Batch\` has its further properties in that form in \`error.properties\`. The trailing metadata \`atoll-error-code\` and \`atoll-retryable\` repeat the
+two properties that a program decides by, for clients that do not decode the rich status.
 
 - \`code\`: one of the codes below. Programs decide by it.
 - \`detail\`: what happened this time, as human-readable text.
@@ -37,7 +38,7 @@ export function renderErrorsReference(): string {
 }
 
 function renderEntry(code: ErrorCode): string {
-  const { httpStatus, grpcStatus, title, meaning, whatToDo } = errorCatalogue[code];
+  const { httpStatus, grpcStatus, title, meaning, whatToDo, properties } = errorCatalogue[code];
   const { retryable } = new OperatingError(code, title);
   return [
     `## ${code}`,
@@ -46,6 +47,7 @@ function renderEntry(code: ErrorCode): string {
     '',
     meaning,
     '',
+    ...(properties ? [`Further properties: \`${properties.join('`, `')}\`.`, ''] : []),
     `What to do: ${whatToDo}`,
     '',
   ].join('\n');

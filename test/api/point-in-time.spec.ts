@@ -152,8 +152,7 @@ describe('an erasure', () => {
         applied: false,
         dot: null,
       });
-      const { message } = await grpc.call('eraseEntity', { ...request, dryRun: false });
-      const { dot } = JSON.parse(message.json);
+      const { dot } = await eraseEntity(us, { ...request, dryRun: false });
       for (const region of [us, eu]) {
         await expect
           .poll(async () => (await region.history(ref, {})).entries)

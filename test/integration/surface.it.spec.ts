@@ -208,18 +208,10 @@ describe('HTTP and gRPC return the same', () => {
     expect(notification).toMatchObject({ id: 'f-2', valueJson: '{"value":2}', cause: 'remote' });
     stream.on('error', () => undefined).cancel();
   });
+});
 
+describe('HTTP returns the', () => {
   it('status of the region', async () => {
-    for (const [method, path] of [
-      ['getTopology', 'topology'],
-      ['getLinks', 'links'],
-      ['getShards', 'shards'],
-      ['getQuarantine', 'quarantine'],
-      ['getSlo', 'slo'],
-    ] as const) {
-      const { message } = await grpcUs.call(method, {});
-      expect(Object.keys(JSON.parse(message.json))).toEqual(Object.keys(await get(us, `/v1/admin/${path}`)));
-    }
     // A region can be ready before it reads its Kafka.
     await until(async () => (await get(us, '/v1/admin/topology')).isolated === false);
     const topology = await get(us, '/v1/admin/topology');

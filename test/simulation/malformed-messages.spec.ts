@@ -1,5 +1,4 @@
 import { expect, it } from 'vitest';
-import { regionOf } from '@atoll/core/clocks/dot.js';
 import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
@@ -11,9 +10,8 @@ import {
   decodeAck,
   decodeEscrowRequest,
   decodeHeartbeat,
-  encodeEscrowRequest,
   encodeHeartbeat,
-  type EscrowRequestMessage,
+  encodePayload, escrowRequest,
   type HeartbeatMessage,
 } from '@atoll/adapters/grpc/peer-codec.js';
 import { peerMethods } from '@atoll/adapters/grpc/peer-definition.js';
@@ -370,10 +368,9 @@ it('requests for escrow', async () => {
     want: 2,
     mutationId: 'us.1',
   };
-  const messages = asReceived<EscrowRequestMessage>('TransferEscrow', encodeEscrowRequest(request));
-  for (const message of messages) {
-    const received = decodeEscrowRequest(message);
-    if (received && regionOf(received.to) === 'eu')
+  for (const payload of faulty(encodePayload(escrowRequest, request).payload)) {
+    const received = decodeEscrowRequest({ payload: Buffer.from(payload) }, 'eu');
+    if (received)
       await world.run(eu.requestEscrow('us', received).catch(() => undefined));
   }
   await expectWorking(world);

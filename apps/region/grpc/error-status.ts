@@ -6,7 +6,7 @@ import {
   type ServerInterceptingCallInterface,
   type ServerInterceptor,
 } from '@grpc/grpc-js';
-import { richStatusOf, statusDetailsKey } from '@atoll/adapters/grpc/rich-status.js';
+import { richStatusOf, statusDetailsKey } from './rich-status.js';
 import { retryAfterSeconds } from '@atoll/api/limits.js';
 import { problemOf } from '@atoll/api/problem.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';

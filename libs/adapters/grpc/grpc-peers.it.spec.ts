@@ -314,6 +314,7 @@ describe('peers over gRPC', () => {
       { ...good, number: -1 },
       { ...good, shards: [{ shard: 0, lastSeq: 1, cursors: [{ actor: 5, stored: 1, applied: 1 }] }] },
       { ...good, shards: [{ shard: 0, lastSeq: 2 ** 60, cursors: [] }] },
+      { ...good, actors: Array.from({ length: 1_000_001 }, () => '') },
       {},
     ];
     for (const message of bad) {

@@ -1,4 +1,5 @@
 import { status, type ServiceError } from '@grpc/grpc-js';
+import { regionOf } from '@atoll/core/clocks/dot.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import {
   PeerUnavailable,
@@ -14,12 +15,7 @@ import {
 import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
 import { MessageStream } from './message-stream.js';
 import {
-  decodeCursors,
-  decodeEscrowResponse,
-  encodeEscrowRequest,
-  encodeHeartbeat,
-  type CursorsMessage,
-  type EscrowResponseMessage,
+  decodePayload, encodeHeartbeat, encodePayload, escrowRequest, escrowResponse, shardCursors, type PayloadMessage,
 } from './peer-codec.js';
 import type { CallSecrets } from './peer-authentication.js';
 import { errorCodeKey } from './peer-definition.js';
@@ -71,26 +67,26 @@ const closed = 'this process has stopped';
 /** Other regions, and other processes of this region, over gRPC. Each connection opens with its first call. */
 export class GrpcPeers implements Peers, LocalProcesses {
   readonly regions: readonly string[];
-  readonly #options: GrpcPeersOptions;
-  readonly #peers = new Map<string, Peer>();
-  readonly #failures = new Map<string, string>();
+  private readonly options: GrpcPeersOptions;
+  private readonly peers = new Map<string, Peer>();
+  private readonly failures = new Map<string, string>();
   /** By address. */
-  readonly #processStreams = new Map<string, ProcessStream>();
+  private readonly processStreams = new Map<string, ProcessStream>();
   /** A heartbeat is encoded once for all peer processes. */
-  #lastRelayed: { readonly heartbeat: Heartbeat; readonly payload: Uint8Array } | undefined;
-  #isClosed = false;
-  readonly #heartbeatHandlers: ((heartbeat: Heartbeat) => void)[] = [];
-  readonly #ackHandlers: ((region: string, ack: Ack) => void)[] = [];
-  readonly #notificationHandlers: ((region: string, payload: Uint8Array) => void)[] = [];
+  private lastRelayed: { readonly heartbeat: Heartbeat; readonly payload: Uint8Array } | undefined;
+  private isClosed = false;
+  private readonly heartbeatHandlers: ((heartbeat: Heartbeat) => void)[] = [];
+  private readonly ackHandlers: ((region: string, ack: Ack) => void)[] = [];
+  private readonly notificationHandlers: ((region: string, payload: Uint8Array) => void)[] = [];
 
   constructor(options: GrpcPeersOptions) {
     assert(!options.endpoints.has(options.region), `${options.region} is not a peer of itself`);
-    this.#options = options;
+    this.options = options;
     this.regions = [...options.endpoints.keys()];
     for (const [region, addresses] of options.endpoints) {
       assert(addresses.length > 0, `the peer region ${region} has an endpoint`);
-      const endpoints = addresses.map((address) => this.#endpoint(region, address, 'peer'));
-      const fetchEndpoints = addresses.map((address) => this.#endpoint(region, address, 'fetch'));
+      const endpoints = addresses.map((address) => this.endpoint(region, address, 'peer'));
+      const fetchEndpoints = addresses.map((address) => this.endpoint(region, address, 'fetch'));
       const heartbeats = endpoints.map(
         (endpoint) =>
           new MessageStream({ endpoint, method: 'StreamHeartbeats', bufferedMax: bufferedHeartbeatsMax }),
@@ -106,59 +102,59 @@ export class GrpcPeers implements Peers, LocalProcesses {
             bufferedMax: bufferedNotificationsMax,
           }),
       );
-      this.#peers.set(region, { endpoints, fetchEndpoints, heartbeats, acks, notifications });
+      this.peers.set(region, { endpoints, fetchEndpoints, heartbeats, acks, notifications });
     }
   }
 
   async fetch(region: string, range: EventRange): Promise<ProvenEvents> {
-    const { events, proof } = await callAny<ProvenEvents>(this.#peer(region).fetchEndpoints, {
+    const { events, proof } = await callAny<ProvenEvents>(this.peer(region).fetchEndpoints, {
       region,
       method: 'FetchEvents',
       request: range,
-      millisMaxEach: this.#options.fetchMillisMax ?? fetchMillisMax,
+      millisMaxEach: this.options.fetchMillisMax ?? fetchMillisMax,
     });
     // Copies, because a view would keep the whole response in memory.
     return { events: events.map((event) => Buffer.from(event)), proof: Buffer.from(proof) };
   }
 
   async requestEscrow(region: string, request: EscrowRequest): Promise<EscrowResponse> {
-    const message = await callAny<EscrowResponseMessage>(this.#peer(region).endpoints, {
+    const message = await callAny<PayloadMessage>(this.peer(region).endpoints, {
       region,
       method: 'TransferEscrow',
-      request: encodeEscrowRequest(request),
-      millisMaxEach: this.#options.escrowMillisMax ?? escrowMillisMax,
+      request: encodePayload(escrowRequest, request),
+      millisMaxEach: this.options.escrowMillisMax ?? escrowMillisMax,
     });
-    const response = decodeEscrowResponse(message);
+    const response = decodePayload(escrowResponse, message);
     if (response === undefined) throw new PeerUnavailable(`${region}: invalid response to TransferEscrow`);
     return response;
   }
 
   sendHeartbeat(region: string, heartbeat: Heartbeat): void {
     const message = encodeHeartbeat(heartbeat);
-    for (const stream of this.#peers.get(region)?.heartbeats ?? []) stream.send(message);
+    for (const stream of this.peers.get(region)?.heartbeats ?? []) stream.send(message);
   }
 
   onHeartbeat(handler: (heartbeat: Heartbeat) => void): void {
-    this.#heartbeatHandlers.push(handler);
+    this.heartbeatHandlers.push(handler);
   }
 
   /** Passes a heartbeat from the peer service to the handlers. */
   readonly receiveHeartbeat = (heartbeat: Heartbeat): void => {
-    for (const handle of this.#heartbeatHandlers) handle(heartbeat);
+    for (const handle of this.heartbeatHandlers) handle(heartbeat);
   };
 
   /** Calls all processes of the region at once, so that one that is down does not delay the result. */
   async cursors(region: string, shard: number, millisMax: number): Promise<ShardCursors> {
-    const responses = this.#peer(region).endpoints.map(async (endpoint) => {
-      const message = await callAny<CursorsMessage>([endpoint], {
+    const responses = this.peer(region).endpoints.map(async (endpoint) => {
+      const message = await callAny<PayloadMessage>([endpoint], {
         region,
         method: 'GetCursors',
         request: { shard },
         millisMaxEach: millisMax,
         millisMax,
       });
-      const cursors = decodeCursors(message, { region, shard });
-      if (cursors === undefined) throw new PeerUnavailable(`${region}: invalid response to GetCursors`);
+      const cursors = decodePayload(shardCursors, message);
+      if (cursors === undefined || regionOf(cursors.actor) !== region) throw new PeerUnavailable(`${region}: invalid response to GetCursors`);
       return cursors;
     });
     try {
@@ -169,98 +165,98 @@ export class GrpcPeers implements Peers, LocalProcesses {
   }
 
   sendAck(region: string, ack: Ack): void {
-    for (const stream of this.#peers.get(region)?.acks ?? []) stream.send(ack);
+    for (const stream of this.peers.get(region)?.acks ?? []) stream.send(ack);
   }
 
   onAck(handler: (region: string, ack: Ack) => void): void {
-    this.#ackHandlers.push(handler);
+    this.ackHandlers.push(handler);
   }
 
   /** Passes an ack from the peer service to the handlers. */
   readonly receiveAck = (region: string, ack: Ack): void => {
-    for (const handle of this.#ackHandlers) handle(region, ack);
+    for (const handle of this.ackHandlers) handle(region, ack);
   };
 
   async request(region: string, payload: Uint8Array, millisMax: number): Promise<Uint8Array> {
-    const response = await callAny<{ payload: Uint8Array }>(this.#peer(region).endpoints, {
+    const response = await callAny<PayloadMessage>(this.peer(region).endpoints, {
       region,
       method: 'Request',
       request: { payload },
       millisMaxEach: millisMax,
       millisMax,
     }).catch((error: PeerUnavailable) => {
-      this.#failures.set(region, error.message.slice(0, failureLengthMax));
+      this.failures.set(region, error.message.slice(0, failureLengthMax));
       throw error;
     });
-    this.#failures.delete(region);
+    this.failures.delete(region);
     return Uint8Array.from(response.payload);
   }
 
   failureOf(region: string): string | undefined {
-    return this.#failures.get(region);
+    return this.failures.get(region);
   }
 
   notify(region: string, payload: Uint8Array): void {
-    for (const stream of this.#peers.get(region)?.notifications ?? []) stream.send({ payload });
+    for (const stream of this.peers.get(region)?.notifications ?? []) stream.send({ payload });
   }
 
   onNotification(handler: (region: string, payload: Uint8Array) => void): void {
-    this.#notificationHandlers.push(handler);
+    this.notificationHandlers.push(handler);
   }
 
   /** Passes a notification from the peer service to the handlers. */
   readonly receiveNotification = (region: string, payload: Uint8Array): void => {
-    for (const handle of this.#notificationHandlers) handle(region, payload);
+    for (const handle of this.notificationHandlers) handle(region, payload);
   };
 
   forward(address: string, payload: Uint8Array): Promise<Uint8Array> {
-    return this.#processStream(address)?.request(payload) ?? Promise.reject(unavailable(address, closed));
+    return this.processStream(address)?.request(payload) ?? Promise.reject(unavailable(address, closed));
   }
 
   relay(address: string, payload: Uint8Array): void {
-    this.#processStream(address)?.relay({ payload });
+    this.processStream(address)?.relay({ payload });
   }
 
   relayHeartbeat(address: string, heartbeat: Heartbeat): void {
-    if (this.#lastRelayed?.heartbeat !== heartbeat) {
+    if (this.lastRelayed?.heartbeat !== heartbeat) {
       const payload = methodOf('StreamHeartbeats').requestSerialize(encodeHeartbeat(heartbeat));
-      this.#lastRelayed = { heartbeat, payload };
+      this.lastRelayed = { heartbeat, payload };
     }
-    this.#processStream(address)?.relay({ payload: this.#lastRelayed.payload, isHeartbeat: true });
+    this.processStream(address)?.relay({ payload: this.lastRelayed.payload, isHeartbeat: true });
   }
 
   close(): void {
-    this.#isClosed = true;
-    for (const { endpoints, fetchEndpoints, heartbeats, acks, notifications } of this.#peers.values()) {
+    this.isClosed = true;
+    for (const { endpoints, fetchEndpoints, heartbeats, acks, notifications } of this.peers.values()) {
       for (const stream of [...heartbeats, ...acks, ...notifications]) stream.close();
       for (const endpoint of [...endpoints, ...fetchEndpoints]) endpoint.close();
     }
-    for (const stream of this.#processStreams.values()) stream.end(closed);
+    for (const stream of this.processStreams.values()) stream.end(closed);
   }
 
   /** Stored events can name a region that has been taken out of the settings. @throws PeerUnavailable */
-  #peer(region: string): Peer {
-    const peer = this.#peers.get(region);
+  private peer(region: string): Peer {
+    const peer = this.peers.get(region);
     if (peer === undefined) throw new PeerUnavailable(`${region} is not in the settings of this region`);
     return peer;
   }
 
   /** `undefined` after `close`. */
-  #processStream(address: string): ProcessStream | undefined {
-    if (this.#isClosed) return undefined;
+  private processStream(address: string): ProcessStream | undefined {
+    if (this.isClosed) return undefined;
     const stream =
-      this.#processStreams.get(address) ??
+      this.processStreams.get(address) ??
       new ProcessStream({
-        endpoint: this.#endpoint(this.#options.region, address, 'process'),
-        responseMillisMax: this.#options.forwardMillisMax ?? forwardMillisMax,
-        onRetired: () => this.#processStreams.delete(address),
+        endpoint: this.endpoint(this.options.region, address, 'process'),
+        responseMillisMax: this.options.forwardMillisMax ?? forwardMillisMax,
+        onRetired: () => this.processStreams.delete(address),
       });
-    this.#processStreams.set(address, stream);
+    this.processStreams.set(address, stream);
     return stream;
   }
 
-  #endpoint(callee: string, address: string, use: EndpointUse): PeerEndpoint {
-    const { region: caller, secrets, certificates } = this.#options;
+  private endpoint(callee: string, address: string, use: EndpointUse): PeerEndpoint {
+    const { region: caller, secrets, certificates } = this.options;
     return new PeerEndpoint({ address, caller, callee, secrets, certificates, use });
   }
 }

@@ -15,41 +15,41 @@ export interface MessageStreamOptions {
  * has ended. Messages that cannot be sent are dropped without an error.
  */
 export class MessageStream {
-  readonly #options: MessageStreamOptions;
-  #stream: MessageWriter | undefined;
-  #buffered = 0;
-  #openedAt = -Infinity;
-  #isClosed = false;
+  private readonly options: MessageStreamOptions;
+  private stream: MessageWriter | undefined;
+  private buffered = 0;
+  private openedAt = -Infinity;
+  private isClosed = false;
 
   constructor(options: MessageStreamOptions) {
-    this.#options = options;
+    this.options = options;
   }
 
   send(message: object): void {
-    if (this.#isClosed) return;
-    if (this.#stream === undefined && performance.now() - this.#openedAt >= reopenMillis) this.#open();
-    if (this.#stream === undefined || this.#buffered >= this.#options.bufferedMax) return;
-    this.#buffered += 1;
-    const stream = this.#stream;
+    if (this.isClosed) return;
+    if (this.stream === undefined && performance.now() - this.openedAt >= reopenMillis) this.open();
+    if (this.stream === undefined || this.buffered >= this.options.bufferedMax) return;
+    this.buffered += 1;
+    const stream = this.stream;
     stream.write(message, () => {
-      if (stream === this.#stream) this.#buffered -= 1;
+      if (stream === this.stream) this.buffered -= 1;
     });
   }
 
   close(): void {
-    this.#isClosed = true;
-    this.#stream?.cancel();
+    this.isClosed = true;
+    this.stream?.cancel();
   }
 
-  #open(): void {
-    const { endpoint, method } = this.#options;
+  private open(): void {
+    const { endpoint, method } = this.options;
     const stream = endpoint.openStream(method, {
       onEnd: () => {
-        if (stream === this.#stream) this.#stream = undefined;
+        if (stream === this.stream) this.stream = undefined;
       },
     });
-    this.#stream = stream;
-    this.#openedAt = performance.now();
-    this.#buffered = 0;
+    this.stream = stream;
+    this.openedAt = performance.now();
+    this.buffered = 0;
   }
 }

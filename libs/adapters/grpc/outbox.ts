@@ -16,34 +16,32 @@ export const payloadBytesMax = peerMessageBytesMax - 1024;
  * message before has been written. So a busy process sends larger messages, not more of them.
  */
 export class Outbox<Item extends WithPayload> {
-  readonly #write: (items: readonly Item[], onWritten: () => void) => void;
-  readonly #urgent: Item[] = [];
-  readonly #others: Item[] = [];
-  #bytes = 0;
-  #isBusy = false;
+  private readonly urgent: Item[] = [];
+  private readonly others: Item[] = [];
+  private waitingBytes = 0;
+  private isBusy = false;
 
-  constructor(write: (items: readonly Item[], onWritten: () => void) => void) {
-    this.#write = write;
+  constructor(private readonly write: (items: readonly Item[], onWritten: () => void) => void) {
   }
 
   /** Size of the items that wait. */
   get bytes(): number {
-    return this.#bytes;
+    return this.waitingBytes;
   }
 
   /** Urgent items overtake the others. Each kind keeps its order. */
   add(item: Item, isUrgent = false): void {
-    (isUrgent ? this.#urgent : this.#others).push(item);
-    this.#bytes += sizeOf(item);
-    if (!this.#isBusy) this.#writeSoon();
+    (isUrgent ? this.urgent : this.others).push(item);
+    this.waitingBytes += sizeOf(item);
+    if (!this.isBusy) this.writeSoon();
   }
 
-  readonly #writeSoon = (): void => {
-    this.#isBusy = this.#bytes > 0;
-    if (this.#isBusy) setImmediate(() => this.#write(this.#takeMessage(), this.#writeSoon));
+  private readonly writeSoon = (): void => {
+    this.isBusy = this.waitingBytes > 0;
+    if (this.isBusy) setImmediate(() => this.write(this.takeMessage(), this.writeSoon));
   };
 
-  #takeMessage(): readonly Item[] {
+  private takeMessage(): readonly Item[] {
     let bytes = 0;
     const take = (items: Item[]): Item[] => {
       let count = 0;
@@ -54,8 +52,8 @@ export class Outbox<Item extends WithPayload> {
       }
       return items.splice(0, count);
     };
-    const taken = take(this.#urgent).concat(take(this.#others));
-    this.#bytes -= bytes;
+    const taken = take(this.urgent).concat(take(this.others));
+    this.waitingBytes -= bytes;
     return taken;
   }
 }

@@ -53,19 +53,19 @@ const macField = Buffer.of((15 << 3) | 2, macBytes);
 /** What both ends of one call share. */
 export class CallKey {
   /** As an object, because Node takes several times as long to sign with the bytes of a key. */
-  readonly #key: KeyObject;
+  private readonly key: KeyObject;
 
   constructor(bytes: Uint8Array) {
-    this.#key = createSecretKey(bytes);
+    this.key = createSecretKey(bytes);
   }
 
   /** MAC of an `OperatingError` that a call returns instead of a response, in base64url. */
   errorMac(code: string, details: string): string {
-    return this.#mac('error', Buffer.from(`${code}\n${details}`)).toString('base64url');
+    return this.mac('error', Buffer.from(`${code}\n${details}`)).toString('base64url');
   }
 
   sign(position: MessagePosition, message: Uint8Array): Buffer {
-    return Buffer.concat([message, macField, this.#mac(position, message)]);
+    return Buffer.concat([message, macField, this.mac(position, message)]);
   }
 
   /** The message without its MAC; `undefined` if the other end did not sign it at this position. */
@@ -73,13 +73,13 @@ export class CallKey {
     const end = signed.byteLength - macField.length - macBytes;
     if (end < 0) return undefined;
     const message = signed.subarray(0, end);
-    return isEqual(signed.subarray(end + macField.length), this.#mac(position, message))
+    return isEqual(signed.subarray(end + macField.length), this.mac(position, message))
       ? message
       : undefined;
   }
 
-  #mac(position: MessagePosition, message: Uint8Array): Buffer {
-    return createHmac('sha256', this.#key).update(`${position}\n`).update(message).digest();
+  private mac(position: MessagePosition, message: Uint8Array): Buffer {
+    return createHmac('sha256', this.key).update(`${position}\n`).update(message).digest();
   }
 }
 
@@ -132,15 +132,15 @@ const secretsMax = 16;
 
 /** Authenticates the calls that a process receives. It needs only their headers. */
 export class CallAuthenticator {
-  readonly #region: string;
-  readonly #secrets: () => CallSecrets;
+  private readonly region: string;
+  private readonly secrets: () => CallSecrets;
   /** The last challenge whose MAC was correct. Nearly all calls of an hour have the same one. */
-  #verifiedChallenge = '';
+  private verifiedChallenge = '';
 
   /** @param secrets called for each call, because they can change */
   constructor(region: string, secrets: () => CallSecrets) {
-    this.#region = region;
-    this.#secrets = secrets;
+    this.region = region;
+    this.secrets = secrets;
   }
 
   /**
@@ -149,7 +149,7 @@ export class CallAuthenticator {
    */
   challenge(): string {
     const hour = String(currentHour());
-    return [hour, ...this.#macsOf(hour)].join('.');
+    return [hour, ...this.macsOf(hour)].join('.');
   }
 
   authenticate(path: string, metadata: Metadata): AuthenticatedCall | AuthenticationFailure {
@@ -159,11 +159,11 @@ export class CallAuthenticator {
     const [, proofs] = /^Atoll ([\w.-]+)$/.exec(onlyText(metadata, authorizationKey) ?? '') ?? [];
     if (caller === undefined || challenge === undefined || nonce === undefined || proofs === undefined)
       return 'unproven';
-    if (!this.#isCurrent(challenge)) return 'expired';
-    const { regions, processes } = this.#secrets();
+    if (!this.isCurrent(challenge)) return 'expired';
+    const { regions, processes } = this.secrets();
     const given = proofs.split('.', secretsMax).map((proof) => Buffer.from(proof, 'base64url'));
-    for (const secret of caller === this.#region ? processes : (regions.get(caller) ?? [])) {
-      const { proof, pad } = derive(secret, { caller, callee: this.#region, path, challenge, nonce });
+    for (const secret of caller === this.region ? processes : (regions.get(caller) ?? [])) {
+      const { proof, pad } = derive(secret, { caller, callee: this.region, path, challenge, nonce });
       const found = given.find((one) => isEqual(one.subarray(0, macBytes), proof));
       if (found) return { caller, key: new CallKey(xor(found.subarray(macBytes), pad)) };
     }
@@ -171,18 +171,18 @@ export class CallAuthenticator {
   }
 
   /** The next hour counts too: the clock of another process may be a little ahead. */
-  #isCurrent(challenge: string): boolean {
+  private isCurrent(challenge: string): boolean {
     const [hour = '', ...macs] = challenge.split('.', 1 + secretsMax);
     if (!(Math.abs(Number(hour) - currentHour()) <= 1)) return false;
-    if (challenge === this.#verifiedChallenge) return true;
+    if (challenge === this.verifiedChallenge) return true;
     const isGiven = (mac: string): boolean => macs.some((one) => isEqual(Buffer.from(one), Buffer.from(mac)));
-    if (!this.#macsOf(hour).some(isGiven)) return false;
-    this.#verifiedChallenge = challenge;
+    if (!this.macsOf(hour).some(isGiven)) return false;
+    this.verifiedChallenge = challenge;
     return true;
   }
 
-  #macsOf(hour: string): readonly string[] {
-    return this.#secrets().processes.map((secret) =>
+  private macsOf(hour: string): readonly string[] {
+    return this.secrets().processes.map((secret) =>
       createHmac('sha256', secret).update(`atoll challenge\n${hour}`).digest('base64url'),
     );
   }

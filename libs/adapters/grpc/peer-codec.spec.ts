@@ -3,9 +3,8 @@ import type { EscrowRequest, Heartbeat } from '@atoll/engine/ports/peers.js';
 import {
   decodeEscrowRequest,
   decodeHeartbeat,
-  encodeEscrowRequest,
   encodeHeartbeat,
-  type EscrowRequestMessage,
+  encodePayload, escrowRequest,
   type HeartbeatMessage,
 } from './peer-codec.js';
 
@@ -88,17 +87,20 @@ it('rejects a request for escrow that names what no client could', () => {
     want: 2,
     mutationId: 'us.1',
   };
-  const good = encodeEscrowRequest(request);
-  expect(decodeEscrowRequest(good)).toEqual(request);
+  const received = (sent: EscrowRequest) => decodeEscrowRequest(encodePayload(escrowRequest, sent), 'eu');
+  expect(received(request)).toEqual(request);
   const long = 'x'.repeat(600);
-  const bad: EscrowRequestMessage[] = [
-    { ...good, entityType: long },
-    { ...good, entityId: long },
-    { ...good, entityId: '\u0000' },
-    { ...good, field: long },
-    { ...good, to: long },
-    { ...good, mutationId: long },
-    { ...good, want: 0 },
+  const faults: Partial<EscrowRequest>[] = [
+    { entity: { type: long, id: 'a' } },
+    { entity: { type: 'stock', id: long } },
+    { entity: { type: 'stock', id: '\u0000' } },
+    { field: long },
+    { to: `eu~${long}` },
+    { to: 'ap~1' },
+    { mutationId: long },
+    { need: 0 },
+    { need: 3 },
   ];
-  for (const message of bad) expect(decodeEscrowRequest(message)).toBeUndefined();
+  for (const fault of faults) expect(received({ ...request, ...fault })).toBeUndefined();
+  expect(decodeEscrowRequest({ payload: Buffer.from('{') }, 'eu')).toBeUndefined();
 });

@@ -1,7 +1,22 @@
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
-import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
-import type { ErrorCode } from '@atoll/core/errors.js';
-import { isEntityRef } from '@atoll/core/events/event-codec.js';
+import { decodeVector, encodeVector } from '@atoll/core/clocks/version-vector.js';
+import {
+  count,
+  custom,
+  Malformed,
+  mapped,
+  millis,
+  object,
+  oneOf,
+  orNull,
+  text,
+  variants,
+  type Codec,
+} from '@atoll/core/encoding/codec.js';
+import type { Json } from '@atoll/core/encoding/json.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { errorCodes } from '@atoll/core/errors.js';
+import { entityIdLengthMax, typeNameLengthMax } from '@atoll/core/events/event-codec.js';
 import { actorLengthMax, fieldNameLengthMax } from '@atoll/core/events/event.js';
 import { mutationIdLengthMax } from '@atoll/core/events/mutation-id.js';
 import type {
@@ -13,13 +28,68 @@ import type {
   ShardCursors,
   ShardHeartbeat,
 } from '@atoll/engine/ports/peers.js';
-import { errorCatalogue } from '@atoll/api/error-catalogue.js';
 
 /*
- * Converts between the messages of `peer.proto`, in the form of the proto loader (camel case, int64 as number, defaults
- * for absent fields), and the types of the port. Messages are not trusted: `decode…` returns undefined for one that no
- * correct peer could have sent.
+ * Converts between the messages of `peer.proto` and the types of the port. Messages are not trusted: `decode…` returns undefined
+ * for one that no correct peer could have sent.
+ *
+ * Heartbeats and acks flow all the time, so they have protobuf fields, here in the form of the proto loader (camel case, int64 as
+ * number, defaults for absent fields). The other messages are declared as those of the engine are, and travel in a `Payload`.
  */
+
+const actorName = text(actorLengthMax, 1);
+const vector = custom('a version vector', { write: encodeVector, read: decodeVector });
+
+export const shardCursors: Codec<ShardCursors> = object({
+  actor: actorName,
+  lastSeq: count(),
+  stored: vector,
+  applied: vector,
+  stalenessMillis: mapped(orNull(millis(Number.MAX_SAFE_INTEGER)), {
+    write: (age: number | null) => age ?? undefined,
+    read: (age) => age ?? null,
+  }),
+});
+
+const positive = count(Number.MAX_SAFE_INTEGER, 1);
+
+export const escrowRequest: Codec<EscrowRequest> = object({
+  entity: object({ type: text(typeNameLengthMax, 1), id: text(entityIdLengthMax, 1) }),
+  field: text(fieldNameLengthMax, 1),
+  side: oneOf('spend', 'increment'),
+  to: actorName,
+  need: positive,
+  want: positive,
+  mutationId: text(mutationIdLengthMax, 1),
+});
+
+export const escrowResponse: Codec<EscrowResponse> = variants({
+  granted: { dot: object({ actor: actorName, seq: positive }) },
+  rejected: { reason: oneOf(...errorCodes) },
+});
+
+export interface PayloadMessage {
+  readonly payload: Buffer;
+}
+
+export function encodePayload<T>(codec: Codec<T>, value: T): PayloadMessage {
+  return { payload: Buffer.from(JSON.stringify(codec.encode(value))) };
+}
+
+export function decodePayload<T>(codec: Codec<T>, { payload }: PayloadMessage): T | undefined {
+  try {
+    return codec.decode(parseJson(payload.toString()) as Json);
+  } catch (error) {
+    if (error instanceof Malformed || error instanceof SyntaxError) return undefined;
+    throw error;
+  }
+}
+
+/** Decodes a request for escrow, which must be for an actor of `caller`. */
+export function decodeEscrowRequest(message: PayloadMessage, caller: string): EscrowRequest | undefined {
+  const request = decodePayload(escrowRequest, message);
+  return request && regionOf(request.to) === caller && request.want >= request.need ? request : undefined;
+}
 
 /** Of an Ed25519 signature as base64url, and some room. */
 const signatureLengthMax = 100;
@@ -96,12 +166,7 @@ export function decodeHeartbeat(message: HeartbeatMessage): Heartbeat | undefine
     actor,
     process,
     number,
-    echoes: echoes.map((echo) => ({
-      region: echo.region,
-      process: echo.process,
-      number: echo.number,
-      delayMillis: echo.delayMillis,
-    })),
+    echoes,
     shards,
     typeHashes: new Map(Object.entries(message.typeHashes)),
     ...(comparisons.length > 0 && {
@@ -113,100 +178,24 @@ export function decodeHeartbeat(message: HeartbeatMessage): Heartbeat | undefine
   };
 }
 
-export interface CursorsMessage {
-  readonly actor: string;
-  readonly actors: readonly string[];
-  readonly shard: ShardMessage | null;
-  readonly stalenessMillis?: number;
-}
-
-export function encodeCursors(shard: number, cursors: ShardCursors): CursorsMessage {
-  const indexes = new ActorIndexes();
-  const { actor, stalenessMillis } = cursors;
-  const message = encodeShard({ shard, ...cursors }, indexes);
-  return {
-    actor,
-    actors: indexes.actors,
-    shard: message,
-    ...(stalenessMillis !== null && { stalenessMillis }),
-  };
-}
-
-/** Decodes the response of `expected.region` to a request for `expected.shard`. */
-export function decodeCursors(
-  message: CursorsMessage,
-  expected: { readonly region: string; readonly shard: number },
-): ShardCursors | undefined {
-  const { actor, actors, shard, stalenessMillis } = message;
-  if (regionOf(actor) !== expected.region || shard?.shard !== expected.shard) return undefined;
-  const decoded = decodeShard(shard, actors);
-  if (!decoded) return undefined;
-  const { lastSeq, stored, applied } = decoded;
-  return { actor, lastSeq, stored, applied, stalenessMillis: stalenessMillis ?? null };
-}
-
 /** Decodes an ack, which must be for an actor of `ownRegion`. */
 export function decodeAck({ shard, actor, stored }: Ack, ownRegion: string): Ack | undefined {
   if (regionOf(actor) !== ownRegion || !isCount(stored) || stored < 1) return undefined;
   return { shard, actor, stored };
 }
 
-export interface EscrowRequestMessage {
-  readonly entityType: string;
-  readonly entityId: string;
-  readonly field: string;
-  readonly side: string;
-  readonly to: string;
-  readonly need: number;
-  readonly want: number;
-  readonly mutationId: string;
-}
-
-export function encodeEscrowRequest({ entity, ...rest }: EscrowRequest): EscrowRequestMessage {
-  return { entityType: entity.type, entityId: entity.id, ...rest };
-}
-
-export function decodeEscrowRequest(message: EscrowRequestMessage): EscrowRequest | undefined {
-  const { entityType: type, entityId: id, field, side, to, need, want, mutationId } = message;
-  if ([type, id, field, to, mutationId].includes('') || !isEntityRef({ type, id })) return undefined;
-  if (field.length > fieldNameLengthMax || to.length > actorLengthMax) return undefined;
-  if (mutationId.length > mutationIdLengthMax || ![field, to, mutationId].every(isWellFormed))
-    return undefined;
-  if (side !== 'spend' && side !== 'increment') return undefined;
-  if (!Number.isSafeInteger(need) || !Number.isSafeInteger(want) || need < 1 || want < need) return undefined;
-  return { entity: { type, id }, field, side, to, need, want, mutationId };
-}
-
-export interface EscrowResponseMessage {
-  readonly actor: string;
-  readonly seq: number;
-  readonly errorCode: string;
-}
-
-export function encodeEscrowResponse(response: EscrowResponse): EscrowResponseMessage {
-  if (response.kind === 'rejected') return { actor: '', seq: 0, errorCode: response.reason };
-  return { ...response.dot, errorCode: '' };
-}
-
-export function decodeEscrowResponse(message: EscrowResponseMessage): EscrowResponse | undefined {
-  const { actor, seq, errorCode } = message;
-  if (Object.hasOwn(errorCatalogue, errorCode)) return { kind: 'rejected', reason: errorCode as ErrorCode };
-  if (actor === '' || !Number.isSafeInteger(seq) || seq < 1) return undefined;
-  return { kind: 'granted', dot: { actor, seq } };
-}
-
 /** Assigns indexes to actors in the order of their first use. */
 class ActorIndexes {
-  readonly #indexes = new Map<Actor, number>();
+  private readonly indexes = new Map<Actor, number>();
 
   of(actor: Actor): number {
-    const index = this.#indexes.get(actor) ?? this.#indexes.size;
-    this.#indexes.set(actor, index);
+    const index = this.indexes.get(actor) ?? this.indexes.size;
+    this.indexes.set(actor, index);
     return index;
   }
 
   get actors(): readonly Actor[] {
-    return [...this.#indexes.keys()];
+    return [...this.indexes.keys()];
   }
 }
 

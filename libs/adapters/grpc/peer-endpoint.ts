@@ -70,17 +70,17 @@ export interface MessageWriter {
  */
 export class PeerEndpoint {
   readonly address: string;
-  readonly #options: EndpointOptions;
-  readonly #client: Client;
+  private readonly options: EndpointOptions;
+  private readonly client: Client;
   /** Calls share one request for it. */
-  #challenge: Promise<string> | undefined;
+  private challenge: Promise<string> | undefined;
 
   constructor(options: EndpointOptions) {
     this.address = options.address;
-    this.#options = options;
+    this.options = options;
     const PeerClient = makeClientConstructor(peerServiceDefinition(), 'Peer');
     const security = channelSecurityOf(options.certificates, options.callee);
-    this.#client = new PeerClient(options.address, security.credentials, {
+    this.client = new PeerClient(options.address, security.credentials, {
       ...channelOptions[options.use],
       ...security.options,
     });
@@ -90,12 +90,12 @@ export class PeerEndpoint {
   async call<Response>(method: Method, request: object, millisMax: number): Promise<Response> {
     const { path, requestSerialize, responseDeserialize } = methodOf(method);
     const deadline = Date.now() + millisMax;
-    return responseDeserialize(await this.#callSigned(path, requestSerialize(request), deadline)) as Response;
+    return responseDeserialize(await this.callSigned(path, requestSerialize(request), deadline)) as Response;
   }
 
   openStream<Response>(method: StreamMethod, listener: StreamListener<Response>): MessageWriter {
     const { requestSerialize } = methodOf(method);
-    const opening = this.#openSigned(method, listener);
+    const opening = this.openSigned(method, listener);
     opening.catch(listener.onEnd);
     let index = 0;
     return {
@@ -116,41 +116,41 @@ export class PeerEndpoint {
   }
 
   close(): void {
-    this.#client.close();
+    this.client.close();
   }
 
   /** @param mayRetry whether the challenge may have expired */
-  async #callSigned(
+  private async callSigned(
     path: string,
     message: Uint8Array,
     deadline: number,
-    mayRetry = this.#challenge !== undefined,
+    mayRetry = this.challenge !== undefined,
   ): Promise<Buffer> {
-    const challenge = this.#currentChallenge();
-    const { key, metadata } = await this.#sign(path, challenge, deadline);
+    const challenge = this.currentChallenge();
+    const { key, metadata } = await this.sign(path, challenge, deadline);
     try {
-      const signed = await this.#unary(path, key.sign(0, message), metadata, { deadline });
+      const signed = await this.unary(path, key.sign(0, message), metadata, { deadline });
       const response = key.verify('response', signed);
-      if (response === undefined) throw new Error(`the response is not from region ${this.#options.callee}`);
+      if (response === undefined) throw new Error(`the response is not from region ${this.options.callee}`);
       return asBuffer(response);
     } catch (error) {
       if (!isServiceError(error)) throw error;
       if (error.code === status.UNAUTHENTICATED) {
-        this.#forget(challenge);
-        if (mayRetry) return this.#callSigned(path, message, deadline, false);
+        this.forget(challenge);
+        if (mayRetry) return this.callSigned(path, message, deadline, false);
       }
       throw withVerifiedCode(error, key);
     }
   }
 
-  async #openSigned<Response>(
+  private async openSigned<Response>(
     method: StreamMethod,
     { onResponse, onEnd }: StreamListener<Response>,
   ): Promise<{ readonly stream: ClientDuplexStream<Buffer, Buffer>; readonly key: CallKey }> {
     const { path, responseDeserialize } = methodOf(method);
-    const challenge = this.#currentChallenge();
-    const { key, metadata } = await this.#sign(path, challenge, Date.now() + challengeMillisMax);
-    const stream = this.#client.makeBidiStreamRequest<Buffer, Buffer>(path, sameBytes, sameBytes, metadata);
+    const challenge = this.currentChallenge();
+    const { key, metadata } = await this.sign(path, challenge, Date.now() + challengeMillisMax);
+    const stream = this.client.makeBidiStreamRequest<Buffer, Buffer>(path, sameBytes, sameBytes, metadata);
     let cause: string | undefined;
     const cancel = (reason: string): void => {
       cause ??= reason;
@@ -164,61 +164,61 @@ export class PeerEndpoint {
       silence.refresh();
       if (!onResponse) return;
       const bytes = signed.length === 0 ? signed : key.verify(`response ${index++}`, signed);
-      if (bytes === undefined) cancel(`the response is not from region ${this.#options.callee}`);
+      if (bytes === undefined) cancel(`the response is not from region ${this.options.callee}`);
       else onResponse(responseDeserialize(asBuffer(bytes)) as Response);
     });
     stream.on('error', () => undefined);
     stream.once('status', (ended: StatusObject) => {
       clearTimeout(silence);
-      if (ended.code === status.UNAUTHENTICATED) this.#forget(challenge);
+      if (ended.code === status.UNAUTHENTICATED) this.forget(challenge);
       onEnd(cause ?? ended);
     });
     return { stream, key };
   }
 
-  async #sign(
+  private async sign(
     path: string,
     requested: Promise<string>,
     deadline: number,
   ): Promise<{ readonly key: CallKey; readonly metadata: Metadata }> {
-    const { caller, callee } = this.#options;
+    const { caller, callee } = this.options;
     const challenge = await withTimeout(deadline - Date.now(), 'GetChallenge', requested);
-    const secrets = this.#secrets();
+    const secrets = this.secrets();
     if (secrets.length === 0) throw new Error(`there is no secret for calls to region ${callee}`);
     const metadata = new Metadata();
     const key = signCall(secrets, { caller, callee, path, challenge }, metadata);
     return { key, metadata };
   }
 
-  #secrets(): readonly Uint8Array[] {
-    const { callee, secrets, use } = this.#options;
+  private secrets(): readonly Uint8Array[] {
+    const { callee, secrets, use } = this.options;
     const { processes, regions } = secrets();
     return use === 'process' ? processes : (regions.get(callee) ?? []);
   }
 
-  #currentChallenge(): Promise<string> {
-    if (this.#challenge !== undefined) return this.#challenge;
-    const requested = this.#requestChallenge();
-    requested.catch(() => this.#forget(requested));
-    this.#challenge = requested;
+  private currentChallenge(): Promise<string> {
+    if (this.challenge !== undefined) return this.challenge;
+    const requested = this.requestChallenge();
+    requested.catch(() => this.forget(requested));
+    this.challenge = requested;
     return requested;
   }
 
   /** Does nothing if a concurrent call has requested another challenge since. */
-  #forget(challenge: Promise<string>): void {
-    if (this.#challenge === challenge) this.#challenge = undefined;
+  private forget(challenge: Promise<string>): void {
+    if (this.challenge === challenge) this.challenge = undefined;
   }
 
-  async #requestChallenge(): Promise<string> {
+  private async requestChallenge(): Promise<string> {
     const { path, requestSerialize, responseDeserialize } = methodOf('GetChallenge');
     const deadline = Date.now() + challengeMillisMax;
-    const response = await this.#unary(path, requestSerialize({}), new Metadata(), { deadline });
+    const response = await this.unary(path, requestSerialize({}), new Metadata(), { deadline });
     return (responseDeserialize(response) as { readonly challenge: string }).challenge;
   }
 
-  #unary(path: string, message: Buffer, metadata: Metadata, options: CallOptions): Promise<Buffer> {
+  private unary(path: string, message: Buffer, metadata: Metadata, options: CallOptions): Promise<Buffer> {
     return new Promise((resolve, reject) => {
-      this.#client.makeUnaryRequest<Buffer, Buffer>(
+      this.client.makeUnaryRequest<Buffer, Buffer>(
         path,
         sameBytes,
         sameBytes,

@@ -8,7 +8,6 @@ import {
   type ServiceError,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
-import { regionOf } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { CommitUnknown, LogUnavailable } from '@atoll/engine/ports/event-log.js';
@@ -24,10 +23,7 @@ import {
   decodeAck,
   decodeEscrowRequest,
   decodeHeartbeat,
-  encodeCursors,
-  encodeEscrowResponse,
-  type EscrowRequestMessage,
-  type HeartbeatMessage,
+  encodePayload, escrowResponse, shardCursors, type HeartbeatMessage, type PayloadMessage,
 } from './peer-codec.js';
 import {
   errorCodeKey,
@@ -59,10 +55,6 @@ export interface PeerServiceOptions extends PeerRulesOptions {
   readonly onFailed?: (call: string, error: unknown) => void;
 }
 
-interface PayloadMessage {
-  readonly payload: Uint8Array;
-}
-
 /**
  * The implementation of `atoll.peer.v1.Peer`, for `server.addService(peerServiceDefinition(), peerService(…))`. The server needs
  * a call guard with `peerRules`, which authenticates the callers.
@@ -87,16 +79,16 @@ export function peerService(options: PeerServiceOptions): UntypedServiceImplemen
       return handlers.fetch(range);
     }),
     getCursors: unary(options, 'GetCursors', async ({ shard }: { readonly shard: number }) =>
-      encodeCursors(shard, await handlers.cursors(shard)),
+      encodePayload(shardCursors, await handlers.cursors(shard)),
     ),
-    transferEscrow: unary(options, 'TransferEscrow', async (message: EscrowRequestMessage, caller) => {
-      const request = decodeEscrowRequest(message);
-      if (request === undefined || regionOf(request.to) !== caller)
+    transferEscrow: unary(options, 'TransferEscrow', async (message: PayloadMessage, caller) => {
+      const request = decodeEscrowRequest(message, caller);
+      if (request === undefined)
         throw new OperatingError(
           'invalid_request',
           'invalid escrow request, or not for an actor of the calling region',
         );
-      return encodeEscrowResponse(await handlers.grantEscrow(request));
+      return encodePayload(escrowResponse, await handlers.grantEscrow(request));
     }),
     request: unary(options, 'Request', async ({ payload }: PayloadMessage, caller) => ({
       payload: await handlers.request(caller, payload),
@@ -261,7 +253,9 @@ function readMessage<Message>(
   if (bytes === undefined)
     return { code: status.PERMISSION_DENIED, details: 'the caller did not sign this message' };
   try {
-    return { message: methodOf(method).requestDeserialize(asBuffer(bytes)) as Message };
+    const message = methodOf(method).requestDeserialize(asBuffer(bytes)) as Message | OperatingError;
+    // See `limitRequestFields`.
+    return message instanceof OperatingError ? invalidMessage(method, message.message) : { message };
   } catch {
     return invalidMessage(method);
   }

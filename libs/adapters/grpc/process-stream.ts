@@ -43,88 +43,88 @@ const reopenMillis = 100;
  * message has many requests, and responses arrive in any order.
  */
 export class ProcessStream {
-  readonly #options: ProcessStreamOptions;
-  readonly #stream: MessageWriter;
-  readonly #outbox: Outbox<Forwarded>;
+  private readonly options: ProcessStreamOptions;
+  private readonly stream: MessageWriter;
+  private readonly outbox: Outbox<Forwarded>;
   /** By id, the oldest first. */
-  readonly #waiting = new Map<number, WaitingRequest>();
-  readonly #openedAtMillis = performance.now();
-  readonly #retirement = setTimeout(() => this.#drain(), forwardStreamUseMillis).unref();
-  #state: State = { kind: 'open' };
-  #lastId = 0;
+  private readonly waiting = new Map<number, WaitingRequest>();
+  private readonly openedAtMillis = performance.now();
+  private readonly retirement = setTimeout(() => this.drain(), forwardStreamUseMillis).unref();
+  private state: State = { kind: 'open' };
+  private lastId = 0;
 
   constructor(options: ProcessStreamOptions) {
-    this.#options = options;
-    this.#stream = options.endpoint.openStream<{ readonly responses: readonly ForwardedResponse[] }>(
+    this.options = options;
+    this.stream = options.endpoint.openStream<{ readonly responses: readonly ForwardedResponse[] }>(
       'Forward',
-      { onResponse: ({ responses }) => this.#receive(responses), onEnd: (cause) => this.end(cause) },
+      { onResponse: ({ responses }) => this.receive(responses), onEnd: (cause) => this.end(cause) },
     );
-    this.#outbox = new Outbox((items, onWritten) => {
-      if (this.#state.kind !== 'ended') this.#stream.write({ items }, onWritten);
+    this.outbox = new Outbox((items, onWritten) => {
+      if (this.state.kind !== 'ended') this.stream.write({ items }, onWritten);
     });
   }
 
   /** @see LocalProcesses.forward */
   request(payload: Uint8Array): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
-      const { address } = this.#options.endpoint;
-      if (this.#state.kind === 'ended') throw unavailable(address, this.#state.cause);
+      const { address } = this.options.endpoint;
+      if (this.state.kind === 'ended') throw unavailable(address, this.state.cause);
       if (payload.byteLength > payloadBytesMax)
         throw new OperatingError('too_large', `A forwarded request may have ${payloadBytesMax} bytes.`);
-      if (this.#waiting.size >= waitingRequestsMax || this.#outbox.bytes >= unsentBytesMax)
+      if (this.waiting.size >= waitingRequestsMax || this.outbox.bytes >= unsentBytesMax)
         throw new OperatingError('overloaded', 'Too many requests wait for the process that owns the shard.');
-      this.#lastId += 1;
-      this.#waiting.set(this.#lastId, { sentAtMillis: performance.now(), resolve, reject });
-      this.#outbox.add({ id: this.#lastId, payload });
+      this.lastId += 1;
+      this.waiting.set(this.lastId, { sentAtMillis: performance.now(), resolve, reject });
+      this.outbox.add({ id: this.lastId, payload });
     });
   }
 
   /** Sends an item without a response, ahead of unsent requests. */
   relay(item: Omit<Forwarded, 'id'>): void {
     const fits = item.payload.byteLength <= payloadBytesMax;
-    if (this.#state.kind !== 'ended' && fits && this.#outbox.bytes < unsentBytesMax + relayBytesMax)
-      this.#outbox.add({ ...item, id: 0 }, true);
+    if (this.state.kind !== 'ended' && fits && this.outbox.bytes < unsentBytesMax + relayBytesMax)
+      this.outbox.add({ ...item, id: 0 }, true);
   }
 
   /** Requests without a response fail. Their outcome is unknown. */
   end(cause: unknown): void {
-    const { endpoint, onRetired } = this.#options;
-    const { kind } = this.#state;
+    const { endpoint, onRetired } = this.options;
+    const { kind } = this.state;
     if (kind === 'ended') return;
-    this.#state = { kind: 'ended', cause };
-    clearTimeout(this.#retirement);
-    this.#stream.cancel();
+    this.state = { kind: 'ended', cause };
+    clearTimeout(this.retirement);
+    this.stream.cancel();
     endpoint.close();
-    const pauseMillis = this.#openedAtMillis + reopenMillis - performance.now();
+    const pauseMillis = this.openedAtMillis + reopenMillis - performance.now();
     if (kind === 'open' && pauseMillis > 0) setTimeout(onRetired, pauseMillis).unref();
     else if (kind === 'open') onRetired();
     const error = unavailable(endpoint.address, cause);
-    for (const { reject } of this.#waiting.values()) reject(error);
-    this.#waiting.clear();
+    for (const { reject } of this.waiting.values()) reject(error);
+    this.waiting.clear();
   }
 
-  #drain(): void {
-    this.#state = { kind: 'draining' };
-    this.#options.onRetired();
+  private drain(): void {
+    this.state = { kind: 'draining' };
+    this.options.onRetired();
   }
 
   /** Also called for each pulse, so requests need no timers. */
-  #receive(responses: readonly ForwardedResponse[]): void {
-    const { endpoint, responseMillisMax } = this.#options;
+  private receive(responses: readonly ForwardedResponse[]): void {
+    const { endpoint, responseMillisMax } = this.options;
     for (const { id, payload, failure } of responses) {
-      const request = this.#waiting.get(id);
-      this.#waiting.delete(id);
+      const request = this.waiting.get(id);
+      this.waiting.delete(id);
       if (!failure) request?.resolve(new Uint8Array(payload.buffer, payload.byteOffset, payload.byteLength));
       else if (Object.hasOwn(errorCatalogue, failure.code))
         request?.reject(new OperatingError(failure.code as ErrorCode, failure.detail));
       else request?.reject(new PeerUnavailable(`${endpoint.address}: ${failure.detail}`));
     }
     const expiredMillis = performance.now() - responseMillisMax;
-    for (const [id, { sentAtMillis, reject }] of this.#waiting) {
+    for (const [id, { sentAtMillis, reject }] of this.waiting) {
       if (sentAtMillis > expiredMillis) break;
-      this.#waiting.delete(id);
+      this.waiting.delete(id);
       reject(new PeerUnavailable(`${endpoint.address}: no response in time`));
     }
-    if (this.#state.kind === 'draining' && this.#waiting.size === 0) this.end('the stream was replaced');
+    if (this.state.kind === 'draining' && this.waiting.size === 0) this.end('the stream was replaced');
   }
 }

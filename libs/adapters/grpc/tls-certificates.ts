@@ -41,50 +41,50 @@ type IdentityListener = experimental.IdentityCertificateUpdateListener;
 
 /** The certificates of a process. Servers and clients use replaced ones for new connections; existing connections continue. */
 export class TlsCertificates implements experimental.CertificateProvider {
-  readonly #caListeners = new Set<CaListener>();
-  readonly #identityListeners = new Set<IdentityListener>();
-  #files: CertificateFiles;
+  private readonly caListeners = new Set<CaListener>();
+  private readonly identityListeners = new Set<IdentityListener>();
+  private currentFiles: CertificateFiles;
 
   constructor(files: CertificateFiles) {
-    this.#files = files;
+    this.currentFiles = files;
   }
 
   get files(): CertificateFiles {
-    return this.#files;
+    return this.currentFiles;
   }
 
   replace(files: CertificateFiles): void {
-    this.#files = files;
-    for (const listener of this.#caListeners) listener(this.#ca());
-    for (const listener of this.#identityListeners) listener(this.#identity());
+    this.currentFiles = files;
+    for (const listener of this.caListeners) listener(this.ca());
+    for (const listener of this.identityListeners) listener(this.identity());
   }
 
   /** The listener is also called soon, not at once: grpc-js would miss that. */
   addCaCertificateListener(listener: CaListener): void {
-    this.#caListeners.add(listener);
-    process.nextTick(listener, this.#ca());
+    this.caListeners.add(listener);
+    process.nextTick(listener, this.ca());
   }
 
   removeCaCertificateListener(listener: CaListener): void {
-    this.#caListeners.delete(listener);
+    this.caListeners.delete(listener);
   }
 
   /** The listener is also called soon, not at once: grpc-js would miss that. */
   addIdentityCertificateListener(listener: IdentityListener): void {
-    this.#identityListeners.add(listener);
-    process.nextTick(listener, this.#identity());
+    this.identityListeners.add(listener);
+    process.nextTick(listener, this.identity());
   }
 
   removeIdentityCertificateListener(listener: IdentityListener): void {
-    this.#identityListeners.delete(listener);
+    this.identityListeners.delete(listener);
   }
 
-  #ca(): experimental.CaCertificateUpdate {
-    return { caCertificate: Buffer.from(this.#files.ca) };
+  private ca(): experimental.CaCertificateUpdate {
+    return { caCertificate: Buffer.from(this.currentFiles.ca) };
   }
 
-  #identity(): experimental.IdentityCertificateUpdate {
-    return { certificate: Buffer.from(this.#files.cert), privateKey: Buffer.from(this.#files.key) };
+  private identity(): experimental.IdentityCertificateUpdate {
+    return { certificate: Buffer.from(this.currentFiles.cert), privateKey: Buffer.from(this.currentFiles.key) };
   }
 }
 

@@ -65,12 +65,12 @@ export function text(lengthMax: number, lengthMin = 0): Codec<string> {
   });
 }
 
-/** A whole number from 0. */
-export function count(max = Number.MAX_SAFE_INTEGER): Codec<number> {
-  return custom(`a whole number from 0 to ${max}`, {
+/** A whole number. */
+export function count(max = Number.MAX_SAFE_INTEGER, min = 0): Codec<number> {
+  return custom(`a whole number from ${min} to ${max}`, {
     write: (value) => value,
     read: (json) =>
-      typeof json === 'number' && Number.isSafeInteger(json) && json >= 0 && json <= max ? json : undefined,
+      typeof json === 'number' && Number.isSafeInteger(json) && json >= min && json <= max ? json : undefined,
   });
 }
 
