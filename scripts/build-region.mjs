@@ -17,7 +17,7 @@ export const regionBundle = join(folder, 'dist', 'bundle');
  *
  * `wasm-utils` recognizes only the buffers of its own copy of `dynamic-buffer`. With a second copy, checksums for Kafka are wrong.
  */
-const installed = /^(@grpc\/|kafkajs$|@platformatic\/(wasm-utils|dynamic-buffer)$)/;
+const installed = /^(@grpc\/|kafkajs$|protobufjs$|@platformatic\/(wasm-utils|dynamic-buffer)$)/;
 
 /** Nest imports these on demand, for features that a region does not use. */
 const unused =

@@ -387,7 +387,19 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
       'The write took effect and is durable in its region. `confirmed` lists the other regions that have confirmed it, `unconfirmed` those that have not yet. They will receive it, unless its region is lost first.',
     whatToDo:
       'Send the write again with the same mutation id to continue waiting. It is executed at most once.',
-    properties: ['mutationId', 'dot', 'version', 'seen', 'changed', 'changes', 'session', 'replayed', 'confirmed', 'unconfirmed', 'epoch'],
+    properties: [
+      'mutationId',
+      'dot',
+      'version',
+      'seen',
+      'changed',
+      'changes',
+      'session',
+      'replayed',
+      'confirmed',
+      'unconfirmed',
+      'epoch',
+    ],
   },
   level_not_available: {
     httpStatus: 501,

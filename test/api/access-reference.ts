@@ -22,7 +22,7 @@ Callers without a mark get \`unauthenticated\` or \`permission_denied\`.
 
 ## Clients
 
-The columns are the roles of [access tokens](settings.md#roles). The rules are the same over HTTP and gRPC. \`/docs\`, \`/openapi.json\`, and the health checks and
+The columns are the roles of [access tokens](settings.md#roles). The rules are the same over gRPC, which has the operations for applications. \`/docs\`, \`/openapi.json\`, and the health checks and
 reflection of gRPC need no token.
 `;
 

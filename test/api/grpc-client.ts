@@ -19,6 +19,10 @@ export interface GrpcResponse {
   readonly metadata: Readonly<Record<string, string>>;
 }
 
+export interface FailedCall extends ServiceError {
+  readonly initialMetadata: GrpcResponse['metadata'];
+}
+
 /** Content of the rich status of a failed call. */
 export interface GrpcProblem {
   readonly status: number;
@@ -111,7 +115,7 @@ export class GrpcTestClient {
         metadataOf(headers),
         { deadline: Date.now() + deadlineMillis },
         (error: ServiceError | null, message: Any) => {
-          if (error) reject(error);
+          if (error) reject(Object.assign(error, { initialMetadata: metadata }));
           else resolve({ message, metadata });
         },
       );

@@ -1,3 +1,4 @@
+import { problem } from '@atoll/api/operations/common.js';
 import type { InvalidRequest } from './invalid-requests.js';
 
 export interface TestResponse {
@@ -21,6 +22,11 @@ export async function sendRequest(
   const text = await response.text();
   const isJson = /json/.test(response.headers.get('content-type') ?? '');
   return { status: response.status, headers: response.headers, body: isJson ? JSON.parse(text) : text };
+}
+
+/** The properties of a problem that not every problem has. */
+export function furtherPropertiesOf(body: object): readonly string[] {
+  return Object.keys(body).filter((name) => !(name in problem.shape));
 }
 
 /** Entities and cursors of a region as one text, for comparisons. It does not include the staleness. */

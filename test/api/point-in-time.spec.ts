@@ -3,7 +3,6 @@ import type { AtollClient } from '@atoll/client';
 import { createRegionClient, eraseEntity, type RegionClient } from '@atoll/client/admin';
 import { combineRegions } from '@atoll/client/internal';
 import { counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
-import { GrpcTestClient } from './grpc-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from './memory-api-servers.js';
 
 const fields = { title: lastWriterWins(), views: counter() };
@@ -19,17 +18,14 @@ let servers: MemoryApiServers;
 let us: RegionClient;
 let eu: RegionClient;
 let atoll: AtollClient<typeof schema>;
-let grpc: GrpcTestClient;
 beforeAll(async () => {
   servers = await MemoryApiServers.started([], { us: schema, eu: schema });
   const listening = await servers.listen('us');
   us = createRegionClient({ region: 'us', url: listening.base });
   eu = createRegionClient({ region: 'eu', url: (await servers.listen('eu')).base });
   atoll = combineRegions([us, eu], { nearest: 'us' });
-  grpc = new GrpcTestClient(listening.grpc);
 }, apiServerStartMillisMax);
 afterAll(async () => {
-  grpc?.close();
   atoll?.close();
   await servers?.stop();
 }, apiServerStartMillisMax);
@@ -68,8 +64,6 @@ describe('a point-in-time read', () => {
 
       const there = await eu.readAt({ type, id: '1' }, { at: first }, { session: await us.barrier() });
       expect(there).toMatchObject(original);
-      const { message } = await grpc.call('getEntityAt', { type, id: '1', before: changed.dot });
-      expect(JSON.parse(message.valueJson)).toEqual(original.value);
     },
   );
 
@@ -126,10 +120,6 @@ describe('the list of changed entities', () => {
       },
       { id: 'c', earlier: { title: 'c', views: 0 }, deleted: false, later: { dot: later.dot } },
       { id: 'e', value: { views: 1 }, earlier: null, later: null, error: null },
-    ]);
-    const { message } = await grpc.call('listChangedEntities', { type: 'list', since, id: 'a' });
-    expect(message.entities).toMatchObject([
-      { id: 'a', valueJson: 'null', earlierJson: '{"title":"a","views":0}', first: { dot: deleted.dot } },
     ]);
     await expect(us.listChanged('list', { since: until, until: since })).rejects.toMatchObject({
       code: 'invalid_request',

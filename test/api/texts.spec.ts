@@ -4,7 +4,6 @@ import { createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { newMutationId } from '@atoll/client';
 import type { FieldOperation } from '@atoll/api/types.js';
 import { counter, defineAtoll, entity, text } from '@atoll/schema';
-import { GrpcTestClient } from './grpc-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from './memory-api-servers.js';
 
 const fields = { body: text(), views: counter() };
@@ -14,15 +13,12 @@ const schema = defineAtoll({
 
 let servers: MemoryApiServers;
 let us: RegionClient;
-let grpc: GrpcTestClient;
 beforeAll(async () => {
   servers = await MemoryApiServers.started([], { us: schema, eu: schema });
   const listening = await servers.listen('us');
   us = createRegionClient({ region: 'us', url: listening.base });
-  grpc = new GrpcTestClient(listening.grpc);
 }, apiServerStartMillisMax);
 afterAll(async () => {
-  grpc?.close();
   us?.close();
   await servers?.stop();
 }, apiServerStartMillisMax);
@@ -87,16 +83,6 @@ describe('a read with texts', () => {
     const update = base64(encodeStateAsUpdate(doc, Buffer.from(stateVector, 'base64')));
     await change('gone', { field: 'body', op: 'update', update });
     expect(await bodyOf('gone')).toBe('new');
-  });
-
-  it('gives the same answer over gRPC, also for an entity that was never written', async () => {
-    await change('both', splice(0, 0, 'tea'));
-    for (const id of ['both', 'never']) {
-      const request = { type: 'note', ids: [id], texts: { body: '' } };
-      const { entities } = await us.readMany('note', [id], { texts: request.texts });
-      const { message } = await grpc.call('getEntities', request);
-      expect(message).toMatchObject({ entities: [{ texts: { body: entities[0]!.texts!.body! } }] });
-    }
   });
 
   it.each([

@@ -11,7 +11,8 @@ import {
   decodeEscrowRequest,
   decodeHeartbeat,
   encodeHeartbeat,
-  encodePayload, escrowRequest,
+  encodePayload,
+  escrowRequest,
   type HeartbeatMessage,
 } from '@atoll/adapters/grpc/peer-codec.js';
 import { peerMethods } from '@atoll/adapters/grpc/peer-definition.js';
@@ -370,8 +371,7 @@ it('requests for escrow', async () => {
   };
   for (const payload of faulty(encodePayload(escrowRequest, request).payload)) {
     const received = decodeEscrowRequest({ payload: Buffer.from(payload) }, 'eu');
-    if (received)
-      await world.run(eu.requestEscrow('us', received).catch(() => undefined));
+    if (received) await world.run(eu.requestEscrow('us', received).catch(() => undefined));
   }
   await expectWorking(world);
 });

@@ -3,45 +3,26 @@ import { randomUUID } from 'node:crypto';
 import { type CallHeaders, type CallTicket, type ServiceRules } from '@atoll/adapters/grpc/call-guard.js';
 import { messageBytesMax } from '@atoll/api/limits.js';
 import { assert } from '@atoll/core/encoding/assert.js';
-import { OperatingError } from '@atoll/core/errors.js';
-import { memoryOf } from '@atoll/engine/runtime/memory-size.js';
-import type { Admission, AdmittedRequest, RequestClass } from '@atoll/engine/writes/admission.js';
+import type { Admission, AdmittedRequest } from '@atoll/engine/writes/admission.js';
 import { addressOfPeer, type AuthenticationFailures } from '../operations/authentication-failures.js';
-import type { BearerTokens, Caller } from '../operations/bearer-tokens.js';
+import { requestClassOf, type BearerTokens, type Caller } from '../operations/bearer-tokens.js';
 import { checkAddressee, type Addressee } from '../operations/request-context.js';
 import { grpcStatusOf } from './error-status.js';
-import { methodRoles, type ClientRole } from './methods.js';
+import { methodAt } from './methods.js';
 
-const callers = new WeakMap<Metadata, Caller>();
-const tickets = new WeakMap<Metadata, AdmittedRequest>();
-
-/** The caller with these metadata. `clientRules` have checked its token and its role. */
-export function callerOf(metadata: Metadata): Caller {
-  const caller = callers.get(metadata);
-  assert(caller !== undefined, 'the gRPC server has a call guard');
-  return caller;
+interface AdmittedCall {
+  readonly caller: Caller;
+  readonly admitted: AdmittedRequest;
 }
 
-/**
- * Counts the memory of a call's message, and of the body that was parsed from its JSON texts. grpc-js also keeps the bytes.
- *
- * @returns the body
- * @throws OperatingError overloaded
- */
-export function admitBody<Body>(
-  { metadata, request }: { readonly metadata: Metadata; readonly request: unknown },
-  body: Body,
-): Body {
-  tickets.get(metadata)?.addDecoded(memoryOf(request) + memoryOf(body));
-  return body;
-}
+const admittedCalls = new WeakMap<Metadata, AdmittedCall>();
 
-const requestClasses: Readonly<Record<ClientRole, RequestClass>> = {
-  read: 'read',
-  write: 'write',
-  observe: 'operate',
-  admin: 'operate',
-};
+/** The call with these metadata. `clientRules` have checked its token and its role. */
+export function admittedCall(metadata: Metadata): AdmittedCall {
+  const call = admittedCalls.get(metadata);
+  assert(call !== undefined, 'the gRPC server has a call guard');
+  return call;
+}
 
 export interface ClientRulesOptions extends Addressee {
   readonly tokens: BearerTokens;
@@ -51,7 +32,7 @@ export interface ClientRulesOptions extends Addressee {
   readonly inProgress: Set<CallTicket>;
 }
 
-/** Rules of `atoll.v1.Atoll`: a token with the role of the method, and the same limits as for HTTP. */
+/** Rules of `atoll.v1.Atoll`: a token with the role of the operation, and the same limits as for HTTP. */
 export function clientRules({
   deployment,
   region,
@@ -73,12 +54,10 @@ export function clientRules({
       const { path, metadata } = headers;
       checkAddressee({ deployment, region }, (name) => textOf(metadata, name));
       const caller = identify(headers);
-      const role = methodRoles.get(path.slice(path.lastIndexOf('/') + 1));
-      if (role === undefined) throw new OperatingError('permission_denied', `No role may call ${path}.`);
+      const { role } = methodAt(path).operation;
       tokens.authorize(caller, role);
-      callers.set(metadata, caller);
-      const admitted = admission.admitRequest(requestClasses[role], caller.name);
-      tickets.set(metadata, admitted);
+      const admitted = admission.admitRequest(requestClassOf(role), caller.name);
+      admittedCalls.set(metadata, { caller, admitted });
       const ticket: CallTicket = {
         addBytes: (bytes) => admitted.addBytes(bytes),
         bodyReceived: () => admitted.bodyReceived(),

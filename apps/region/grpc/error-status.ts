@@ -6,10 +6,11 @@ import {
   type ServerInterceptingCallInterface,
   type ServerInterceptor,
 } from '@grpc/grpc-js';
-import { richStatusOf, statusDetailsKey } from './rich-status.js';
 import { retryAfterSeconds } from '@atoll/api/limits.js';
 import { problemOf } from '@atoll/api/problem.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
+import { atollServiceName } from './methods.js';
+import { richStatusOf, statusDetailsKey } from './rich-status.js';
 
 export interface GrpcStatus {
   readonly code: number;
@@ -17,11 +18,18 @@ export interface GrpcStatus {
   readonly metadata: Metadata;
 }
 
-/** Metadata of every response. */
-export function responseMetadata(region: string, requestId: string): Metadata {
+/** The headers of the HTTP response, for a result or for the properties of an error. */
+export function responseMetadata(
+  region: string,
+  requestId: string,
+  { version, session, stalenessMs }: Partial<Record<'version' | 'session' | 'stalenessMs', unknown>> = {},
+): Metadata {
   const metadata = new Metadata();
   metadata.set('atoll-region', region);
   metadata.set('atoll-request-id', requestId);
+  if (typeof version === 'string') metadata.set('etag', `"${version}"`);
+  if (typeof session === 'string') metadata.set('atoll-session', session);
+  if (typeof stalenessMs === 'number') metadata.set('atoll-staleness-ms', String(stalenessMs));
   return metadata;
 }
 
@@ -40,7 +48,7 @@ export function grpcStatusOf(error: OperatingError, region: string, requestId: s
 
 type SentStatus = Parameters<ServerInterceptingCallInterface['sendStatus']>[0];
 
-const atollService = '/atoll.v1.Atoll/';
+const atollService = `/${atollServiceName}/`;
 
 /** Errors of grpc-js for requests that it cannot read, and their codes in the catalogue. */
 const frameworkErrors: readonly (readonly [code: status, details: RegExp, errorCode: ErrorCode])[] = [

@@ -1,5 +1,9 @@
 import type { ServerWritableStream } from '@grpc/grpc-js';
-import { feedBufferBytesMax } from '@atoll/api/limits.js';
+import { feedBufferBytesMax, feedValueBytesMax } from '@atoll/api/limits.js';
+
+export interface NotificationMessage {
+  readonly valueJson: string;
+}
 
 /** Approximate size of a notification without its value. */
 const notificationBytes = 1024;
@@ -18,9 +22,12 @@ export class FeedWriter {
   ) {}
 
   /** Resolves when the client can receive more, or has disconnected. */
-  write(message: { readonly valueJson: string }): Promise<void> {
+  write(notification: NotificationMessage): Promise<void> {
     const { call } = this;
     if (call.cancelled || call.destroyed) return Promise.resolve();
+    // A client with default limits cannot receive such a value, and would fail at the same notification for ever.
+    const valueOmitted = Buffer.byteLength(notification.valueJson) > feedValueBytesMax;
+    const message = valueOmitted ? { ...notification, valueJson: '', valueOmitted } : notification;
     const bytes = notificationBytes + message.valueJson.length;
     this.pendingBytes += bytes;
     call.write(message, () => {

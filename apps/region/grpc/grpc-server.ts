@@ -29,6 +29,7 @@ import type { RegionApi } from '../operations/region-api.js';
 import { clientRules } from './access-rules.js';
 import { createRejectionInterceptor } from './error-status.js';
 import { healthService } from './health-service.js';
+import { atollServiceName } from './methods.js';
 import { reflectedDefinition } from './reflected-definition.js';
 
 /** 64-bit integers are strings, because JavaScript numbers cannot represent all of them. */
@@ -48,7 +49,6 @@ export function atollProtoPaths(): string[] {
 
 const drainPollMillis = 10;
 
-const clientService = 'atoll.v1.Atoll';
 const healthServiceName = 'grpc.health.v1.Health';
 const reflectionServices = [
   'grpc.reflection.v1.ServerReflection',
@@ -81,7 +81,7 @@ export class GrpcServer implements OnModuleDestroy {
     const withoutToken = publicRules();
     const rules = new Map<string, ServiceRules>([
       [
-        clientService,
+        atollServiceName,
         clientRules({ deployment, region, tokens, failures, admission, inProgress: this.clientCalls }),
       ],
       [peerServiceName, peerRules(peers)],
@@ -95,7 +95,8 @@ export class GrpcServer implements OnModuleDestroy {
     ];
     const serverOptions: ServerOptions = { ...peerServerOptions, interceptors };
     const packageDefinition = limitRequestFields(
-      loadSync(atollProtoPaths(), atollLoaderOptions),
+      // The schemas of requests take numbers, and reject those that are not safe integers.
+      loadSync(atollProtoPaths(), { ...atollLoaderOptions, longs: Number }),
       jsonValuesMax,
     );
     return {
@@ -113,7 +114,7 @@ export class GrpcServer implements OnModuleDestroy {
           new ReflectionService(reflected).addToServer(server);
           server.addService(
             definition[healthServiceName] as ServiceDefinition,
-            healthService([clientService], () => api.isReady()),
+            healthService([atollServiceName], () => api.isReady()),
           );
           server.addService(peerServiceDefinition(), peerService(peers));
         },

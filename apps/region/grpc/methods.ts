@@ -1,41 +1,46 @@
-import type { Role } from '@atoll/api/operations/definition.js';
+import { join } from 'node:path';
+import protobuf from 'protobufjs';
+import { protoRoot } from '@atoll/adapters/grpc/proto-path.js';
+import { applicationOperations } from '@atoll/api/operations.js';
+import type { OperationDefinition, Role } from '@atoll/api/operations/definition.js';
+import { assert } from '@atoll/core/encoding/assert.js';
+import { requestReader, type RequestReader } from './request-reader.js';
+import { responseWriter, type ResponseWriter } from './response-writer.js';
 
-/** Methods that support consistency levels. */
-export const levelMethods: ReadonlySet<string> = new Set([
-  'GetEntity',
-  'GetEntities',
-  'GetEntityAt',
-  'ListChangedEntities',
-  'QueryEntities',
-]);
-/** Methods that write, and support acknowledgements. */
-export const writeMethods: ReadonlySet<string> = new Set([
-  'ChangeEntity',
-  'PatchEntity',
-  'DeleteEntity',
-  'Batch',
-  'Transact',
-]);
+export const atollServiceName = 'atoll.v1.Atoll';
 
-/** Roles that methods of the client API can need. */
-export type ClientRole = Exclude<Role, 'metrics'>;
+/** A method of `atoll.proto`, with the operation of the same name. */
+export interface AtollMethod {
+  readonly name: keyof typeof applicationOperations;
+  readonly operation: OperationDefinition & { readonly role: Role };
+  readonly isStream: boolean;
+  readonly readRequest: RequestReader;
+  readonly writeResponse: ResponseWriter;
+}
 
-/** The role that each method of `atoll.v1.Atoll` needs. A method that is missing here rejects all callers. */
-export const methodRoles: ReadonlyMap<string, ClientRole> = new Map<string, ClientRole>([
-  ['GetCaller', 'read'],
-  ['DescribeTypes', 'read'],
-  ['GetEntity', 'read'],
-  ['ListEntities', 'read'],
-  ['GetEntities', 'read'],
-  ['GetEntityAt', 'read'],
-  ['ListChangedEntities', 'read'],
-  ['QueryEntities', 'read'],
-  ['GetHistory', 'read'],
-  ['ListConflicts', 'read'],
-  ['SummarizeConflicts', 'read'],
-  ['GetWrite', 'read'],
-  ['CreateBarrier', 'read'],
-  ['AwaitBarrier', 'read'],
-  ['FollowChanges', 'read'],
-  ...[...writeMethods].map((method) => [method, 'write'] as const),
-]);
+const service = protobuf
+  .loadSync(join(protoRoot(), 'atoll/v1/atoll.proto'))
+  .resolveAll()
+  .lookupService(atollServiceName);
+
+export const atollMethods: readonly AtollMethod[] = service.methodsArray.map((method) => {
+  assert(method.name in applicationOperations, `${method.name} of atoll.proto is in the table of operations`);
+  const name = method.name as AtollMethod['name'];
+  const operation = applicationOperations[name];
+  return {
+    name,
+    operation,
+    isStream: method.responseStream === true,
+    readRequest: requestReader(service.lookupType(method.requestType), operation),
+    writeResponse: responseWriter(service.lookupType(method.responseType)),
+  };
+});
+
+const methodsByPath = new Map(atollMethods.map((method) => [`/${atollServiceName}/${method.name}`, method]));
+
+/** @param path `/atoll.v1.Atoll/Method` */
+export function methodAt(path: string): AtollMethod {
+  const method = methodsByPath.get(path);
+  assert(method !== undefined, 'the gRPC server accepts only calls of declared methods');
+  return method;
+}

@@ -57,22 +57,16 @@ function detailOf(message: string, value: object): object {
 }
 
 function errorInfo(problem: Problem): object {
-  const {
-    type: _type,
-    title,
-    status: _status,
-    code,
-    detail: _detail,
-    retryable,
-    requestId,
-    region,
-    errors: _errors,
-    ...properties
-  } = problem;
-  const metadata: Record<string, string> = { retryable: String(retryable), requestId, region, title };
-  for (const [name, value] of Object.entries(properties))
-    metadata[name] = typeof value === 'string' ? value : JSON.stringify(value);
-  return { reason: code, domain: errorDomain, metadata };
+  const metadata = propertyTexts(problem, ['code', 'detail', 'errors']);
+  return { reason: problem.code, domain: errorDomain, metadata };
+}
+
+/** The properties of a problem for a map of strings. A string is itself, and any other value is JSON text. */
+export function propertyTexts(problem: Problem, without: readonly string[]): Record<string, string> {
+  const texts: Record<string, string> = {};
+  for (const [name, value] of Object.entries(problem))
+    if (!without.includes(name)) texts[name] = typeof value === 'string' ? value : JSON.stringify(value);
+  return texts;
 }
 
 function badRequest({ errors }: Problem): object {

@@ -15,7 +15,13 @@ import {
 import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
 import { MessageStream } from './message-stream.js';
 import {
-  decodePayload, encodeHeartbeat, encodePayload, escrowRequest, escrowResponse, shardCursors, type PayloadMessage,
+  decodePayload,
+  encodeHeartbeat,
+  encodePayload,
+  escrowRequest,
+  escrowResponse,
+  shardCursors,
+  type PayloadMessage,
 } from './peer-codec.js';
 import type { CallSecrets } from './peer-authentication.js';
 import { errorCodeKey } from './peer-definition.js';
@@ -154,7 +160,8 @@ export class GrpcPeers implements Peers, LocalProcesses {
         millisMax,
       });
       const cursors = decodePayload(shardCursors, message);
-      if (cursors === undefined || regionOf(cursors.actor) !== region) throw new PeerUnavailable(`${region}: invalid response to GetCursors`);
+      if (cursors === undefined || regionOf(cursors.actor) !== region)
+        throw new PeerUnavailable(`${region}: invalid response to GetCursors`);
       return cursors;
     });
     try {

@@ -21,8 +21,7 @@ export class Outbox<Item extends WithPayload> {
   private waitingBytes = 0;
   private isBusy = false;
 
-  constructor(private readonly write: (items: readonly Item[], onWritten: () => void) => void) {
-  }
+  constructor(private readonly write: (items: readonly Item[], onWritten: () => void) => void) {}
 
   /** Size of the items that wait. */
   get bytes(): number {

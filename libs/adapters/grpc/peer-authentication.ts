@@ -73,9 +73,7 @@ export class CallKey {
     const end = signed.byteLength - macField.length - macBytes;
     if (end < 0) return undefined;
     const message = signed.subarray(0, end);
-    return isEqual(signed.subarray(end + macField.length), this.mac(position, message))
-      ? message
-      : undefined;
+    return isEqual(signed.subarray(end + macField.length), this.mac(position, message)) ? message : undefined;
   }
 
   private mac(position: MessagePosition, message: Uint8Array): Buffer {

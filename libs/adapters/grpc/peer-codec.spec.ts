@@ -4,7 +4,8 @@ import {
   decodeEscrowRequest,
   decodeHeartbeat,
   encodeHeartbeat,
-  encodePayload, escrowRequest,
+  encodePayload,
+  escrowRequest,
   type HeartbeatMessage,
 } from './peer-codec.js';
 

@@ -23,7 +23,11 @@ import {
   decodeAck,
   decodeEscrowRequest,
   decodeHeartbeat,
-  encodePayload, escrowResponse, shardCursors, type HeartbeatMessage, type PayloadMessage,
+  encodePayload,
+  escrowResponse,
+  shardCursors,
+  type HeartbeatMessage,
+  type PayloadMessage,
 } from './peer-codec.js';
 import {
   errorCodeKey,

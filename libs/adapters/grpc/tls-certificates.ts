@@ -84,7 +84,10 @@ export class TlsCertificates implements experimental.CertificateProvider {
   }
 
   private identity(): experimental.IdentityCertificateUpdate {
-    return { certificate: Buffer.from(this.currentFiles.cert), privateKey: Buffer.from(this.currentFiles.key) };
+    return {
+      certificate: Buffer.from(this.currentFiles.cert),
+      privateKey: Buffer.from(this.currentFiles.key),
+    };
   }
 }
 

@@ -29,7 +29,6 @@ const operation = (field: string, op: string, args: object) => ({
   op,
   argumentsJson: JSON.stringify(args),
 });
-const get = async (url: string) => (await sendRequest(base, { method: 'GET', url })).body;
 
 describe('gRPC', () => {
   it('rejects a message over the limit', async () => {
@@ -45,47 +44,6 @@ describe('gRPC', () => {
       detail: expect.stringContaining(String(messageBytesMax)),
       metadata: { region: 'us', retryable: 'false' },
     });
-  });
-
-  it('writes and reads the same entities as HTTP', async () => {
-    const operations = [
-      operation('coupon', 'set', { value: 'A' }),
-      operation('lines', 'at', { key: 'k', then: { op: 'increment', by: 2 } }),
-    ];
-    const write = await us.call(
-      'changeEntity',
-      { type: 'cart', id: 'g-1', operations },
-      { 'idempotency-key': 'g-key' },
-    );
-    expect(write.message).toMatchObject({
-      type: 'cart',
-      id: 'g-1',
-      mutationId: 'g-key',
-      replayed: false,
-      region: 'us',
-    });
-    expect(write.metadata).toMatchObject({
-      'atoll-region': 'us',
-      etag: `"${write.message.version}"`,
-      'atoll-session': write.message.session,
-    });
-
-    const overHttp = await get('/v1/entities/cart/g-1');
-    const { message } = await us.call('getEntity', { type: 'cart', id: 'g-1' });
-    const { valueJson, seen, stalenessMs: _age, texts: _texts, ...rest } = message;
-    const numbers = Object.fromEntries(Object.entries(seen).map(([actor, seq]) => [actor, Number(seq)]));
-    const { session: _session, stalenessMs: _ageThere, ...same } = { ...overHttp };
-    expect({ ...rest, seen: numbers, value: JSON.parse(valueJson), session: undefined }).toEqual({
-      ...same,
-      session: undefined,
-    });
-    expect(Object.values(seen)).toEqual([expect.any(String)]);
-    const again = await us.call(
-      'changeEntity',
-      { type: 'cart', id: 'g-1', operations },
-      { 'idempotency-key': 'g-key' },
-    );
-    expect(again.message).toMatchObject({ replayed: true, dot: write.message.dot });
   });
 
   it('reads the consistency level from metadata', async () => {
@@ -107,102 +65,6 @@ describe('gRPC', () => {
     const { actors, cursors } = JSON.parse(Buffer.from(session.split('.')[0], 'base64url').toString());
     expect(cursors[shard ?? ''][actors.indexOf(actor)]).toBeGreaterThanOrEqual(Number(seq));
     apiServers.heal();
-  });
-
-  it('patches, deletes, lists, batches and returns histories', async () => {
-    await us.call('patchEntity', { type: 'record', id: 'g-2', fieldsJson: '{"value":{"a":[1,null]}}' });
-    const listed = await us.call('listEntities', { type: 'record', limit: 1 });
-    expect(listed.message.entities).toMatchObject([{ id: 'g-2', valueJson: '{"value":{"a":[1,null]}}' }]);
-    expect(listed.message.next).toBe('g-2');
-    const batch = await us.call('batch', {
-      changes: [
-        {
-          type: 'record',
-          id: 'g-3',
-          operations: [operation('value', 'set', { value: 1 })],
-          mutationId: 'g-b',
-        },
-        { type: 'record', id: 'g-3', operations: [operation('size', 'set', { value: 1 })] },
-        { type: 'record', id: 'g-2', kind: 'delete' },
-      ],
-    });
-    expect(batch.message.outcomes).toMatchObject([
-      { ok: true, write: { id: 'g-3', mutationId: 'g-b' } },
-      { ok: false, error: { code: 'unknown_field', errors: [{ path: '/changes/1/operations/0/field' }] } },
-      { ok: true, write: { id: 'g-2' } },
-    ]);
-    const many = await us.call('getEntities', { type: 'record', ids: ['g-2', 'g-3'] });
-    expect(many.message.entities.map(({ valueJson }: { valueJson: string }) => valueJson)).toEqual([
-      'null',
-      '{"value":1}',
-    ]);
-    const history = await us.call('getHistory', { type: 'record', id: 'g-2' });
-    expect(history.message.entries.map(({ kind }: { kind: string }) => kind)).toEqual(['delete', 'update']);
-    expect(history.message.entries[1].changes).toMatchObject([
-      { field: 'value', changeJson: '{"value":{"a":[1,null]}}' },
-    ]);
-  });
-
-  it('returns write states, barriers and operator reports', async () => {
-    const write = await us.call('deleteEntity', { type: 'record', id: 'g-4' }, { 'idempotency-key': 'g-d' });
-    const status = await us.call('getWrite', { mutationId: 'g-d' });
-    expect(status.message).toMatchObject({
-      type: 'record',
-      id: 'g-4',
-      attempts: [{ dot: write.message.dot, region: 'us' }],
-    });
-    const barrier = await us.call('createBarrier', {});
-    expect((await us.call('awaitBarrier', { token: barrier.message.token })).message).toMatchObject({
-      reached: true,
-      missing: [],
-    });
-    expect((await us.call('listConflicts', { type: 'cart' })).message).toMatchObject({
-      conflicts: [],
-      region: 'us',
-    });
-  });
-
-  it('has the sides of a conflict, its place in a read, and the write that met it', async () => {
-    const cart = { type: 'cart', id: 'both' };
-    const eu = await apiServers.listen('eu');
-    const setCoupon = () =>
-      us.call('changeEntity', { ...cart, operations: [operation('coupon', 'set', { value: 'TEN' })] });
-    apiServers.cut();
-    await setCoupon();
-    const { body: deleted } = await sendRequest(eu.base, { method: 'DELETE', url: '/v1/entities/cart/both' });
-    apiServers.heal();
-    await expect
-      .poll(async () => (await us.call('getEntity', cart)).message, { timeout: apiServerStartMillisMax })
-      .toMatchObject({ conflicts: [{ field: '*', path: [] }] });
-    const changes = [{ field: 'coupon', changeJson: '{"value":"TEN"}' }];
-    const sides = [
-      { kept: true, changes, valueJson: expect.stringContaining('TEN') },
-      { kept: false, kind: 'delete' },
-    ];
-    expect((await us.call('listConflicts', cart)).message).toMatchObject({
-      conflicts: [{ decision: 'user', sides, removedJson: 'null' }],
-    });
-    await setCoupon();
-    expect((await us.call('listConflicts', { ...cart, state: 'past' })).message).toMatchObject({
-      conflicts: [{ metBy: expect.stringMatching(/^us/) }],
-    });
-    expect((await us.call('getHistory', { ...cart, limit: 1 })).message).toMatchObject({
-      entries: [{ met: [{ field: '*', lost: [deleted.dot] }] }],
-    });
-  });
-
-  it.each([
-    ['getEntity', { type: 'cart', id: 'none' }, 'not_found'],
-    ['getWrite', { mutationId: 'none' }, 'write_not_found'],
-    ['awaitBarrier', { token: 'none' }, 'barrier_not_found'],
-  ] as const)('returns error details when %s finds nothing', async (method, request, code) => {
-    const problem = await us.errorOf(method, request);
-    expect(problem).toMatchObject({
-      code,
-      status: grpcStatusNumbers[errorCatalogue[code].grpcStatus],
-      metadata: { retryable: 'false', requestId: expect.any(String), region: 'us' },
-    });
-    if (code === 'not_found') expect(problem.metadata).toMatchObject({ seen: '{}', version: '-' });
   });
 
   it.each(

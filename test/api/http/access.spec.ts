@@ -111,6 +111,39 @@ describe('access', () => {
     ]);
   });
 
+  it('writes dry runs and rejected commands of operators to the audit', async () => {
+    const { audited } = apiServers.at('us');
+    audited.splice(0);
+    const post = async (path: string, body: object) =>
+      (
+        await sendRequest(base, {
+          url: `/v1/admin/${path}`,
+          body: JSON.stringify(body),
+          headers: tokenOf('admin'),
+        })
+      ).body;
+    expect((await post('voters', { change: 'add', region: 'mars' })).detail).toMatch(
+      /not a configured region/,
+    );
+    expect(await post('types/cart/move', { to: 'strong' })).toMatchObject({
+      goal: 'strong',
+      applied: false,
+      done: false,
+    });
+    expect((await post('types/stock/move', { to: 'strong' })).code).toBe('level_not_available');
+    const dry = { region: 'us', applied: false, found: 0, counters: [] };
+    expect(await post('escrow/drain', { to: 'eu' })).toEqual(dry);
+    expect(await post('escrow/revoke', { from: 'eu', databaseIsDestroyed: true })).toEqual(dry);
+    expect((await post('escrow/revoke', { from: 'eu' })).code).toBe('invalid_request');
+    expect(audited).toMatchObject([
+      { action: 'ChangeVoters', dryRun: true, outcome: 'rejected', code: 'invalid_request' },
+      { action: 'MoveType', target: { type: 'cart', to: 'strong', abort: false }, outcome: 'done' },
+      { action: 'MoveType', outcome: 'rejected', code: 'level_not_available' },
+      { action: 'DrainEscrow', dryRun: true, outcome: 'done' },
+      { action: 'RevokeEscrow', target: { from: 'eu' }, outcome: 'done' },
+    ]);
+  });
+
   it('rejects an unknown token before it reads the body', async () => {
     const headers = { authorization: 'Bearer an-unknown-token' };
     const { body } = await sendRequest(base, { url: '/v1/batch', body: '{"changes":', headers });

@@ -9,7 +9,7 @@ import { errorCatalogue } from '@atoll/api/error-catalogue.js';
 import type { ReaderParts } from '@atoll/engine/reads/reader.js';
 import { invalidRequests, type InvalidRequest } from '../invalid-requests.js';
 import { openFeed } from '../feed-client.js';
-import { sendRequest, type TestResponse } from '../http-client.js';
+import { furtherPropertiesOf, sendRequest, type TestResponse } from '../http-client.js';
 import apiSchema from '../schema.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 
@@ -64,6 +64,13 @@ const exchanges: (readonly [RequestOptions, TestResponse])[] = [];
 async function send(from: string, request: RequestOptions): Promise<TestResponse> {
   const response = await sendRequest(from, request);
   exchanges.push([request, response]);
+  if (response.status >= 400) {
+    const code: ErrorCode = response.body.code;
+    const unlisted = furtherPropertiesOf(response.body).filter(
+      (name) => !errorCatalogue[code].properties?.includes(name),
+    );
+    expect(unlisted, `properties of ${code} that libs/api/error-catalogue.ts must list`).toEqual([]);
+  }
   return response;
 }
 

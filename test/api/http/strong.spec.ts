@@ -1,6 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
-import { GrpcTestClient } from '../grpc-client.js';
 import { sendRequest, type TestResponse } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 
@@ -14,13 +13,11 @@ const payments = defineAtoll({ entities: { payment, account } });
 
 let apiServers: MemoryApiServers;
 const bases: Record<string, string> = {};
-const grpc: Record<string, string> = {};
 beforeAll(async () => {
   apiServers = await MemoryApiServers.started([], { us: payments, eu: payments });
   for (const region of ['us', 'eu']) {
     const listening = await apiServers.listen(region);
     bases[region] = listening.base;
-    grpc[region] = listening.grpc;
   }
 }, apiServerStartMillisMax);
 afterAll(() => apiServers?.stop(), apiServerStartMillisMax);
@@ -155,7 +152,7 @@ const balances = async (region: string, ...ids: string[]): Promise<unknown[]> =>
   );
 };
 
-describe('an atomic change over HTTP and gRPC', () => {
+describe('an atomic change over HTTP', () => {
   it('changes all entities or none, and a retry returns the first result', async () => {
     const key = { 'idempotency-key': 'us.first' };
     const { status, body } = await transact('us', [add('acme:a', -5), add('acme:b', 5)], key);
@@ -188,32 +185,5 @@ describe('an atomic change over HTTP and gRPC', () => {
     const { body: response } = await sendRequest(bases.us!, { method: 'GET', url: '/v1/writes/us.first' });
     expect(response).toMatchObject({ type: 'account', id: 'acme:a' });
     expect(response.attempts).toHaveLength(1);
-  }, 60_000);
-
-  it('has the same results and errors over gRPC', async () => {
-    const us = new GrpcTestClient(grpc.us!);
-    const change = (id: string, by: number): object => ({
-      type: 'account',
-      id,
-      operations: [{ field: 'balance', op: 'increment', argumentsJson: JSON.stringify({ by }) }],
-    });
-    const headers = { 'idempotency-key': 'us.grpc', 'atoll-max-wait': '8000', 'atoll-acks': 'majority' };
-    const { message } = await us.call(
-      'transact',
-      { changes: [change('g:a', 2), change('g:b', -2)] },
-      headers,
-    );
-    const epoch = expect.stringMatching(/^\d+\.\d+$/);
-    expect(message).toMatchObject({ mutationId: 'us.grpc', epoch, changes: [{ id: 'g:a' }, { id: 'g:b' }] });
-    const request = { type: 'account', id: 'g:a' };
-    const strongly = { 'atoll-consistency': 'strong', 'atoll-max-wait': '8000' };
-    expect((await us.call('getEntity', request, strongly)).message).toMatchObject({ epoch });
-    expect((await us.call('getEntity', request)).message).not.toHaveProperty('epoch');
-    expect(await balances('us', 'g:a', 'g:b')).toEqual([2, -2]);
-    const removed = await us.call('deleteEntity', request, { 'atoll-max-wait': '8000' });
-    expect(removed.message).toMatchObject({ epoch });
-    const apart = await us.errorOf('transact', { changes: [change('g:a', 2), change('h:b', -2)] });
-    expect(apart).toMatchObject({ code: 'cross_partition', errors: [{ path: '/changes/1' }] });
-    us.close();
   }, 60_000);
 });
