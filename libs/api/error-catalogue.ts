@@ -222,7 +222,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
       'As far as this region knows, the entity was never written, or it is deleted. `seen` in the response is empty if it was never written.',
     whatToDo:
       'Create the entity by writing to it. If you expect an earlier write, read with the session token of that write.',
-    properties: ['seen', 'version', 'session', 'quarantined', 'stalenessMs', 'epoch'],
+    properties: ['seen', 'version', 'session', 'quarantined', 'stalenessMs', 'erasureVersion', 'epoch'],
   },
   event_not_found: {
     httpStatus: 404,

@@ -152,9 +152,8 @@ async function orMissing(entity: EntityRef, reading: Promise<EntityRead>): Promi
 }
 
 /** The result of a read, from the properties of the problem `not_found`. */
-function missing(entity: EntityRef, problem: Problem): EntityRead {
-  const { seen, version, session, region, quarantined, stalenessMs, epoch } = problem as Problem &
-    Partial<EntityRead>;
+function missing(entity: EntityRef, problem: Problem & Partial<EntityRead>): EntityRead {
+  const { seen, version, session, region, quarantined, stalenessMs, erasureVersion, epoch } = problem;
   return {
     ...entity,
     value: null,
@@ -163,6 +162,7 @@ function missing(entity: EntityRef, problem: Problem): EntityRead {
     conflicts: [],
     quarantined: quarantined ?? false,
     stalenessMs: stalenessMs ?? null,
+    ...(erasureVersion === undefined ? {} : { erasureVersion }),
     ...(epoch === undefined ? {} : { epoch }),
     region: region ?? '',
     session: session ?? '',

@@ -78,9 +78,13 @@ describe('a client behind a load balancer', () => {
 });
 
 describe('the calls of a client', () => {
-  it('report the quarantined event of an entity that has no value', async () => {
-    script = [status(404, '{"code":"not_found","retryable":false,"quarantined":true}')];
-    expect(await client.read({ type: 'cart', id: '1' })).toMatchObject({ value: null, quarantined: true });
+  it('report a quarantined event and an erasure of an entity that has no value', async () => {
+    script = [status(404, '{"code":"not_found","retryable":false,"quarantined":true,"erasureVersion":"v"}')];
+    expect(await client.read({ type: 'cart', id: '1' })).toMatchObject({
+      value: null,
+      quarantined: true,
+      erasureVersion: 'v',
+    });
   });
 
   it('do not retry a write that may have been executed', async () => {

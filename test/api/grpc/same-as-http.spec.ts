@@ -229,6 +229,8 @@ async function readAfter(send: Send, fact: RegionFact): Promise<void> {
 /** For each error with further properties: requests whose problems together have all of them. */
 const errors: Partial<Record<ErrorCode, (send: Send) => Promise<void>>> = {
   async not_found(send) {
+    await prepare('EraseEntity', { body: { ...cart('erased'), reason: 'ticket 17', dryRun: false } });
+    await send('GetEntity', { path: cart('erased') });
     await send('GetEntity', { path: cart('none') });
     await send('GetEntity', { path: account('none'), headers: strongly });
   },

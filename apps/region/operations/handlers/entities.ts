@@ -332,6 +332,7 @@ function notFound(outcome: ReadOutcome, session: string, absence?: string): Oper
       session,
       quarantined,
       stalenessMs,
+      ...(outcome.erasures && { erasureVersion: encodeVersion(outcome.erasures) }),
       ...epochField(outcome),
     },
   });
