@@ -296,7 +296,7 @@ describe('a change', () => {
 
 describe('a tab that has seen a version which was lost with a database', () => {
   /** Opens a tab whose record has a splice of such a version. */
-  async function openAfterLoss(id: string) {
+  async function openAfterLoss(id: string, { isDeleted = false } = {}) {
     await items().change(id, { field: 'body', op: 'splice', index: 0, delete: 0, insert: 'kept' });
     const browser = startBrowser();
     const first = browser.open();
@@ -308,6 +308,7 @@ describe('a tab that has seen a version which was lost with a database', () => {
       Y.applyUpdate(doc, Buffer.from(body!.document, 'base64'));
       doc.clientID = 2 ** 40;
       doc.getText('text').insert(4, ' lost');
+      if (isDeleted) doc.getText('text').delete(4, 5);
       const document = Buffer.from(Y.encodeStateAsUpdate(doc)).toString('base64');
       const seen = { ...before, 'ap~1': 1 };
       return { seen, after: seen, texts: { body: { ...body!, document, seen } } };
@@ -317,7 +318,7 @@ describe('a tab that has seen a version which was lost with a database', () => {
     const item = browser.open().item(id);
     const note = liveText(item, 'body');
     keep(item, note);
-    await expect.poll(() => note.current().text.toString()).toBe('kept lost');
+    await expect.poll(() => note.current().text.toString()).toBe(isDeleted ? 'kept' : 'kept lost');
     return { browser, item, note };
   }
 
@@ -328,6 +329,15 @@ describe('a tab that has seen a version which was lost with a database', () => {
     await reach(note, 'fresh');
     expect(note.current().text.toString()).toBe('kept');
     expect(item.current()).toMatchObject({ value: { slot: 'a', body: 'kept' }, rejections: [] });
+  });
+
+  it('drops lost characters that are deleted, so that later edits do not refer to them', async () => {
+    const { browser, item, note } = await openAfterLoss('lost-deleted', { isDeleted: true });
+    browser.setOnline(true);
+    await reach(note, 'fresh');
+    note.current().text.insert(4, '!');
+    await reach(note, 'fresh');
+    expect(item.current()).toMatchObject({ value: { body: 'kept!' }, rejections: [] });
   });
 
   it('rejects what was typed beside lost text, and saves later changes', async () => {

@@ -26,7 +26,7 @@ export interface ConfirmedText {
   readonly stateVector: string;
   /** The version of the last response that was merged. */
   readonly seen: Seen;
-  /** True if the region had another text at that version. */
+  /** True if the region had another document at that version. */
   readonly differs: boolean;
 }
 

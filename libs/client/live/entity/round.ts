@@ -292,16 +292,18 @@ function withTexts(
   const strings: Record<string, string> = {};
   if (codec === undefined) return { record, strings };
   let next = record;
-  for (const [field, { update, hash }] of Object.entries(response.texts ?? {})) {
+  for (const [field, inRegion] of Object.entries(response.texts ?? {})) {
+    const { update } = inRegion;
     const own = record.texts[field];
     const merged = codec.load(own ? [own.document, update] : [update]);
-    // Another hash means that the browser has edits which the region is missing. A stale region may still receive them.
-    // A fresh region never will, so its document replaces that of the browser.
-    const differs = hashOfText(merged.text) !== hash;
+    // The browser may have edits that the region is missing. Deleted characters show only in the state vector, but later edits
+    // would refer to them.
+    const differs = hashOfText(merged.text) !== inRegion.hash || merged.stateVector !== inRegion.stateVector;
+    // A stale region may still receive those edits. A fresh region never will, so its document replaces that of the browser.
     const isWholeDocument = request.texts?.[field] === noStateVector;
     const mayReplace = isWholeDocument && isFresh(response) && !record.changes.some(isPending);
     const { text, document, stateVector } = differs && mayReplace ? codec.load([update]) : merged;
-    if (text !== merged.text) next = withTextReset(next, field);
+    if (text !== merged.text || stateVector !== merged.stateVector) next = withTextReset(next, field);
     const confirmed = { document, stateVector, seen: response.seen, differs: differs && !mayReplace };
     next = { ...next, texts: { ...next.texts, [field]: confirmed } };
     strings[field] = text;
