@@ -4,8 +4,8 @@
  */
 import type { FieldOperation, Json, JsonObject } from '@atoll/api/types.js';
 import { propertyOf } from '@atoll/core/encoding/json.js';
-import { definitionOf } from '@atoll/core/policies/definition-of.js';
-import { operationIn, type PolicyDefinition } from '@atoll/core/policies/policy-definition.js';
+import { operationIn, type PolicyPreview } from '@atoll/core/policies/policy-definition.js';
+import { previewOf } from '@atoll/core/policies/preview-of.js';
 import type { FieldDescriptions, SyncChange } from './wire.js';
 
 /** The innermost operation of nested maps. */
@@ -13,7 +13,7 @@ export interface Target {
   /** The field, and then the keys. */
   readonly path: readonly string[];
   readonly operation: JsonObject;
-  readonly definition: PolicyDefinition;
+  readonly definition: PolicyPreview;
 }
 
 export function targetOf(fields: FieldDescriptions | undefined, outer: FieldOperation): Target {
@@ -55,15 +55,15 @@ export function preview(
   return exists ? result : null;
 }
 
-function definitionAt(fields: FieldDescriptions | undefined, field: string): PolicyDefinition {
-  return definitionOf(propertyOf(fields, field)?.policy);
+function definitionAt(fields: FieldDescriptions | undefined, field: string): PolicyPreview {
+  return previewOf(propertyOf(fields, field)?.policy);
 }
 
 function initialEntity(fields: FieldDescriptions): JsonObject {
   return Object.fromEntries(
     Object.entries(fields).map(([field, { policy, fallback }]) => [
       field,
-      definitionOf(policy).initial ?? fallback,
+      previewOf(policy).initial ?? fallback,
     ]),
   );
 }

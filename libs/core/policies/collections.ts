@@ -4,8 +4,11 @@ import {
   operationIn,
   step,
   type Define,
+  type DefinePreview,
   type Operation,
   type PolicyDefinition,
+  type PolicyDetails,
+  type PolicyPreview,
   type Step,
 } from './policy-definition.js';
 import { excerpt, expected, UnreachableValue } from './unreachable-value.js';
@@ -19,15 +22,17 @@ export const collections = {
   'add-wins-map': ({ of }, definitionOf) => map(definitionOf(of)),
 } satisfies Record<string, Define>;
 
-function set(summary: string, valueSchema: Json | undefined): PolicyDefinition {
+export const collectionPreviews: Record<keyof typeof collections, DefinePreview> = {
+  'add-wins-set': setPreview,
+  'remove-wins-set': setPreview,
+  flag: flagPreview,
+  'add-wins-map': ({ of }, previewOf) => mapPreview(previewOf(of)),
+};
+
+function setPreview(): PolicyPreview {
   return {
     kind: 'set',
-    summary,
     initial: [],
-    valueSchema,
-    column: 'jsonb',
-    index: { by: 'elements' },
-    addsUp: false,
     operations: {
       add: {
         form: { label: 'Add', argument: 'element' },
@@ -40,6 +45,16 @@ function set(summary: string, valueSchema: Json | undefined): PolicyDefinition {
         onlyRemoves: () => true,
       },
     },
+  };
+}
+
+function set(summary: string, valueSchema: Json | undefined): PolicyDetails {
+  return {
+    summary,
+    valueSchema,
+    column: 'jsonb',
+    index: { by: 'elements' },
+    addsUp: false,
     difference: setSteps,
     touch(value) {
       const [element] = value as readonly Json[];
@@ -72,19 +87,24 @@ function setSteps(from: readonly Json[], to: Json): readonly Step[] {
   ];
 }
 
-function flag(): PolicyDefinition {
+function flagPreview(): PolicyPreview {
   return {
     kind: 'scalar',
-    summary: 'On or off wins, as declared',
     initial: false,
-    valueSchema: { type: 'boolean' },
-    column: 'boolean',
-    index: { by: 'value' },
-    addsUp: false,
     operations: {
       enable: { form: { label: 'Switch on' }, preview: () => true },
       disable: { form: { label: 'Switch off' }, preview: () => false, onlyRemoves: () => true },
     },
+  };
+}
+
+function flag(): PolicyDetails {
+  return {
+    summary: 'On or off wins, as declared',
+    valueSchema: { type: 'boolean' },
+    column: 'boolean',
+    index: { by: 'value' },
+    addsUp: false,
     difference(_from, to) {
       if (typeof to !== 'boolean') throw expected('true or false', to);
       return [step({ op: to ? 'enable' : 'disable' })];
@@ -95,18 +115,13 @@ function flag(): PolicyDefinition {
   };
 }
 
-function map(entry: PolicyDefinition): PolicyDefinition {
+function mapPreview(entry: PolicyPreview): PolicyPreview {
   const onlyRemoves = ({ then }: JsonObject): boolean =>
     isObject(then) && operationIn(entry, then)?.onlyRemoves?.(then) === true;
   return {
     kind: 'map',
-    summary: addsSurvive,
     initial: {},
-    valueSchema: undefined,
     entry,
-    column: 'jsonb',
-    index: {},
-    addsUp: entry.addsUp,
     operations: {
       at: {
         form: null,
@@ -127,6 +142,17 @@ function map(entry: PolicyDefinition): PolicyDefinition {
         onlyRemoves: () => true,
       },
     },
+  };
+}
+
+function map(entry: PolicyDefinition): PolicyDetails {
+  return {
+    summary: addsSurvive,
+    valueSchema: undefined,
+    entry,
+    column: 'jsonb',
+    index: {},
+    addsUp: entry.addsUp,
     difference(from: JsonObject, to, stepsOfEntry) {
       if (!isObject(to)) throw expected('a JSON object', to);
       const removed = Object.keys(from).filter((key) => !Object.hasOwn(to, key));

@@ -1,5 +1,13 @@
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
-import { fromArgument, step, type Define, type PolicyDefinition, type Step } from './policy-definition.js';
+import {
+  fromArgument,
+  step,
+  type Define,
+  type DefinePreview,
+  type PolicyDetails,
+  type PolicyPreview,
+  type Step,
+} from './policy-definition.js';
 import { expected, onlyMoves, UnreachableValue } from './unreachable-value.js';
 
 export const counters = {
@@ -8,15 +16,16 @@ export const counters = {
   'bounded-counter': boundedCounter,
 } satisfies Record<string, Define>;
 
-function counter(): PolicyDefinition {
+export const counterPreviews: Record<keyof typeof counters, DefinePreview> = {
+  counter: counterPreview,
+  'grow-only-counter': counterPreview,
+  'bounded-counter': boundedCounterPreview,
+};
+
+function counterPreview(): PolicyPreview {
   return {
     kind: 'scalar',
-    summary: 'Changes add up',
     initial: 0,
-    valueSchema: { type: 'integer' },
-    column: 'bigint',
-    index: { by: 'value', orderBy: 'value' },
-    addsUp: true,
     operations: {
       increment: {
         form: { label: 'Add', argument: 'by' },
@@ -24,6 +33,16 @@ function counter(): PolicyDefinition {
           Number.isSafeInteger(by) ? (present as number) + (by as number) : undefined,
       },
     },
+  };
+}
+
+function counter(): PolicyDetails {
+  return {
+    summary: 'Changes add up',
+    valueSchema: { type: 'integer' },
+    column: 'bigint',
+    index: { by: 'value', orderBy: 'value' },
+    addsUp: true,
     difference: (from, to) => incrementSteps(from as number, wholeNumber(to)),
     touch: () => ({ op: 'increment', by: 0 }),
     sample: () => 0,
@@ -31,7 +50,7 @@ function counter(): PolicyDefinition {
   };
 }
 
-function growOnlyCounter(): PolicyDefinition {
+function growOnlyCounter(): PolicyDetails {
   return {
     ...counter(),
     difference(from, to) {
@@ -49,23 +68,26 @@ function incrementSteps(from: number, to: number): readonly Step[] {
 /** A counter with an escrow lease changes without other fields. */
 const leaseRound = Infinity;
 
-function boundedCounter(description: JsonObject): PolicyDefinition {
-  const min = description.min as number;
-  const max = (description.max as number | null) ?? Number.MAX_SAFE_INTEGER;
-  const first = Math.min(Math.max(0, min), max);
-  const round = description.leaseMillis === undefined ? 0 : leaseRound;
+function boundedCounterPreview(description: JsonObject): PolicyPreview {
   return {
     kind: 'units',
-    summary: 'Changes add up, and never pass the bounds',
-    initial: { value: first, escrowHere: 0 },
-    valueSchema: { type: 'integer' },
-    column: 'bigint',
-    index: { orderBy: 'bounded' },
-    addsUp: true,
+    initial: { value: boundsOf(description).first, escrowHere: 0 },
     operations: {
       spend: { form: { label: 'Take', argument: 'by' }, preview: () => undefined },
       increment: { form: { label: 'Add', argument: 'by' }, preview: () => undefined },
     },
+  };
+}
+
+function boundedCounter(description: JsonObject): PolicyDetails {
+  const { min, max, first } = boundsOf(description);
+  const round = description.leaseMillis === undefined ? 0 : leaseRound;
+  return {
+    summary: 'Changes add up, and never pass the bounds',
+    valueSchema: { type: 'integer' },
+    column: 'bigint',
+    index: { orderBy: 'bounded' },
+    addsUp: true,
     difference(from, to) {
       const units = wholeNumber(unitsOf(to));
       const by = units - (unitsOf(from) as number);
@@ -78,6 +100,12 @@ function boundedCounter(description: JsonObject): PolicyDefinition {
     sample: () => (first === max ? first - 1 : first + 1),
     operationOf: () => undefined,
   };
+}
+
+function boundsOf(description: JsonObject): { min: number; max: number; first: number } {
+  const min = description.min as number;
+  const max = (description.max as number | null) ?? Number.MAX_SAFE_INTEGER;
+  return { min, max, first: Math.min(Math.max(0, min), max) };
 }
 
 /** A bounded counter is a number, or `{ value, … }` as reads show it. */

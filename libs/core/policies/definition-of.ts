@@ -1,14 +1,15 @@
 import { isObject, propertyOf, type Json, type JsonObject } from '../encoding/json.js';
 import { collections } from './collections.js';
 import { counters } from './counters.js';
-import type { Define, PolicyDefinition } from './policy-definition.js';
+import type { Define, PolicyDefinition, PolicyDetails } from './policy-definition.js';
+import { previewOf, type builtInPreviews } from './preview-of.js';
 import { registers } from './registers.js';
 import { text } from './text.js';
 import { UnreachableValue } from './unreachable-value.js';
 
-const builtIn = { ...registers, ...counters, ...collections, text };
+export type PolicyName = keyof typeof builtInPreviews;
 
-export type PolicyName = keyof typeof builtIn;
+const builtIn: Record<PolicyName, Define> = { ...registers, ...counters, ...collections, text };
 
 /** The names in the descriptions of the built-in policies. A custom policy cannot use them. */
 export const builtInPolicyNames: ReadonlySet<string> = new Set(Object.keys(builtIn));
@@ -18,27 +19,25 @@ const cached = new WeakMap<JsonObject, PolicyDefinition>();
 
 /** @param description of a policy, as the API and `MergePolicy.description` have it */
 export function definitionOf(description: Json | undefined): PolicyDefinition {
-  if (!isObject(description)) return unknown({});
+  if (!isObject(description)) return definitionOf({});
   let definition = cached.get(description);
   if (definition === undefined) {
     const define = description.custom ? undefined : propertyOf<Define>(builtIn, String(description.name));
-    definition = (define ?? unknown)(description, definitionOf);
+    const { kind, initial, operations } = previewOf(description);
+    definition = { kind, initial, operations, ...(define ?? unknown)(description, definitionOf) };
     cached.set(description, definition);
   }
   return definition;
 }
 
 /** The description of a custom policy has neither its functions nor its initial value. */
-function unknown({ name = '' }: JsonObject): PolicyDefinition {
+function unknown({ name = '' }: JsonObject): PolicyDetails {
   return {
-    kind: 'unknown',
     summary: `Own policy ${name}`,
-    initial: null,
     valueSchema: undefined,
     column: 'jsonb',
     index: {},
     addsUp: true,
-    operations: {},
     difference() {
       throw new UnreachableValue(`only the operations of the custom policy ${name} can write it`);
     },

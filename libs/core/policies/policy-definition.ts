@@ -1,15 +1,26 @@
 import { isObject, propertyOf, type Json, type JsonObject } from '../encoding/json.js';
 
 /**
- * Everything about a policy except merging (ADR 0051). It works on values as reads show them, and needs no state. Browsers load it.
+ * Everything about a policy except merging (ADR 0051). It works on values as reads show them, and needs no state.
  * `definition-of.property.spec.ts` compares each definition with the code that merges.
  */
-export interface PolicyDefinition {
+export type PolicyDefinition = PolicyDetails & Omit<PolicyPreview, 'entry'>;
+
+/** The part of a definition that live objects need. They load only this part, through `previewOf`. */
+export interface PolicyPreview {
   readonly kind: ValueKind;
-  /** How concurrent changes merge, in a few words for the console. */
-  readonly summary: string;
   /** The value before the first change. */
   readonly initial: Json;
+  /** Only for a map: the policy of its entries. */
+  readonly entry?: PolicyPreview;
+  /** By `op`. An operation that is absent has no preview and no form. */
+  readonly operations: Readonly<Record<string, OperationDefinition>>;
+}
+
+/** The part of a definition that only regions and tools need. */
+export interface PolicyDetails {
+  /** How concurrent changes merge, in a few words for the console. */
+  readonly summary: string;
   /** The JSON Schema of the value, or of a sibling, an element or a number of units; `undefined` if there is none. */
   readonly valueSchema: Json | undefined;
   /** Only for a map: the policy of its entries. */
@@ -20,8 +31,6 @@ export interface PolicyDefinition {
   readonly index: { readonly by?: KeyShape; readonly orderBy?: KeyShape };
   /** True if two equal writes have twice the effect of one. */
   readonly addsUp: boolean;
-  /** By `op`. An operation that is absent has no preview and no form. */
-  readonly operations: Readonly<Record<string, OperationDefinition>>;
 
   /**
    * The steps between two different values. Call it through `stepsBetween`.
@@ -73,11 +82,16 @@ export interface OperationDefinition {
   combine?(first: JsonObject, second: JsonObject): JsonObject | undefined;
 }
 
-/** Makes a definition from the description of a policy, which has its options. */
+/** Makes the details from the description of a policy, which has its options. */
 export type Define = (
   description: JsonObject,
   definitionOf: (inner: Json | undefined) => PolicyDefinition,
-) => PolicyDefinition;
+) => PolicyDetails;
+
+export type DefinePreview = (
+  description: JsonObject,
+  previewOf: (inner: Json | undefined) => PolicyPreview,
+) => PolicyPreview;
 
 /** An operation of a client on one field, without the name of the field. It is valid JSON but otherwise unchecked. */
 export interface Operation {
@@ -111,7 +125,7 @@ export type KeyShape = 'value' | 'siblings' | 'elements' | 'bounded';
 export const step = (operation: Operation, round = 0): Step => ({ operation, round });
 
 export function operationIn(
-  { operations }: PolicyDefinition,
+  { operations }: PolicyPreview,
   { op }: JsonObject,
 ): OperationDefinition | undefined {
   return propertyOf(operations, String(op));

@@ -1,39 +1,36 @@
 import { canonicalText } from '../encoding/canonical-json.js';
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
-import { fromArgument, step, type Define, type PolicyDefinition, type Step } from './policy-definition.js';
+import {
+  fromArgument,
+  step,
+  type Define,
+  type DefinePreview,
+  type PolicyDetails,
+  type PolicyPreview,
+  type Step,
+} from './policy-definition.js';
 import { expected, onlyMoves } from './unreachable-value.js';
 
 export const registers = {
   'last-writer-wins': lastWriterWins,
   'multi-value': multiValue,
-  'max-register': () =>
-    extremum({
-      summary: 'The highest value stays',
-      op: 'raise',
-      label: 'Raise to',
-      direction: 'rises',
-      choose: Math.max,
-    }),
-  'min-register': () =>
-    extremum({
-      summary: 'The lowest value stays',
-      op: 'lower',
-      label: 'Lower to',
-      direction: 'falls',
-      choose: Math.min,
-    }),
+  'max-register': () => extremum(highest),
+  'min-register': () => extremum(lowest),
   'ordered-status': orderedStatus,
 } satisfies Record<string, Define>;
 
-function lastWriterWins({ schema }: JsonObject): PolicyDefinition {
+export const registerPreviews: Record<keyof typeof registers, DefinePreview> = {
+  'last-writer-wins': lastWriterWinsPreview,
+  'multi-value': () => ({ ...lastWriterWinsPreview(), kind: 'siblings' }),
+  'max-register': () => extremumPreview(highest),
+  'min-register': () => extremumPreview(lowest),
+  'ordered-status': orderedStatusPreview,
+};
+
+function lastWriterWinsPreview(): PolicyPreview {
   return {
     kind: 'register',
-    summary: 'Last write wins',
     initial: null,
-    valueSchema: schema,
-    column: 'from-value-schema',
-    index: { by: 'value', orderBy: 'value' },
-    addsUp: false,
     operations: {
       set: {
         form: { label: 'Set to', argument: 'value' },
@@ -41,6 +38,16 @@ function lastWriterWins({ schema }: JsonObject): PolicyDefinition {
         combine: (_first, second) => second,
       },
     },
+  };
+}
+
+function lastWriterWins({ schema }: JsonObject): PolicyDetails {
+  return {
+    summary: 'Last write wins',
+    valueSchema: schema,
+    column: 'from-value-schema',
+    index: { by: 'value', orderBy: 'value' },
+    addsUp: false,
     difference: (_from, value) => [step({ op: 'set', value })],
     touch: (value) => ({ op: 'set', value }),
     sample: () => null,
@@ -48,10 +55,9 @@ function lastWriterWins({ schema }: JsonObject): PolicyDefinition {
   };
 }
 
-function multiValue(description: JsonObject): PolicyDefinition {
+function multiValue(description: JsonObject): PolicyDetails {
   return {
     ...lastWriterWins(description),
-    kind: 'siblings',
     summary: 'All values stay until a user decides',
     column: 'jsonb',
     index: { by: 'siblings' },
@@ -84,15 +90,26 @@ interface Extremum {
   readonly choose: (a: number, b: number) => number;
 }
 
-function extremum({ summary, op, label, direction, choose }: Extremum): PolicyDefinition {
+const highest: Extremum = {
+  summary: 'The highest value stays',
+  op: 'raise',
+  label: 'Raise to',
+  direction: 'rises',
+  choose: Math.max,
+};
+
+const lowest: Extremum = {
+  summary: 'The lowest value stays',
+  op: 'lower',
+  label: 'Lower to',
+  direction: 'falls',
+  choose: Math.min,
+};
+
+function extremumPreview({ op, label, choose }: Extremum): PolicyPreview {
   return {
     kind: 'scalar',
-    summary,
     initial: null,
-    valueSchema: { type: 'number' },
-    column: 'numeric',
-    index: { by: 'value', orderBy: 'value' },
-    addsUp: false,
     operations: {
       [op]: {
         form: { label, argument: 'value' },
@@ -104,6 +121,16 @@ function extremum({ summary, op, label, direction, choose }: Extremum): PolicyDe
             : undefined,
       },
     },
+  };
+}
+
+function extremum({ summary, op, direction, choose }: Extremum): PolicyDetails {
+  return {
+    summary,
+    valueSchema: { type: 'number' },
+    column: 'numeric',
+    index: { by: 'value', orderBy: 'value' },
+    addsUp: false,
     difference(from, to) {
       if (to !== null && typeof to !== 'number') throw expected('a number', to);
       if (from !== null && (to === null || choose(from as number, to) !== to))
@@ -116,31 +143,37 @@ function extremum({ summary, op, label, direction, choose }: Extremum): PolicyDe
   };
 }
 
-function orderedStatus(description: JsonObject): PolicyDefinition {
+function orderedStatusPreview(description: JsonObject): PolicyPreview {
   const statuses = description.statuses as readonly string[];
   const rankOf = (status: Json | undefined): number => statuses.indexOf(status as string);
-  const initial = statuses[0] ?? null;
   return {
     kind: 'scalar',
-    summary: 'The furthest state stays',
-    initial,
-    valueSchema: { type: 'string', enum: statuses },
-    column: 'text',
-    index: { by: 'value' },
-    addsUp: false,
+    initial: statuses[0] ?? null,
     operations: {
       advance: {
         form: { label: 'Advance to', argument: 'to' },
         preview: (present, { to }) => (rankOf(to) > rankOf(present) ? to : present),
       },
     },
+  };
+}
+
+function orderedStatus(description: JsonObject): PolicyDetails {
+  const statuses = description.statuses as readonly string[];
+  const rankOf = (status: Json | undefined): number => statuses.indexOf(status as string);
+  return {
+    summary: 'The furthest state stays',
+    valueSchema: { type: 'string', enum: statuses },
+    column: 'text',
+    index: { by: 'value' },
+    addsUp: false,
     difference(from, to) {
       if (rankOf(to) === -1) throw expected(`one of ${statuses.join(', ')}`, to);
       if (rankOf(to) < rankOf(from)) throw onlyMoves('advances', from);
       return [step({ op: 'advance', to })];
     },
     touch: (to) => ({ op: 'advance', to }),
-    sample: () => initial,
+    sample: () => statuses[0] ?? null,
     operationOf: fromArgument('advance', 'to'),
   };
 }

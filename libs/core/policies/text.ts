@@ -1,20 +1,25 @@
-import { step, type PolicyDefinition, type Step } from './policy-definition.js';
+import { step, type PolicyDetails, type PolicyPreview, type Step } from './policy-definition.js';
 import { expected } from './unreachable-value.js';
 
 /** Enough for a large paste. Its base64 form still fits into the size limit of a command. */
 export const updateBytesMax = 640 * 1024;
 
-export function text(): PolicyDefinition {
+export function textPreview(): PolicyPreview {
   return {
     kind: 'text',
-    summary: 'Edits merge',
     initial: '',
+    // A browser shows its edits in its own Yjs document.
+    operations: {},
+  };
+}
+
+export function text(): PolicyDetails {
+  return {
+    summary: 'Edits merge',
     valueSchema: { type: 'string' },
     column: 'text',
     index: {},
     addsUp: true,
-    // A browser shows its edits in its own Yjs document.
-    operations: {},
     difference(from, to) {
       if (typeof to !== 'string') throw expected('a string', to);
       return textSteps(from as string, to);

@@ -3,7 +3,7 @@
  * the states of a record. All functions are pure.
  */
 import type { ConflictPlace, EntityRef, FieldOperation, Json, JsonObject, Seen } from '@atoll/api/types.js';
-import { operationIn, type PolicyDefinition } from '@atoll/core/policies/policy-definition.js';
+import { operationIn, type PolicyPreview } from '@atoll/core/policies/policy-definition.js';
 import { preview, targetOf, valueAt } from '../preview.js';
 import { covers } from '../values.js';
 import type { FieldDescriptions, ListRow } from '../wire.js';
@@ -237,7 +237,7 @@ function mergedOperations(
   codec?: TextCodec,
 ): FieldOperation[] | undefined {
   const merge = (
-    definition: PolicyDefinition,
+    definition: PolicyPreview,
     first: JsonObject,
     second: JsonObject,
   ): JsonObject | undefined => {
