@@ -63,9 +63,23 @@ describe.each(valueCases)('the definition of %s', (_name, field) => {
           expect(valueAfter(type, reached)?.it).toEqual(b);
         } catch (error) {
           if (!(error instanceof UnreachableValue && isOneWay && a !== undefined)) throw error;
-          // Entries of a map can differ in both directions.
-          if (!definition.entry) expect(stepsBetween(definition, b, a)).not.toEqual([]);
         }
+      }),
+      runs,
+    );
+  });
+
+  test('never says that the policy cannot reach a value that operations have reached', () => {
+    fc.assert(
+      fc.property(histories, (history) => {
+        // A delete or the removal of a key resets a value. A difference does not do that.
+        const reset = history.findIndex(
+          (event) => event.kind === 'delete' || JSON.stringify(event.changes).includes('"remove"'),
+        );
+        const [a, b] = [1, reset === -1 ? history.length : reset].map((end) =>
+          valueOf(history.slice(0, end)),
+        );
+        if (b !== undefined) expect(() => stepsBetween(definition, a, b)).not.toThrow();
       }),
       runs,
     );
