@@ -30,6 +30,11 @@ export class LostWrites {
       getOrPut(this.removals, place, () => []).push(event.dot);
   }
 
+  /** Whether the event is a delete or a removal that can win against concurrent writes. */
+  canDefeat(event: Event): boolean {
+    return this.placesOf(event).removed.size > 0;
+  }
+
   has(dot: Dot): boolean {
     return this.contexts.has(dotKey(dot));
   }

@@ -25,8 +25,6 @@ export interface PreparedRebuild extends LoggedEntity {
   readonly unapplied: readonly Event[];
   /** The version after those that the history was chosen for. They are not postponed again. */
   readonly upTo: VersionVector;
-  /** Whether nothing else is known to delay these events, such as a dependency. */
-  readonly isCertain: boolean;
   readonly history: History | LogFault;
   /** Whether a batch could not have read the history itself. */
   readonly isLong: boolean;

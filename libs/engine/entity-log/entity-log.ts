@@ -125,6 +125,8 @@ export interface ReplayOptions extends PageOptions, StartChoice {
   readonly history?: History | undefined;
   /** Events of each actor in a page. Default: fewer if they are probably large. */
   readonly pageSize?: number;
+  /** Default: that of the present state. It can include pending events, which are then replayed too. */
+  readonly outline?: LogOutline;
 }
 
 export interface Replayed {
@@ -214,13 +216,14 @@ export class EntityLog {
     const { entity, present } = logged;
     if (goal.kind === 'state' && present.erased && !covers(goal.upTo, present.erased.events))
       return { kind: 'compacted', detail: `The history of ${entityKey(entity)} begins with an erasure` };
-    if (options.history) return this.replayFrom(outlined(logged), options.history, goal, options);
+    const subject = options.outline ? { ...logged, outline: options.outline } : outlined(logged);
+    if (options.history) return this.replayFrom(subject, options.history, goal, options);
     for (;;) {
       const found = await this.baseSnapshot(logged);
       if (found.kind !== 'found') return found;
       const from = await this.chooseStart(logged, found.baseSnapshot, options);
       if (from.kind !== 'start') return this.faulty.report(logged, from);
-      const result = await this.replayFrom(outlined(logged), from, goal, options);
+      const result = await this.replayFrom(subject, from, goal, options);
       if (result.kind !== 'damaged' && result.kind !== 'unreadable') return result;
       if ((await this.explain(logged, result)).kind !== 'compacted') return result;
     }

@@ -6,6 +6,7 @@ import { entityTypeOf } from '@atoll/test/properties/make-event.js';
 import { WorkingEntity } from '../batch/working-entity.js';
 import { sleep } from '../ports/clock.js';
 import type { Command } from '../ports/commands.js';
+import type { Limits } from '../ports/limits.js';
 
 const lines = addWinsMap(counter());
 const type = entityTypeOf({ title: lastWriterWins(), lines }, 'update-wins');
@@ -26,14 +27,14 @@ const limits = {
 
 interface Workload {
   readonly retriedShare: number;
-  readonly checkpointEvents: number;
+  readonly limits: Partial<Limits>;
   readonly change: (random: SeededRandom) => Pick<Command, 'kind' | 'operations'>;
 }
 
 const registers: Workload = {
   retriedShare: 0,
   // Checkpoints read events also without a conflict.
-  checkpointEvents: 1_000_000,
+  limits: { checkpointEvents: 1_000_000 },
   change: (random) => ({
     kind: 'update',
     operations: [{ field: 'title', op: 'set', value: random.fraction() }],
@@ -42,7 +43,7 @@ const registers: Workload = {
 
 const carts: Workload = {
   retriedShare: 0.01,
-  checkpointEvents: 32,
+  limits: { checkpointEvents: 32 },
   change(random) {
     const drawn = random.fraction();
     if (drawn < 0.01) return { kind: 'delete', operations: [] };
@@ -64,12 +65,12 @@ function zipfKeys(random: SeededRandom): () => string {
 }
 
 /** Commits take simulated time, so a backlog is stored while the regions write. */
-function started(regions: readonly string[], checkpointEvents: number): Promise<MemoryWorld> {
+function started(regions: readonly string[], ofWorkload: Partial<Limits>): Promise<MemoryWorld> {
   return MemoryWorld.started({
     regions,
     types: new Map([[type.name, type]]),
     shards,
-    limits: { ...limits, checkpointEvents },
+    limits: { ...limits, ...ofWorkload },
     linkMillis: 40,
     observe: (_region, ports) => {
       const commit = ports.log.shards.commit.bind(ports.log.shards);
@@ -85,10 +86,10 @@ function started(regions: readonly string[], checkpointEvents: number): Promise<
 /** All regions write the same keys before, during and after a network partition of us. @returns what they do from its end on */
 async function heal(
   regions: readonly string[],
-  { retriedShare, checkpointEvents, change }: Workload,
+  { retriedShare, limits: ofWorkload, change }: Workload,
   partitionMillis: number,
 ) {
-  const world = await started(regions, checkpointEvents);
+  const world = await started(regions, ofWorkload);
   const random = new SeededRandom(7);
   const nextKey = zipfKeys(random);
   const failures: unknown[] = [];
@@ -168,4 +169,10 @@ describe.each([[['us', 'eu']], [['us', 'eu', 'ap']]])('the end of a network part
       expect(longestReplay).toBeLessThanOrEqual(3 * limits.rebuildEventsMax);
     },
   );
+
+  it('merges carts whose histories and pending events do not fit into memory', async () => {
+    const tight = { ...carts, retriedShare: 0.05, limits: { checkpointEvents: 8, historyBytesMax: 200_000 } };
+    const { appliedPerEvent } = await heal(regions, tight, 2_000);
+    expect(appliedPerEvent).toBeLessThanOrEqual(2.5);
+  });
 });

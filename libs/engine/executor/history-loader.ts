@@ -1,8 +1,6 @@
-import { includes } from '@atoll/core/clocks/version-vector.js';
 import type { Checkpoint } from '@atoll/core/entity/checkpoint.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
-import { outlineAfter } from '@atoll/core/retention/replay.js';
 import {
   checkpointEventsMin,
   fitsHistory,
@@ -11,7 +9,7 @@ import {
   type PreparedRebuild,
   type RebuiltEntity,
 } from '../batch/batch-data.js';
-import type { EntityLog, History, HistoryRequest, HistoryResult } from '../entity-log/entity-log.js';
+import type { EntityLog, HistoryRequest, HistoryResult } from '../entity-log/entity-log.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardState } from '../shard/shard-state.js';
 
@@ -29,15 +27,15 @@ export interface Rebuilds {
 }
 
 export interface HistoryLoaderParts {
-  readonly entityLog: Pick<EntityLog, 'histories' | 'replayFrom'>;
+  readonly entityLog: Pick<EntityLog, 'histories'>;
   readonly checkpoints: Pick<Checkpoints, 'unstable'>;
 }
 
 /** With the data of the batch that needs it. */
 type OfBatch<Subject> = Subject & { readonly data: BatchData };
 
-/** Of `historyBytesMax`, for the stored bytes of one read. Two batches share half of it, and decoding takes four times the bytes. */
-const storedShare = 1 / 16;
+/** Of `historyBytesMax`, for the stored bytes of one read. Two batches share a third of it, and decoding takes four times the bytes. */
+const storedShare = 1 / 24;
 
 /** Reads the histories for rebuilds, those of many entities together. Methods throw `LogUnavailable`. */
 export class HistoryLoader {
@@ -110,40 +108,15 @@ export class HistoryLoader {
       if (history.kind !== 'events') continue;
       const present = data.entity(entityKey(entity))?.state ?? before;
       const prepared = { state: before, known: before.seen };
-      if (present.events === before.events) await this.addShortened(rebuild, history);
+      if (present.events === before.events) data.addHistory(entityKey(entity), history);
       else
         requests.push({ ...rebuild, present, history, eventsMax: Infinity, usesCheckpoint: true, prepared });
     }
     for (const [request, since] of await this.read(requests, Infinity)) {
-      const { prepared, history } = request;
+      const { entity, prepared, history, data } = request;
       if (since.kind === 'events' && since.start === prepared)
-        await this.addShortened(request, { ...history, events: [...history.events, ...since.events] });
+        data.addHistory(entityKey(entity), { ...history, events: [...history.events, ...since.events] });
     }
-  }
-
-  /**
-   * A rebuild is one synchronous step. So a long one is computed here, page by page, and the batch starts from the result. That
-   * cannot be done before the batch: a removal that this region writes meanwhile has seen only a part of the result.
-   */
-  private async addShortened(rebuild: OfBatch<PreparedRebuild>, history: History): Promise<void> {
-    const { type, entity, present, unapplied, upTo, isCertain, data } = rebuild;
-    const added = unapplied.filter(({ dot }) => includes(upTo, dot) && !includes(present.seen, dot));
-    const events = [...history.events, ...added];
-    const isLong = events.length > 2 * this.context.limits.rebuildEventsMax;
-    if (isLong && isCertain && fitsHistory({ ...rebuild, added }, history)) {
-      const outline = outlineAfter(type, present, events);
-      const goal = { kind: 'checkpoint', upTo: outline.seen, pending: [] } as const;
-      const result = await this.parts.entityLog.replayFrom({ ...rebuild, outline }, history, goal, {
-        history: { ...history, events },
-      });
-      if (result.kind === 'replayed') {
-        const { checkpoint: start } = result;
-        const later = history.events.filter(({ dot }) => !includes(start.state.seen, dot));
-        data.addHistory(entityKey(entity), { ...history, start, events: later });
-      }
-    }
-    // For a batch that applies other events than expected.
-    data.addHistory(entityKey(entity), history);
   }
 
   private async read<Request extends HistoryRequest>(

@@ -61,6 +61,18 @@ it('takes a command into the next batch although a backlog has queued more repla
   expect([kinds.length, kinds.indexOf('command')]).toEqual([limitsDefault.batchItemsMax, 16]);
 });
 
+it('rejects held commands when their shard is lost', async () => {
+  const workQueue = new WorkQueue(limitsDefault, new ManualClock());
+  workQueue.acquired(createShardState(0, image));
+  void workQueue.holdingCommands(0, command('a').key, () => Promise.resolve());
+  const held = workQueue.submit(0, command('a'), 1_000);
+  const items = workQueue.nextBatch(workQueue.workers[0]!).flatMap((work) => work.items);
+  expect([items.map(({ kind }) => kind), workQueue.depths.commands]).toEqual([['task'], 1]);
+  workQueue.lost(0);
+  expect(workQueue.depths.commands).toBe(0);
+  await expect(held).rejects.toMatchObject({ code: 'owner_moved' });
+});
+
 it('fills batches with a backlog only while no client writes', async () => {
   const clock = new ManualClock();
   const workQueue = new WorkQueue(limitsDefault, clock);

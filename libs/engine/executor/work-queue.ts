@@ -61,6 +61,12 @@ interface BatchInProgress {
   commandBytes: number;
 }
 
+/** Commands of an entity that batches have passed over. They count as queued commands, but not as items. */
+interface HeldCommands {
+  readonly queues: ShardQueues;
+  readonly commands: CommandWork[];
+}
+
 /** Commands, received events and tasks that wait for a batch, by shard, within limits (INV-15). */
 export class WorkQueue {
   readonly workers: readonly Worker[];
@@ -75,6 +81,8 @@ export class WorkQueue {
    */
   private readonly workerByShard = new Map<number, Worker>();
   private readonly inProgress = new Map<Worker, BatchInProgress>();
+  /** By entity key. */
+  private readonly held = new Map<string, HeldCommands>();
   /** Whether an event is replayed for which events of another worker's shards wait. */
   private isChained = false;
   /** Number of batches since the last one that took the items of all workers. */
@@ -135,6 +143,7 @@ export class WorkQueue {
     const worker = this.workerOf(shard);
     const queues = worker.shards.get(shard);
     if (!queues) return false;
+    for (const [key, held] of this.held) if (held.queues === queues) this.release(key);
     worker.shards.delete(shard);
     for (const work of queues.commands.drain()) {
       this.itemLeft(work);
@@ -271,6 +280,33 @@ export class WorkQueue {
     return done;
   }
 
+  /**
+   * Runs work while the commands of an entity wait. Batches continue with all other items.
+   *
+   * @param key of an entity that is not held yet
+   * @throws OperatingError owner_moved
+   */
+  async holdingCommands<T>(shard: number, key: string, work: () => Promise<T>): Promise<T> {
+    const queues = this.workerOf(shard).shards.get(shard);
+    if (queues) this.held.set(key, { queues, commands: [] });
+    try {
+      // The batch in progress may have commands of the entity.
+      await this.betweenBatches(shard, () => Promise.resolve());
+      return await work();
+    } finally {
+      this.release(key);
+    }
+  }
+
+  private release(key: string): void {
+    const held = this.held.get(key);
+    if (!held) return;
+    this.held.delete(key);
+    held.queues.commands.unshift(held.commands);
+    this.queuedItems += held.commands.length;
+    this.workerOf(held.queues.state.shard).wake.notify();
+  }
+
   /** Resolves when the received events are below their limit. */
   async untilRoom(): Promise<void> {
     while (this.queuedEvents.bytes > this.limits.applyQueueBytesMax && this.isReceiving && !this.closed) {
@@ -388,6 +424,12 @@ export class WorkQueue {
       }
       const next = queues.commands.shift();
       if (!next) return undefined;
+      const held = this.held.get(next.command.key);
+      if (held) {
+        held.commands.push(next);
+        this.queuedItems -= 1;
+        continue;
+      }
       this.itemLeft(next);
       if (next.deadlineMillis < nowMillis) {
         this.congestion.recordTaken(0, nowMillis - next.queuedMillis, nowMillis);

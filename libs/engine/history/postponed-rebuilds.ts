@@ -8,12 +8,13 @@ import {
   withoutDots,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
+import { commandKey } from '@atoll/core/crdt/duplicates.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { lastOf } from '@atoll/core/entity/checkpoint.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { PreparedRebuild, RebuiltEntity } from '../batch/batch-data.js';
 import type { EntityLog, Events, History, LoggedEntity } from '../entity-log/entity-log.js';
-import { orFailed, type LogFault, type ReadFailure } from '../entity-log/read-failures.js';
+import { orFailed, stopped, type LogFault, type ReadFailure } from '../entity-log/read-failures.js';
 import type { HistoryLoader, Rebuilds } from '../executor/history-loader.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
@@ -27,11 +28,12 @@ import { typeNamed, type CommittedEntities } from '../shard/committed-entities.j
 import { storedVector, type ShardState } from '../shard/shard-state.js';
 import { isAwaited } from '../shard/unapplied-seqs.js';
 import type { EntityCheckpoints } from './entity-checkpoints.js';
+import { LongReplay, type PartialHistory } from './long-replay.js';
 
 export interface PostponedRebuildsParts {
-  readonly workQueue: Pick<WorkQueue, 'task' | 'stateOf'>;
+  readonly workQueue: Pick<WorkQueue, 'task' | 'stateOf' | 'holdingCommands'>;
   readonly entities: Pick<CommittedEntities, 'stateOf'>;
-  readonly entityLog: Pick<EntityLog, 'scan' | 'streamFrom'>;
+  readonly entityLog: Pick<EntityLog, 'scan' | 'streamFrom' | 'replay'>;
   readonly histories: Pick<HistoryLoader, 'fitting'>;
   readonly checkpoints: Pick<EntityCheckpoints, 'advanceFor' | 'repairs'>;
   readonly peerTracker: Pick<PeerTracker, 'backlogOf'>;
@@ -42,11 +44,18 @@ interface Postponed {
   readonly entity: EntityRef;
 }
 
+/** A rebuild that is too long for a batch. */
+interface LongRebuild extends Omit<PreparedRebuild, 'history'> {
+  readonly replay: LongReplay;
+}
+
+type Preparation = PreparedRebuild | LongRebuild | ReadFailure;
+
 interface Running {
   readonly pendingEvents: number;
   /** `EntityCheckpoints.repairs` when it began. */
   readonly repairs: number;
-  readonly reading: Promise<PreparedRebuild | ReadFailure>;
+  reading: Promise<Preparation>;
   prepared?: PreparedRebuild;
 }
 
@@ -61,10 +70,13 @@ const runningMin = 2;
 const runningMax = 8;
 
 /**
- * Prepares the rebuilds that batches have postponed (PROTOCOL §4). Other entities, and the commands of this entity, do not wait.
+ * Prepares the rebuilds that batches have postponed (PROTOCOL §4). Other entities do not wait. The commands of this entity wait only
+ * for the end of a long replay.
  *
  *     postponed ──► waits until the backlog ──► queued ──► its pending events and ──► a batch applies them
  *                   of its shard is stored                 its history are read       with one rebuild
+ *                                                               │                           ▲
+ *                                                               └──► many: a long replay ───┘
  */
 export class PostponedRebuilds implements Rebuilds {
   private readonly behindBacklog = new Map<ShardState, Map<string, EntityRef>>();
@@ -150,28 +162,41 @@ export class PostponedRebuilds implements Rebuilds {
   }
 
   /** After a fault of the log or a bug in the replay, the events stay pending. A repair or a restart tries them again. */
-  private async run({ state, entity }: Postponed, running: Running): Promise<void> {
+  private async run(postponed: Postponed, running: Running): Promise<void> {
     try {
-      const result = await orFailed(this.context.telemetry, entity, running.reading);
-      if (!this.owns(state)) return;
-      if ('history' in result) {
-        running.prepared = result;
-        return await this.parts.workQueue.task(
-          state.shard,
-          (batch) => batch.applier.retryUnapplied(entity),
-          () => [{ entity, mutationId: undefined }],
-        );
-      }
-      if (result.kind === 'failed' || isFault(result)) return;
+      const failure = await this.apply(postponed, running);
+      if (!failure || failure.kind === 'failed' || isFault(failure)) return;
     } catch (error) {
       if (!isTransient(error)) throw error;
     }
-    this.context.clock.after(retryMillis, () => this.prepare(state.shard, entity));
+    this.context.clock.after(retryMillis, () => this.prepare(postponed.state.shard, postponed.entity));
+  }
+
+  /** Waits for the preparation, and passes it to a batch. @throws OperatingError; LogUnavailable */
+  private async apply(postponed: Postponed, running: Running): Promise<ReadFailure | undefined> {
+    const { state, entity } = postponed;
+    const { workQueue } = this.parts;
+    const result = await orFailed(this.context.telemetry, entity, running.reading);
+    if (!this.owns(state)) return undefined;
+    if ('kind' in result) return result;
+    if ('replay' in result)
+      return workQueue.holdingCommands(state.shard, entityKey(entity), async () => {
+        if (!this.owns(state)) return undefined;
+        running.reading = this.finish(result);
+        return this.apply(postponed, running);
+      });
+    running.prepared = result;
+    await workQueue.task(
+      state.shard,
+      (batch) => batch.applier.retryUnapplied(entity),
+      () => [{ entity, mutationId: undefined }],
+    );
+    return undefined;
   }
 
   /** @throws OperatingError; LogUnavailable */
-  private async read({ state, entity }: Postponed): Promise<PreparedRebuild | ReadFailure> {
-    const { entities, histories } = this.parts;
+  private async read({ state, entity }: Postponed): Promise<Preparation> {
+    const { entities, histories, entityLog } = this.parts;
     const type = typeNamed(entity.type, this.context.types);
     const logged = { type, entity, shard: state.shard, present: await entities.stateOf(entity) };
     const unapplied = await this.unappliedEvents(logged, state);
@@ -182,16 +207,38 @@ export class PostponedRebuilds implements Rebuilds {
     const short = (await histories.fitting([rebuilt], 'short')).get(rebuilt);
     const isLong = !short || short.kind === 'too-long';
     const history = isLong ? await this.longHistory(rebuilt, isCertain) : short;
-    if (history.kind !== 'events' && !isFault(history)) return history;
-    return { ...logged, unapplied: unapplied.events, upTo, isCertain, history, isLong };
+    const rebuild = { ...logged, unapplied: unapplied.events, upTo, isLong };
+    if (!('events' in history)) return isFault(history) ? { ...rebuild, history } : history;
+    const fitsBatch = history.events.length + added.length <= 2 * this.context.limits.rebuildEventsMax;
+    if (history.kind === 'events' && (fitsBatch || !isCertain)) return { ...rebuild, history };
+    const replay = new LongReplay(entityLog, rebuilt, history, () => this.isStopping);
+    await replay.begin();
+    return { ...rebuild, replay };
+  }
+
+  /** Ends a long replay. The batch starts from its result. @throws OperatingError; LogUnavailable */
+  private async finish({ replay, ...rebuild }: LongRebuild): Promise<PreparedRebuild | ReadFailure> {
+    const { type, entity } = rebuild;
+    const now = { ...rebuild, present: await this.parts.entities.stateOf(entity) };
+    if (type !== this.context.types.get(entity.type)) return stopped(entity);
+    const since = await this.scan(now, { above: rebuild.present.seen, upTo: now.present.seen }, Infinity);
+    const result = since.kind === 'events' ? await replay.finish(now.present, since.events) : since;
+    if (result.kind !== 'replayed') return result;
+    const { checkpoint: start, baseSnapshot } = result;
+    // There are none, unless no checkpoint can have them (`canStartFrom`).
+    const later = await this.scan(now, { above: start.state.seen, upTo: now.present.seen }, Infinity);
+    return later.kind === 'events' ? { ...now, history: { ...later, start, baseSnapshot } } : later;
+  }
+
+  /** Memory for the pending events of one rebuild, and likewise for its history. */
+  private get bytesMax(): number {
+    return this.context.limits.historyBytesMax / 3 / runningMin;
   }
 
   /** The first unapplied events of each actor. A scan finds gaps only among applied events, so the rows show a missing one. */
   private async unappliedEvents(logged: LoggedEntity, state: ShardState): Promise<Events | ReadFailure> {
-    // The other half is for the histories that batches read.
-    const bytesMax = this.context.limits.historyBytesMax / 2 / runningMin;
     const upTo = storedVector(state);
-    const found = await this.scan(logged, { above: logged.present.seen, upTo }, bytesMax);
+    const found = await this.scan(logged, { above: logged.present.seen, upTo }, this.bytesMax);
     if (found.kind !== 'events') return found;
     const dots = new Set(found.events.map(({ dot }) => dotKey(dot)));
     const scanned = new Map([...upTo, ...lastOf(found.events, emptyVector)]);
@@ -209,7 +256,10 @@ export class PostponedRebuilds implements Rebuilds {
    *
    * @param isCertain whether the batch will apply all added events. A checkpoint that considers them is useless otherwise
    */
-  private async longHistory(rebuilt: RebuiltEntity, isCertain: boolean): Promise<History | ReadFailure> {
+  private async longHistory(
+    rebuilt: RebuiltEntity,
+    isCertain: boolean,
+  ): Promise<History | PartialHistory | ReadFailure> {
     const goal = isCertain
       ? {
           upTo: withoutDots(rebuilt.present.seen, await this.appliedAttempts(rebuilt)),
@@ -219,8 +269,30 @@ export class PostponedRebuilds implements Rebuilds {
     const advanced = await this.parts.checkpoints.advanceFor(rebuilt, goal);
     if (advanced.kind !== 'replayed') return advanced;
     const { checkpoint: start, baseSnapshot } = advanced;
-    const above = await this.scan(rebuilt, { above: start.state.seen, upTo: rebuilt.present.seen }, Infinity);
-    return above.kind === 'events' ? { ...above, start, baseSnapshot } : above;
+    const upTo = rebuilt.present.seen;
+    const above = await this.scan(
+      rebuilt,
+      { above: start.state.seen, upTo },
+      isCertain ? this.bytesMax : Infinity,
+    );
+    if (above.kind !== 'events') return above;
+    const history = { ...above, start, baseSnapshot };
+    return covers(lastOf(above.events, start.state.seen), upTo)
+      ? history
+      : this.onlyAttempts(rebuilt, history);
+  }
+
+  /** @param first the part of the history that fits into memory */
+  private async onlyAttempts(rebuilt: RebuiltEntity, first: History): Promise<PartialHistory | ReadFailure> {
+    const commands = new Set(rebuilt.added.map(commandKey));
+    const isAttempt = (event: Event): boolean => commands.has(commandKey(event));
+    const events = first.events.filter(isAttempt);
+    const result = await this.parts.entityLog.scan(
+      rebuilt,
+      { above: lastOf(first.events, first.start.state.seen) },
+      { visit: (page) => events.push(...page.filter(isAttempt)), shouldStop: () => this.isStopping },
+    );
+    return result.kind === 'scanned' ? { ...first, kind: 'partial', events } : result;
   }
 
   /** Applied attempts of added commands that had seen other added events. No checkpoint of applied events can contain them. */

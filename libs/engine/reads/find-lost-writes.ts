@@ -10,9 +10,6 @@ import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
 import { errorOf } from '../entity-log/read-failures.js';
 import type { EventLog } from '../ports/event-log.js';
 
-/** Concurrent events that one page of the history searches for removals. More would delay the other requests of the process. */
-const scannedEventsMax = 20_000;
-
 /**
  * The events of a page of the history that lost against a concurrent delete or removal.
  *
@@ -33,7 +30,9 @@ export async function findLostWrites(
     for (const event of withoutErased(events, present.erased?.by)) lost.add(event);
   };
   add(page);
-  await scanConcurrent(entityLog, logged, page, add);
+  await scanConcurrent(entityLog, logged, page, (events) =>
+    add(events.filter((event) => lost.canDefeat(event))),
+  );
   const commands = [...page.map(({ dot }) => dot), ...present.deletes, ...lost.removalDots];
   const attempts = commands.flatMap((dot) => attemptsOf(dot, present.attempts));
   const missing = withoutRepeats(attempts.filter((dot) => !lost.has(dot)));
@@ -57,21 +56,18 @@ async function scanConcurrent(
   const compacted = found.baseSnapshot.state.seen;
   const seenByAll = page.map(({ context }) => context).reduce(intersection);
   const whole = page.map(({ dot }) => dot).reduce(withDot, emptyVector);
-  let eventsLeft = scannedEventsMax;
+  let isPast = false;
   const visit = (events: readonly Event[]): void => {
     add(events);
-    eventsLeft = events.every(({ context }) => covers(context, whole)) ? 0 : eventsLeft - events.length;
+    isPast = events.every(({ context }) => covers(context, whole));
   };
   // Below the base snapshot, only the sides of conflicts are left.
-  for await (const rows of entityLog.inspect(logged, seenByAll, compacted)) {
+  for await (const rows of entityLog.inspect(logged, seenByAll, compacted))
     add(rows.flatMap(({ event }) => event ?? []));
-    eventsLeft -= rows.length;
-    if (eventsLeft <= 0) return;
-  }
   const result = await entityLog.scan(
     logged,
     { above: union(seenByAll, compacted) },
-    { visit, shouldStop: () => eventsLeft <= 0 },
+    { visit, shouldStop: () => isPast },
   );
   if (result.kind === 'damaged' || result.kind === 'unreadable') throw errorOf(result);
 }
