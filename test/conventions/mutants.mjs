@@ -617,6 +617,15 @@ export const mutants = [
     test: 'after 6000 ms',
   },
   {
+    rule: '§2',
+    name: 'a causal chain repeats the decision of its batch',
+    file: 'libs/engine/executor/shard-decision.ts',
+    find: 'await this.loader.loadDependent(this.work, this.context.data, row);',
+    replace: '',
+    spec: 'libs/engine/executor/healing.spec.ts',
+    test: 'chains of causal writes',
+  },
+  {
     rule: 'INV-15',
     name: 'a long replay keeps the whole history in memory',
     file: 'libs/engine/history/postponed-rebuilds.ts',

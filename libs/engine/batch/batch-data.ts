@@ -2,7 +2,7 @@ import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { canRebuildFrom, lastOf } from '@atoll/core/entity/checkpoint.js';
-import type { Event } from '@atoll/core/events/event.js';
+import { entityKey, type Event } from '@atoll/core/events/event.js';
 import type { History, LoggedEntity } from '../entity-log/entity-log.js';
 import type { LogFault } from '../entity-log/read-failures.js';
 import type { Limits } from '../ports/limits.js';
@@ -82,6 +82,11 @@ export class BatchData {
   /** All records of a mutation id, if they were loaded. */
   mutations(id: string): readonly MutationRow[] | undefined {
     return this.mutationRows.get(id);
+  }
+
+  /** Whether the state and the mutation records are loaded that an event needs. */
+  hasSubjectOf({ entity, mutation }: Event): boolean {
+    return this.mutationRows.has(mutation.id) && this.entities.has(entityKey(entity));
   }
 
   addEvent(event: Event): void {

@@ -165,6 +165,36 @@ export class BatchLoader {
     };
   }
 
+  /**
+   * Loads what a decision needs for an event whose dependency it has applied, and for the later events of that entity. Otherwise each
+   * event of a causal chain would repeat the decision.
+   *
+   * @throws LogUnavailable
+   */
+  async loadDependent(
+    work: ShardWork,
+    data: BatchData,
+    { entity, dot }: Pick<Event, 'entity' | 'dot'>,
+  ): Promise<void> {
+    const event = data.event(dot);
+    if (!event) return;
+    const summary = work.queues.state.unapplied.summaryOf(entityKey(entity));
+    const streams = [...summary.actors()].map((actor) => {
+      const events: Event[] = [];
+      for (const later of summary.dotsAbove(actor, seqOf(event.context, actor))) {
+        const next = data.event(later);
+        if (!next || events.length === unappliedEventsMin) break;
+        events.push(next);
+      }
+      return events;
+    });
+    // The second half is read ahead, so that the next events of a chain need no statement.
+    const soon = streams.flatMap((events) => events.slice(0, unappliedEventsMin / 2));
+    if (soon.every((one) => data.hasSubjectOf(one))) return;
+    const wanted = [...streams.flat(), ...this.nextPending(work, data)];
+    await this.loadSubjects(wanted.map((one) => ({ data, subject: subjectOf(one) })));
+  }
+
   /** Loads what a decision was missing, and the same for the events that it will probably reach next. @throws LogUnavailable */
   async loadMissing(work: ShardWork, data: BatchData, need: Missing['need']): Promise<void> {
     switch (need.kind) {
@@ -192,14 +222,14 @@ export class BatchLoader {
     return Math.min(this.context.limits.fetchEventsMax, unappliedEventsMin + 2 * items.length);
   }
 
-  /** The first pending events of each stream whose mutation records are not loaded. The batch will probably apply them next. */
+  /** The first pending events of each stream whose states or mutation records are not loaded. The batch will probably apply them next. */
   private nextPending(work: ShardWork, data: BatchData): readonly Event[] {
     const shard = work.queues.state;
     const count = this.unappliedAtOnce(work);
     const next: Event[] = [];
     for (const dot of shard.unapplied.pendingDots()) {
-      const event = this.parts.bufferedEvents.get(shard.shard, dot)?.event;
-      if (!event || data.mutations(event.mutation.id)) continue;
+      const event = data.event(dot);
+      if (!event || data.hasSubjectOf(event)) continue;
       next.push(event);
       if (next.length === count) break;
     }

@@ -27,6 +27,8 @@ const limits = {
 
 interface Workload {
   readonly retriedShare: number;
+  /** Whether each write depends on the last answered write of its region. */
+  readonly isCausal?: true;
   readonly limits: Partial<Limits>;
   readonly change: (random: SeededRandom) => Pick<Command, 'kind' | 'operations'>;
 }
@@ -86,13 +88,14 @@ function started(regions: readonly string[], ofWorkload: Partial<Limits>): Promi
 /** All regions write the same keys before, during and after a network partition of us. @returns what they do from its end on */
 async function heal(
   regions: readonly string[],
-  { retriedShare, limits: ofWorkload, change }: Workload,
+  { retriedShare, isCausal, limits: ofWorkload, change }: Workload,
   partitionMillis: number,
 ) {
   const world = await started(regions, ofWorkload);
   const random = new SeededRandom(7);
   const nextKey = zipfKeys(random);
   const failures: unknown[] = [];
+  const sessions = new Map<string, string>();
   const submit = (region: string): void => {
     const command = {
       entity: { type: type.name, id: nextKey() },
@@ -100,11 +103,16 @@ async function heal(
       mutationId: world.newMutationId(region),
     };
     const targets = random.fraction() < retriedShare ? [region, region === 'us' ? 'eu' : 'us'] : [region];
-    for (const target of targets)
+    for (const target of targets) {
+      const session = isCausal && sessions.get(target);
       world
         .region(target)
-        .commands.handle(command, { maxWaitMillis: 1_000 })
+        .commands.handle(session ? { ...command, consistency: 'causal', session } : command, {
+          maxWaitMillis: 1_000,
+        })
+        .then((outcome) => sessions.set(target, outcome.session))
         .catch((error: unknown) => failures.push(error));
+    }
   };
   const writeFor = async (millis: number): Promise<void> => {
     for (let passed = 0; passed < millis; passed += stepMillis) {
@@ -169,6 +177,11 @@ describe.each([[['us', 'eu']], [['us', 'eu', 'ap']]])('the end of a network part
       expect(longestReplay).toBeLessThanOrEqual(3 * limits.rebuildEventsMax);
     },
   );
+
+  it('applies a bounded number of events for chains of causal writes', async () => {
+    const { appliedPerEvent } = await heal(regions, { ...carts, isCausal: true }, 2_000);
+    expect(appliedPerEvent).toBeLessThanOrEqual(2.5);
+  });
 
   it('merges carts whose histories and pending events do not fit into memory', async () => {
     const tight = { ...carts, retriedShare: 0.05, limits: { checkpointEvents: 8, historyBytesMax: 200_000 } };

@@ -65,6 +65,7 @@ export class ShardDecision {
    * @returns the number of events that were applied because of it
    */
   async retryDependent(row: UnappliedRow, causalVectorOf: BatchContext['causalVectorOf']): Promise<number> {
+    await this.loader.loadDependent(this.work, this.context.data, row);
     const { applied } = this.current.counts;
     this.steps.push((batch) => batch.applier.retryDependent(row, causalVectorOf));
     await this.decide();
