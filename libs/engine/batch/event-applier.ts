@@ -93,10 +93,12 @@ export class EventApplier {
     return causes.some((row) => this.staysQuarantined(this.parts.storedEvent(row)));
   }
 
-  /** @throws Missing */
+  /** Must not postpone the entity: a prepared rebuild takes only pending events. @throws Missing */
   private staysQuarantined(event: Event): boolean {
-    const result = this.groupReadiness(event, () => false);
-    return result.kind === 'quarantined' && !this.isOrphaned(event, result);
+    const result = this.groupOf(event)
+      .map((one) => this.check(one, this.duplicateDots(one), false))
+      .find(({ kind }) => kind !== 'ready');
+    return result?.kind === 'quarantined' && !this.isOrphaned(event, result);
   }
 
   /**
@@ -314,15 +316,24 @@ export class EventApplier {
 
   /** Whether an event can be applied to the batch's state, has to wait, or has to be quarantined. @throws Missing */
   private readinessOf(event: Event, isEntityQuarantined: boolean): Readiness {
+    const attempts = this.duplicateDots(event);
+    const readiness = this.check(event, attempts, isEntityQuarantined);
+    if (readiness.kind !== 'ready') return readiness;
+    const entity = this.parts.entities.of(event.entity);
+    return this.context.data.faultOf(entity.key) || entity.mustPostpone(event, attempts)
+      ? rebuilding
+      : readiness;
+  }
+
+  /** The readiness of an event, whether or not it needs the history of its entity. */
+  private check(event: Event, attempts: readonly Dot[], isEntityQuarantined: boolean): Readiness {
     const { context } = this;
     const { actor } = event.dot;
     // PROTOCOL §12: the region's policies have to be compared first. Its events are replayed after that.
     if (!context.arePoliciesCompared(actor)) return { kind: 'pending', cause: { kind: 'policies' } };
     const type = context.types.get(event.entity.type);
-    const entity = this.parts.entities.of(event.entity);
-    const { key, seen, erasures } = entity;
-    const attempts = this.duplicateDots(event);
-    const readiness = checkReadiness({
+    const { seen, erasures } = this.parts.entities.of(event.entity);
+    return checkReadiness({
       type,
       event,
       seen,
@@ -337,8 +348,6 @@ export class EventApplier {
       phase: type ? this.parts.phaseOf(type, event) : 'fits',
       hasPolicyMismatch: context.hasPolicyMismatch(event),
     });
-    if (readiness.kind !== 'ready') return readiness;
-    return context.data.faultOf(key) || entity.mustPostpone(event, attempts) ? rebuilding : readiness;
   }
 
   /** Received events wait behind earlier ones that need a rebuild: they might not have seen what it starts from. */

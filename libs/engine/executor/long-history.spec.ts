@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { driftMillisMax } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 
 const wait = { maxWaitMillis: 60_000 };
@@ -57,6 +58,27 @@ it('reads no log for a delete that has seen everything, also after a retried com
   const remove = () =>
     world.run(world.region('us').commands.handle({ entity, kind: 'delete', operations: [] }, wait));
   expect(await eventsReadBy(world, remove)).toBe(0);
+});
+
+it('applies an event that needs a long history after its quarantine', async () => {
+  const skewMillis = new Map([['eu', driftMillisMax + 5_000]]);
+  const world = await MemoryWorld.started({ regions, limits, skewMillis });
+  const quarantined = () =>
+    world.run(world.region('us').log.shards.unapplied({ limit: 9, isQuarantined: true }));
+  await retriedIncrement(world);
+  await world.run(
+    Promise.all(
+      Array.from({ length: 150 }, () => world.region('us').commands.handle(increment(world), wait)),
+    ),
+  );
+  await world.clock.advance(6_000);
+  expect(await quarantined()).toMatchObject([{ reason: 'beyond_drift' }]);
+
+  await world.restart('us');
+  await world.clock.advance(2_000);
+  expect(await quarantined()).toEqual([]);
+  expect(world.cursorOf('us', 'eu', entity.type, entity.id).applied).toBe(1);
+  expect((await world.run(world.region('us').reader.read(entity, wait))).value).toMatchObject({ count: 151 });
 });
 
 it('reads only recent events for retries, deletes and writes of an entity with a long history', async () => {
