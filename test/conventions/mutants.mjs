@@ -118,6 +118,15 @@ export const mutants = [
   },
   {
     rule: 'INV-8',
+    name: 'a fork within an atomic group counts as a malformed event',
+    file: 'libs/engine/replication/receiver.ts',
+    find: 'first.event.prev !== this.headHash(shard, actor) || !isChain(group.events)',
+    replace: '!isChain(group.events)',
+    spec: 'libs/engine/lifecycle/forks.spec.ts',
+    test: 'reports a fork if one branch ends within an atomic group of the other',
+  },
+  {
+    rule: 'INV-8',
     name: 'two events with the same dot are not detected',
     file: 'libs/core/events/sequence.ts',
     find: "return event.prev === hash ? { kind: 'next' }",
@@ -178,6 +187,15 @@ export const mutants = [
     replace: 'revocationVoters(type, state, identity.actor)',
     spec: 'libs/engine/escrow/escrow-revocation.spec.ts',
     test: 'INV-9: does not acknowledge a retry in a region that has voted, and then receives the first attempt',
+  },
+  {
+    rule: 'INV-10',
+    name: 'a causal retry is answered from a quarantined event',
+    file: 'libs/engine/batch/shard-batch.ts',
+    find: 'this.unapplied.find(command.key, earlier.dot)',
+    replace: 'this.unapplied.findPending(command.key, earlier.dot)',
+    spec: 'libs/engine/anti-entropy/causal.spec.ts',
+    test: 'are rejected as a retry in a region that has quarantined their event',
   },
   {
     rule: 'INV-10',

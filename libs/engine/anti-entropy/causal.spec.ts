@@ -197,6 +197,19 @@ describe('causal writes', () => {
     expect((await read('ap', post, { session: answer.session })).value).toMatchObject({ count: 1 });
   });
 
+  it('are rejected as a retry in a region that has quarantined their event', async () => {
+    const world = await MemoryWorld.started({ regions, skewMillis: new Map([['eu', 3_600_000]]) });
+    const { post, reply, write } = story(world);
+    const { session } = await write('eu', post);
+    const command = { ...world.incrementCommand('likes', reply, 1), ...causal, mutationId: 'reply' };
+    await world.run(world.region('eu').commands.handle({ ...command, session }, wait));
+    await world.clock.until(() => world.storedOf('us', 'eu', 'likes', reply) === 1, 'us stores the reply');
+
+    // The token of a response would name the reply without the post.
+    const retried = world.run(world.region('us').commands.handle(command, { maxWaitMillis: 500 }));
+    await expect(retried).rejects.toMatchObject({ code: 'not_caught_up', retryable: true });
+  });
+
   it('have no dependencies at level session', async () => {
     const world = await MemoryWorld.started({ regions });
     const { post, reply, write, eventOf } = story(world);

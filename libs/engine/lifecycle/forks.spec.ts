@@ -241,6 +241,23 @@ it.each(['ap', 'us'])(
   },
 );
 
+it('reports a fork if one branch ends within an atomic group of the other', async () => {
+  const world = await started(new Map([...likes, ['seats', { ...seats, partitionBy: { idBefore: ':' } }]]));
+  const seat = (id: string) => world.incrementCommand('seats', `row:${id}`, 1);
+  const bookRow = async (): Promise<void> => {
+    const group = { ...seat('a'), also: [...'bcdef'].map(seat) };
+    await world.run(world.region('eu').commands.handle(group, { maxWaitMillis: 20_000 }));
+  };
+  await bookRow();
+  await world.run(world.region('eu').leaderAdmin.handover(0, 'eu', false));
+  await fork(world, { lost: bookRow, second: () => likeEach(world, 'eu', 'b') });
+  await stop(world, 'eu');
+  await world.clock.advance(10_000);
+  expect(await reportOf(world, 'ap')).toContain('fork');
+  await followRunbook(world, 'us');
+  await expectEqualRegions(world);
+});
+
 it('reports nothing for a strong write that a new leader has discarded before any region applied it', async () => {
   const world = await started(withSeats);
   await book(world, 'us', 1);

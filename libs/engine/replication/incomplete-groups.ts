@@ -7,8 +7,8 @@ export type GroupResult =
   /** All events of the group have arrived. */
   | { readonly kind: 'whole'; readonly events: readonly StoredEvent[] }
   | { readonly kind: 'open' }
-  /** No leader writes such a group. */
-  | { readonly kind: 'malformed' };
+  /** No leader writes such a group. `events` ends with the event that does not fit. */
+  | { readonly kind: 'malformed'; readonly events: readonly StoredEvent[] };
 
 /**
  * Events of atomic groups that have not completely arrived: at most one group per stream, each with a limit
@@ -39,7 +39,7 @@ export class IncompleteGroups {
     const key = streamKey(shard, dot.actor);
     const events = this.streams.get(key) ?? [];
     if (!group || !follows(events, stored) || this.bytes([...events, stored]) > this.bytesMax)
-      return { kind: 'malformed' };
+      return { kind: 'malformed', events: [...events, stored] };
     events.push(stored);
     this.streams.set(key, events);
     if (events.length < group.size) return { kind: 'open' };

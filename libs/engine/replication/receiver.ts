@@ -3,7 +3,7 @@ import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { decodeStoredEvent, previousHashIn } from '@atoll/core/events/event-codec.js';
 import { unpackEvents } from '@atoll/core/events/event-pack.js';
 import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js';
-import type { StoredCursor } from '@atoll/core/events/sequence.js';
+import { isChain, type StoredCursor } from '@atoll/core/events/sequence.js';
 import { belongsToShard } from '@atoll/core/consensus/records.js';
 import { isLost, isReplaced, takesFromKafka, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import { receives, serves } from '@atoll/core/lifecycle/join-state.js';
@@ -139,8 +139,7 @@ export class Receiver {
     /** The region will send the same bytes again: the stream cannot go on if this is the next event of it. */
     const reject = (prev: string | undefined): void => {
       this.reject('malformed');
-      if (prev === undefined || prev === (this.heads.get(shard)?.get(actor)?.hash ?? ''))
-        this.block(shard, actor);
+      if (prev === undefined || prev === this.headHash(shard, actor)) this.block(shard, actor);
     };
     const proven = this.decodeProven(events, proof, regionOf(actor), reject);
     if (this.isReplaced(shard, actor) && proven.some(({ event }) => event.dot.seq > upTo)) return;
@@ -178,6 +177,10 @@ export class Receiver {
   /** The next seq of a stream that has not arrived. */
   nextSeq(shard: number, actor: Actor): number {
     return (this.heads.get(shard)?.get(actor)?.stored ?? 0) + this.groups.count(shard, actor) + 1;
+  }
+
+  private headHash(shard: number, actor: Actor): string {
+    return this.heads.get(shard)?.get(actor)?.hash ?? '';
   }
 
   acquired(state: ShardState): void {
@@ -428,16 +431,22 @@ export class Receiver {
     }
   }
 
-  /** Queues an event, or a group when its last event is here. @returns `false` for an event that no configured region writes */
+  /** Queues an event, or a group when its last event is here. @returns `false` if the stream cannot continue with the event */
   private queue(shard: number, stored: StoredEvent): boolean {
     const group = this.groups.add(shard, stored);
-    if (group.kind === 'malformed') {
-      this.reject('malformed');
-      this.block(shard, stored.event.dot.actor);
-    }
-    if (group.kind !== 'whole') return group.kind === 'open';
+    if (group.kind === 'open') return true;
     const [first = stored, ...rest] = group.events;
     const { actor, seq } = stored.event.dot;
+    if (group.kind === 'malformed') {
+      // After a fork, the stored branch can end within a group of the other branch. The batch reports the fork (INV-8).
+      if (first.event.prev !== this.headHash(shard, actor) || !isChain(group.events))
+        this.parts.workQueue.queueEvent(shard, first, rest);
+      else {
+        this.reject('malformed');
+        this.block(shard, actor);
+      }
+      return false;
+    }
     this.heads.get(shard)?.set(actor, { stored: seq, hash: stored.hash });
     this.parts.workQueue.queueEvent(shard, first, rest.length > 0 ? rest : undefined);
     return true;
