@@ -3,7 +3,7 @@
  * listed conflicts. It never looks at heads, from which the regions compute those lists.
  */
 
-import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
+import { dotKey, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { everyField, sidesOf } from '@atoll/core/conflicts/conflicts.js';
 import { groupIntoCommands, includesCommand, type ExecutedCommand } from '@atoll/core/crdt/duplicates.js';
@@ -20,7 +20,19 @@ import type { Conflict, Event, Place } from '@atoll/core/events/event.js';
 /** The conflicts of one entity. */
 export interface ListedConflicts {
   readonly open: readonly Conflict[];
-  readonly past: readonly Conflict[];
+  readonly past: readonly PastConflict[];
+}
+
+interface PastConflict extends Conflict {
+  readonly metBy?: Dot | undefined;
+}
+
+/** What the log does not say about the regions that created its events. */
+export interface Origins {
+  /** By `dotKey`, for events from before a revision: the types that their region may have applied. */
+  readonly earlierTypes: ReadonlyMap<string, readonly EntityType[]>;
+  /** Events that had seen the branch of a fork that was given up. Their contexts and their `met` name other events now (PROTOCOL §9). */
+  readonly onLostBranch: readonly Event[];
 }
 
 /**
@@ -49,12 +61,13 @@ export interface Verdict {
   readonly violations: readonly string[];
 }
 
-/**
- * Fields with a revision are not judged: their events were decided, and their values read, under another policy.
- *
- * @param events all applied events of one entity, also erased ones
- */
-export function judgeConflicts(type: EntityType, events: readonly Event[], listed: ListedConflicts): Verdict {
+/** @param events all applied events of one entity, also erased ones */
+export function judgeConflicts(
+  type: EntityType,
+  events: readonly Event[],
+  listed: ListedConflicts,
+  { earlierTypes, onLostBranch }: Origins = { earlierTypes: new Map(), onLostBranch: [] },
+): Verdict {
   const erasures = events.filter(({ erasure }) => erasure !== undefined);
   const commands = groupIntoCommands(
     events.filter(({ context }) => erasures.every(({ dot }) => includes(context, dot))),
@@ -62,18 +75,29 @@ export function judgeConflicts(type: EntityType, events: readonly Event[], liste
   const byDot = new Map(
     commands.flatMap((one) => one.attempts.map(({ dot }) => [dotKey(dot), one] as const)),
   );
-  const all = [...listed.open, ...listed.past];
+  const past = listed.past.filter(
+    ({ metBy }) => !onLostBranch.some(({ dot }) => metBy && sameDot(dot, metBy)),
+  );
+  const all: readonly PastConflict[] = [...listed.open, ...past];
   const unknown = all.flatMap(sidesOf).filter((dot) => !byDot.has(dotKey(dot)));
   if (unknown.length > 0)
     return { writes: [], violations: unknown.map((dot) => `the erased or unknown ${dotKey(dot)} is named`) };
 
-  const isJudged = (field: string): boolean => type.fields.get(field)?.revision === undefined;
-  const conflicts = all.filter(({ field }) => isJudged(field)).map((one) => withCommands(type, one, byDot));
+  const typesAt: TypesAt = (field, dot) => {
+    const isRevised = type.fields.get(field)?.revision !== undefined;
+    return (isRevised && dot ? earlierTypes.get(dotKey(dot)) : undefined) ?? [type];
+  };
+  const conflicts = all.map((one) => withCommands(type, one, byDot));
   const writes = [...type.fields.keys()]
-    .filter(isJudged)
-    .flatMap((field) => judgeField(type, field, commands, conflicts));
+    .flatMap((field) => judgeField(type, field, { all: commands, conflicts, typesAt }))
+    .filter(
+      ({ dot }) => !onLostBranch.some(({ context }) => includesCommand(context, byDot.get(dotKey(dot))!)),
+    );
   const lost = writes.filter(({ fate }) => fate === 'lost silently');
-  const invented = conflicts.filter((conflict) => !hasConcurrentSides(type, conflict));
+  const invented = all.filter(
+    (one) =>
+      !typesAt(one.field, one.metBy).some((then) => hasConcurrentSides(then, withCommands(then, one, byDot))),
+  );
   return {
     writes,
     violations: [
@@ -99,27 +123,40 @@ interface ConflictOfCommands extends Conflict {
   readonly removals: readonly ExecutedCommand[];
 }
 
+/** The types by which the region of an event may have read a field. Without an event: the present type. */
+type TypesAt = (field: string, event: Dot | undefined) => readonly EntityType[];
+
+interface JudgedLog {
+  readonly all: readonly ExecutedCommand[];
+  readonly conflicts: readonly ConflictOfCommands[];
+  readonly typesAt: TypesAt;
+}
+
 function judgeField(
   type: EntityType,
   field: string,
-  all: readonly ExecutedCommand[],
-  conflicts: readonly ConflictOfCommands[],
+  { all, conflicts, typesAt }: JudgedLog,
 ): readonly JudgedWrite[] {
   const concernsField = ({ kind, changes }: Event): boolean =>
     kind === 'delete' || changes.some((change) => change.field === field);
   const commands = all.filter(({ attempts }) => attempts.some(concernsField));
   const events = commands.flatMap(({ attempts }) => attempts);
   const changes = new Map(events.map((event) => [event, changesOf(type, field, event)]));
-  const read = readerOf(type, field, commands, changes);
+  const readers = new Map<EntityType, ReturnType<typeof readerOf>>();
+  const reads = (before?: Event): readonly (Json | undefined)[] =>
+    typesAt(field, before?.dot).map((then) =>
+      getOrPut(readers, then, () => readerOf(then, field, commands))(before),
+    );
   const losesToDeletes =
     type.onDelete === 'delete-wins' || fieldOf(type, field).policy.resetsOnDelete === true;
 
   function fateOf(command: ExecutedCommand, write: Change): Fate {
-    if (shows(read(), command, write)) return 'shown';
+    const isShown = (before?: Event): boolean => reads(before).some((read) => shows(read, command, write));
+    if (isShown()) return 'shown';
     const replacesWhileShown = (event: Event): boolean =>
       includesCommand(event.context, command) &&
       (event.kind === 'delete' || changes.get(event)!.some((later) => replaces(later, write))) &&
-      shows(read(event), command, write);
+      isShown(event);
     if (events.some(replacesWhileShown)) return 'replaced while shown';
     const here = conflicts.filter((one) =>
       one.field === everyField ? losesToDeletes : samePlace(one, write),
@@ -203,7 +240,6 @@ function readerOf(
   type: EntityType,
   field: string,
   commands: readonly ExecutedCommand[],
-  changes: ReadonlyMap<Event, readonly Change[]>,
 ): (before?: Event) => Json | undefined {
   const declared = fieldOf(type, field).policy;
   const { kind, maps } = shapeOf(declared.description);
@@ -215,7 +251,7 @@ function readerOf(
   const log = commands.flatMap(({ attempts, canonical }) =>
     attempts.map((event) => ({
       ...event,
-      changes: changes.get(event)!.map((change) => ({
+      changes: changesOf(type, field, event).map((change) => ({
         field,
         policyVersion: policy.version,
         change: change.keys.reduceRight<Json>(

@@ -123,6 +123,7 @@ const rareSituations = [
   'conflict of flag',
   'conflict of add-wins-map',
   'conflict of a revised field',
+  'write of a revised field named',
   'conflict erased',
   'conflict met by a strong write',
   'delete concurrent with text',

@@ -26,6 +26,7 @@ import {
 } from './commit-checks.js';
 import { compactedFrom } from './compacted-events.js';
 import { logOf } from './erasure-checks.js';
+import type { EventOrigins } from './event-origins.js';
 import type { ObservedWorld } from './observed-world.js';
 
 /** An open conflict, or with `metBy` a past one. */
@@ -63,13 +64,25 @@ export class ConflictChecks {
   }
 
   /** @returns by entity, the writes that only the history shows as lost */
-  checkPromise(): ReadonlyMap<EntityRef, readonly JudgedWrite[]> {
+  checkPromise(observer: {
+    readonly origins: EventOrigins;
+    readonly isForked: boolean;
+  }): ReadonlyMap<EntityRef, readonly JudgedWrite[]> {
     const unnamed = new Map<EntityRef, readonly JudgedWrite[]>();
     for (const replayed of this.replayed) {
       const { entity, type, events } = replayed;
-      const { writes, violations } = judgeConflicts(type, events, replayed);
+      const origins = observer.origins.of(this.world.databases[0]!, type, events);
+      check(
+        observer.isForked || origins.onLostBranch.length === 0,
+        `INV-8: without a fork, a context in ${entityKey(entity)} names other events than its region had seen`,
+      );
+      const { writes, violations } = judgeConflicts(type, events, replayed, origins);
       check(violations.length === 0, `§4: in ${entityKey(entity)}, ${violations.join('; ')}`);
       for (const { fate } of writes) this.world.tally(`write ${fate}`);
+      if (
+        writes.some(({ field, fate }) => fate === 'named' && type.fields.get(field)?.revision !== undefined)
+      )
+        this.world.tally('write of a revised field named');
       for (const situation of situationsOf(replayed)) this.world.tally(situation);
       const behind = writes.filter(({ fate }) => fate === 'behind a named write');
       if (behind.length > 0) unnamed.set(entity, behind);
@@ -104,7 +117,8 @@ export class ConflictChecks {
     sources: readonly MemoryDatabase[],
   ): void {
     const name = `INV-7: the ${state} conflicts of ${sources.map(({ identity }) => identity.region).join()}`;
-    for (const { entity, seen, [state]: logged } of this.replayed) {
+    for (const { entity, seen, events, [state]: named } of this.replayed) {
+      const logged = withSidesAmong(withoutErased(events), named);
       const key = entityKey(entity);
       // Regions write to entities with leases by themselves.
       if (sources.some(({ entities }) => !covers(seen, seenOf(entities.get(key)!.state)))) continue;
@@ -160,8 +174,9 @@ export function checkSidesStored(
       for (const dot of conflicts
         .flatMap(sidesOf)
         .flatMap((side) => state.attempts.get(dotKey(side)) ?? side)) {
+        const gone = compactedFrom(database).events.get(formatDot(dot, shard));
         check(
-          !compactedFrom(database).events.has(formatDot(dot, shard)),
+          !gone || entityKey(gone.record.entity) !== entityKey(entity),
           `§16: ${database.identity.region} has compacted ${dotKey(dot)}, which ${kind} conflicts of ${entityKey(entity)} name`,
         );
         if (includes(compacted, dot)) tally(`${kind} conflict with a side below the base snapshot`);
@@ -172,6 +187,18 @@ export function checkSidesStored(
 function baseSnapshotVersion({ baseSnapshots }: MemoryDatabase, entity: EntityRef): VersionVector {
   const row = baseSnapshots.get(entityKey(entity));
   return row ? decodeVector((JSON.parse(row.state) as { state: { seen: Json } }).state.seen)! : emptyVector;
+}
+
+/** Lists show only events of the same entity (rule 9). After a fork, `met` can name the numbers of others. */
+function withSidesAmong(
+  events: readonly Event[],
+  conflicts: readonly LoggedConflict[],
+): readonly LoggedConflict[] {
+  const dots = new Set(events.map(({ dot }) => dotKey(dot)));
+  const isAmong = (dot: Dot): boolean => dots.has(dotKey(dot));
+  return conflicts
+    .map((one) => ({ ...one, kept: one.kept.filter(isAmong), lost: one.lost.filter(isAmong) }))
+    .filter((one) => sidesOf(one).length > 0);
 }
 
 function withDots({ field, path, sides, metBy }: ListedConflict): LoggedConflict {

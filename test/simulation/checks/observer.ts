@@ -17,6 +17,7 @@ import { CausalOracle } from './causal-oracle.js';
 import { BrokenInvariant, CommitChecks, readEvent, seenOf } from './commit-checks.js';
 import { compactedFrom, withCompacted } from './compacted-events.js';
 import { checkSidesStored } from './conflict-checks.js';
+import { EventOrigins } from './event-origins.js';
 import { checkGroups } from './group-checks.js';
 import { GuaranteeChecks, type CheckedRead } from './guarantee-checks.js';
 import { checkLoss, RetentionChecks, type Compaction } from './retention-checks.js';
@@ -30,6 +31,7 @@ export class Observer {
   readonly oracle = new CausalOracle(
     ({ shard, dot }) => this.isLost(shard, dot) || this.isDiscarded(shard, dot),
   );
+  readonly origins = new EventOrigins();
   /** Events that no other database stored when theirs was lost, by `formatDot`. Some return from Kafka, or were on their way. */
   readonly lost = new Set<string>();
   /** Events that a replaced database had not discarded. The runbook of forks lists those that the others have. */
@@ -81,6 +83,7 @@ export class Observer {
       const dots = events.map(({ event }) => dotKey(event.dot)).join(' ');
       world.note(`commit in ${memory.identity.region}: ${shard} ${dots}`);
     }
+    for (const part of parts) this.origins.committed(memory, part);
     if (world.shape.compactsEvents) for (const part of parts) this.retention.committed(memory, part);
     if (this.isForked || this.isDamaged) return;
     this.check(() => {

@@ -232,22 +232,29 @@ export const addedField = 'extra';
 export const releases = ['first', 'second', 'rival'] as const;
 export type Release = (typeof releases)[number];
 
-/** The policy of `second` can read the changes of a remove-wins set. It has no conflicts, unlike these policies. */
-const rivalFields = new Map<string, SimField>([
-  ['cart', { policy: removeWinsSet(), draw: element }],
-  ['viewing', { policy: removeWinsSet(), draw: element }],
-  ['slot', { policy: multiValue(), draw: set }],
-  ['profile', { policy: multiValue(), draw: set }],
+const addWins: SimField = { policy: addWinsSet(), draw: element };
+const removeWins: SimField = { policy: removeWinsSet(), draw: element };
+const oneValue: SimField = { policy: lastWriterWins(), draw: set };
+const allValues: SimField = { policy: multiValue(), draw: set };
+const sum: SimField = { policy: counter(), draw: increment };
+
+/** The sets can read each other's changes, and so can the registers. So a revision makes, changes and ends conflicts. */
+const addedFields = new Map<string, Partial<Record<Release, SimField>>>([
+  ['cart', { second: removeWins, rival: addWins }],
+  ['viewing', { second: addWins, rival: removeWins }],
+  ['profile', { second: oneValue, rival: allValues }],
+  ['note', { second: allValues, rival: oneValue }],
+  ['slot', { second: removeWins, rival: allValues }],
 ]);
 
+function addedFieldOf(type: string, release: Release): SimField | undefined {
+  return (addedFields.get(type) ?? { second: addWins, rival: sum })[release];
+}
+
 function fieldsOf(type: string, release: Release): Readonly<Record<string, SimField>> {
-  const added: Readonly<Record<Release, Record<string, SimField>>> = {
-    first: {},
-    second: { [addedField]: { policy: addWinsSet(), draw: element } },
-    rival: { [addedField]: rivalFields.get(type) ?? { policy: counter(), draw: increment } },
-  };
+  const added = addedFieldOf(type, release);
   const visits = { policy: growOnlyCounter(), draw: increment };
-  return { ...fieldsByType[type]?.fields, [visitsField]: visits, ...added[release] };
+  return { ...fieldsByType[type]?.fields, [visitsField]: visits, ...(added && { [addedField]: added }) };
 }
 
 /** A field that entities are found by, with the keys that clients ask for. */
@@ -264,13 +271,14 @@ const queriedFields = new Map<string, QueriedField>([
   ['viewing', { name: 'state', shape: 'value', missing: 'created', keys: states }],
 ]);
 
-/** The indexes of a type by name, each with the keys that clients ask for. The release `second` adds one, which has to be built. */
+/** The indexes of a type by name, each with the keys that clients ask for. The release `second` adds one for a new set, which has to be built. */
 export function indexesOf(
   type: string,
   release: Release,
 ): ReadonlyMap<string, { readonly index: IndexDefinition; readonly keys: readonly Json[] }> {
   const visits: IndexedField = { name: visitsField, shape: 'value', missing: 0 };
-  const fields = [queriedFields.get(type) ?? [], release === 'second' ? queriedSet(addedField) : []].flat();
+  const addsSet = release === 'second' && addedFieldOf(type, release)?.draw === element;
+  const fields = [queriedFields.get(type) ?? [], addsSet ? queriedSet(addedField) : []].flat();
   return new Map([
     [visitsField, { index: { type, by: [], orderBy: visits }, keys: [] }],
     ...fields.map(({ keys, ...field }) => {

@@ -2,7 +2,7 @@ import type { EntityRef } from '@atoll/core/events/event.js';
 import type { Command } from '@atoll/engine/ports/commands.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import type { Client } from './clients.js';
-import { drawFieldOperation, drawOperations } from './entity-types.js';
+import { addedField, drawFieldOperation, drawOperations } from './entity-types.js';
 import type { SimWorld } from './sim-world.js';
 import type { Swarm } from './swarm.js';
 
@@ -13,6 +13,8 @@ const commandsPerRace = 4;
  * of their writes lose against a removal.
  */
 export class Races {
+  /** One for each delete rule. */
+  private readonly entities: readonly EntityRef[];
   private writes = 0;
 
   constructor(
@@ -20,17 +22,15 @@ export class Races {
     private readonly swarm: Swarm,
     private readonly client: Client,
     private readonly random: SeededRandom,
-  ) {}
+  ) {
+    const other = random.pick(['cart', 'slot', 'note', ...(swarm.has('escrow') ? ['stock'] : [])]);
+    this.entities = ['profile', other].map((type) => ({ type, id: 'raced' }));
+  }
 
   async run(untilMillis: number): Promise<void> {
-    const { world, swarm, random } = this;
-    // One type for each delete rule.
-    const types = [
-      'profile',
-      random.pick(['cart', 'slot', 'note', ...(swarm.has('escrow') ? ['stock'] : [])]),
-    ];
+    const { world, random } = this;
     while (world.now < untilMillis) {
-      await Promise.all(types.map((type) => this.race({ type, id: 'raced' })));
+      await Promise.all(this.entities.map((entity) => this.race(entity)));
       // After a long pause, the sides of the open conflicts are below the base snapshot.
       const pauseMillis = random.chance(0.6) ? random.between(5, 200) : random.between(1_000, 2_500);
       await world.pause(Math.min(pauseMillis, Math.max(0, untilMillis - world.now)));
@@ -42,7 +42,8 @@ export class Races {
     const first = random.pick(world.regions);
     const regions = [first, random.pick(world.others(first))];
     const written = { type: entity.type, release: world.releaseOf(first) };
-    const { field } = drawOperations(written, random, '')[0]!;
+    const isDisputed = swarm.has('disputes') && written.release !== 'first' && random.chance(0.6);
+    const field = isDisputed ? addedField : drawOperations(written, random, '')[0]!.field;
     const drawCommand = (): Command => {
       if (swarm.has('erasures') && random.chance(0.02)) return { entity, kind: 'erase', operations: [] };
       if (random.chance(0.12)) return { entity, kind: 'delete', operations: [] };

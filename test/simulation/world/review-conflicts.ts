@@ -14,7 +14,7 @@ const historyEventsMax = 10_000;
 /** A user looks for lost writes in the lists and histories of the regions, after these have become equal. */
 export async function reviewConflicts(world: SimWorld, random: SeededRandom): Promise<void> {
   const checks = new ConflictChecks(world);
-  const unnamed = checks.checkPromise();
+  const unnamed = checks.checkPromise(world.observer);
   for (const database of world.databases) {
     checks.checkColumns(database);
     checkSidesStored(world, database);

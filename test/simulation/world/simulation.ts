@@ -55,6 +55,8 @@ const recoveryMillisMax = 90_000;
 const forgedRecordMillis = 100;
 /** Regions without faults compact an event within this time, unless it stays. */
 const historyMillisMax = 1_500;
+/** Most disputes end only after the last fault. These races write the field under its new revision. */
+const racesAfterDisputeMillis = 400;
 const pollMillis = 200;
 
 const randomOf = (seed: number): SeededRandom => new SeededRandom(seed).branch('run');
@@ -77,7 +79,15 @@ export async function simulate(seed: number): Promise<SimulationResult> {
   const browsers = swarm.has('browsers')
     ? new Browsers(world, swarm, history, random.branch('browsers'))
     : undefined;
-  const run = { world, swarm, operator, history, browsers, random };
+  const races = swarm.has('races')
+    ? new Races(
+        world,
+        swarm,
+        new Client(world, swarm, history, random.branch('racing client'), clients),
+        random.branch('races'),
+      )
+    : undefined;
+  const run = { world, swarm, operator, history, browsers, races, random };
   const follower = swarm.has('feeds')
     ? new FeedFollower(world, random.branch('feed'), history.announced)
     : undefined;
@@ -147,6 +157,7 @@ interface Run {
   readonly operator: Operator;
   readonly history: ClientHistory;
   readonly browsers: Browsers | undefined;
+  readonly races: Races | undefined;
   readonly random: SeededRandom;
 }
 
@@ -157,7 +168,15 @@ async function complete(world: SimWorld, work: Promise<void>, millisMax: number)
   if (!(await world.step(() => isDone, millisMax))) throw new BrokenInvariant('a request did not end');
 }
 
-async function causeTrouble({ world, swarm, operator, history, browsers, random }: Run): Promise<void> {
+async function causeTrouble({
+  world,
+  swarm,
+  operator,
+  history,
+  browsers,
+  races,
+  random,
+}: Run): Promise<void> {
   const untilMillis = world.now + swarm.spanMillis;
   const client = (id: number): Client => new Client(world, swarm, history, random.branch(`client ${id}`), id);
   const count = browsers ? clientsBesideBrowsers : clients;
@@ -167,7 +186,7 @@ async function causeTrouble({ world, swarm, operator, history, browsers, random 
   await Promise.all([
     ...Array.from({ length: quiet ? count - 1 : count }, (_, id) => client(id).run(untilMillis)),
     quiet?.run(),
-    swarm.has('races') && new Races(world, swarm, client(count), random.branch('races')).run(untilMillis),
+    races?.run(untilMillis),
     browsers?.run(untilMillis),
     operator.doPlannedWork(),
     causeFaults(world, random.branch('faults'), swarm.spanMillis),
@@ -218,6 +237,10 @@ async function recover(run: Run): Promise<void> {
   };
   await eventually(world, whyNotWell);
   if (operator.lastRelease() === 'rival') world.tally('rival policy final');
+  if (swarm.has('disputes') && run.races) {
+    await run.races.run(world.now + racesAfterDisputeMillis);
+    await eventually(world, whyNotWell);
+  }
   if (swarm.archive !== undefined) {
     await restartAfterCompaction(run, swarm.archive);
     await eventually(world, whyNotWell);
