@@ -10,10 +10,11 @@ import {
 } from '@nestjs/common';
 import { operations, type OperationName, type Operations, type ResponseOf } from '@atoll/api/operations.js';
 import { splitRoute } from '@atoll/api/operations/definition.js';
-import type { Call } from '../operations/call.js';
+import { assert } from '@atoll/core/encoding/assert.js';
+import { readCall, type Call } from '../operations/call.js';
 import type { Result } from '../operations/result.js';
-import type { ApiRequest } from './pipeline/request.js';
-import { HasRules } from './pipeline/route-rules.js';
+import { contextOf, type ApiRequest } from './pipeline/request.js';
+import { HasRules, rulesOf } from './pipeline/route-rules.js';
 
 const routeDecorators = { GET: Get, POST: Post, PATCH: Patch, DELETE: Delete };
 
@@ -42,7 +43,11 @@ export function Operation<Name extends OperationName>(name: Name): OperationDeco
   );
 }
 
-/** Injects the `Call` that the request pipeline has validated. A pipe would cost several promises per parameter. */
-export const Valid = createParamDecorator(
-  (_data: unknown, context: ExecutionContext) => context.switchToHttp().getRequest<ApiRequest>().call,
-);
+/** Injects the `Call`, validated with the schemas of the operation. A pipe would cost several promises per parameter. */
+export const Valid = createParamDecorator((_data: unknown, context: ExecutionContext) => {
+  const request = context.switchToHttp().getRequest<ApiRequest>();
+  const { operation } = rulesOf(request);
+  assert(operation !== undefined, 'a method with @Valid() has @Operation()');
+  const { params: path, query, body } = request;
+  return readCall(operation, contextOf(request), { path, query, body });
+});

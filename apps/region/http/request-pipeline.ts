@@ -75,12 +75,13 @@ export function installRequestPipeline(
   fastify.addHook('preHandler', (request: ApiRequest, reply, done) =>
     attempt(done, () => {
       request.ticket?.bodyReceived();
-      // 6. Validate headers, path, query and body. Start the timeout.
+      // 6. Check the request headers, and start the timeout.
       startOperation(request, (error) => problems.send(error, request, reply));
     }),
   );
-  // 7. The controller calls the handler in ../operations/handlers.
-  // 8. `ApiAdapter` sends the result.
+  // 7. `@Valid()` validates path, query and body.
+  // 8. The controller calls the handler in ../operations/handlers.
+  // 9. `ApiAdapter` sends the result.
 }
 
 function attempt(done: HookHandlerDoneFunction, step: () => void): void {

@@ -1,15 +1,13 @@
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { OperationName } from '@atoll/api/operations.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { AdmittedRequest } from '@atoll/engine/writes/admission.js';
 import type { Caller } from '../../operations/bearer-tokens.js';
-import type { Call } from '../../operations/call.js';
 import { readRequestContext, type RequestContext } from '../../operations/request-context.js';
 
 /** A Fastify request with the results of earlier pipeline steps. */
 export interface ApiRequest extends FastifyRequest {
   caller?: Caller;
-  call?: Call<OperationName>;
+  context?: RequestContext;
   /** Held by admission control until the response is sent. */
   ticket?: AdmittedRequest;
   /** Ends the request if its operation takes too long. */
@@ -20,8 +18,12 @@ export interface ApiRequest extends FastifyRequest {
 
 export type ApiReply = FastifyReply;
 
-/** Reads the request headers. @throws OperatingError */
-export function readContext(request: ApiRequest): RequestContext {
+/** Reads the request headers on the first call. @throws OperatingError */
+export function contextOf(request: ApiRequest): RequestContext {
+  return (request.context ??= readContext(request));
+}
+
+function readContext(request: ApiRequest): RequestContext {
   const { method, body, headers, id: requestId, caller, queuedMillis } = request;
   if (method === 'DELETE' && body !== undefined && body !== null)
     throw new OperatingError('invalid_request', 'DELETE takes no body.');
