@@ -3,6 +3,7 @@ import { counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { MemoryPeers } from '@atoll/simulation/memory-peers.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { like, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { ServerUnchecked } from '../ports/event-log.js';
 
 const { entityTypes: types } = defineAtoll({
   entities: {
@@ -38,7 +39,7 @@ describe('a process that keeps running while its database is restored', () => {
     const query = () => world.run(world.region('eu').queries.query('likes', byTitle, { ...wait, session }));
     expect((await query()).outcomes).toHaveLength(1);
     await restore();
-    await expect(query()).rejects.toMatchObject({ code: 'unavailable' });
+    await expect(query()).rejects.toBeInstanceOf(ServerUnchecked);
   });
 
   it('sends no heartbeat with the earlier cursors', async ({ onTestFinished }) => {
