@@ -26,7 +26,14 @@ function described({ name, fields }: EntityType): EntityTypeDescription {
     { policy: policy.description, fallback },
   ]);
   const byName = Object.fromEntries(entries);
-  return { name, schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual', fields: byName, indexes: {} };
+  return {
+    name,
+    schemaVersion: 1,
+    onDelete: 'update-wins',
+    consistency: 'eventual',
+    fields: byName,
+    indexes: {},
+  };
 }
 
 const setOrClear = fc.record({ op: fc.constant('set'), value: fc.constantFrom('a', 'none', null) });

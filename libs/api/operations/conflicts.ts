@@ -20,12 +20,10 @@ import {
 } from './common.js';
 import type { OperationTable } from './definition.js';
 
-const decision = z
-  .enum(['user', 'rule'])
-  .meta({
-    description:
-      'Who decides: a `user`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`',
-  });
+const decision = z.enum(['user', 'rule']).meta({
+  description:
+    'Who decides: a `user`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`',
+});
 
 const conflictsQuery = z
   .strictObject({

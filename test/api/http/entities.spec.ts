@@ -310,10 +310,11 @@ describe('an entity over HTTP', () => {
       'atoll-consistency': level,
       'atoll-max-wait': '100',
     });
-    await send('POST', '/v1/entities/cart/reply/changes', {
+    const reply = await send('POST', '/v1/entities/cart/reply/changes', {
       body: { operations: [set('coupon', 'B')] },
-      headers: after(post.body.session, 'causal'),
+      headers: { 'atoll-session': post.body.session, 'atoll-consistency': 'causal' },
     });
+    expect(reply.status).toBe(200);
     const inUs = async (level: string): Promise<string> =>
       (await send('GET', '/v1/entities/cart/reply', { headers: { 'atoll-consistency': level } })).body
         .session;
