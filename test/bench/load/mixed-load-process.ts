@@ -42,6 +42,8 @@ const unrelatedEntities = 100;
 /** A service has a pool of connections to its region, and rejects requests when too many wait for it. */
 const connectionsMax = 128;
 const waitingMax = 2_000;
+/** The pool closes an idle connection before the region does. Otherwise a request can be sent on a connection that is closing. */
+const idleMillis = 30_000;
 
 /** Writes to all regions in turn, with one HTTP request per command. */
 export function openMixedLoadProcess({ regions, entities, mix, hasPriority }: MixedLoadSettings) {
@@ -106,7 +108,7 @@ function update(entity: string, operation: object): Write {
 }
 
 function openPool(http: string) {
-  const agent = new Agent({ keepAlive: true, maxSockets: connectionsMax });
+  const agent = new Agent({ keepAlive: true, maxSockets: connectionsMax, timeout: idleMillis });
   const failed = (error: string): Outcome => ({ count: 0, errors: [error] });
   let waiting = 0;
   return {
