@@ -2,8 +2,11 @@ import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import type { ValueSchema } from '@atoll/core/crdt/policy.js';
 import { SchemaError } from './schema-error.js';
-import { jsonExamples, otherExamples } from '@atoll/core/policies/example-values.js';
+import { examplesWith, jsonExamples } from '@atoll/core/policies/example-values.js';
 import type { StandardIssue, StandardSchema } from './standard-schema.js';
+
+/** Types that no client can send. */
+const notJson: readonly unknown[] = [new Date(0), 1n, new Map(), new Set()];
 
 type Checked = ReturnType<ValueSchema['check']>;
 
@@ -68,7 +71,7 @@ function assertUsable(standard: Standard): void {
   const checked = accepted.map(({ value }) => check(standard, value));
   if (checked.some(({ kind }) => kind === 'valid')) return;
   const [rejected] = checked;
-  const needsOther = otherExamples(schema).some((value) => tryExample(standard, value).isAccepted);
+  const needsOther = examplesWith(schema, notJson).some((value) => tryExample(standard, value).isAccepted);
   if (rejected === undefined && !needsOther) return;
   const reason =
     rejected?.kind === 'invalid'

@@ -14,17 +14,14 @@ const texts: Readonly<Record<string, string>> = {
 /** Used where a JSON Schema allows any JSON, or where the library cannot describe what it accepts. */
 const anyJson: readonly Json[] = [texts['date-time'] as string, 'a', 1, true, null, ['a'], { a: 'a' }];
 
-/** Types that no client can send. */
-const notJson: readonly unknown[] = [new Date(0), 1n, new Map(), new Set()];
-
 /** Values that a JSON Schema probably accepts. It may have conditions, such as patterns, that they do not fulfil. */
 export function jsonExamples(schema: Json): readonly unknown[] {
-  return anyJson.flatMap((any) => examples(schema, any));
+  return examplesWith(schema, anyJson);
 }
 
-/** The same, with values that are not JSON where the schema allows anything. */
-export function otherExamples(schema: Json): readonly unknown[] {
-  return notJson.flatMap((any) => examples(schema, any));
+/** The same, with the given values where the schema allows anything. */
+export function examplesWith(schema: Json, values: readonly unknown[]): readonly unknown[] {
+  return values.flatMap((any) => examples(schema, any));
 }
 
 /** One example, or one for each alternative. */
