@@ -16,10 +16,10 @@ import { excerpt, expected, UnreachableValue } from './unreachable-value.js';
 const addsSurvive = 'Adds survive, a removal takes what it had seen';
 
 export const collections = {
-  'add-wins-set': ({ schema }) => set(addsSurvive, schema),
-  'remove-wins-set': ({ schema }) => set('Removals win over concurrent adds', schema),
-  flag,
-  'add-wins-map': ({ of }, definitionOf) => map(definitionOf(of)),
+  'add-wins-set': ({ schema }) => setDetails(addsSurvive, schema),
+  'remove-wins-set': ({ schema }) => setDetails('Removals win over concurrent adds', schema),
+  flag: flagDetails,
+  'add-wins-map': ({ of }, definitionOf) => mapDetails(definitionOf(of)),
 } satisfies Record<string, Define>;
 
 export const collectionPreviews: Record<keyof typeof collections, DefinePreview> = {
@@ -48,7 +48,7 @@ function setPreview(): PolicyPreview {
   };
 }
 
-function set(summary: string, valueSchema: Json | undefined): PolicyDetails {
+function setDetails(summary: string, valueSchema: Json | undefined): PolicyDetails {
   return {
     summary,
     valueSchema,
@@ -98,7 +98,7 @@ function flagPreview(): PolicyPreview {
   };
 }
 
-function flag(): PolicyDetails {
+function flagDetails(): PolicyDetails {
   return {
     summary: 'On or off wins, as declared',
     valueSchema: { type: 'boolean' },
@@ -145,7 +145,7 @@ function mapPreview(entry: PolicyPreview): PolicyPreview {
   };
 }
 
-function map(entry: PolicyDefinition): PolicyDetails {
+function mapDetails(entry: PolicyDefinition): PolicyDetails {
   return {
     summary: addsSurvive,
     valueSchema: undefined,

@@ -11,9 +11,9 @@ import {
 import { expected, onlyMoves, UnreachableValue } from './unreachable-value.js';
 
 export const counters = {
-  counter,
-  'grow-only-counter': growOnlyCounter,
-  'bounded-counter': boundedCounter,
+  counter: counterDetails,
+  'grow-only-counter': growOnlyCounterDetails,
+  'bounded-counter': boundedCounterDetails,
 } satisfies Record<string, Define>;
 
 export const counterPreviews: Record<keyof typeof counters, DefinePreview> = {
@@ -36,7 +36,7 @@ function counterPreview(): PolicyPreview {
   };
 }
 
-function counter(): PolicyDetails {
+function counterDetails(): PolicyDetails {
   return {
     summary: 'Changes add up',
     valueSchema: { type: 'integer' },
@@ -50,9 +50,9 @@ function counter(): PolicyDetails {
   };
 }
 
-function growOnlyCounter(): PolicyDetails {
+function growOnlyCounterDetails(): PolicyDetails {
   return {
-    ...counter(),
+    ...counterDetails(),
     difference(from, to) {
       if (wholeNumber(to) < (from as number)) throw onlyMoves('grows', from);
       return incrementSteps(from as number, to as number);
@@ -79,7 +79,7 @@ function boundedCounterPreview(description: JsonObject): PolicyPreview {
   };
 }
 
-function boundedCounter(description: JsonObject): PolicyDetails {
+function boundedCounterDetails(description: JsonObject): PolicyDetails {
   const { min, max, first } = boundsOf(description);
   const round = description.leaseMillis === undefined ? 0 : leaseRound;
   return {
@@ -93,6 +93,9 @@ function boundedCounter(description: JsonObject): PolicyDetails {
       const by = units - (unitsOf(from) as number);
       if (reservedOf(to) !== 0 && (by !== 0 || reservedOf(to) !== reservedOf(from)))
         throw new UnreachableValue('reserved units cannot be written');
+      // Reserved units return if their reservation ends, and would then add to the wanted number.
+      if (by !== 0 && reservedOf(from) !== 0)
+        throw new UnreachableValue('it has reserved units; confirm or cancel their reservations first');
       if (units < min || units > max) throw expected(`a number from ${min} to ${max}`, units);
       return by === 0 ? [] : [step({ op: by > 0 ? 'increment' : 'spend', by: Math.abs(by) }, round)];
     },

@@ -1,5 +1,11 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import {
+  counterField,
+  counterSteps,
+  playCounterSteps,
+  type CounterStep,
+} from '@atoll/test/properties/bounded-counter-histories.js';
 import { playHistory } from '@atoll/test/properties/entity-histories.js';
 import { simpleCases } from '@atoll/test/properties/policy-definitions.js';
 import {
@@ -144,6 +150,56 @@ test('the difference gives a bounded counter each number within its bounds, and 
     runs,
   );
 });
+
+describe.each([{ min: 0 }, { min: 0, max: 8 }, { min: 2, max: 8 }, { min: -5, max: 3 }])(
+  'the difference of a bounded counter with %j that three regions have written',
+  (bounds) => {
+    const { min, max = Infinity } = bounds;
+    const policy = boundedCounter(bounds);
+    const type = { ...typeOf({ policy }), fields: new Map([[counterField, { policy }]]) };
+    const valueOf = (steps: readonly CounterStep[]) =>
+      valueAfter(type, playCounterSteps(type, steps).events)?.[counterField] as JsonObject | undefined;
+    const inRegion = (region: number, operation: Operation): CounterStep => ({
+      kind: 'do',
+      region,
+      origin: region,
+      operations: [operation],
+    });
+    const gossip: CounterStep = { kind: 'gossip', without: 3, count: Infinity };
+    const grants = ['spend', 'increment'].flatMap((of) =>
+      [1, 2].map((region) => inRegion(region, { op: 'grant', to: 'us~1', of, need: 1_000, want: 1_000 })),
+    );
+    /** The engine does this for a write that needs the escrow of other regions. */
+    const allEscrowToUs = [gossip, inRegion(0, { op: 'claim' }), gossip, ...grants, gossip];
+    const reservation = [
+      inRegion(0, { op: 'increment', by: 1 }),
+      inRegion(0, { op: 'reserve', by: 1, forMillis: 1_000 }),
+    ];
+    const histories = fc
+      .tuple(counterSteps(), fc.subarray(reservation))
+      .map(([steps, last]) => [
+        ...steps.filter(({ kind }) => kind !== 'revoke' && kind !== 'replace'),
+        ...allEscrowToUs,
+        ...last,
+      ]);
+
+    test('gives each number within the bounds, unless units are reserved', () => {
+      fc.assert(
+        fc.property(histories, fc.integer({ min: -6, max: 9 }), (history, wanted) => {
+          const present = valueOf(history);
+          const difference = () => stepsBetween(definitionOf(policy.description), present, wanted);
+          const isBlocked = present?.reserved !== undefined && present.value !== wanted;
+          if (wanted < min || wanted > max || isBlocked) expect(difference).toThrow(UnreachableValue);
+          else {
+            const writes = difference().map(({ operation }) => inRegion(0, operation));
+            expect(valueOf([...history, ...writes])?.value).toBe(wanted);
+          }
+        }),
+        runs,
+      );
+    });
+  },
+);
 
 test.each([simpleCases.votes.policy.description, { name: 'constructor' }, { name: 'counter', custom: true }])(
   'the difference says that it cannot write a policy that is not built in: %j',

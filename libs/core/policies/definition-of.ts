@@ -4,12 +4,12 @@ import { counters } from './counters.js';
 import type { Define, PolicyDefinition, PolicyDetails } from './policy-definition.js';
 import { previewOf, type builtInPreviews } from './preview-of.js';
 import { registers } from './registers.js';
-import { text } from './text.js';
+import { textDetails } from './text.js';
 import { UnreachableValue } from './unreachable-value.js';
 
 export type PolicyName = keyof typeof builtInPreviews;
 
-const builtIn: Record<PolicyName, Define> = { ...registers, ...counters, ...collections, text };
+const builtIn: Record<PolicyName, Define> = { ...registers, ...counters, ...collections, text: textDetails };
 
 /** The names in the descriptions of the built-in policies. A custom policy cannot use them. */
 export const builtInPolicyNames: ReadonlySet<string> = new Set(Object.keys(builtIn));

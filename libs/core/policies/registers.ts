@@ -12,11 +12,11 @@ import {
 import { expected, onlyMoves } from './unreachable-value.js';
 
 export const registers = {
-  'last-writer-wins': lastWriterWins,
-  'multi-value': multiValue,
-  'max-register': () => extremum(highest),
-  'min-register': () => extremum(lowest),
-  'ordered-status': orderedStatus,
+  'last-writer-wins': lastWriterWinsDetails,
+  'multi-value': multiValueDetails,
+  'max-register': () => extremumDetails(highest),
+  'min-register': () => extremumDetails(lowest),
+  'ordered-status': orderedStatusDetails,
 } satisfies Record<string, Define>;
 
 export const registerPreviews: Record<keyof typeof registers, DefinePreview> = {
@@ -41,7 +41,7 @@ function lastWriterWinsPreview(): PolicyPreview {
   };
 }
 
-function lastWriterWins({ schema }: JsonObject): PolicyDetails {
+function lastWriterWinsDetails({ schema }: JsonObject): PolicyDetails {
   return {
     summary: 'Last write wins',
     valueSchema: schema,
@@ -55,9 +55,9 @@ function lastWriterWins({ schema }: JsonObject): PolicyDetails {
   };
 }
 
-function multiValue(description: JsonObject): PolicyDetails {
+function multiValueDetails(description: JsonObject): PolicyDetails {
   return {
-    ...lastWriterWins(description),
+    ...lastWriterWinsDetails(description),
     summary: 'All values stay until a user decides',
     column: 'jsonb',
     index: { by: 'siblings' },
@@ -124,7 +124,7 @@ function extremumPreview({ op, label, choose }: Extremum): PolicyPreview {
   };
 }
 
-function extremum({ summary, op, direction, choose }: Extremum): PolicyDetails {
+function extremumDetails({ summary, op, direction, choose }: Extremum): PolicyDetails {
   return {
     summary,
     valueSchema: { type: 'number' },
@@ -158,7 +158,7 @@ function orderedStatusPreview(description: JsonObject): PolicyPreview {
   };
 }
 
-function orderedStatus(description: JsonObject): PolicyDetails {
+function orderedStatusDetails(description: JsonObject): PolicyDetails {
   const statuses = description.statuses as readonly string[];
   const rankOf = (status: Json | undefined): number => statuses.indexOf(status as string);
   return {

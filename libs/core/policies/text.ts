@@ -13,7 +13,7 @@ export function textPreview(): PolicyPreview {
   };
 }
 
-export function text(): PolicyDetails {
+export function textDetails(): PolicyDetails {
   return {
     summary: 'Edits merge',
     valueSchema: { type: 'string' },
@@ -54,6 +54,7 @@ function textSteps(from: string, to: string): readonly Step[] {
   return steps;
 }
 
-function isWithinPair(text: string, index: number): boolean {
+/** Whether an index lies between the halves of a surrogate pair. */
+export function isWithinPair(text: string, index: number): boolean {
   return (text.codePointAt(index - 1) ?? 0) > 0xffff;
 }

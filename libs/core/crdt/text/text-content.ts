@@ -10,6 +10,7 @@ import {
   Item,
   type Text,
 } from 'yjs';
+import { isWithinPair } from '../../policies/text.js';
 import { idsFrom, type IdRanges } from './id-ranges.js';
 import { holdsMisplaced } from './text-placement.js';
 import {
@@ -241,11 +242,6 @@ function isWithinCharacter(root: Text, index: number): boolean {
     left -= item.length;
   }
   return false;
-}
-
-function isWithinPair(characters: string, index: number): boolean {
-  const [high, low] = [characters.charCodeAt(index - 1), characters.charCodeAt(index)];
-  return high >= 0xd800 && high <= 0xdbff && low >= 0xdc00 && low <= 0xdfff;
 }
 
 /**
