@@ -73,6 +73,22 @@ it('rejects held commands when their shard is lost', async () => {
   await expect(held).rejects.toMatchObject({ code: 'owner_moved' });
 });
 
+it.each([{ commandQueueMax: 4 }, { commandQueueBytesMax: 4 * command('a').bytes }])(
+  'keeps half of the queue for entities that are not held, with %j',
+  (limits) => {
+    const workQueue = new WorkQueue({ ...limitsDefault, ...limits }, new ManualClock());
+    workQueue.acquired(createShardState(0, image));
+    void workQueue.holdingCommands(0, command('a').key, () => Promise.resolve());
+    const rejected: string[] = [];
+    for (const id of ['a', 'a', 'a', 'a', 'b', 'c'])
+      workQueue.queueCommand(0, command(id), 1_000, {
+        done: () => undefined,
+        failed: () => rejected.push(id),
+      });
+    expect(rejected).toEqual(['a', 'a']);
+  },
+);
+
 it('fills batches with a backlog only while no client writes', async () => {
   const clock = new ManualClock();
   const workQueue = new WorkQueue(limitsDefault, clock);

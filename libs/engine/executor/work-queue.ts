@@ -187,6 +187,11 @@ export class WorkQueue {
       return waiter.failed(
         new OperatingError('overloaded', 'the command queue of this process has no room for this client'),
       );
+    // Held commands must leave room for those of other entities.
+    if (this.held.has(command.key) && this.isHalfFull)
+      return waiter.failed(
+        new OperatingError('overloaded', 'too many commands wait for the rebuild of this entity'),
+      );
     const work = new CommandWork(command, deadlineMillis, waiter, this.clock);
     queues.commands.push(work);
     this.lastCommandMillis = work.queuedMillis;
@@ -366,6 +371,13 @@ export class WorkQueue {
     const isChainDue = this.isChained && this.separateBatches >= separateBatchesMin;
     if (!this.isSmall && !isChainDue) return [worker];
     return this.inProgress.size > 0 ? [] : this.workers;
+  }
+
+  private get isHalfFull(): boolean {
+    return (
+      this.queuedCommands.total >= this.limits.commandQueueMax / 2 ||
+      this.queuedCommandBytes.total >= this.limits.commandQueueBytesMax / 2
+    );
   }
 
   private get isSmall(): boolean {
