@@ -203,7 +203,12 @@ export class BatchLoader {
       case 'mutations': {
         const keys = new Set([...keysOf(work.items, 'replay'), ...keysOf(work.items, 'event')]);
         const ofEntities = [...keys].flatMap((key) => nextOfEntity(work.queues.state, data, key));
-        const next = [...this.nextPending(work, data), ...ofEntities.slice(0, mutationRecordsMax)];
+        const pending = this.nextPending(
+          work,
+          data,
+          ({ mutation }) => data.mutations(mutation.id) !== undefined,
+        );
+        const next = [...pending, ...ofEntities.slice(0, mutationRecordsMax)];
         return this.loadMutations(data, [need.id, ...next.map(({ mutation }) => mutation.id)]);
       }
       case 'entity': {
@@ -222,14 +227,18 @@ export class BatchLoader {
     return Math.min(this.context.limits.fetchEventsMax, unappliedEventsMin + 2 * items.length);
   }
 
-  /** The first pending events of each stream whose states or mutation records are not loaded. The batch will probably apply them next. */
-  private nextPending(work: ShardWork, data: BatchData): readonly Event[] {
+  /** The first pending events of each stream whose data is not loaded. The batch will probably apply them next. */
+  private nextPending(
+    work: ShardWork,
+    data: BatchData,
+    isLoaded = (event: Event): boolean => data.hasSubjectOf(event),
+  ): readonly Event[] {
     const shard = work.queues.state;
     const count = this.unappliedAtOnce(work);
     const next: Event[] = [];
     for (const dot of shard.unapplied.pendingDots()) {
       const event = data.event(dot);
-      if (!event || data.hasSubjectOf(event)) continue;
+      if (!event || isLoaded(event)) continue;
       next.push(event);
       if (next.length === count) break;
     }
