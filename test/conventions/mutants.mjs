@@ -1552,7 +1552,7 @@ export const mutants = [
     rule: '§4',
     name: 'the history marks only writes whose removal is on the same page',
     file: 'libs/engine/reads/find-lost-writes.ts',
-    find: 'lost.canDefeat(event)',
+    find: 'lost.canDefeat(event, places)',
     replace: 'false',
     spec: 'libs/engine/reads/conflict-lists.spec.ts',
     test: 'marks an add that lost',

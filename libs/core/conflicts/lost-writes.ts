@@ -30,9 +30,14 @@ export class LostWrites {
       getOrPut(this.removals, place, () => []).push(event.dot);
   }
 
-  /** Whether the event is a delete or a removal that can win against concurrent writes. */
-  canDefeat(event: Event): boolean {
-    return this.placesOf(event).removed.size > 0;
+  /** The places where these writes can lose. */
+  placesAtRisk(writes: readonly Event[]): ReadonlySet<string> {
+    return new Set(writes.flatMap((write) => [...this.placesOf(write).written]));
+  }
+
+  /** Whether the event is a delete or a removal that wins against concurrent writes at one of the places. */
+  canDefeat(event: Event, places: ReadonlySet<string>): boolean {
+    return [...this.placesOf(event).removed].some((place) => places.has(place));
   }
 
   has(dot: Dot): boolean {

@@ -26,12 +26,14 @@ export async function findLostWrites(
   if (page.length === 0 || (!countConflicts(type, present) && !(await log.conflicts.hasMet([entity]))[0]))
     return new Set();
   const lost = new LostWrites(type, present.attempts);
+  const places = lost.placesAtRisk(page);
+  if (places.size === 0) return new Set();
   const add = (events: readonly Event[]): void => {
     for (const event of withoutErased(events, present.erased?.by)) lost.add(event);
   };
   add(page);
   await scanConcurrent(entityLog, logged, page, (events) =>
-    add(events.filter((event) => lost.canDefeat(event))),
+    add(events.filter((event) => lost.canDefeat(event, places))),
   );
   const commands = [...page.map(({ dot }) => dot), ...present.deletes, ...lost.removalDots];
   const attempts = commands.flatMap((dot) => attemptsOf(dot, present.attempts));
