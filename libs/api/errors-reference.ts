@@ -5,7 +5,7 @@ const intro = `# Errors
 
 Every error is an RFC 9457 problem (\`application/problem+json\`) over HTTP. Over gRPC it is a rich status: \`google.rpc.Status\` in
 \`grpc-status-details-bin\`, with \`ErrorInfo\` (the code as \`reason\`; the other properties as metadata) and
-\`BadRequest\` (the field errors, up to 3,000 bytes). In the metadata, a string is itself, and any other value is JSON text. A failed change of a
+\`BadRequest\` (the field errors). In the metadata, a string is itself, and any other value is JSON text. A failed change of a
 \`Batch\` has its further properties in that form in \`error.properties\`. The trailing metadata \`atoll-error-code\` and \`atoll-retryable\` repeat the
 two properties that a program decides by, for clients that do not decode the rich status.
 
@@ -21,6 +21,10 @@ A process that is overloaded rejects requests with \`overloaded\` before it exec
 body bytes or commands are in progress, and when a command would wait much longer than a second. A batch fails as a whole, or its outcomes
 show which of its changes were rejected. Clients share the limits fairly: one that uses most of a process is rejected while others are
 still served. \`detail\` then names the client, which is the \`name\` of its access token.
+
+A gRPC status fits the 8 KiB of trailers that clients accept by default. Its message ends after 1,000 bytes of percent-encoding. Properties
+and field errors share 3,500 bytes: later field errors and the longest properties are left out, and \`omitted\` lists the names of these
+properties. A session token is always in the initial metadata \`atoll-session\`. For tokens above 7 KB, raise the client's limit for metadata.
 
 A gRPC call with a deadline gets its error shortly before the deadline. An error without a code comes from the gRPC library, for example
 after a broken connection. Treat it as \`unavailable\`.

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { eraseEntity } from './admin/operations.js';
 import type { AtollError } from './errors.js';
 import { createRegionClient, type RegionClient } from './region-client.js';
 import { wasSentInVain } from './retry-decision.js';
@@ -39,11 +40,28 @@ function failureOfRead(respond: Respond): Promise<AtollError> {
 }
 
 describe('a client behind a load balancer', () => {
+  const erasure = { type: 'cart', id: '1', reason: 'ticket 17', dryRun: false };
+
   it('retries the request of an operator until it reaches a process', async () => {
     script = [status(502), (response) => response.destroy(), status(503), status(200, '{"applied":true}')];
     expect(await client.request('POST /v1/admin/region/remove', { body: { region: 'us' } })).toEqual({
       applied: true,
     });
+  });
+
+  it('retries an erasure with the same mutation id', async () => {
+    const keys: unknown[] = [];
+    script = [status(502), status(200, '{}')].map((respond) => (response) => {
+      keys.push(response.req.headers['idempotency-key']);
+      respond(response);
+    });
+    await eraseEntity(client, erasure);
+    expect(keys).toEqual([expect.stringMatching(/^eu\./), keys[0]]);
+  });
+
+  it('does not retry an erasure without a mutation id', async () => {
+    script = [status(502), status(200, '{}')];
+    await expect(client.request('POST /v1/admin/erase', { body: erasure })).rejects.toThrow('status 502');
   });
 
   it('names the admin address if no process is reached', async () => {

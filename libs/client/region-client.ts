@@ -90,11 +90,9 @@ export function createRegionClient({
     const owner = one.entity && router?.ownerOf(one.entity);
     return owner ? owner.call((to) => send(to, one), one.signal) : send(connection, one);
   };
-  const calls = createRegionCalls(region, async (one) => {
-    // The requests of operators are safe to retry.
-    const isOfOperator = one.path.startsWith('/v1/admin/');
-    return bodyOf(await (isOfOperator ? untilProcessResponds(() => call(one)) : call(one)), name);
-  });
+  const calls = createRegionCalls(region, async (one) =>
+    bodyOf(await (isIdempotentAdminCall(one) ? untilProcessResponds(() => call(one)) : call(one)), name),
+  );
 
   return {
     ...calls,
@@ -124,6 +122,11 @@ export function createRegionClient({
       connection.close();
     },
   };
+}
+
+/** Without a mutation id, the retry of an erasure would also erase the writes since the first attempt. */
+function isIdempotentAdminCall({ path, headers }: ApiCall): boolean {
+  return path === '/v1/admin/erase' ? 'idempotency-key' in headers : path.startsWith('/v1/admin/');
 }
 
 /** Enough to reach a process that runs, if a load balancer chooses at random and half of the processes are down. */

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import type { AtollClient } from '@atoll/client';
+import { newMutationId, type AtollClient } from '@atoll/client';
 import { createRegionClient, eraseEntity, type RegionClient } from '@atoll/client/admin';
 import { combineRegions } from '@atoll/client/internal';
 import { counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
@@ -128,6 +128,19 @@ describe('the list of changed entities', () => {
 });
 
 describe('an erasure', () => {
+  it.each(['card', 'account'] as const)('keeps a later write of a %s when it is retried', async (type) => {
+    const ref = { type, id: 'erased-once' };
+    const body = { ...ref, reason: 'ticket 17', dryRun: false };
+    const mutationId = newMutationId('us');
+    const erase = () => us.request('POST /v1/admin/erase', { body }, { mutationId });
+    await atoll.session()[type].create(ref.id, [title('Maria')]);
+    const { dot } = await erase();
+    await atoll.session()[type].create(ref.id, [title('Ada')]);
+    const retry = await erase();
+    expect((await us.read(ref)).value).toMatchObject({ title: 'Ada' });
+    expect(retry.dot).toBe(dot);
+  });
+
   it.each(['card', 'account'] as const)(
     'ends point-in-time reads and the history of a %s in every region',
     async (type) => {

@@ -277,7 +277,9 @@ const erasure = z
   .strictObject({
     region: z.string(),
     applied: z.boolean(),
-    exists: z.boolean().meta({ description: 'Whether the entity had a value in this region before' }),
+    exists: z
+      .boolean()
+      .meta({ description: 'Whether the entity had a value in this region before this attempt' }),
     dot: z.string().nullable().meta({ description: 'The event of the erasure; null after a dry run' }),
   })
   .meta({ id: 'Erasure' });
@@ -385,9 +387,11 @@ export const clusterOperations = {
     role: 'admin',
     body: eraseRequest,
     response: erasure,
-    headers: ['Atoll-Max-Wait'],
+    headers: ['Idempotency-Key', 'Atoll-Max-Wait'],
     errors: [
       'unknown_type',
+      'mutation_reused',
+      'mutation_expired',
       'not_caught_up',
       'entity_quarantined',
       'not_leader',

@@ -1,6 +1,7 @@
 import { pageSizeMax } from '@atoll/api/limits.js';
 import type { RequestOf, ResponseOf } from '@atoll/api/operations.js';
 import type { EntityRef } from '@atoll/api/types.js';
+import { newMutationId } from '../mutation-id.js';
 import type { RegionCalls } from '../region-calls.js';
 import { retryCall } from '../retry.js';
 
@@ -154,12 +155,16 @@ export function revokeEscrow(
   return region.request('POST /v1/admin/escrow/revoke', { body: { ...request, databaseIsDestroyed: true } });
 }
 
-/** Erases an entity in all regions, for example for the GDPR. docs/operating/erasure.md lists what remains. A retried request erases it again. */
+/** Erases an entity in all regions, for example for the GDPR. docs/operating/erasure.md lists what remains. Each call erases it once. */
 export function eraseEntity(
   region: AdminClient,
   request: Decided<RequestOf<'EraseEntity'>>,
 ): Promise<ResponseOf<'EraseEntity'>> {
-  return region.request('POST /v1/admin/erase', { body: request });
+  return region.request(
+    'POST /v1/admin/erase',
+    { body: request },
+    { mutationId: newMutationId(region.region) },
+  );
 }
 
 /** The erasures of an entity that the region has applied. */

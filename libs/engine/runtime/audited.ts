@@ -4,7 +4,7 @@ import type { Telemetry } from '../ports/telemetry.js';
 import { toClientError } from './errors.js';
 
 export interface OperatorAction {
-  /** Name of the operation in gRPC and OpenAPI. */
+  /** Name of the operation in OpenAPI. */
   readonly action: string;
   /** Parameters of the request. */
   readonly target: Readonly<Record<string, string | number | boolean | undefined>>;

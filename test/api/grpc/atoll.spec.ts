@@ -85,6 +85,7 @@ describe('gRPC', () => {
     ['a value with U+0000', '{"value":"a\\u0000"}', 'invalid_value', '/operations/0/value'],
     ['arguments that are not an object', '[1]', 'invalid_request', '/operations/0'],
     ['arguments that rename the operation', '{"op":"clear"}', 'invalid_request', '/operations/0/op'],
+    ['an error in the middle of a surrogate pair', '😀', 'invalid_request', undefined],
     ['100,000 levels', '['.repeat(100_000), 'too_deep', undefined],
     ['more than 1 MiB', `"${'x'.repeat(1_100_000)}"`, 'too_large', undefined],
   ])('rejects arguments with %s', async (_name, argumentsJson, code, path) => {

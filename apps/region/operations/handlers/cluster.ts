@@ -127,13 +127,20 @@ export function clusterHandlers({
     },
 
     EraseEntity({ request, body: { type, id, reason, dryRun } }) {
-      const { maxWaitMillis, caller } = request;
+      const { maxWaitMillis, caller, mutationId } = request;
       const entity = { type, id };
       return audited(request, { action: 'EraseEntity', target: { type, id, reason }, dryRun }, async () => {
         const exists = (await service.reader.read(entity, { maxWaitMillis })).value !== undefined;
         if (dryRun) return { body: { region, applied: false, exists, dot: null } };
         const { dot, shard } = await service.commands.handle(
-          { entity, kind: 'erase', operations: [], note: reason, ...(caller && { caller: caller.name }) },
+          {
+            entity,
+            kind: 'erase',
+            operations: [],
+            note: reason,
+            ...(mutationId !== undefined && { mutationId }),
+            ...(caller && { caller: caller.name }),
+          },
           { maxWaitMillis },
         );
         return { body: { region, applied: true, exists, dot: formatDot(dot, shard) } };

@@ -29,8 +29,6 @@ import {
 } from '../result.js';
 import { toAtollError } from '../to-atoll-error.js';
 
-/** Merge policies whose fields PATCH can set. */
-
 type BatchChange = Call<'Batch'>['body']['changes'][number];
 type TransactionChange = Call<'Transact'>['body']['changes'][number];
 
