@@ -1,20 +1,15 @@
+import type { z } from 'zod';
 import type { OperatingError, ErrorCode, FieldError } from '@atoll/core/errors.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { errorCatalogue } from './error-catalogue.js';
+import type { Plain } from './operations.js';
+import type { problem } from './operations/common.js';
 
 /** An RFC 9457 problem: the body of HTTP errors, the error of a batch outcome, and the content of the rich status over gRPC. */
-export interface Problem {
-  /** `urn:atoll:error:<code>` */
-  readonly type: string;
-  readonly title: string;
-  readonly status: number;
+export interface Problem extends Plain<z.output<typeof problem>> {
   readonly code: ErrorCode;
-  readonly detail: string;
-  readonly retryable: boolean;
-  readonly requestId: string;
-  readonly region: string;
   readonly errors: readonly FieldError[];
-  /** Further properties of some codes: `not_found` has `seen`, `version` and `session`. */
+  /** The error catalogue lists the further properties of each code. */
   readonly [property: string]: Json | readonly FieldError[];
 }
 

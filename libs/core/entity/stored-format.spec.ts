@@ -19,7 +19,7 @@ const typing: fc.Arbitrary<FieldOperation> = fc.record({
 
 /**
  * If this fails because the stored form has changed, increase `storedFormat`, or databases of earlier builds stop processes. If only
- * the generators have changed, replace the hash.
+ * the generators have changed, for example for a new policy, replace the hash.
  */
 test('the stored form of states changes only together with its version', () => {
   const hash = createHash('sha256');

@@ -14,7 +14,7 @@ export interface PolicyPreview {
   /** Only for a map: the policy of its entries. */
   readonly entry?: PolicyPreview;
   /** By `op`. An operation that is absent has no preview and no form. */
-  readonly operations: Readonly<Record<string, OperationDefinition>>;
+  readonly operations: Readonly<Record<string, PolicyOperation>>;
 }
 
 /** The part of a definition that only regions and tools need. */
@@ -68,7 +68,7 @@ export interface PolicyDetails {
  */
 export type ValueKind = 'register' | 'siblings' | 'scalar' | 'set' | 'map' | 'units' | 'text' | 'unknown';
 
-export interface OperationDefinition {
+export interface PolicyOperation {
   /** How the console offers it: its label, and the property that a user enters. `null` if it needs a program. */
   readonly form: { readonly label: string; readonly argument?: string } | null;
   /**
@@ -124,10 +124,7 @@ export type KeyShape = 'value' | 'siblings' | 'elements' | 'bounded';
 
 export const step = (operation: Operation, round = 0): Step => ({ operation, round });
 
-export function operationIn(
-  { operations }: PolicyPreview,
-  { op }: JsonObject,
-): OperationDefinition | undefined {
+export function operationIn({ operations }: PolicyPreview, { op }: JsonObject): PolicyOperation | undefined {
   return propertyOf(operations, String(op));
 }
 

@@ -224,7 +224,6 @@ function readLastApplied(byActor: SeqsByActor | null): SessionCursors {
 export class PostgresIndexStore implements IndexStore {
   constructor(private readonly context: StoreContext) {}
 
-  /** See `EntityIndexes.declareIndexes`. */
   async declareIndexes(indexes: readonly IndexDefinition[]): Promise<void> {
     const unknown = new Map(indexes.map((index) => [hashOf(index), index]));
     for (const [hash] of await this.context.reads.run(renewDeclaredIndexes, [[...unknown.keys()]]))
@@ -243,14 +242,12 @@ export class PostgresIndexStore implements IndexStore {
     });
   }
 
-  /** See `EntityIndexes.buildIndex`. */
   async buildIndex(index: IndexDefinition): Promise<IndexProgress> {
     await this.context.reads.run({ name: '', text: buildStepSql(index) });
     const [row] = await this.context.reads.run(selectProgress, [hashOf(index)]);
     return readProgress(row);
   }
 
-  /** See `EntityIndexes.removeUnusedIndexes`. */
   async removeUnusedIndexes(unusedMillis: number): Promise<boolean> {
     if ((await this.context.reads.run(selectUnused, [unusedMillis])).length > 0)
       await changeIndexes(this.context.reads, async (client) => {
@@ -263,7 +260,6 @@ export class PostgresIndexStore implements IndexStore {
     return (await this.context.reads.run(deleteEntries)).length > 0;
   }
 
-  /** See `EntityIndexes.queryIndex`. */
   async queryIndex(query: IndexQuery): ReturnType<IndexStore['queryIndex']> {
     const {
       index,
