@@ -58,7 +58,8 @@ const fixedSettings = {
 
   // Every statement reads by key, in the order of an index. Plans are made once per connection, often before the tables have
   // statistics, and a plan for an empty table would scan a full one. So the planner avoids sequential scans, sorts and joins of
-  // whole tables wherever there is an alternative.
+  // whole tables wherever there is an alternative. It can still join by scanning a whole index, so statements look up a list of keys
+  // with a lateral subquery and `offset 0`.
   plan_cache_mode: 'force_generic_plan',
   jit: 'off',
   enable_seqscan: 'off',
@@ -68,6 +69,7 @@ const fixedSettings = {
   enable_mergejoin: 'off',
   enable_indexscan: 'on',
   enable_indexonlyscan: 'on',
+  enable_tidscan: 'on',
   enable_nestloop: 'on',
 };
 

@@ -18,7 +18,6 @@ const pagesMax = 256;
 /** Also stores the size once an hour, for two days. @throws the errors of `pg` */
 export function measureStorage(connections: Connections): Promise<Storage> {
   return connections.transaction(async (client) => {
-    await client.query('set local enable_tidscan = on');
     const { rows: tables } = await client.query<Table>(readTables);
     const bytes = tables.reduce((sum, table) => sum + table.bytes, 0);
     const typed = tables.filter(({ typeColumn, pages }) => typeColumn !== null && pages > 0);

@@ -24,7 +24,9 @@ const readBaseSnapshots: Statement = {
       select wanted.at, base_snapshot.state,
              sum(octet_length(base_snapshot.state)) over (order by wanted.at rows between unbounded preceding and 1 preceding) as before
       from unnest($1::text[], $2::text[]) with ordinality as wanted (type, id, at)
-      left join atoll.base_snapshot on base_snapshot.entity_type = wanted.type and base_snapshot.entity_id = wanted.id
+      left join lateral (
+        select * from atoll.base_snapshot where entity_type = wanted.type and entity_id = wanted.id offset 0
+      ) as base_snapshot on true
     ) as found
     where coalesce(before, 0) < $3::int4
     order by at`,

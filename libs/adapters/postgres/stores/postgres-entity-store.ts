@@ -24,13 +24,13 @@ const prepareBatch: Statement = {
            null as mutation_id, null as digest, null as actor, null::int8 as seq, null::int4 as group_index,
            null::int8 as created_millis, null as caller
     from unnest($1::text[], $2::text[]) as wanted (type, id)
-    join atoll.entity on entity.type = wanted.type and entity.id = wanted.id
+    cross join lateral (select * from atoll.entity where type = wanted.type and id = wanted.id offset 0) as entity
     union all
     select mutation.entity_type, mutation.entity_id, mutation.shard, null, mutation.id, mutation.digest, actor.name,
            mutation.seq, mutation.group_index, mutation.created_millis, mutation.caller
     from unnest($3::text[]) as wanted (id)
-    join atoll.mutation on mutation.id = wanted.id
-    join atoll.actor on actor.id = mutation.actor`,
+    cross join lateral (select * from atoll.mutation where id = wanted.id offset 0) as mutation
+    cross join lateral (select name from atoll.actor where id = mutation.actor offset 0) as actor`,
   binaryColumns: [false, false, false, true, false, false, false, false, false, false, false],
 };
 
@@ -69,7 +69,7 @@ const readStates: Statement = {
              (select 1 from atoll.unapplied_event where entity_type = wanted.type and entity_id = wanted.id limit 1) as unapplied,
              sum(octet_length(entity.state)) over (order by wanted.at rows between unbounded preceding and 1 preceding) as before
       from unnest($1::text[], $2::text[]) with ordinality as wanted (type, id, at)
-      left join atoll.entity on entity.type = wanted.type and entity.id = wanted.id
+      left join lateral (select state from atoll.entity where type = wanted.type and id = wanted.id offset 0) as entity on true
     ) as found
     where coalesce(before, 0) < $3::int4
     order by at`,

@@ -49,9 +49,10 @@ const readCursors = {
   text: `
     select ${cursorColumns}, cursor.shard, least(cursor.stored, pending.first - 1)
     from atoll.cursor join atoll.actor on actor.id = cursor.actor
-    left join (
-      select shard, actor, min(seq) as first from atoll.unapplied_event where state = 'pending' group by shard, actor
-    ) as pending on pending.shard = cursor.shard and pending.actor = cursor.actor
+    left join lateral (
+      select seq as first from atoll.unapplied_event
+      where shard = cursor.shard and actor = cursor.actor and state = 'pending' order by seq limit 1
+    ) as pending on true
     order by cursor.shard, actor.name`,
 };
 

@@ -1,0 +1,54 @@
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { cart, cursorRow, entityRow, mutationRow, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
+import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
+import { openPostgresEventLog } from '../postgres-event-log.js';
+
+const tables = ['entity', 'mutation', 'unapplied_event'];
+const actor = 'us~1';
+const backlog = 2_000;
+
+let database: ScratchDatabase;
+
+beforeAll(async () => {
+  database = await ScratchDatabase.create();
+});
+afterAll(() => database?.drop());
+
+// A connection keeps its plans. Until a network partition ends, the table of unapplied events is almost empty.
+test('reads rows by their keys after a backlog has filled tables that were planned as small', async () => {
+  const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 1 });
+  const writer = await Writer.of(log);
+  const store = (seqs: readonly number[]) =>
+    writer.write({
+      cursors: [cursorRow(actor, Math.max(...seqs), 0)],
+      entities: seqs.map((seq) => entityRow(cart(`${seq}`))),
+      mutations: seqs.map((seq) => mutationRow({ actor, seq })),
+      unapplied: seqs.map((seq) => ({ dot: { actor, seq }, entity: cart(`${seq}`), state: 'pending' })),
+    });
+  const readAndApply = async (seq: number): Promise<void> => {
+    const entities = [cart(`${seq}`)];
+    const mutation = mutationRow({ actor, seq });
+    await log.entities.prepare({ entities, mutations: [mutation.id] });
+    await log.entities.states(entities, Infinity);
+    await log.shards.cursors();
+    await writer.write({ newlyApplied: [mutation.dot], discardedMutations: [mutation] });
+  };
+  await store([1, 2]);
+  for (const table of tables) {
+    await database.sql.query(`alter table atoll.${table} set (autovacuum_enabled = off)`);
+    await database.sql.query(`vacuum analyze atoll.${table}`);
+  }
+  await readAndApply(1);
+  await store(Array.from({ length: backlog }, (_, at) => at + 3));
+  await readAndApply(999);
+  // Sessions report their statistics at the latest when they end.
+  await log.close();
+  const sessions = `select from pg_stat_activity
+    where datname = current_database() and backend_type = 'client backend' and pid <> pg_backend_pid()`;
+  await expect.poll(async () => (await database.sql.query(sessions)).rowCount, { timeout: 20_000 }).toBe(0);
+  const { rows } = await database.sql.query(
+    'select indexrelname, idx_tup_read from pg_stat_user_indexes where relname = any ($1) and idx_tup_read > 100',
+    [tables],
+  );
+  expect(rows).toEqual([]);
+});
