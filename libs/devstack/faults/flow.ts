@@ -37,8 +37,10 @@ export class Flow {
   private closed = false;
   private hasLostBytes = false;
   private notBefore = 0;
+  private readonly options: FlowOptions;
 
-  constructor(private readonly options: FlowOptions) {
+  constructor(options: FlowOptions) {
+    this.options = options;
     const { source } = options;
     source.on('data', (bytes: Buffer) => this.receive(bytes));
     source.once('end', () => this.receiveEnd());

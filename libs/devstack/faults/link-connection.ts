@@ -39,8 +39,10 @@ export class LinkConnection {
   private isWaiting = false;
   private endedFlows = 0;
   private closed = false;
+  private readonly options: LinkConnectionOptions;
 
-  constructor(private readonly options: LinkConnectionOptions) {
+  constructor(options: LinkConnectionOptions) {
+    this.options = options;
     const { client, paths, counts } = options;
     client.setNoDelay(true);
     this.forward = new Flow({
