@@ -124,6 +124,32 @@ it('rejects nothing at an ordinary rate while replication fills the turns and st
   expect(shop.rejected).toEqual(none);
 });
 
+it('rejects nothing of a pool of connections that waits for several turns of replication', () => {
+  const thread = new Thread();
+  const shop = new Sender(thread, 1);
+  for (let sent = 0; sent < 5_000; thread.turn(150)) {
+    const freeConnections = 200 - (sent - shop.waits.length - shop.rejected.early - shop.rejected.late);
+    shop.send(freeConnections);
+    sent += freeConnections;
+  }
+  expect(Math.max(...shop.waits)).toBeGreaterThan(1_000);
+  expect(shop.rejected).toEqual(none);
+});
+
+it.each([
+  [1, 1_000, 1_000],
+  [4, 50, 4_000],
+  [20, 15, 2_000],
+])(
+  'bounds the wait of requests of %i ms at %i per second beside replication',
+  (costMillis, rate, waitMax) => {
+    const thread = new Thread();
+    const shop = new Sender(thread, costMillis);
+    thread.run(60, [[shop, rate]], 150);
+    expect(Math.max(...shop.waits)).toBeLessThan(waitMax);
+  },
+);
+
 it('holds only the reads of a client that has many in progress, while reads wait for the database', () => {
   const thread = new Thread();
   const reader = (client: string) => new Sender(thread, 0, { kind: 'read', client });

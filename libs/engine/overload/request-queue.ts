@@ -16,6 +16,13 @@ const countedReadMillis = 1_000;
 
 /** A shorter wait is no sign of overload. */
 const shortWaitMillis = 200;
+/**
+ * A few cheap requests may wait longer. Other work makes the turns long, such as a catch-up, and rejections would save little time.
+ * An overload by cheap requests soon exceeds this length.
+ */
+const lightQueue = { lengthMax: 4 * turnRequestsMax, requestMillisMax: 5, shortWaitMillis: 3_000 };
+/** Window of the moving average of a request's time. */
+const averagedRequests = 16;
 /** Long waits are an overload if the queue does not shrink to this share of its length within this time. */
 const drainedShare = 0.75;
 const toleranceMillis = 750;
@@ -73,10 +80,12 @@ interface Lane {
   flow: Flow;
   /** Time that its requests have taken in this turn. */
   usedMillis: number;
+  /** Moving average of the time that the start of a request takes. */
+  requestMillis: number;
 }
 
 /**
- * Requests that have arrived and wait for the thread (ADR 0052). It keeps the turns of the event loop short, so the process keeps
+ * Requests that have arrived and wait for the thread (ADR 0014). It keeps the turns of the event loop short, so the process keeps
  * reading its connections. The delay of the event loop becomes a wait in this queue, and sheds the load of the client that causes it.
  */
 export class RequestQueue {
@@ -127,7 +136,7 @@ export class RequestQueue {
 
   private step(): void {
     const nowMillis = this.clock.monotonicMillis();
-    if (this.running) this.running.lane.usedMillis += nowMillis - this.running.sinceMillis;
+    if (this.running) countTime(this.running.lane, nowMillis - this.running.sinceMillis);
     const lane = this.nextLane();
     this.running = lane && { lane, sinceMillis: nowMillis };
     if (lane) {
@@ -160,13 +169,19 @@ export class RequestQueue {
     for (const [waiter, arrivedMillis] of lane.waiting) {
       const waitedMillis = nowMillis - arrivedMillis;
       this.remove(lane, waiter);
-      lane.flow = flowAfter(lane.flow, { waitedMillis, length: lane.waiting.size, nowMillis });
+      const isLongWait = waitedMillis >= (this.isLight(lane) ? lightQueue.shortWaitMillis : shortWaitMillis);
+      lane.flow = flowAfter(lane.flow, { isLongWait, length: lane.waiting.size, nowMillis });
       if (waitedMillis <= sheddingWaitMillisMax || !shed(lane, nowMillis)) {
         if (lane.isRead) lane.reading.set(waiter, nowMillis);
         return waiter.start(waitedMillis);
       }
       waiter.reject();
     }
+  }
+
+  private isLight({ isRead, waiting, requestMillis }: Lane): boolean {
+    if (isRead && this.hasReadBacklog()) return false;
+    return waiting.size <= lightQueue.lengthMax && requestMillis <= lightQueue.requestMillisMax;
   }
 
   private endTurn(nowMillis: number): void {
@@ -191,11 +206,18 @@ export class RequestQueue {
         reading: new Map(),
         flow: flowing,
         usedMillis: 0,
+        requestMillis: 0,
       };
       this.lanes[kind].set(client, lane);
     }
     return lane;
   }
+}
+
+function countTime(lane: Lane, millis: number): void {
+  lane.usedMillis += millis;
+  // One pause of the process must not make the requests look expensive.
+  lane.requestMillis += (Math.min(millis, turnMillisMax) - lane.requestMillis) / averagedRequests;
 }
 
 function isShedding(flow: Flow, nowMillis: number): boolean {
@@ -212,10 +234,10 @@ function shed(lane: Lane, nowMillis: number): boolean {
 /** The state of a lane after a request has left it. */
 function flowAfter(
   flow: Flow,
-  { waitedMillis, length, nowMillis }: Readonly<Record<'waitedMillis' | 'length' | 'nowMillis', number>>,
+  { isLongWait, length, nowMillis }: Readonly<{ isLongWait: boolean; length: number; nowMillis: number }>,
 ): Flow {
   if (isShedding(flow, nowMillis)) return flow;
-  if (waitedMillis < shortWaitMillis) return flowing;
+  if (!isLongWait) return flowing;
   if (flow.kind !== 'delayed') return { kind: 'delayed', length, forMillis: 0, atMillis: nowMillis };
   if (length <= flow.length * drainedShare) return flowing;
   const forMillis = flow.forMillis + Math.min(nowMillis - flow.atMillis, stallMillis);
