@@ -370,3 +370,10 @@ describe('options that cannot work', () => {
     expect(() => Reflect.apply(declare, undefined, [...valid, { default: 1 }])).toThrow(`${name} takes`);
   });
 });
+
+it('rejects a set of objects or arrays, to which nothing could be added', () => {
+  // @ts-expect-error an object
+  expect(() => addWinsSet(z.object({}))).toThrow('use addWinsMap');
+  // @ts-expect-error an array
+  expect(() => removeWinsSet(z.array(z.string()))).toThrow('use addWinsMap');
+});

@@ -1,4 +1,4 @@
-import type { Json } from '@atoll/core/encoding/json.js';
+import { isObject, type Json } from '@atoll/core/encoding/json.js';
 import * as core from '@atoll/core/crdt/policies.js';
 import type { FlagOptions } from '@atoll/core/crdt/collections/flag.js';
 import { readsAsSiblings } from '@atoll/core/crdt/registers/multi-value.js';
@@ -226,6 +226,14 @@ export function boundedCounter(options: {
 type SetElement = string | number | boolean;
 type ElementSchema = StandardSchema<SetElement>;
 
+function toElementSchema(schema: ElementSchema): ReturnType<typeof toValueSchema> {
+  const checked = toValueSchema(schema);
+  const type = isObject(checked.description) && checked.description.type;
+  if (type !== 'object' && type !== 'array') return checked;
+  const detail = `a set has strings, numbers or booleans; for an ${type} per key, use addWinsMap(lastWriterWins(…))`;
+  throw new SchemaError('invalid_value_schema', detail);
+}
+
 export interface SetOperation<Element> {
   readonly op: 'add' | 'remove';
   readonly element: Element;
@@ -252,7 +260,7 @@ export function addWinsSet<Schema extends ElementSchema = StandardSchema<string>
   FieldWrites<SetUpdate<InputOf<Schema>>, NewValue<readonly InputOf<Schema>[]>>
 > {
   checkArguments('addWinsSet', arguments.length, 1);
-  return { policy: core.addWinsSet(valueSchema && toValueSchema(valueSchema)) };
+  return { policy: core.addWinsSet(valueSchema && toElementSchema(valueSchema)) };
 }
 
 /**
@@ -269,7 +277,7 @@ export function removeWinsSet<Schema extends ElementSchema = StandardSchema<stri
   FieldWrites<SetUpdate<InputOf<Schema>>, NewValue<readonly InputOf<Schema>[]>>
 > {
   checkArguments('removeWinsSet', arguments.length, 1);
-  return { policy: core.removeWinsSet(valueSchema && toValueSchema(valueSchema)) };
+  return { policy: core.removeWinsSet(valueSchema && toElementSchema(valueSchema)) };
 }
 
 /** A boolean. The schema chooses whether a concurrent enable or disable wins. */

@@ -38,8 +38,8 @@ export interface Origins {
 /**
  * The four cases of the promise, of which the first that applies counts, and its violation.
  *
- * `lost until retried` is the fourth case without the mark in the history: another attempt had seen the delete or removal. So the write
- * counts after all, but a later write had already replaced it.
+ * `lost until retried` belongs to the fourth case: another attempt had seen the delete or removal. So the write
+ * counts after all, but a later write had already replaced it. The history marks only the attempts that this write had seen.
  */
 export type Fate =
   | 'shown'

@@ -78,7 +78,7 @@ export function hasCycle(events: readonly Event[]): boolean {
 }
 
 function nameOf(event: Event): string {
-  return JSON.stringify([event.mutation.id, event.group?.index ?? null]);
+  return JSON.stringify([event.mutation.id, event.kind, event.group?.index ?? null]);
 }
 
 /** True if the event is not from the origin region of its mutation id. A bare idempotency key has no origin. */

@@ -48,7 +48,8 @@ export interface Reordering {
 
 /** One step of a generated history. Each number selects a region, command or event, modulo their count. */
 export type HistoryStep =
-  | (NewCommand & { readonly region: number })
+  /** With `idOf`, the client takes the mutation id of an earlier command by mistake. 0 is the previous one. */
+  | (NewCommand & { readonly region: number; readonly idOf?: number })
   | Reordering
   | { readonly kind: 'retry'; readonly region: number; readonly command: number }
   /** After all regions have received everything, a client uses the idempotency key of an earlier command again. */
@@ -167,6 +168,7 @@ interface Region {
 interface Command {
   readonly kind: 'update' | 'delete' | 'erase';
   readonly mutation: string;
+  readonly digest: string;
   readonly operations: readonly FieldOperation[];
   readonly observedLag: number | undefined;
 }
@@ -220,12 +222,15 @@ function newRegion(actor: Actor): Region {
   return { ...region, read: [emptyVector], log: [] };
 }
 
-function newCommand(step: NewCommand, commands: Command[]): Command {
+function newCommand(step: NewCommand & { readonly idOf?: number }, commands: Command[]): Command {
+  const earlier = step.idOf === undefined ? undefined : commands.at(-1 - step.idOf);
   const number = commands.length.toString(16).padStart(12, '0');
   const origin = originRegions[step.origin % originRegions.length];
   const command: Command = {
     kind: step.kind === 'change' ? 'update' : step.erases ? 'erase' : 'delete',
-    mutation: `${origin === undefined ? 'key-' : `${origin}.`}01900000-0000-7000-8000-${number}`,
+    digest: number,
+    mutation:
+      earlier?.mutation ?? `${origin === undefined ? 'key-' : `${origin}.`}01900000-0000-7000-8000-${number}`,
     operations: step.kind === 'delete' ? [] : step.operations,
     observedLag: step.kind === 'delete' ? undefined : step.observedLag,
   };
@@ -257,7 +262,12 @@ function createEvent(
   const { kind, operations } = command;
   // A region would reject most splices with an old version. Policies must merge such events anyway.
   const basis = JSON.stringify(operations).includes('"op":"splice"') ? { dot, time, context } : stamp;
-  const decided = decideChange(type, state, { kind, operations, hasObserved: read !== undefined }, basis);
+  const decided = decideChange(
+    type,
+    state,
+    { kind, operations, hasObserved: read !== undefined, ifMatch: [context] },
+    basis,
+  );
   if (decided.kind === 'rejected') return undefined;
   region.clock = clock;
   region.seq += 1;
@@ -268,7 +278,7 @@ function createEvent(
     ...(kind === 'erase' ? { kind: 'delete', erasure: '' } : { kind }),
     schemaVersion: type.schemaVersion,
     changes: decided.changes,
-    mutation: { id: command.mutation, digest: '' },
+    mutation: { id: command.mutation, digest: command.digest },
     ...stamp,
     ...(!decided.hasEffect && { noop: true }),
   };

@@ -32,7 +32,7 @@ export interface HistoryCommand {
  * the same idempotency key. The canonical event was created in the command's own region if there is one; then the least dot wins.
  */
 export function groupByCommand(events: readonly HistoryEvent[]): readonly HistoryCommand[] {
-  const byMutation = Map.groupBy(events, (event) => event.mutationId);
+  const byMutation = Map.groupBy(events, ({ kind, mutationId }) => `${kind} ${mutationId}`);
   const byUse = [...byMutation.values()].flatMap((group) => [
     ...Map.groupBy(
       group,

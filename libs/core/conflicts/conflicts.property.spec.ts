@@ -5,9 +5,21 @@ import { historySteps, inRandomOrder, playHistory } from '@atoll/test/properties
 import { allPoliciesType, operationsOnFewFields } from '@atoll/test/properties/policy-definitions.js';
 import { emptyReplica, rebuild, receive, restart } from '@atoll/test/properties/replica.js';
 import { propertyRuns } from '@atoll/test/scenario-size.js';
+import type { Dot } from '../clocks/dot.js';
+import { canonicalDotOf, type AttemptsByDot } from '../crdt/duplicates.js';
+import type { EntityType } from '../entity/entity-type.js';
+import type { Event } from '../events/event.js';
 import { openConflicts } from './conflicts.js';
+import { LostWrites } from './lost-writes.js';
 
 const runs = propertyRuns(4_000);
+
+/** The commands of which the history marks an attempt. */
+function markedAsLost(type: EntityType, events: readonly Event[], attempts: AttemptsByDot): readonly Dot[] {
+  const lost = new LostWrites(type, attempts);
+  for (const event of events) lost.add(event);
+  return events.filter((event) => lost.isLost(event)).map(({ dot }) => canonicalDotOf(dot, attempts));
+}
 
 test.each(['update-wins', 'delete-wins'] as const)(
   'INV-7: %s: any causal order gives the same conflicts, and no write is lost silently',
@@ -24,7 +36,13 @@ test.each(['update-wins', 'delete-wins'] as const)(
         expect(openConflicts(type, restart(replica).state)).toEqual(open);
         expect(openConflicts(type, rebuild(replica).state)).toEqual(open);
         const past = events.flatMap(({ met = [] }) => met);
-        expect(judgeConflicts(type, events, { open, past }).violations).toEqual([]);
+        const { writes, violations } = judgeConflicts(type, events, { open, past });
+        expect(violations).toEqual([]);
+        const marked = markedAsLost(type, events, replica.state.attempts);
+        for (const { dot, fate } of writes) {
+          if (fate === 'behind a named write' || fate === 'lost until retried')
+            expect(marked, fate).toContainEqual(dot);
+        }
         counts.open += open.length;
         counts.past += past.length;
       }),

@@ -47,7 +47,7 @@ describe('an open conflict', () => {
       .write('eu', add)
       .heal()
       .write('us', remove)
-      .thenMet('us')
+      .thenMet('us', '*: kept us:1, lost eu:1')
       .heal()
       .thenConflicts('*: kept us:1, lost eu:1');
   });
@@ -176,4 +176,18 @@ describe('the limits of met', () => {
     expect(readinessWith('eu:1')).toEqual({ kind: 'ready' });
     expect(readinessWith('eu:2')).toEqual({ kind: 'quarantined', reason: 'invalid_change' });
   });
+});
+
+it('a removal names an edit that has lost to a delete, because a retry of the edit can end the open conflict', () => {
+  scenario(removeWinsSet(), 'delete-wins')
+    .write('eu', { op: 'add', element: 'tea' }, { as: 'retried' })
+    .delete('us')
+    .send('us', 'eu')
+    .write('eu', { op: 'remove', element: 'tea' })
+    .thenMet('eu', '*: kept us:1, lost eu:1')
+    .write('us', { op: 'add', element: 'tea' }, { as: 'retried' })
+    .write('us', { op: 'add', element: 'cup' })
+    .heal()
+    .thenEverywhere(['cup'])
+    .thenConflicts();
 });

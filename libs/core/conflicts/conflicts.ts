@@ -12,8 +12,9 @@ import { canonicalDotOf } from '../crdt/duplicates.js';
 import { headsThatMissedRemoval, sidesWhereRemovalsWin } from '../crdt/heads.js';
 import { compareUtf8 } from '../encoding/canonical-json.js';
 import { getOrPut } from '../encoding/collections.js';
+import { removesSomething } from '../entity/checkpoint.js';
 import type { EntityState } from '../entity/entity-state.js';
-import { addsSomething, fieldOf, type EntityType } from '../entity/entity-type.js';
+import { addsSomething, fieldOf, isBookkeeping, type EntityType } from '../entity/entity-type.js';
 import { isErased } from '../entity/erasure.js';
 import { metDotsMax, type Conflict, type Event, type Place } from '../events/event.js';
 
@@ -80,8 +81,14 @@ export function conflictsMetBy(
   if (event.kind === 'delete') return openConflicts(type, state);
   const met = changedPlaces(type, state, event).flatMap((place) => conflictsAt(type, state, place));
   const withDeletes = conflictsWithDeletes(type, state);
-  if (withDeletes.length > 0 && addsSomething(type, event)) met.push(...withDeletes);
+  if (withDeletes.length > 0 && (addsSomething(type, event) || canRemoveLostWrites(type, event)))
+    met.push(...withDeletes);
   return met.sort(comparePlaces);
+}
+
+/** A retry can make a lost write count, and end its open conflict. A removal then takes away a write that its region had not shown. */
+function canRemoveLostWrites(type: EntityType, event: Pick<Event, 'kind' | 'changes'>): boolean {
+  return type.onDelete === 'delete-wins' && removesSomething(type, event) && !isBookkeeping(type, event);
 }
 
 /** The places of an update that can have conflicts. No place is below another, so no part of the state is visited twice. */

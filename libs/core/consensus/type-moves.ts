@@ -1,5 +1,5 @@
 /**
- * Moves of entity types between eventual and strong (PROTOCOL §8, ADR 0011).
+ * Moves of entity types between eventual and strong (PROTOCOL §8, ADR 0009).
  *
  * In each shard, a type passes through phases. Phase 0 has the declared consistency. To make an eventual type
  * strong, the leader records `closing`, each region records `closed` and stops writing, and the leader then

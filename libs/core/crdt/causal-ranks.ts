@@ -23,20 +23,7 @@ export type Attempts = readonly Pick<Event, 'dot' | 'context'>[];
  * @param retried each command with several attempts, once
  */
 export function causalRanks(retried: readonly Attempts[]): (command: Attempts) => number {
-  const byActor = new Map<Actor, { readonly seq: number; readonly command: Attempts }[]>();
-  for (const command of retried)
-    for (const { dot } of command) getOrPut(byActor, dot.actor, () => []).push({ seq: dot.seq, command });
-  for (const attempts of byActor.values()) attempts.sort((a, b) => a.seq - b.seq);
-
-  /** For each context of a command, the last retried command of each actor. The attempt in that context has seen the earlier ones. */
-  function* lastSeenBy(command: Attempts): Generator<Attempts, void> {
-    for (const { context } of command) {
-      for (const [actor, attempts] of byActor) {
-        const last = attempts[firstAbove(attempts, seqOf(context, actor), ({ seq }) => seq) - 1];
-        if (last) yield last.command;
-      }
-    }
-  }
+  const lastSeenBy = lastSeenAmong(retried);
 
   /** For each retried command, its attempts and all that it had seen, directly or through others. */
   const pasts = new Map<Attempts, VersionVector>();
@@ -52,4 +39,32 @@ export function causalRanks(retried: readonly Attempts[]): (command: Attempts) =
     for (const command of cycle) pasts.set(command, past);
   }
   return (command) => causalSize(pasts.get(command) ?? pastOf(command));
+}
+
+/** The groups of commands that had seen each other, directly or through other given commands. */
+export function cyclesAmong<Command extends { readonly attempts: Attempts }>(
+  commands: readonly Command[],
+): readonly (readonly Command[])[] {
+  const byAttempts = new Map(commands.map((command) => [command.attempts, command]));
+  const retried = [...byAttempts.keys()];
+  return stronglyConnected(retried, lastSeenAmong(retried))
+    .filter(({ length }) => length > 1)
+    .map((cycle) => cycle.map((attempts) => byAttempts.get(attempts) as Command));
+}
+
+/** For each context of a command, the last retried command of each actor. The attempt in that context has seen the earlier ones. */
+function lastSeenAmong(retried: readonly Attempts[]): (command: Attempts) => Iterable<Attempts> {
+  const byActor = new Map<Actor, { readonly seq: number; readonly command: Attempts }[]>();
+  for (const command of retried)
+    for (const { dot } of command) getOrPut(byActor, dot.actor, () => []).push({ seq: dot.seq, command });
+  for (const attempts of byActor.values()) attempts.sort((a, b) => a.seq - b.seq);
+
+  return function* (command: Attempts): Generator<Attempts, void> {
+    for (const { context } of command) {
+      for (const [actor, attempts] of byActor) {
+        const last = attempts[firstAbove(attempts, seqOf(context, actor), ({ seq }) => seq) - 1];
+        if (last) yield last.command;
+      }
+    }
+  };
 }

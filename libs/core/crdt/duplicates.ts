@@ -26,9 +26,11 @@ export type AttemptsByDot = ReadonlyMap<string, readonly Dot[]>;
 /**
  * What all events of a command have in common within an entity: index in the group, mutation id, and the access token that sent
  * it. Clients choose their mutation ids, so those of one token say nothing about the commands of another.
+ *
+ * The kind belongs to it too. If an update could be an attempt of a delete, it would take back what a checkpoint has removed.
  */
-export function commandKey({ group, mutation, caller = '' }: Event): string {
-  return `${group?.index ?? ''}/${caller.length}/${caller}${mutation.id}`;
+export function commandKey({ kind, group, mutation, caller = '' }: Event): string {
+  return `${kind}/${group?.index ?? ''}/${caller.length}/${caller}${mutation.id}`;
 }
 
 /**

@@ -35,6 +35,16 @@ export class Malformed extends Error {
   }
 }
 
+/** The `kind` of a variant is not declared, but a later release may have added it. */
+export class UnknownKind extends Malformed {
+  constructor(
+    readonly kind: string,
+    expected: string,
+  ) {
+    super(expected);
+  }
+}
+
 function inside(place: string | number, error: unknown): unknown {
   return error instanceof Malformed ? error.inside(place) : error;
 }
@@ -239,8 +249,10 @@ export function variants<const Cases extends Readonly<Record<string, Fields>>>(
     decode(json) {
       const kind = isObject(json) ? json.kind : undefined;
       const codec = typeof kind === 'string' ? codecs.get(kind) : undefined;
-      if (!codec) throw new Malformed(`an object whose kind is one of ${kinds.join(', ')}`);
-      return codec.decode(json) as Variant<Cases>;
+      if (codec) return codec.decode(json) as Variant<Cases>;
+      const expected = `an object whose kind is one of ${kinds.join(', ')}`;
+      const isName = typeof kind === 'string' && /^[\w-]{1,64}$/.test(kind);
+      throw isName ? new UnknownKind(kind, expected) : new Malformed(expected);
     },
   };
 }

@@ -10,12 +10,17 @@ import {
 } from '@atoll/test/properties/bounded-counter-histories.js';
 import { checkCheckpoints, noCheckpointCounts } from '@atoll/test/properties/checkpoint-checks.js';
 import { historySteps, type HistoryStep, playHistory } from '@atoll/test/properties/entity-histories.js';
-import { policyCases } from '@atoll/test/properties/policy-definitions.js';
+import {
+  allPoliciesType,
+  operationsOnFewFields,
+  policyCases,
+} from '@atoll/test/properties/policy-definitions.js';
 import { propertyRuns } from '@atoll/test/scenario-size.js';
 import { boundedCounter } from '../crdt/escrow/bounded-counter.js';
-import { text } from '../crdt/policies.js';
+import { addWinsMap, counter, text } from '../crdt/policies.js';
 import type { AnyPolicy, Operation } from '../crdt/policy.js';
 import { canonicalText } from '../encoding/canonical-json.js';
+import type { Json } from '../encoding/json.js';
 import type { Event } from '../events/event.js';
 import { encodeEntity, entityValue, type EntityState } from './entity-state.js';
 import type { DeleteRule, EntityType } from './entity-type.js';
@@ -96,6 +101,33 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
     const value = (state: EntityState): string => JSON.stringify(entityValue(type, state)) ?? '';
     checkHistories(type, historiesOf(type, editing), value);
   });
+
+  test(`${onDelete}: a checkpoint gives the same bytes if updates, deletes and erasures share mutation ids`, () => {
+    const type = allPoliciesType(onDelete);
+    const misuse = (step: HistoryStep, at: number): HistoryStep =>
+      'origin' in step
+        ? { ...step, ...(at % 2 === 0 && { idOf: at % 3 }), ...(step.origin === 5 && { erases: true }) }
+        : step;
+    const histories = operationsOnFewFields
+      .map((operation) => historySteps(operation, { change: 9, delete: 2, retry: 2, receive: 5 }, 14))
+      .chain((phase) => fc.tuple(phase, phase))
+      .map(([first, second]) => playHistory(type, [...first, ...exchange, ...second].map(misuse)));
+    checkHistories(type, histories);
+  });
+
+  test.each<[string, AnyPolicy, Json[]]>([
+    ['map of counters', addWinsMap(counter()), [{}, { a: 5 }, { a: 7 }, { a: 5, b: 1 }]],
+    ['text', text(), ['tea', 'green tea']],
+  ])(
+    `whole %s, ${onDelete}: a checkpoint gives the same bytes if attempts differ`,
+    (_name, policy, values) => {
+      const type = typeOf('it', policy, onDelete);
+      checkHistories(
+        type,
+        historiesOf(type, fc.constantFrom(...values.map((value) => ({ op: 'set', value })))),
+      );
+    },
+  );
 
   test.each([{}, { leaseMillis: 1_000 }])(
     `bounded counter %j, ${onDelete}: a checkpoint and the events above it give the same bytes as the whole log`,

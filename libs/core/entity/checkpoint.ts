@@ -129,7 +129,7 @@ export function lastOf(events: readonly Event[], before: VersionVector): Version
 }
 
 /** Whether an event can remove what earlier or concurrent events contribute. */
-export function removesSomething(type: EntityType, event: Event): boolean {
+export function removesSomething(type: EntityType, event: Pick<Event, 'kind' | 'changes'>): boolean {
   return event.kind === 'delete' || hasChange(type, event, isRemoval);
 }
 

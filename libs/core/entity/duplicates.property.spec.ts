@@ -8,6 +8,7 @@ import {
   historySteps,
   inRandomOrder,
   playHistory,
+  type HistoryStep,
 } from '@atoll/test/properties/entity-histories.js';
 import {
   commandsByDefinition,
@@ -29,13 +30,18 @@ import { entityValue } from './entity-state.js';
 
 const runs = propertyRuns(1_500);
 
+/** Some deletes take the mutation id of the previous command. */
+function withSharedId(step: HistoryStep): HistoryStep {
+  return step.kind === 'delete' && step.origin > 7 ? { ...step, idOf: 0 } : step;
+}
+
 for (const onDelete of ['update-wins', 'delete-wins'] as const) {
   const type = allPoliciesType(onDelete);
   const histories = operationsOnFewFields
     .chain((operation) =>
       historySteps(operation, { change: 7, delete: 1, retry: 7, receive: 7, reuse: 1 }, 30),
     )
-    .map((steps) => playHistory(type, steps));
+    .map((steps) => playHistory(type, steps.map(withSharedId)));
 
   test(`${onDelete}: commands retried in several regions count once, in any order of arrival`, () => {
     let [retried, reused, cycles] = [0, 0, 0];

@@ -232,8 +232,8 @@ function attemptsOfCommands(attempts: AttemptsByDot): readonly (readonly Dot[])[
 }
 
 /**
- * Version of what `encodeEntity` returns. Increase it when earlier states can no longer be decoded: a process then does not
- * start with a database that has them.
+ * Version of what `encodeEntity` returns. A verification compares only regions with the same one. `decodeEntity` must
+ * read all earlier forms: base snapshots cannot be computed again.
  */
 export const storedFormat = 6;
 

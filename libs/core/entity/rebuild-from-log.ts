@@ -1,4 +1,5 @@
 import { assert } from '../encoding/assert.js';
+import { canonicalText } from '../encoding/canonical-json.js';
 import { compareDots, dotKey, type Actor, type Dot } from '../clocks/dot.js';
 import { compareTimes } from '../clocks/hybrid-timestamp.js';
 import { causalSize, includes, union, emptyVector, type VersionVector } from '../clocks/version-vector.js';
@@ -17,6 +18,7 @@ import {
   includesAttemptOf,
 } from '../crdt/duplicates.js';
 import { withoutContributions } from './apply-event.js';
+import { resolveCrosswiseRetries } from './crosswise-retries.js';
 import { emptyEntity, writtenVersion, type EntityState } from './entity-state.js';
 import { addsSomething, type DeleteRule, type EntityType, fieldOf, isBookkeeping } from './entity-type.js';
 import { applyErased, withoutErased } from './erasure.js';
@@ -73,6 +75,7 @@ function applyCommands(
   const commands = all.filter((command) => !isWithin(start.seen, command));
   const stampFor = cacheStamps(attempts, retriedByDot(all));
   const deletes = resolveDeletes(type.onDelete, commands, { start: start.deletes, attempts, stampFor });
+  const replacements = resolveCrosswiseRetries(type, commands);
   const updates: CommandStamp[] = [];
   const liveUpdates: Event[] = [];
   const changes = new Map<string, LoggedChange[]>();
@@ -80,7 +83,10 @@ function applyCommands(
     if (command.canonical.kind === 'delete') continue;
     const isLater = through !== undefined && !isWithin(through, command);
     const effect = deletes.effectOn(command);
-    const counted = countedChanges(type, command.attempts);
+    const counted = countedChanges(
+      type,
+      command.attempts.map((one) => replacements.get(one) ?? one),
+    );
     if (!isLater && addsSomething(type, { changes: counted })) {
       updates.push(stampFor(command));
       if (effect === 'applied') liveUpdates.push(command.canonical);
@@ -136,12 +142,14 @@ export function countedChanges(type: EntityType, attempts: readonly Event[]): re
     const isSameCommand = mutation.digest === latest.mutation.digest;
     const places = counted.flatMap((change) => placeOf(type, change) ?? []);
     const changed = new Set(places.map(({ key }) => key));
-    const removed = new Set(places.filter(({ isRemoval }) => isRemoval).map(({ key }) => key));
+    const removals = new Set(places.map(({ removal }) => removal));
     const further = changes.filter((change) => {
       const place = placeOf(type, change);
       if (place === undefined) return false;
       // A removal always counts, because a checkpoint may have applied it already.
-      return place.isRemoval ? !removed.has(place.key) : isSameCommand && !changed.has(place.key);
+      return place.removal !== undefined
+        ? !removals.has(place.removal)
+        : isSameCommand && !changed.has(place.key);
     });
     counted = [...further, ...counted];
   }
@@ -152,17 +160,17 @@ export function countedChanges(type: EntityType, attempts: readonly Event[]): re
 function placeOf(
   type: EntityType,
   { field, change: json }: FieldChange,
-): { readonly key: string; readonly isRemoval: boolean } | undefined {
+): { readonly key: string; readonly removal?: string } | undefined {
   const policy = type.fields.get(field)?.policy;
   const { kind, addsUp } = definitionOf(policy?.description);
   const isCollection = kind === 'set' || kind === 'map';
   const change: unknown = isCollection || kind === 'scalar' ? policy?.readChange(json) : undefined;
   if (!policy || change === undefined) return undefined;
   const { path, removes } = policy.scopeOf(change);
-  const isRemoval = removes !== 'nothing';
-  return isRemoval || (isCollection && !addsUp)
-    ? { key: JSON.stringify([field, path]), isRemoval }
-    : undefined;
+  const key = JSON.stringify([field, path]);
+  // One place can have two different removals: of a key, and of the flag at that key.
+  if (removes !== 'nothing') return { key, removal: canonicalText([field, json]) };
+  return isCollection && !addsUp ? { key } : undefined;
 }
 
 interface ChangeSource extends Omit<LoggedChange, 'change'> {

@@ -8,7 +8,7 @@ import type { EntityType, Field } from './entity-type.js';
 import { inShape, type Shape } from './value-shape.js';
 
 /*
- * A field that no release declares any more is still stored, applied and replicated, so a rollback loses nothing (ADR 0039). Only
+ * A field that no release declares any more is still stored, applied and replicated, so a rollback loses nothing (ADR 0017). Only
  * what clients see and send depends on the removal, and all of that is decided here.
  */
 

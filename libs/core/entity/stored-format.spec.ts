@@ -17,10 +17,10 @@ const typing: fc.Arbitrary<FieldOperation> = fc.record({
   insert: fc.constantFrom('a', 'bc'),
 });
 
-/**
- * If this fails because the stored form has changed, increase `storedFormat`, or databases of earlier builds stop processes. If only
- * the generators have changed, for example for a new policy, replace the hash.
- */
+const advice =
+  'If the stored form has changed, increase `storedFormat`, and follow "Frozen formats" in CONTRIBUTING.md. ' +
+  'If only the generators have changed, for example for a new policy, replace the hash';
+
 test('the stored form of states changes only together with its version', () => {
   const hash = createHash('sha256');
   const addStates = (type: EntityType, histories: fc.Arbitrary<readonly HistoryStep[]>): void => {
@@ -32,7 +32,7 @@ test('the stored form of states changes only together with its version', () => {
     historySteps(operation, { change: 8, delete: 1, retry: 1, receive: 6 });
   addStates(type, operationsOnFewFields.chain(historiesOf));
   addStates({ ...type, fields: new Map([['text', { policy: text() }]]) }, historiesOf(typing));
-  expect({ storedFormat, hash: hash.digest('hex').slice(0, 16) }).toEqual({
+  expect({ storedFormat, hash: hash.digest('hex').slice(0, 16) }, advice).toEqual({
     storedFormat: 6,
     hash: '7b3a2d87acdf9871',
   });

@@ -9,7 +9,8 @@ import {
   removeWinsSet,
   text,
 } from '../crdt/policies.js';
-import type { Json } from '../encoding/json.js';
+import type { AnyPolicy } from '../crdt/policy.js';
+import type { Json, JsonObject } from '../encoding/json.js';
 import { encodeEntity, entityValue } from './entity-state.js';
 import { rebuildFromLog } from './rebuild-from-log.js';
 
@@ -79,6 +80,15 @@ describe('a whole value that one request writes in two partitioned regions', () 
     expect(entityValue(type, state)).toEqual({ it: merged });
   });
 
+  it('disables a flag although a later attempt has removed its key', () => {
+    scenario(addWinsMap(flag({ concurrent: 'disable-wins' })))
+      .write('ap', { op: 'at', key: 'a', then: { op: 'enable' } })
+      .write('us', { op: 'at', key: 'a', then: { op: 'disable' } }, { as: 'reused' })
+      .write('eu', { op: 'remove', key: 'a' }, { as: 'reused' })
+      .heal()
+      .thenEverywhere({ a: false });
+  });
+
   it('adds nothing from another command with the same mutation id', () => {
     const regions = replace(scenario(addWinsSet()), 'us', ['a'], 'reused');
     const { type } = replace(regions, 'eu', ['b'], 'reused').heal();
@@ -94,6 +104,59 @@ describe('a whole value that one request writes in two partitioned regions', () 
     replace(regions, 'us', 'Dear');
     replace(regions, 'eu', 'Dear Ada', 'retried');
     replace(regions, 'eu', 'Dear Ada, thanks').heal().thenEverywhere('Dear Ada, thanks');
+  });
+});
+
+describe('two whole values that two partitioned regions write in opposite orders', () => {
+  /** Each letter is the next write of us or eu. */
+  const schedules = ['uuee', 'ueue', 'ueeu', 'euue', 'eueu', 'eeuu'];
+
+  it.each<[string, AnyPolicy, Json, Json, Json]>([
+    ['equal counters', counter(), 1, 5, 5],
+    ['different counters', counter(), 1, 5, 7],
+    ['equal maps of counters', addWinsMap(counter()), { cup: 1 }, { tea: 2 }, { tea: 2 }],
+    ['different maps of counters', addWinsMap(counter()), { cup: 1 }, { cup: 2, tea: 2 }, { cup: 3, tea: 2 }],
+    ['equal texts', text(), 'Dear Bob', 'Dear Ada', 'Dear Ada'],
+    ['equal maps of texts', addWinsMap(text()), {}, { a: 'tea' }, { a: 'tea' }],
+  ])('end as in the region that wrote last: %s', (_, policy, common, a, b) => {
+    for (const schedule of schedules) {
+      const regions = replace(scenario(policy), 'ap', common).heal();
+      const orders = { us: ['a', 'b'], eu: ['b', 'a'] };
+      for (const letter of schedule) {
+        const region = letter === 'u' ? 'us' : 'eu';
+        const request = orders[region].shift();
+        replace(regions, region, request === 'a' ? a : b, request);
+      }
+      regions.heal().thenEverywhere(schedule.endsWith('u') ? b : a);
+      replace(regions, 'ap', common).heal().thenEverywhere(common);
+    }
+  });
+
+  it('keep a text that continues edits which the other region is missing', () => {
+    const regions = scenario(text());
+    for (const typed of ['D', 'De', 'Dear', 'Dear B']) replace(regions, 'us', typed);
+    replace(regions, 'us', 'Dear Ada', 'a');
+    for (const request of ['b', 'a']) replace(regions, 'eu', 'Dear Ada', request);
+    replace(regions, 'us', 'Dear Ada', 'b').heal().thenEverywhere('Dear Ada');
+  });
+
+  it('count their latest attempts if they are at different keys', () => {
+    const regions = replace(scenario(addWinsMap(counter())), 'eu', { a: 5 });
+    replace(regions, 'us', { b: 5 });
+    for (const [region, key] of [
+      ['us', 'a'],
+      ['eu', 'b'],
+      ['eu', 'a'],
+      ['us', 'b'],
+    ] as const) {
+      const basedOn = (regions.valueAt(region) as JsonObject)[key] ?? null;
+      regions.write(
+        region,
+        { op: 'at', key, then: { op: 'set', value: 5, basedOn } },
+        { observed: 'all', as: key },
+      );
+    }
+    regions.heal().thenEverywhere({ a: 5, b: 5 });
   });
 });
 

@@ -1,7 +1,7 @@
 import { regionOf, type Actor, type Dot } from '../clocks/dot.js';
 
 /*
- * Bootstrap: how an empty database copies the database of another region, its source (PROTOCOL §9, ADR 0046).
+ * Bootstrap: how an empty database copies the database of another region, its source (PROTOCOL §9, ADR 0022).
  *
  *     stage         what is copied
  *

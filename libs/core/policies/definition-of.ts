@@ -47,3 +47,10 @@ function unknown({ name = '' }: JsonObject): PolicyDetails {
     operationOf: () => undefined,
   };
 }
+
+/** The definition of the values within all maps of a policy. */
+export function valueDefinitionOf(description: Json): PolicyDefinition {
+  let definition = definitionOf(description);
+  while (definition.entry) definition = definition.entry;
+  return definition;
+}

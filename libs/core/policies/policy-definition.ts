@@ -1,7 +1,7 @@
 import { isObject, propertyOf, type Json, type JsonObject } from '../encoding/json.js';
 
 /**
- * Everything about a policy except merging (ADR 0051). It works on values as reads show them, and needs no state.
+ * Everything about a policy except merging (ADR 0025). It works on values as reads show them, and needs no state.
  * `definition-of.property.spec.ts` compares each definition with the code that merges.
  */
 export type PolicyDefinition = PolicyDetails & Omit<PolicyPreview, 'entry'>;

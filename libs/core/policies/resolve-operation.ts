@@ -1,6 +1,6 @@
 /**
  * Clients have no schema at run time. So they send a new value as `set`, whatever the policy is, and `serverTime` for the time of the
- * region. The region turns both into operations of the policy before it decides them (ADR 0060).
+ * region. The region turns both into operations of the policy before it decides them (ADR 0028).
  */
 import { isObject, propertyOf, type Json, type JsonObject } from '../encoding/json.js';
 import { isRegister, type Operation, type PolicyDefinition, type Step } from './policy-definition.js';

@@ -1,5 +1,5 @@
 /**
- * Bounds on the work that a text causes (ADR 0054). Only the region that decides a change checks them, so concurrent changes of several
+ * Bounds on the work that a text causes (ADR 0053). Only the region that decides a change checks them, so concurrent changes of several
  * regions can exceed them together.
  */
 import { compareIDs, type Doc, type Item } from 'yjs';

@@ -1,6 +1,6 @@
 /**
  * The yjs document of a text, and its stored form. A yjs update lists items by client, and loading it searches the place of each
- * item again, which can take quadratic time. The stored form lists them in the order of the text (ADR 0054).
+ * item again, which can take quadratic time. The stored form lists them in the order of the text (ADR 0053).
  */
 import {
   applyUpdate,

@@ -1,6 +1,6 @@
 /**
  * Applies an update to a yjs document item by item, with the result of `applyUpdate`. That function can neither count its work nor stop,
- * and several of its parts take quadratic time (ADR 0054).
+ * and several of its parts take quadratic time (ADR 0053).
  */
 import {
   applyUpdate,
