@@ -27,6 +27,7 @@ const lightFiles = [
 ];
 /** The tests of the API often wait for timers, so two workers leave a third of two cores idle. */
 const unitWorkers = 3;
+const isFullSize = process.env.ATOLL_SCENARIOS === 'full';
 const seconds = (count: number): number => count * 1000;
 
 interface ProjectOptions {
@@ -89,7 +90,10 @@ export default defineConfig({
   test: {
     projects: [
       project('unit', {
-        include: ['{libs,apps}/**/*.spec.ts', 'test/{api,bench,histories,transcripts}/**/*.spec.ts'],
+        include: [
+          '{libs,apps}/**/*.spec.ts',
+          'test/{api,bench,compatibility,histories,transcripts}/**/*.spec.ts',
+        ],
         exclude: ['**/*.{property,it}.spec.ts'],
         timeoutMillis: seconds(90),
         workers: unitWorkers,
@@ -115,11 +119,12 @@ export default defineConfig({
       }),
       project('simulation', {
         include: ['test/{simulation,model}/**/*.spec.ts'],
-        timeoutMillis: seconds(1_800),
+        // In the full size, one test runs hundreds of seeds.
+        timeoutMillis: seconds(isFullSize ? 7_200 : 1_800),
       }),
       // Each file uses servers or databases of its own, and mostly waits for them.
       project('adapters', {
-        include: ['{libs,apps}/**/*.it.spec.ts'],
+        include: ['{libs,apps,test/compatibility}/**/*.it.spec.ts'],
         timeoutMillis: seconds(120),
         workers: 4,
         globalSetup: './test/integration/global-setup.ts',
@@ -136,7 +141,7 @@ export default defineConfig({
         include: lightFiles,
         timeoutMillis: seconds(120),
         // The full size limits durations.
-        workers: process.env.ATOLL_SCENARIOS === 'full' ? 1 : 2,
+        workers: isFullSize ? 1 : 2,
         globalSetup: './test/integration/global-setup.ts',
       }),
       project('examples', {

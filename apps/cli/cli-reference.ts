@@ -56,6 +56,10 @@ With \`--output json\`, standard output contains one JSON document, or one line 
 \`handover\`, \`region\`, \`type move\` and \`escrow\` change how the regions work together. Without \`--apply\` they only show what would change.
 
 This reference is generated from the CLI. To update it, run \`npm run test:one -- apps/cli/cli.spec.ts -u\`.
+
+## Commands
+
+\`--help\` after a command explains its options, and shows their defaults.
 `;
 
 /** Options that the introduction explains. */
@@ -69,37 +73,28 @@ function isCommon({ long = '' }: Option, { options }: Command): boolean {
 
 /** The text of docs/reference/cli.md: all commands with their options. */
 export function renderCliReference(cli: Command): string {
-  return [intro, ...sectionsOf(cli, 'atoll')].join('\n');
+  return [intro, ...itemsOf(cli, 'atoll'), ''].join('\n');
 }
 
-function sectionsOf(command: Command, path: string): readonly string[] {
+function itemsOf(command: Command, path: string): readonly string[] {
   return command.commands.flatMap((one) => {
     const name = `${path} ${one.name()}`;
     // A command with subcommands, and neither arguments nor options, does nothing itself.
     const isGroup = one.commands.length > 0 && one.registeredArguments.length + one.options.length === 0;
-    return [...(isGroup ? [] : [section(one, name)]), ...sectionsOf(one, name)];
+    return [...(isGroup ? [] : [itemOf(one, name)]), ...itemsOf(one, name)];
   });
 }
 
-function section(command: Command, name: string): string {
+function itemOf(command: Command, name: string): string {
   const usage = [name, ...command.registeredArguments.map(argumentText)].join(' ');
-  const rows = command.options.filter((option) => !isCommon(option, command)).map(optionRow);
-  const table = rows.length === 0 ? [] : ['| option | what |', '| --- | --- |', ...rows, ''];
-  return [`## ${name}`, '', `\`${usage}\`: ${command.description()}.`, '', ...table].join('\n');
+  const options = command.options.filter((option) => !isCommon(option, command)).map(optionText);
+  return [`- **\`${usage}\`**: ${command.description()}.`, ...options].join(' ');
 }
 
 function argumentText(argument: Argument): string {
   return argument.required ? `<${argument.name()}>` : `[${argument.name()}]`;
 }
 
-function optionRow({ flags, description, mandatory, defaultValue, argChoices }: Option): string {
-  const value: unknown = defaultValue;
-  const isPath = typeof value === 'string' && value.includes('/');
-  const notes = [
-    ...(argChoices === undefined ? [] : [argChoices.map((choice) => `\`${choice}\``).join(', ')]),
-    ...(mandatory ? ['required'] : []),
-    ...((typeof value === 'string' && !isPath) || typeof value === 'number' ? [`default \`${value}\``] : []),
-  ];
-  const text = notes.length === 0 ? description : `${description} (${notes.join('; ')})`;
-  return `| \`${flags}\` | ${text.replaceAll('|', '\\|')} |`;
+function optionText({ flags, mandatory }: Option): string {
+  return mandatory ? `\`${flags}\`` : `\`[${flags}]\``;
 }

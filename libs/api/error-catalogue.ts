@@ -349,7 +349,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'INTERNAL',
     title: 'The stored data of the entity is damaged',
     meaning:
-      'The row of the entity, or an event or snapshot that the request needs, is altered or missing in this region. The request had no effect. Other entities are not affected.',
+      'The row of the entity, or an event or snapshot that the request needs, is altered or missing in this region. The request had no effect. Requests that do not include the entity are not affected.',
     whatToDo:
       'Use another region. `atoll status` names the entity, and an operator repairs it with `atoll verify --deep --repair --apply`.',
   },

@@ -1,5 +1,5 @@
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
-import { errorCatalogue, grpcStatusNumbers } from './error-catalogue.js';
+import { errorCatalogue } from './error-catalogue.js';
 
 const intro = `# Errors
 
@@ -17,10 +17,8 @@ two properties that a program decides by, for clients that do not decode the ric
 
 A retryable error gives the minimum pause in seconds: \`Retry-After\` over HTTP, \`retry-after\` in the trailing metadata over gRPC.
 
-A process that is overloaded rejects requests with \`overloaded\` before it executes any part of them. It does so when too many requests,
-body bytes or commands are in progress, and when a command would wait much longer than half a second. A batch fails as a whole, or its outcomes
-show which of its changes were rejected. Clients share the limits fairly: one that uses most of a process is rejected while others are
-still served. \`detail\` then names the client, which is the \`name\` of its access token.
+After \`overloaded\`, a batch has failed as a whole, or its outcomes show the rejected changes. If one client uses more than
+[its share](settings.md#memory), \`detail\` has the \`name\` of its access token.
 
 A gRPC status fits the 8 KiB of trailers that clients accept by default. Its message ends after 1,000 bytes of percent-encoding. Properties
 and field errors share 3,500 bytes: later field errors and the longest properties are left out, and \`omitted\` lists the names of these
@@ -31,6 +29,8 @@ after a broken connection. Treat it as \`unavailable\`.
 
 No request is ever executed in part. Only after \`deadline_exceeded\`, \`unavailable\`, \`internal\` and \`escrow_lapsed\` is it unknown
 whether a write took effect; a retry with the same mutation id gives the result. After \`acks_incomplete\` the write has taken effect.
+
+Each code below has its HTTP and gRPC status, its meaning, and what to do. Only the marked ones are retryable.
 
 This reference is generated from \`libs/api/error-catalogue.ts\`; \`vitest -u\` updates it.
 `;
@@ -44,15 +44,13 @@ export function renderErrorsReference(): string {
 function renderEntry(code: ErrorCode): string {
   const { httpStatus, grpcStatus, title, meaning, whatToDo, properties } = errorCatalogue[code];
   const { retryable } = new OperatingError(code, title);
+  const further = properties ? ` Further properties: \`${properties.join('`, `')}\`.` : '';
   return [
     `## ${code}`,
     '',
-    `${title}. HTTP ${httpStatus}, gRPC ${grpcStatus} (${grpcStatusNumbers[grpcStatus]}), ${retryable ? 'retryable' : 'not retryable'}.`,
+    `HTTP ${httpStatus}, ${grpcStatus}${retryable ? ', **retryable**' : ''}. ${meaning}${further}`,
     '',
-    meaning,
-    '',
-    ...(properties ? [`Further properties: \`${properties.join('`, `')}\`.`, ''] : []),
-    `What to do: ${whatToDo}`,
+    whatToDo,
     '',
   ].join('\n');
 }

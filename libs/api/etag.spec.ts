@@ -1,6 +1,6 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { decodeVersion, encodeVersion, formatETag, parseETag } from './etag.js';
+import { decodeVersion, encodeVersion, parseETag } from './etag.js';
 
 const actor = fc.stringMatching(/^[a-z]{1,8}~[0-9a-z]{1,20}$/);
 const vector = fc
@@ -11,7 +11,7 @@ describe('an entity tag', () => {
   it('decodes to the vector that it was created from', () => {
     fc.assert(
       fc.property(vector, (seen) => {
-        expect(parseETag(formatETag(seen))).toEqual(seen);
+        expect(parseETag(`"${encodeVersion(seen)}"`)).toEqual(seen);
       }),
     );
   });
@@ -25,8 +25,8 @@ describe('an entity tag', () => {
   });
 
   it('is a valid header value', () => {
-    expect(formatETag(new Map([['eu~1', 3]]))).toMatch(/^"[A-Za-z0-9_-]+"$/);
-    expect(formatETag(new Map())).toBe('"-"');
+    expect(encodeVersion(new Map([['eu~1', 3]]))).toMatch(/^[A-Za-z0-9_-]+$/);
+    expect(encodeVersion(new Map())).toBe('-');
   });
 
   it.each(['', '*', 'W/"LQ"', '"a", "b"', 'not base64!', 'AAAA', '"', 'ZXV-MSAw', 'x'.repeat(10_000)])(

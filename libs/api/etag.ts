@@ -56,11 +56,6 @@ export function coversUnread(text: string): boolean {
   return tagIn(text).replace(encodingSuffix, '').endsWith(unreadMark);
 }
 
-/** The version as a strong HTTP entity tag. */
-export function formatETag(seen: VersionVector): string {
-  return `"${encodeVersion(seen)}"`;
-}
-
 /** What proxies that compress a response append to its entity tag. Others make the tag weak. */
 const encodingSuffix = /[-;](gzip|br|zstd|deflate)$/;
 

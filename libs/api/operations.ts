@@ -10,7 +10,7 @@ import { statusOperations } from './operations/status.js';
 import { writeOperations } from './operations/writes.js';
 
 /**
- * The table of operations (ADR 0050). Routes, role checks, validation, OpenAPI, and the types of handlers and clients come from it.
+ * The table of operations (ADR 0025). Routes, role checks, validation, OpenAPI, and the types of handlers and clients come from it.
  * Clients import only types from here, so that they do not load zod.
  */
 

@@ -323,7 +323,11 @@ function encodeBody(body: unknown): Buffer {
   try {
     return Buffer.from(exactJson(body), 'utf8');
   } catch (error) {
-    throw notSent('invalid_value', `expected JSON: ${(error as Error).message}`);
+    const { message } = error as Error;
+    const advice = message.endsWith('Symbol')
+      ? '; serverTime() cannot be a part of a value: give it a field of its own'
+      : '';
+    throw notSent('invalid_value', `expected JSON: ${message}${advice}`);
   }
 }
 

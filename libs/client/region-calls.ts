@@ -34,7 +34,7 @@ import {
   type ResponseAt,
   type WriteOptions,
 } from './api-call.js';
-import { RequestRejected } from './errors.js';
+import { invalidRequest, RequestRejected } from './errors.js';
 
 export interface ReadCallOptions extends CallOptions {
   /** The fields that each value has. Default: all. */
@@ -119,7 +119,7 @@ export function createRegionCalls(region: string, send: (call: ApiCall) => Promi
         entity,
         request(
           'GET /v1/entities/:type/:id',
-          { path: entity, query: { select: options?.select?.join() } },
+          { path: entity, query: { select: selectParameter(options?.select) } },
           options,
           entity,
         ),
@@ -142,7 +142,7 @@ export function createRegionCalls(region: string, send: (call: ApiCall) => Promi
         entity,
         request(
           'GET /v1/entities/:type/:id/point-in-time',
-          { path: entity, query: { ...moment, select: options?.select?.join() } },
+          { path: entity, query: { ...moment, select: selectParameter(options?.select) } },
           options,
         ),
       ),
@@ -159,6 +159,13 @@ export function createRegionCalls(region: string, send: (call: ApiCall) => Promi
     awaitBarrier: (token, maxWaitMillis) =>
       request('GET /v1/barriers/:token', { path: { token } }, { maxWaitMillis }),
   };
+}
+
+/** @throws AtollError `invalid_request` */
+export function selectParameter(select: readonly string[] | undefined): string | undefined {
+  if (select && !Array.isArray(select))
+    throw invalidRequest(`select: expected an array of field names, got ${JSON.stringify(select)}`);
+  return select?.join();
 }
 
 async function orMissing(entity: EntityRef, reading: Promise<EntityRead>): Promise<EntityRead> {

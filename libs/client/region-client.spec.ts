@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { eraseEntity } from './admin/operations.js';
 import type { AtollError } from './errors.js';
 import { createRegionClient, type RegionClient } from './region-client.js';
@@ -47,6 +47,36 @@ describe('a client behind a load balancer', () => {
     expect(await client.request('POST /v1/admin/region/remove', { body: { region: 'us' } })).toEqual({
       applied: true,
     });
+  });
+
+  it('retries reads and writes with a mutation id for a caller that does not', async () => {
+    const cli = createRegionClient({ region: 'eu', url: client.url, retriesAtOnce: true });
+    onTestFinished(() => cli.close());
+    const cart = { type: 'cart', id: '1' };
+    const responds = (call: () => Promise<unknown>): Promise<boolean> => {
+      script = [status(502), status(200, '{}')];
+      return call().then(
+        () => true,
+        () => false,
+      );
+    };
+    expect(await responds(() => cli.read(cart))).toBe(true);
+    expect(await responds(() => cli.change(cart, { operations: [] }, { mutationId: 'once' }))).toBe(true);
+    expect(await responds(() => cli.batch([{ ...cart, operations: [], mutationId: 'm' }]))).toBe(false);
+    expect(await responds(() => client.read(cart))).toBe(false);
+  });
+
+  it('reports a retried write as sent, if only an earlier attempt has reached a process', async () => {
+    const stopping = createServer((request) => {
+      stopping.close();
+      request.socket.destroy();
+    });
+    await once(stopping.listen(0, '127.0.0.1'), 'listening');
+    const url = `http://127.0.0.1:${(stopping.address() as AddressInfo).port}`;
+    const cli = createRegionClient({ region: 'eu', url, retriesAtOnce: true });
+    onTestFinished(() => cli.close());
+    const write = cli.change({ type: 'cart', id: '1' }, { operations: [] }, { mutationId: 'once' });
+    await expect(write).rejects.toMatchObject({ wasSent: true, cause: { code: 'ECONNREFUSED' } });
   });
 
   it('retries an erasure with the same mutation id', async () => {

@@ -1,7 +1,7 @@
 import type { FeedQuery } from '@atoll/api/types.js';
 import { bodyOf, errorOf, type ApiCall, type CallOptions } from './api-call.js';
 import { isBadGateway, NoResponse } from './errors.js';
-import { errorOfStream, openFeed, type Feed } from './feed.js';
+import { errorOfStream, openFeed, type Feed } from './feeds/open-feed.js';
 import {
   connectAny,
   connectHttp,
@@ -50,6 +50,8 @@ export interface RegionClientOptions {
    * `unavailable`. Absent: all calls go to `url`.
    */
   readonly direct?: { readonly connectMillis: number };
+  /** For a caller without retries of its own: reads, and writes with a mutation id, are retried while they reach no process. */
+  readonly retriesAtOnce?: boolean;
 }
 
 const timeoutMillisDefault = 10_000;
@@ -66,6 +68,7 @@ export function createRegionClient({
   token,
   timeoutMillis = timeoutMillisDefault,
   direct,
+  retriesAtOnce = false,
 }: RegionClientOptions): RegionClient {
   const name = `${region} at ${url}`;
   const expected = { region, deployment };
@@ -98,8 +101,11 @@ export function createRegionClient({
     const owner = one.entity && router?.ownerOf(one.entity);
     return owner ? owner.call((to) => send(to, one), one.signal) : send(connection, one);
   };
+  const isRetried = (one: ApiCall): boolean =>
+    isIdempotentAdminCall(one) ||
+    (retriesAtOnce && (one.method === 'GET' || 'idempotency-key' in one.headers));
   const calls = createRegionCalls(region, async (one) =>
-    bodyOf(await (isIdempotentAdminCall(one) ? untilProcessResponds(() => call(one)) : call(one)), name),
+    bodyOf(await (isRetried(one) ? untilProcessResponds(() => call(one)) : call(one)), name),
   );
 
   return {
@@ -146,18 +152,21 @@ const processAttemptsMax = 8;
  * @throws NoResponse with the advice to use that address, if a load balancer has responded to each attempt
  */
 async function untilProcessResponds<T>(call: () => Promise<T>): Promise<T> {
+  let wasSent = false;
   for (let attempt = 1; ; attempt += 1) {
     try {
       return await call();
     } catch (error) {
       if (!(error instanceof NoResponse)) throw error;
+      wasSent ||= error.wasSent;
       const { code } = (error.cause ?? {}) as NodeJS.ErrnoException;
       const isInterrupted = code === 'ECONNREFUSED' || code === 'ECONNRESET' || isBadGateway(error);
       if (isInterrupted && attempt < processAttemptsMax) continue;
       if (isBadGateway(error))
         error.message +=
           '. If the region runs, use its admin address, which also leads to processes that are not ready';
-      throw error;
+      // An earlier attempt may have been executed.
+      throw Object.assign(error, { wasSent });
     }
   }
 }

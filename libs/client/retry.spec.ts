@@ -42,6 +42,18 @@ describe('a call for one region', () => {
     expect(await outcomeOf(failing(...errors))).toMatchObject({ code: 'overloaded' });
   });
 
+  it('names the other regions that have failed, if it could choose them', async () => {
+    const regions = ['us', 'eu', 'ap'];
+    const choice = {
+      regions,
+      choose: ([first]: readonly string[]) => first!,
+      health: () => ({ down: regions, isBudgetSpent: false }),
+    };
+    const send = () => Promise.reject(new NoResponse('no response', false));
+    expect(await outcomeOf(send, { choice })).toMatchObject({ message: 'no response (tried us, eu, ap)' });
+    expect(await outcomeOf(send)).toMatchObject({ message: 'no response' });
+  });
+
   it('is retried until its region has a majority again', async () => {
     expect(await outcomeOf(failing(rejection('no_majority', true, { unreachable: ['eu'] })))).toBe(2);
   });

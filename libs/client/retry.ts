@@ -62,6 +62,7 @@ export async function retryCall<T>(
   const deadline = clock.monotonicMillis() + timeoutMillis;
   const { regions } = choice;
   let next = { regions, attempts: noAttempts };
+  const tried = new Set<string>();
   for (let tries = 1; ; tries += 1) {
     const region = choice.choose(next.regions);
     try {
@@ -78,7 +79,12 @@ export async function retryCall<T>(
         waitsForMajority: choice === noChoice,
         ...choice.health(),
       });
-      if (decision.kind === 'fail') throw decision.error;
+      tried.add(region);
+      if (decision.kind === 'fail') {
+        if (decision.error instanceof NoResponse && tried.size > 1)
+          decision.error.message += ` (tried ${[...tried].join(', ')})`;
+        throw decision.error;
+      }
       onRetry?.(error);
       if (decision.kind === 'pause')
         await sleep(clock, backoffMillis(tries, pauseMillisMax, clock.fraction()));

@@ -14,7 +14,7 @@ type DefaultRegion = 'us' | 'eu' | 'ap';
 const healthyMillisMax = 120_000;
 
 /** An entry of the setting `tokens` (`docs/operating/access.md`). */
-interface TokenEntry {
+export interface TokenEntry {
   readonly name: string;
   /** At least 22 characters. */
   readonly token: string;

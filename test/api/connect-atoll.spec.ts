@@ -717,16 +717,21 @@ describe('taking units', () => {
       };
     }
 
-    /** A client whose nth write waits for something else. */
-    function interrupted(nth: number, meanwhile: () => Promise<unknown>): AtollClient<Shop> {
+    /** A client whose nth write in these regions waits for something else. */
+    function interrupted(
+      nth: number,
+      meanwhile: () => Promise<unknown>,
+      names: readonly ('us' | 'eu')[] = ['us'],
+    ): AtollClient<Shop> {
       const atoll = client('us');
-      const us = regionOf(atoll, 'us');
-      const { change } = us;
       let writes = 0;
-      us.change = async (...call) => {
-        if ((writes += 1) === nth) await meanwhile();
-        return change(...call);
-      };
+      for (const region of names.map((name) => regionOf(atoll, name))) {
+        const { change } = region;
+        region.change = async (...call) => {
+          if ((writes += 1) === nth) await meanwhile();
+          return change(...call);
+        };
+      }
       return atoll;
     }
 
@@ -771,6 +776,28 @@ describe('taking units', () => {
       await doors.us.open();
       servers.heal();
       expect([outcome, await stock()]).toMatchObject([shortage, [10, 1]]);
+    });
+
+    /** Writes 1 to 3 spend, 4 and 5 announce, 6 spends again, and 7 decides. */
+    it.each([4, 5, 7])('gives a third item back if the first is deleted before write %i', async (nth) => {
+      const [first, third] = [await stocked(10), await stocked(10)].toSorted() as [string, string];
+      const retried = request(newMutationId('us'));
+      const remove = () =>
+        client('us')
+          .session()
+          .stock.delete(first)
+          .then(() => left(first));
+      for (const atoll of [interrupted(nth, remove, ['us', 'eu']), client('eu')]) {
+        const failure = await atoll
+          .session({ request: retried })
+          .take('an order', units(first, `${first}b`, third), () => Promise.resolve())
+          .catch((error: unknown) => error);
+        expect([await left(third), await left(first)]).toEqual([
+          [10, 10],
+          [undefined, undefined],
+        ]);
+        expect(failure).toMatchObject(shortage);
+      }
     });
 
     it('fails for good, and does not revive the first item, if that is deleted meanwhile', async () => {

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import type { Json } from '@atoll/api/types.js';
+import { serverTime } from '@atoll/client';
 import { defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { useTwoRegions } from './two-regions.js';
 
@@ -41,4 +42,14 @@ it('the client rejects only that change of a batch, and sends dates and instance
   ]);
   expect(outcomes).toMatchObject([{ error: { code: 'invalid_value' } }, { ok: true }]);
   expect((await session.item.read('right')).value).toEqual({ price: { since: '1970-01-01T00:00:00.000Z' } });
+});
+
+it('an error says how to correct a mistake that only the compiler would find', async () => {
+  const { item } = client('us').session();
+  await expect
+    .soft(item.change('1', set({ since: serverTime() })))
+    .rejects.toThrow('serverTime() cannot be a part of a value');
+  const select = { price: true } as never;
+  for (const read of [() => item.read('1', { select }), () => item.list({ select })])
+    await expect.soft(read()).rejects.toThrow('select: expected an array');
 });

@@ -1,7 +1,7 @@
 import { Global, Module, type DynamicModule } from '@nestjs/common';
 import type { NestFastifyApplication } from '@nestjs/platform-fastify';
 import type { Atoll } from '@atoll/schema';
-import { limitsDefault, timingDefault, type Limits } from '@atoll/engine/ports/limits.js';
+import { limitsDefault, timingDefault, type Limits, type Timing } from '@atoll/engine/ports/limits.js';
 import type { GuardedPorts, RegionProcessConfig } from '@atoll/engine/ports/region-ports.js';
 import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
@@ -65,6 +65,11 @@ export const apiServerStartMillisMax = 60_000;
 
 type OpenLog = (options: Omit<PostgresEventLogOptions, 'url'>) => Promise<PostgresEventLog>;
 
+interface Overrides {
+  readonly timing?: Partial<Timing>;
+  readonly authOf?: (region: string) => Pick<GuardedPorts, 'auth' | 'tokenAuth'>;
+}
+
 export interface MemoryApiServer {
   readonly app: NestFastifyApplication;
   readonly api: RegionApi;
@@ -112,6 +117,7 @@ export class MemoryApiServers {
     private readonly limits: Partial<Limits>,
     private readonly certificates?: TlsCertificates,
     private readonly openLog?: OpenLog,
+    private readonly overrides: Overrides = {},
   ) {
     this.clusters = new MemoryClusters({ regions, shards, clock: systemClock, links: this.links });
     this.network = new MemoryNetwork({ regions, clock: systemClock, links: this.links });
@@ -133,8 +139,15 @@ export class MemoryApiServers {
   }
 
   /** Regions whose databases are in Postgres. The caller closes the logs. */
-  static onPostgres(schemas: Readonly<Record<string, Atoll>>, openLog: OpenLog): Promise<MemoryApiServers> {
-    return new MemoryApiServers(Object.keys(schemas), {}, undefined, openLog).start([], schemas);
+  static onPostgres(
+    schemas: Readonly<Record<string, Atoll>>,
+    openLog: OpenLog,
+    { limits = {}, ...overrides }: Overrides & { readonly limits?: Partial<Limits> } = {},
+  ): Promise<MemoryApiServers> {
+    return new MemoryApiServers(Object.keys(schemas), limits, undefined, openLog, overrides).start(
+      [],
+      schemas,
+    );
   }
 
   private async start(
@@ -246,7 +259,7 @@ export class MemoryApiServers {
       types,
       allRegions: this.regions,
       limits: { ...limitsDefault, ...this.limits },
-      timing: timingDefault,
+      timing: { ...timingDefault, ...this.overrides.timing },
     };
     const peerServiceOf = ({ process }: Region): PeerServiceOptions => ({
       region,
@@ -312,6 +325,7 @@ export class MemoryApiServers {
       localProcesses: peers,
       auth: testAuth(region),
       tokenAuth: testTokenAuth(region),
+      ...this.overrides.authOf?.(region),
       hashing: testHashing,
       random: systemRandom,
       clock: { ...systemClock, wallMillis: () => systemClock.wallMillis() + this.wallAheadMillis },

@@ -163,6 +163,13 @@ describe('a query of a session', { timeout: 60_000 }, () => {
     await expect(order.followQuery('byTag', { where }).next()).rejects.toMatchObject(rejection);
   });
 
+  it('names the keys of a range if it has another one', async () => {
+    const query = near('us')
+      .session()
+      .order.query('largest', { range: { from: 5 } as never });
+    await expect(query).rejects.toThrow("Unknown key 'from'. A range has gt, gte, lt or lte.");
+  });
+
   it('is rejected by the compiler, and by the region, if it does not fit the schema', async () => {
     const { order, note } = near('us').session();
     const codeOf = (call: Promise<unknown>) => call.catch((error: RequestRejected) => error.code);

@@ -370,6 +370,18 @@ describe('a repeated handler that goes on after precondition_failed', () => {
     await expect(again()).rejects.toMatchObject({ code: 'mutation_reused' });
   });
 
+  it('does not take an unconditional write for the next round of a rejected one', async () => {
+    const id = randomUUID();
+    const vote = { votes: { increment: 1 } };
+    const ifUnchanged = await sessionIn('us').card.read(id);
+    await sessionIn('us').card.create(id, update);
+    for (const replayed of [false, true]) {
+      const { card } = attemptOf(id);
+      await expect(card.update(id, vote, { ifUnchanged })).rejects.toMatchObject(rejected);
+      expect(await card.update(id, vote)).toMatchObject({ replayed });
+    }
+  });
+
   it('does not update the entity that it has created instead', async () => {
     const id = randomUUID();
     const vote = { votes: { increment: 1 } };

@@ -110,7 +110,7 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
       const range = { shard: 0, actor: us.log.identity.actor, from: 1, ...everything };
       const carts = Array.from({ length: 40 }, (_, at) => cart(`${awkward}${at}`));
       return {
-        events: (await log.events.range(range)).map(plainEvent),
+        events: (await log.events.eventRows(range)).map(plainEvent),
         states: await log.entities.states(carts, 1e6),
         baseSnapshots: await log.compaction.baseSnapshots(carts, 1e6),
         lastCompacted: await log.compaction.lastCompacted(),

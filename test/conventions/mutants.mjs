@@ -525,6 +525,15 @@ export const mutants = [
     test: 'sells each unit once',
   },
   {
+    rule: 'INV-12',
+    name: 'an attempt to take units ignores the proposal that another attempt has stored for another item',
+    file: 'libs/client/session/take-units.ts',
+    find: ', ...others]) }',
+    replace: ']) }',
+    spec: 'libs/client/session/take-units.spec.ts',
+    test: 'gives no sold unit back',
+  },
+  {
     rule: '§8',
     name: 'a claim is written although it has changed since it was read',
     file: 'libs/client/session/unique-values.ts',
@@ -1466,6 +1475,15 @@ export const mutants = [
     test: 'gets no write and no received event until its repair',
   },
   {
+    rule: '§16',
+    name: 'compaction uses a row that has another version than its log',
+    file: 'libs/engine/entity-log/entity-log.ts',
+    find: 'this.checkRows(decoded, rows.logged)',
+    replace: 'this.checkRows([], rows.logged)',
+    spec: 'libs/engine/entity-log/faults.spec.ts',
+    test: 'compaction waits for the repair of a row',
+  },
+  {
     rule: '§18',
     name: 'regions count as equal although one does not apply an event',
     file: 'libs/engine/verification/comparison.ts',
@@ -1700,6 +1718,15 @@ export const mutants = [
     replace: 'fault',
     spec: 'libs/engine/reads/conflict-lists.spec.ts',
     test: 'skips and names an entity',
+  },
+  {
+    rule: 'INV-4',
+    name: 'an update can be an attempt of a delete',
+    file: 'libs/core/crdt/duplicates.ts',
+    find: '${kind}/',
+    replace: '',
+    spec: 'libs/engine/region/retried-commands.spec.ts',
+    test: 'are two commands',
   },
   {
     rule: '§4',

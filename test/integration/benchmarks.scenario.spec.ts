@@ -18,10 +18,10 @@ interface BenchReport {
   }[];
 }
 
-/** The groups run at the same time. Benchmarks that use the links of the stack are in one group. */
+/** The groups run at the same time. Benchmarks that use the links of the stack, or its third region, are in one group. */
 const allGroups = [
   ['write', 'single-writes', 'requests', 'tokens', 'indexes', 'latency', 'neighbours', 'capacity', 'lag'],
-  ['catch-up', 'sizing', 'overload', 'overload-batches', 'soak', 'publish', 'unique'],
+  ['unique', 'catch-up', 'sizing', 'overload', 'overload-batches', 'soak', 'publish'],
 ];
 /**
  * Both sizes run each benchmark with `--smoke`. The short size runs the three that use most of the shared code: `requests`
@@ -110,6 +110,11 @@ describe('the benchmarks', () => {
     const { code, output } = await bench(['--only', 'nothing']);
     expect(code).toBe(2);
     const known = /there is no benchmark "nothing"; use (.*)/.exec(output)?.[1]?.split(', ');
+    for (const group of allGroups)
+      expect(
+        known?.filter((name) => group.includes(name)),
+        'a group is in the order of a run',
+      ).toEqual(group);
     expect(known?.sort(), 'each benchmark is in a group').toEqual(allGroups.flat().sort());
   });
 });

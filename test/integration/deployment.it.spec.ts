@@ -11,6 +11,7 @@ import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { buildCli } from '@atoll/cli/cli.js';
 import { freePort } from '../api/free-port.js';
 import { build } from '../build.js';
+import type { Manifest } from '../packages/kubernetes-api.js';
 import { compiledModule, repositoryRoot } from '../paths.js';
 import { requiredProgram } from '../required-program.js';
 import { OwnDatabase } from './own-database.js';
@@ -190,9 +191,6 @@ describe('the files of atoll init', () => {
     },
   );
 });
-
-// eslint-disable-next-line @typescript-eslint/no-explicit-any -- the test checks the parts that it reads
-type Manifest = any;
 
 async function helm(context: Pick<TestContext, 'skip'>, ...args: readonly string[]): Promise<string> {
   const program = await requiredProgram(context, 'helm');

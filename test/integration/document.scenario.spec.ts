@@ -40,5 +40,5 @@ it(
       expect(value?.['body'] === bare.text).toBe(true);
     }
   },
-  4 * minute,
+  sized({ short: 4, full: 12 }) * minute,
 );

@@ -199,7 +199,7 @@ it.concurrent(
       out: expect.stringMatching(/gets new records of de~.*its own ATOLL_DEPLOYMENT/),
     });
 
-    // The runbook backup-and-restore.
+    // "Test a backup" in docs/operating/backups.md.
     await second.suite.replaceDatabase('de', first.suite.databaseUrl('de'));
     // A process rejects a clone whose leases have not ended.
     const leases = `

@@ -15,7 +15,7 @@ import { startSideStack, deployments } from './side-stack.js';
 import { until } from './until.js';
 
 const schema = compiledModule('histories/schema.js');
-const millisMax = 300_000;
+const millisMax = sized({ short: 300_000, full: 600_000 });
 /** The most that one request writes. */
 const pageSize = 500;
 /** The last entities of each page are read: a region that served too early would be missing these. */

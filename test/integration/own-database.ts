@@ -29,12 +29,12 @@ export class OwnDatabase {
 
   /** Fills this database with a copy of another database, as a backup has it. */
   async copyFrom(url: string): Promise<void> {
-    const { postgres } = await providePrograms(['postgres']);
-    const program = (name: string): string => join(dirname(postgres.path), name);
-    // Not synchronous: the region that uses the other database may run in this process.
-    const dump = await run(program('pg_dump'), ['--no-owner', url], { maxBuffer: 2 ** 30 });
-    const restore = run(program('psql'), ['--quiet', '--set=ON_ERROR_STOP=1', this.url]);
-    restore.child.stdin?.end(dump.stdout);
+    await this.restore(await dumpOf(url));
+  }
+
+  async restore(dump: string): Promise<void> {
+    const restore = run(await postgresProgram('psql'), ['--quiet', '--set=ON_ERROR_STOP=1', this.url]);
+    restore.child.stdin?.end(dump);
     await restore;
   }
 
@@ -42,6 +42,18 @@ export class OwnDatabase {
     // Only the superuser may end a background process of Postgres that uses the database at that moment.
     await execute(superuserUrl(this.serverUrl), `drop database ${this.name} with (force)`);
   }
+}
+
+async function postgresProgram(name: string): Promise<string> {
+  const { postgres } = await providePrograms(['postgres']);
+  return join(dirname(postgres.path), name);
+}
+
+/** The SQL of `pg_dump`, without the lines that older versions of Postgres reject. */
+export async function dumpOf(url: string): Promise<string> {
+  // Not synchronous: the region that uses the database may run in this process.
+  const { stdout } = await run(await postgresProgram('pg_dump'), ['--no-owner', url], { maxBuffer: 2 ** 30 });
+  return stdout.replaceAll(/^(\\(un)?restrict |SET transaction_timeout ).*\n/gm, '');
 }
 
 /** Runs a statement in a connection of its own, and returns the rows. */

@@ -1,4 +1,5 @@
 import { expect } from 'vitest';
+import { sized } from '../scenario-size.js';
 import { runSeeds, seedsFrom } from './seeds.js';
 import { faultKinds } from './world/faults.js';
 import type { Feature } from './world/swarm.js';
@@ -67,52 +68,8 @@ const commonSituations = [
   'database bootstrapped',
 ] as const;
 
-/** The features that make a common situation likely. A situation that most runs can reach needs no entry. */
-const featuresFor: Partial<Record<(typeof commonSituations)[number], readonly Feature[]>> = {
-  'bounded read': ['levels'],
-  'projection equal to its region': ['publishing'],
-  'command published': ['publishing'],
-  'correction published': ['publishing', 'outboxes'],
-  'follower equal to its region': ['feeds'],
-  'session query in another region': ['queries', 'sessions'],
-  'query without a deleted entity': ['queries', 'deletes'],
-  'change of a browser rejected': ['browsers'],
-  'change of a browser undecided': ['browsers'],
-  'tab reloaded': ['browsers'],
-  'response to a browser lost': ['browsers'],
-  'commit of dependent shards': ['causal'],
-  type_moving: ['moves'],
-  'strong reservation expired': ['wallets'],
-  'required field of draft read': ['objects'],
-  'required field of article read': ['objects'],
-  escrow_lapsed: ['leases'],
-  'forged event': ['liar'],
-  'malformed message': ['liar'],
-  'database destroyed': ['destruction'],
-  'restore of one database': ['restores'],
-  'event lost with its database': ['destruction'],
-  'write behind a named write': ['races'],
-  'write marked as lost': ['races'],
-  'conflict of multi-value': ['quietEntities'],
-  'conflict of delete-wins': ['races'],
-  'open conflict with a side below the base snapshot': ['quietEntities'],
-  'past conflict with a side below the base snapshot': ['quietEntities'],
-  policy_mismatch_total: ['disputes'],
-  events_compacted_total: ['retention'],
-  erasure: ['erasures'],
-  'entity expired': ['expiry'],
-  'damage repaired': ['repair'],
-  'patch checked': ['patches'],
-  'database bootstrapped': ['retention', 'destruction'],
-};
-
-/** For all missing situations together. 40 runs miss a situation that one in four reaches with a probability of 0.001%. */
-const extraRunsMax = 40;
-
-/** With fewer seeds, these may be missing by chance. */
-const seedsForAll = 200;
+/** Only the full size requires these, and each kind of fault. */
 const rareSituations = [
-  ...faultKinds,
   'query with in',
   'unique update',
   'unique: value_taken',
@@ -162,15 +119,74 @@ const rareSituations = [
   'Kafka down for long',
   'escrow_revocations_total',
   'events_quarantined_total',
-];
+] as const;
+
+type Situation = (typeof commonSituations | typeof rareSituations)[number];
+
+/** The features that make a situation likely. A situation that most runs can reach needs no entry. */
+const featuresFor: Partial<Record<string, readonly Feature[]>> = {
+  'bounded read': ['levels'],
+  'projection equal to its region': ['publishing'],
+  'command published': ['publishing'],
+  'correction published': ['publishing', 'outboxes'],
+  'follower equal to its region': ['feeds'],
+  'session query in another region': ['queries', 'sessions'],
+  'query without a deleted entity': ['queries', 'deletes'],
+  'change of a browser rejected': ['browsers'],
+  'change of a browser undecided': ['browsers'],
+  'tab reloaded': ['browsers'],
+  'response to a browser lost': ['browsers'],
+  'commit of dependent shards': ['causal'],
+  type_moving: ['moves'],
+  'strong reservation expired': ['wallets'],
+  'required field of draft read': ['objects'],
+  'required field of article read': ['objects'],
+  escrow_lapsed: ['leases'],
+  'forged event': ['liar'],
+  'malformed message': ['liar'],
+  'database destroyed': ['destruction'],
+  'restore of one database': ['restores'],
+  'event lost with its database': ['destruction'],
+  'write behind a named write': ['races'],
+  'write marked as lost': ['races'],
+  'conflict of multi-value': ['quietEntities'],
+  'conflict of delete-wins': ['races'],
+  'open conflict with a side below the base snapshot': ['quietEntities'],
+  'past conflict with a side below the base snapshot': ['quietEntities'],
+  policy_mismatch_total: ['disputes'],
+  events_compacted_total: ['retention'],
+  erasure: ['erasures'],
+  'entity expired': ['expiry'],
+  'damage repaired': ['repair'],
+  'patch checked': ['patches'],
+  'database bootstrapped': ['retention', 'destruction'],
+  'delete of a browser': ['browsers', 'deletes'],
+  'key of a browser expired': ['browsers'],
+  'fork ended': ['forks'],
+  'join without evidence': ['restores'],
+  'stated that nothing was restored': ['restores'],
+  'conflict met by a strong write': ['moves', 'races'],
+  'delete concurrent with bounded-counter': ['escrow', 'deletes'],
+  'verification under load': ['repair'],
+  'base snapshot and row changed': ['repair', 'retention'],
+  'position expired': ['feeds', 'retention'],
+  escrow_revocations_total: ['escrow', 'leases', 'destruction'],
+} satisfies Partial<Record<Situation, readonly Feature[]>>;
+
+/**
+ * For all missing situations together. 40 runs miss a situation that one in four reaches with a probability of 0.001%. About one
+ * run in 100 reaches the rarest.
+ */
+const extraRunsMax = sized({ short: 40, full: 400 });
 
 /**
  * Fails if a run has violated an invariant, or a required situation never occurred.
  *
- * Each change of the engine changes what a seed reaches. So while a common situation is missing, the test runs further seeds
+ * Each change of the engine changes what a seed reaches. So while a situation is missing, the test runs further seeds
  * that have the features for it.
  */
 export async function expectSeedsToHold(first: number, count: number): Promise<void> {
+  const required = [...commonSituations, ...sized({ short: [], full: [...faultKinds, ...rareSituations] })];
   const reached = new Set<string>();
   let patches = 0;
   const run = async (seeds: readonly number[]): Promise<void> => {
@@ -181,13 +197,12 @@ export async function expectSeedsToHold(first: number, count: number): Promise<v
   };
   await run(seedsFrom(first, count));
   for (let extraRuns = 0, next = first + count; extraRuns < extraRunsMax; extraRuns += 1) {
-    const missing = commonSituations.filter((name) => !reached.has(name));
+    const missing = required.filter((name) => !reached.has(name));
     if (missing.length === 0) break;
     const seeds = seedsFrom(next, 1, featuresFor[missing[extraRuns % missing.length]!]);
     await run(seeds);
     next = seeds[0]! + 1;
   }
-  if (count >= seedsForAll) expect(patches).toBeGreaterThanOrEqual(10_000);
-  const required = [...commonSituations, ...(count >= seedsForAll ? rareSituations : [])];
+  expect(patches).toBeGreaterThanOrEqual(sized({ short: 1, full: 10_000 }));
   expect(required.filter((name) => !reached.has(name))).toEqual([]);
 }

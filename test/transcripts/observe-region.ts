@@ -162,7 +162,7 @@ function observePeers(peers: Peers, say: (what: string) => void, isServing: () =
       }
     },
     notify: (to, payload) => {
-      const notification = decodeNotification(payload, testHashing);
+      const notification = decodeNotification(payload, testHashing)!;
       sayUnlessRepeated(`${to} ${notification.kind}`, `to ${to}: ${notificationText(notification)}`);
       peers.notify(to, payload);
     },

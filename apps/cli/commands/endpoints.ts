@@ -108,7 +108,9 @@ async function chooseUrl(
 
 /** A client for each of `readEndpoints`. */
 export async function connectRegions(flags: EndpointFlags): Promise<readonly RegionClient[]> {
-  return (await readEndpoints(flags)).map((endpoint) => createRegionClient(endpoint));
+  return (await readEndpoints(flags)).map((endpoint) =>
+    createRegionClient({ ...endpoint, retriesAtOnce: true }),
+  );
 }
 
 /** A client for the region of `--region`, else for the first region. */

@@ -174,10 +174,7 @@ async function removeFromOthers(output: Output, name: string, flags: RegionFlags
       output.say(
         'The regions wait for each other. Run the command again to see whether they have finished. atoll status shows what is left.',
       );
-    else
-      output.say(
-        `Next, replace ${name}, or take it out of the settings: see the runbooks replace-region and close-region.`,
-      );
+    else output.say(`Next, replace ${name}, or take it out of the settings: see the runbook close-region.`);
   });
   if (flags.apply !== true || isDone) return exitCodes.ok;
   return isRunning ? exitCodes.rejected : exitCodes.notConverged;

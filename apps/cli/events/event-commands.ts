@@ -48,7 +48,7 @@ async function publish(client: RegionClient, type: string, output: Output): Prom
     output.say(`${region}: ${entities} entities of ${type} were added to the outbox, as actor ${actor}`);
     for (const id of damaged)
       output.say(
-        `${type}/${id} is damaged, and is published by its repair: follow the runbook entity-damaged`,
+        `${type}/${id} is damaged, and is published by its repair: follow the runbook atoll-regions-differ`,
       );
   });
   return damaged.length === 0 ? exitCodes.ok : exitCodes.failedCheck;

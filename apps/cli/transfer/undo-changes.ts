@@ -81,6 +81,7 @@ function targetOf(listed: ChangedInPeriod, options: UndoOptions): Target {
     id,
     value: restorable,
     creates: true,
+    derivesMutationIds: true,
     note: `${undoNote} of ${first?.dot}`,
     async findObjection(present, { changes }) {
       if (present.version === version) return undefined;

@@ -79,7 +79,7 @@ afterAll(async () => {
   await servers?.stop();
 }, waitMillis);
 
-async function atoll(line: string) {
+async function atoll(line: string, region: Region = 'us') {
   let code: number | undefined;
   const printed = { out: '', err: '' };
   const cli = buildCli({
@@ -87,7 +87,12 @@ async function atoll(line: string) {
     signalExitCode: () => undefined,
     onExit: (exitCode) => (code = exitCode),
   });
-  const target = ['--endpoint', `us=${client('operator').url}`, '--token', tokenOf('operator')];
+  const target = [
+    '--endpoint',
+    `${region}=${client('operator', region).url}`,
+    '--token',
+    tokenOf('operator'),
+  ];
   await cli.parseAsync([...line.split(' '), ...target], { from: 'user' });
   return { code, ...printed };
 }
@@ -383,6 +388,33 @@ describe('atoll undo', () => {
       expired: 'restored',
     });
     expect(await valueOf('page/expired')).toMatchObject({ title: 'expired' });
+  });
+
+  it.each([
+    [
+      'card',
+      [vote, { field: 'body', op: 'splice', index: 0, delete: 0, insert: 'a' }],
+      { votes: 1, body: 'a' },
+    ],
+    ['stock', [units('increment', 10)], { units: { value: 10 } }],
+  ])('restores a %s once if it runs in two regions at once', async (type, operations, value) => {
+    await write(client('app'), `${type}/twice`, operations);
+    await converged();
+    const since = await now();
+    await write(client('script'), `${type}/twice`, 'delete');
+    await converged();
+    // A bounded counter needs a stable delete. Session tokens omit stable events.
+    for (const region of ['us', 'eu'] as const) {
+      const sessionOf = async (id: string) => (await client('app', region).read({ type, id })).session;
+      await expect.poll(() => sessionOf('twice'), { timeout: waitMillis }).toBe(await sessionOf('unwritten'));
+    }
+    servers.cut();
+    for (const region of ['us', 'eu'] as const)
+      expect(
+        (await atoll(`undo ${type} --since ${since} --apply --alone --output json`, region)).out,
+      ).toContain('"restored"');
+    servers.heal();
+    expect(await valueOf(`${type}/twice`)).toMatchObject(value);
   });
 
   it('rejects times without a zone, and a period that ends before it begins', async () => {

@@ -1,8 +1,10 @@
+import { hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { batchBodyBytesMax, batchChangesMax } from '@atoll/api/limits.js';
 import type {
   BatchChange,
   EntityTypeDescription,
+  FieldOperation,
   JsonObject,
   ListedEntity,
   Problem,
@@ -21,6 +23,8 @@ export interface Target {
   readonly value: JsonObject | null;
   /** False: an entity that does not exist stays so. */
   readonly creates: boolean;
+  /** True: equal changes of the same version count once, also if another process sends them to another region. */
+  readonly derivesMutationIds?: true;
   /** The note of each change. */
   readonly note: string;
   /**
@@ -154,12 +158,18 @@ export class ValueWriter {
     job.fewestOperations = Math.min(operations, job.fewestOperations);
     if (job.futileReads === futileReadsMax) return reject(job, 'other writes keep changing the entity');
     const { version } = present;
-    job.changes = planned.changes.map((change) => ({
+    // A counter with an escrow lease accepts only mutation ids of its region.
+    const hasLease = ({ field }: FieldOperation): boolean =>
+      (type.fields[field]?.policy as JsonObject).leaseMillis !== undefined;
+    const key =
+      job.target.derivesMutationIds &&
+      hash('sha256', JSON.stringify([type.name, id, version, planned.changes]), 'base64url');
+    job.changes = planned.changes.map((change, index) => ({
       type: type.name,
       id,
       ...(value === null ? { kind: 'delete' } : { operations: change, observed: version }),
       ifMatch: version,
-      mutationId: newMutationId(region.region),
+      mutationId: key && !change.some(hasLease) ? `${key}:${index}` : newMutationId(region.region),
       note,
     }));
   }

@@ -25,7 +25,7 @@ Later.
     { kind: 'paragraph', text: 'It does not respond.' },
     { kind: 'heading', text: 'Do' },
     {
-      kind: 'list',
+      kind: 'numbered',
       items: [
         [{ kind: 'paragraph', text: 'Start it.' }],
         [
@@ -35,6 +35,15 @@ Later.
       ],
     },
     { kind: 'paragraph', text: 'Later.' },
+  ]);
+});
+
+it('keeps the items of a bulleted list apart, and reads a subheading', () => {
+  const items = ['One', 'Two'].map((text) => [{ kind: 'paragraph', text }]);
+  expect(parseMarkdown('### Causes\n\n- One\n- Two\n\n1. One\n2. Two\n')).toEqual([
+    { kind: 'heading', text: 'Causes' },
+    { kind: 'bulleted', items },
+    { kind: 'numbered', items },
   ]);
 });
 

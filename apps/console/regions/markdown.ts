@@ -1,35 +1,41 @@
 /** The part of Markdown that the runbooks use. */
 export type Block =
   | { readonly kind: 'heading' | 'paragraph' | 'code'; readonly text: string }
-  | { readonly kind: 'list'; readonly items: readonly (readonly Block[])[] };
+  | { readonly kind: ListKind; readonly items: readonly (readonly Block[])[] };
 
-/** Headings, paragraphs, code between fences, and numbered lists whose items can contain blocks. The title is left out. */
+type ListKind = 'numbered' | 'bulleted';
+
+/** Headings, paragraphs, code between fences, and numbered or bulleted lists whose items can contain blocks. The title is left out. */
 export function parseMarkdown(text: string): readonly Block[] {
   const lines = text.split('\n');
   const blocks: Block[] = [];
   while (lines.length > 0) {
     const line = lines.shift() ?? '';
     if (line.trim() === '' || line.startsWith('# ')) continue;
-    if (line.startsWith('## ')) blocks.push({ kind: 'heading', text: line.slice(3) });
+    const kind = listKindOf(line);
+    if (line.startsWith('##')) blocks.push({ kind: 'heading', text: line.replace(/^#+ /, '') });
     else if (line.startsWith('```')) {
       blocks.push({ kind: 'code', text: takeWhile(lines, (one) => !one.startsWith('```')).join('\n') });
       lines.shift();
-    } else if (isItem(line)) {
+    } else if (kind !== undefined) {
       lines.unshift(line);
-      blocks.push({ kind: 'list', items: takeItems(lines) });
+      blocks.push({ kind, items: takeItems(lines, kind) });
     } else {
-      const rest = takeWhile(lines, (one) => one.trim() !== '' && !isItem(one) && !one.startsWith('```'));
+      const rest = takeWhile(lines, (one) => one.trim() !== '' && !listKindOf(one) && !one.startsWith('```'));
       blocks.push({ kind: 'paragraph', text: [line, ...rest].join(' ') });
     }
   }
   return blocks;
 }
 
-const isItem = (line: string): boolean => /^\d+\. /.test(line);
+function listKindOf(line: string): ListKind | undefined {
+  if (line.startsWith('- ')) return 'bulleted';
+  return /^\d+\. /.test(line) ? 'numbered' : undefined;
+}
 
-function takeItems(lines: string[]): readonly (readonly Block[])[] {
+function takeItems(lines: string[], kind: ListKind): readonly (readonly Block[])[] {
   const items: (readonly Block[])[] = [];
-  while (isItem(lines[0] ?? '')) {
+  while (listKindOf(lines[0] ?? '') === kind) {
     const first = lines.shift() ?? '';
     const indent = first.indexOf(' ') + 1;
     const isInside = (line: string): boolean => line.trim() === '' || line.startsWith(' '.repeat(indent));

@@ -52,9 +52,11 @@ function BlockView({ block, onOpen }: BlockProps) {
       );
     case 'code':
       return <pre>{block.text}</pre>;
-    case 'list':
+    case 'numbered':
+    case 'bulleted': {
+      const List = block.kind === 'numbered' ? 'ol' : 'ul';
       return (
-        <ol>
+        <List>
           {block.items.map((item, index) => (
             <li key={index}>
               {item.map((one, place) => (
@@ -62,8 +64,9 @@ function BlockView({ block, onOpen }: BlockProps) {
               ))}
             </li>
           ))}
-        </ol>
+        </List>
       );
+    }
     case 'paragraph':
       return <p>{formatInline(block.text, onOpen)}</p>;
   }
@@ -76,7 +79,7 @@ function formatInline(text: string, onOpen: BlockProps['onOpen']): ComponentChil
     if (part.startsWith('**')) return <strong>{part.slice(2, -2)}</strong>;
     const [, label, target = ''] = /^\[([^\]]+)\]\(([^)]+)\)$/.exec(part) ?? [];
     if (label === undefined) return part;
-    const [, runbook] = /^([\w-]+)\.md$/.exec(target) ?? [];
+    const [, runbook] = /^([\w-]+)\.md(#|$)/.exec(target) ?? [];
     if (runbook === undefined) return label;
     return (
       <button type="button" class="as-link" onClick={() => onOpen(runbook)}>

@@ -39,7 +39,7 @@ requests with \`overloaded\`.
 ${[heapBytesDefault / 4, heapBytesDefault / 2, heapBytesDefault, heapBytesDefault * 4].map(memoryRow).join('\n')}
 
 One client may use all of the last three while no other needs the process. Busy clients get equal shares; tokens with the same name count as
-one client. Operators have a reserve of their own. [ADR 0030](../internals/decisions/0030-memory.md) has the reasons.
+one client. Operators have a reserve of their own. [ADR 0014](../internals/decisions/0014-overload.md) has the reasons.
 
 ## Roles
 
@@ -51,7 +51,7 @@ one client. Operators have a reserve of their own. [ADR 0030](../internals/decis
 | \`admin\` | also everything under \`/v1/admin\` |
 | \`observe\` | what \`read\` allows, and all reads under \`/v1/admin\`: for operators on call, and \`atoll console\` |
 
-[Permissions per type](../operating/access.md) limit a role. [Who may call what](access.md) lists every operation. Without tokens, every request has the role \`admin\`. This is allowed only on loopback. \`/livez\`, \`/readyz\`, \`/docs\` and \`/openapi.json\` need no token.
+[Permissions per type](../operating/access.md) limit a role. [Who may call what](access.md) lists every operation. Without tokens, every request has the role \`admin\`. This is allowed only on loopback.
 
 ## Change secrets without an interruption
 
@@ -74,7 +74,6 @@ and \`atoll status\` and the log name the setting. Renew a credential at least a
 ## In production
 
 - **Postgres**: use \`sslmode=verify-full\` in the URL. Other modes are rejected, because clients differ in what they verify.
-- **The Postgres role** needs no superuser. [Postgres](../operating/postgres.md) lists its privileges, the settings of the server, and poolers.
 - **SQL readers** need only the views in the Postgres schema \`atoll_data\`, one per type: \`create role reader login password '…' connection limit 10;
   grant usage on schema atoll_data to reader; grant select on all tables in schema atoll_data to reader;
   revoke temporary on database atoll from public\`. Without the limit, a reader can take all connections of the server, and the region
@@ -84,8 +83,6 @@ and \`atoll status\` and the log name the setting. Renew a credential at least a
 - **Kafka**: set \`ATOLL_KAFKA_TLS\` and \`ATOLL_KAFKA_SASL\`, which can differ per cluster. Both drivers support both. [Kafka](../operating/kafka.md) lists the permissions
   of the account, and the settings of the topics.
 - **HTTP and gRPC**: set \`ATOLL_TLS\`, see [below](#certificates).
-- **Several processes** of a region share its database and settings, and divide the shards among themselves. Each has its own
-  \`ATOLL_HTTP\`, \`ATOLL_GRPC\` and \`ATOLL_ADVERTISE\`.
 
 ## Certificates
 

@@ -9,8 +9,14 @@ import {
   Transport,
 } from '@nestjs/microservices';
 import { Observable } from 'rxjs';
-import { feedStallMillisMax, handlingGraceMillis } from '@atoll/api/limits.js';
+import {
+  feedHeartbeatMillis,
+  feedSilenceMillisMax,
+  feedStallMillisMax,
+  handlingGraceMillis,
+} from '@atoll/api/limits.js';
 import { OperatingError } from '@atoll/core/errors.js';
+import type { RunningFeed } from '@atoll/engine/feed/change-feeds.js';
 import { REGION_API, REPORT_ERROR } from '../injection-tokens.js';
 import type { Call } from '../operations/call.js';
 import type { RegionApi, UnaryName } from '../operations/region-api.js';
@@ -74,6 +80,7 @@ export class AtollGrpcController {
           writer.write(writeResponse(notification) as NotificationMessage),
         );
         subscriber.add(() => feed.stop());
+        subscriber.add(failWhenStalled(feed, fail));
         feed.started.then(
           () => call.sendMetadata(responseMetadata(this.api.region, requestId)),
           () => undefined,
@@ -101,4 +108,16 @@ export class AtollGrpcController {
     const status = grpcStatusOf(toAtollError(thrown, this.report), this.api.region, requestId);
     return new RpcException({ ...status, message: status.details });
   }
+}
+
+/** A process without its database still answers pings, so only an error moves the client. @returns a function that ends the check */
+function failWhenStalled(feed: RunningFeed, fail: (error: OperatingError) => void): () => void {
+  let stalledMillis = 0;
+  const timer = setInterval(() => {
+    stalledMillis = feed.isStalled() ? stalledMillis + feedHeartbeatMillis : 0;
+    if (stalledMillis < feedSilenceMillisMax) return;
+    const detail = 'This process does not reach its database. Resume the feed on a new connection.';
+    fail(new OperatingError('unavailable', detail));
+  }, feedHeartbeatMillis);
+  return () => clearInterval(timer);
 }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
-import { formatETag } from '@atoll/api/etag.js';
+import { encodeVersion } from '@atoll/api/etag.js';
 import { operations } from '@atoll/api/operations.js';
 import { readRequestContext, checkSupported } from './request-context.js';
 
@@ -40,7 +40,7 @@ describe('the headers of a request', () => {
     const traceparent = `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01`;
     expect(
       context({
-        'if-match': formatETag(seen),
+        'if-match': `"${encodeVersion(seen)}"`,
         'idempotency-key': mutationId,
         'atoll-max-wait': '250',
         traceparent,
@@ -50,7 +50,7 @@ describe('the headers of a request', () => {
 
   it('contain ETags as compressing proxies return them', () => {
     const seen = new Map([['eu~1', 7]]);
-    const etag = formatETag(seen);
+    const etag = `"${encodeVersion(seen)}"`;
     for (const text of [`W/${etag}`, etag.replace(/"$/, '-gzip"'), etag.replace(/"$/, ';br"')])
       expect(context({ 'if-match': text }).ifMatch).toEqual([seen]);
   });

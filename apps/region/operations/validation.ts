@@ -77,10 +77,11 @@ function validationError(issues: readonly z.core.$ZodIssue[], root: string): Ope
 function fieldErrorsOf(issue: z.core.$ZodIssue, root: string): readonly FieldError[] {
   const path = root + issue.path.map((step) => `/${escapePointer(String(step))}`).join('');
   if (issue.code === 'unrecognized_keys') {
+    const advice = issue.message.startsWith('Unrecognized key') ? '' : ` ${issue.message}`;
     return issue.keys.slice(0, fieldErrorsMax).map((key) => ({
       path: `${path}/${escapePointer(key)}`,
       code: 'invalid_request',
-      detail: `Unknown key '${key}'.`,
+      detail: `Unknown key '${key}'.${advice}`,
     }));
   }
   const isMissing = issue.code === 'invalid_type' && issue.message.endsWith('received undefined');

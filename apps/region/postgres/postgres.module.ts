@@ -4,6 +4,7 @@ import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { withDescriptions } from '@atoll/core/entity/known-types.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
+import { MigrationBlocked } from '@atoll/adapters/postgres/failures.js';
 import { openPostgresEventLog, type PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import type { Settings } from '../config/settings.js';
 import { LatestSettings, type ProcessHost } from '../config/settings.module.js';
@@ -14,6 +15,7 @@ import { TypeViewUpdates } from './type-view-updates.js';
 /** A database that starts at the same time may need this long. */
 const databaseMillisMax = 60_000;
 const databaseRetryMillis = 250;
+const migrationRetryMillis = 5_000;
 
 /** The event log of the region, and the SQL views of its entity types. */
 @Module({
@@ -82,9 +84,11 @@ async function openLog(
       });
     } catch (error) {
       if (!(error instanceof LogUnavailable) || Date.now() > deadline) throw error;
-      if (error.message !== logged) log('warn', 'the database does not respond yet', { error });
+      const isBlocked = error instanceof MigrationBlocked;
+      if (error.message !== logged)
+        log('warn', isBlocked ? 'a migration waits' : 'the database does not respond yet', { error });
       logged = error.message;
-      await pause(databaseRetryMillis);
+      await pause(isBlocked ? migrationRetryMillis : databaseRetryMillis);
     }
   }
 }

@@ -1,12 +1,15 @@
-import { Server, ServerCredentials } from '@grpc/grpc-js';
+import { Server, ServerCredentials, status, type sendUnaryData } from '@grpc/grpc-js';
 import { promisify } from 'node:util';
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
+import { ownProtocol } from '@atoll/engine/ports/protocol-version.js';
 import { CertificateAuthority } from '@atoll/test/api/certificate-authority.js';
 import { freePort } from '@atoll/test/api/free-port.js';
 import type { KeyFingerprints } from '../system/key-fingerprints.js';
 import { checkPeer, type Caller } from './check-peer.js';
 import { CallAuthenticator, type CallSecrets } from './peer-authentication.js';
+import { notSigned, peerServiceDefinition } from './peer-definition.js';
+import { methodOf } from './peer-endpoint.js';
 import { startPeerServer } from './peer-service.js';
 import { TlsCertificates } from './tls-certificates.js';
 
@@ -125,4 +128,35 @@ it('tells another gRPC service from a port that is closed', async () => {
     kind: 'rejected',
     problems: [{ problem: expect.stringContaining('not as a region of Atoll') }],
   });
+});
+
+it.for([
+  ['is incompatible', 98, { code: status.UNAUTHENTICATED }, 'runs an incompatible version'],
+  ['has other methods', 1, { code: status.UNIMPLEMENTED }, 'cannot read the calls of us'],
+  [
+    'signs messages differently',
+    1,
+    { code: status.PERMISSION_DENIED, details: notSigned },
+    'cannot read the calls of us',
+  ],
+  ['signs calls differently', 1, { code: status.UNAUTHENTICATED }, 'the builds sign calls differently'],
+] as const)('names both versions for a later build that %s', async ([, oldest, rejection, cause]) => {
+  const stated = { challenge: 'c', protocolVersion: 99, oldestProtocolVersion: oldest };
+  const server = new Server();
+  onTestFinished(() => server.forceShutdown());
+  server.addService(peerServiceDefinition(), {
+    getChallenge: (_call: unknown, respond: sendUnaryData<Buffer>) =>
+      respond(null, methodOf('GetChallenge').responseSerialize(stated)),
+    describe: (_call: unknown, respond: sendUnaryData<Buffer>) => respond(rejection),
+  });
+  const port = await promisify(server.bindAsync.bind(server))(
+    '127.0.0.1:0',
+    ServerCredentials.createInsecure(),
+  );
+  const { problems } = await checkPeer(await side('us', plain), 'eu', `127.0.0.1:${port}`);
+  expect(problems.map(({ problem, remedy }) => `${problem}; ${remedy}`)).toEqual([
+    expect.stringMatching(
+      `${cause}: us has protocol version ${ownProtocol.version} .* eu has protocol version 99`,
+    ),
+  ]);
 });

@@ -2,8 +2,11 @@ import { connect } from 'node:tls';
 import { status, type ServiceError } from '@grpc/grpc-js';
 import type { ClockSample } from '@atoll/core/clocks/clock-check.js';
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
+import type { ProtocolRange } from '@atoll/engine/ports/peers.js';
+import { areCompatible, describeProtocol, ownProtocol } from '@atoll/engine/ports/protocol-version.js';
 import type { KeyFingerprints } from '../system/key-fingerprints.js';
 import type { CallSecrets } from './peer-authentication.js';
+import { notSigned } from './peer-definition.js';
 import { PeerEndpoint } from './peer-endpoint.js';
 import { certificateNameOf, TlsCertificates, type CertificateFiles } from './tls-certificates.js';
 
@@ -70,9 +73,16 @@ export async function checkPeer(caller: Caller, region: string, address: string)
     const haveSameKeys =
       theirs.acceptedPeerKeys.includes(ours.usedPeerKey) &&
       ours.acceptedPeerKeys.includes(theirs.usedPeerKey);
-    return { kind: 'responded', clock, problems: haveSameKeys ? [] : [problemOf(otherPeerKeys)] };
+    const cause =
+      incompatibilityOf(caller.region, region, endpoint.statedProtocol) ??
+      (haveSameKeys ? undefined : otherPeerKeys);
+    return { kind: 'responded', clock, problems: cause ? [problemOf(cause)] : [] };
   } catch (error) {
-    const cause = rejectionOf(error, caller.region, region) ?? (await probe(caller, region, address));
+    const { statedProtocol } = endpoint;
+    const cause =
+      incompatibilityOf(caller.region, region, statedProtocol) ??
+      rejectionOf(error, caller.region, region, statedProtocol) ??
+      (await probe(caller, region, address));
     return { kind: cause.isSilent === true ? 'silent' : 'rejected', problems: [problemOf(cause)] };
   } finally {
     endpoint.close();
@@ -92,12 +102,44 @@ const otherPeerKeys: Cause = {
   remedy: 'give all regions the same ATOLL_PEER_KEYS',
 };
 
-function rejectionOf(error: unknown, caller: string, region: string): Cause | undefined {
-  switch ((error as Partial<ServiceError>).code) {
+const installCompatible = 'install versions of Atoll that work together (docs/operating/compatibility.md)';
+
+function bothVersions(caller: string, region: string, stated: ProtocolRange): string {
+  return `${describeProtocol(caller, ownProtocol)}, and ${describeProtocol(region, stated)}`;
+}
+
+function incompatibilityOf(
+  caller: string,
+  region: string,
+  stated: ProtocolRange | undefined,
+): Cause | undefined {
+  if (!stated || areCompatible(ownProtocol, stated)) return undefined;
+  return {
+    problem: `runs an incompatible version: ${bothVersions(caller, region, stated)}`,
+    remedy: installCompatible,
+  };
+}
+
+/** @param stated `undefined` if the address has sent no challenge */
+function rejectionOf(
+  error: unknown,
+  caller: string,
+  region: string,
+  stated: ProtocolRange | undefined,
+): Cause | undefined {
+  const { code, details } = error as Partial<ServiceError>;
+  const versions = stated && bothVersions(caller, region, stated);
+  if (versions && (code === status.UNIMPLEMENTED || details === notSigned))
+    return {
+      problem: `runs a build that cannot read the calls of ${caller}: ${versions}`,
+      remedy: installCompatible,
+    };
+  const otherBuild = versions ? `. If all that is right, the builds sign calls differently: ${versions}` : '';
+  switch (code) {
     case status.UNAUTHENTICATED:
       return {
         problem: `does not accept the signature of ${caller}`,
-        remedy: `check that this address in ATOLL_PEERS leads to ${region}, and that both regions have the same ATOLL_DEPLOYMENT and each other's key in ATOLL_PUBLIC_KEYS`,
+        remedy: `check that this address in ATOLL_PEERS leads to ${region}, and that both regions have the same ATOLL_DEPLOYMENT and each other's key in ATOLL_PUBLIC_KEYS${otherBuild}`,
       };
     case status.PERMISSION_DENIED:
       return {

@@ -147,3 +147,5 @@ export const nonceKey = 'atoll-nonce';
 export const errorCodeKey = 'atoll-error-code';
 /** Metadata key with the MAC of that code and of the message. */
 export const errorMacKey = 'atoll-error-mac';
+/** Details of the status for a message whose MAC is wrong. */
+export const notSigned = 'the caller did not sign this message';

@@ -9,7 +9,7 @@ import {
   type ServiceError,
   type StatusObject,
 } from '@grpc/grpc-js';
-import { PeerUnavailable } from '@atoll/engine/ports/peers.js';
+import { PeerUnavailable, type ProtocolRange } from '@atoll/engine/ports/peers.js';
 import { withTimeout } from '../system/with-timeout.js';
 import { signCall, type CallKey, type CallSecrets } from './peer-authentication.js';
 import {
@@ -58,6 +58,12 @@ export interface StreamListener<Response> {
   readonly onEnd: (cause: unknown) => void;
 }
 
+interface ChallengeResponse {
+  readonly challenge: string;
+  readonly protocolVersion: number;
+  readonly oldestProtocolVersion: number;
+}
+
 /** The sending end of a stream. */
 export interface MessageWriter {
   /** `onWritten` is called when the message has left the buffers of this process. */
@@ -71,6 +77,8 @@ export interface MessageWriter {
  */
 export class PeerEndpoint {
   readonly address: string;
+  /** What the address has stated with its last challenge. It is not authenticated. */
+  statedProtocol: ProtocolRange | undefined;
   private readonly options: EndpointOptions;
   private client: Client;
   /** Since when all calls have found the client without a connection. */
@@ -226,7 +234,9 @@ export class PeerEndpoint {
     const { path, requestSerialize, responseDeserialize } = methodOf('GetChallenge');
     const deadline = Date.now() + challengeMillisMax;
     const response = await this.unary(path, requestSerialize({}), new Metadata(), { deadline });
-    return (responseDeserialize(response) as { readonly challenge: string }).challenge;
+    const stated = responseDeserialize(response) as ChallengeResponse;
+    this.statedProtocol = { version: stated.protocolVersion, oldest: stated.oldestProtocolVersion };
+    return stated.challenge;
   }
 
   private unary(path: string, message: Buffer, metadata: Metadata, options: CallOptions): Promise<Buffer> {

@@ -12,6 +12,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { CommitUnknown, LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { PeerUnavailable, type Ack, type Heartbeat } from '@atoll/engine/ports/peers.js';
+import { ownProtocol } from '@atoll/engine/ports/protocol-version.js';
 import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
 import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
 import type { KeyFingerprints } from '../system/key-fingerprints.js';
@@ -33,6 +34,7 @@ import {
   errorCodeKey,
   errorMacKey,
   forwardStreamAgeMillisMax,
+  notSigned,
   peerServerOptions,
   peerServiceDefinition,
   peerServiceName,
@@ -70,7 +72,14 @@ export function peerService(options: PeerServiceOptions): UntypedServiceImplemen
   const { handlers, region } = options;
   return {
     getChallenge: (_call: ServerUnaryCall<Buffer, Buffer>, callback: sendUnaryData<Buffer>) =>
-      callback(null, methodOf('GetChallenge').responseSerialize({ challenge: options.calls.challenge() })),
+      callback(
+        null,
+        methodOf('GetChallenge').responseSerialize({
+          challenge: options.calls.challenge(),
+          protocolVersion: ownProtocol.version,
+          oldestProtocolVersion: ownProtocol.oldest,
+        }),
+      ),
     describe: unary(options, 'Describe', async (_request, caller) =>
       describeTo(caller, options.fingerprints?.() ?? []),
     ),
@@ -254,8 +263,7 @@ function readMessage<Message>(
   method: Method | StreamMethod,
   bytes: Uint8Array | undefined,
 ): { readonly message: Message } | (Partial<ServiceError> & { readonly code: status }) {
-  if (bytes === undefined)
-    return { code: status.PERMISSION_DENIED, details: 'the caller did not sign this message' };
+  if (bytes === undefined) return { code: status.PERMISSION_DENIED, details: notSigned };
   try {
     const message = methodOf(method).requestDeserialize(asBuffer(bytes)) as Message | OperatingError;
     // See `limitRequestFields`.

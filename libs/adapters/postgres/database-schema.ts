@@ -1,5 +1,6 @@
 /**
- * The database schema of a region: all tables, functions and views in `atoll`, by subject. It is the first migration.
+ * The database schema of a region: all tables, functions and views in `atoll`, by subject. It is the first migration,
+ * so its SQL never changes, not even a comment in it. Add a step to `migrations.ts` instead.
  *
  * Storage rules:
  * - Fixed-width columns come first and the widest before the others, so that rows have no padding.
@@ -50,7 +51,10 @@ create table atoll.process (
   client_address text,
   -- One lease for all shards that the process serves.
   lease_until timestamptz not null default '-infinity',
-  shards smallint[] not null default '{}'
+  shards smallint[] not null default '{}',
+  -- Of its build. A process does not start beside one that it cannot work with.
+  protocol_version integer not null default 1,
+  oldest_protocol_version integer not null default 1
 );
 
 -- Secrets of 32 random bytes, by which the processes of the region authenticate each other.
@@ -367,7 +371,7 @@ alter table atoll.outbox alter body set storage external;
 create index outbox_entity on atoll.outbox (entity_id, entity_type);
 `;
 
-/** Filling an empty database from another region's: see ADR 0046, and the folder `bootstrap`. */
+/** Filling an empty database from another region's: see ADR 0022, and the folder `bootstrap`. */
 const bootstrap = `
 -- One row while this database bootstraps.
 create table atoll.bootstrap_progress (

@@ -34,6 +34,7 @@ import { execute } from '@atoll/test/integration/own-database.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { eventOf } from '@atoll/test/properties/make-event.js';
 import { DatabaseRejected } from './failures.js';
+import { ownProtocol } from '@atoll/engine/ports/protocol-version.js';
 import { migrate } from './migrate.js';
 import { migrations } from './migrations.js';
 import {
@@ -212,15 +213,54 @@ describe('another actor for the same database', () => {
 });
 
 describe('migrations', () => {
-  test('reject a database that a newer build has migrated', async () => {
+  const addLaterStep = (oldest: number) =>
+    sql.query(
+      `insert into atoll.migration (number, name, oldest_protocol_version) values (99, 'later', ${oldest})`,
+    );
+
+  test('reject a database that an incompatible build has migrated', async () => {
     await open();
-    await sql.query(`insert into atoll.migration (number, name) values (99, 'from the future')`);
-    await expect(open()).rejects.toThrow(/version 99, but this build supports versions up to \d+/);
+    await addLaterStep(98);
+    await expect(open()).rejects.toThrow(/needs at least protocol version 98, but this build has \d+/);
+  });
+
+  test('accept a database that a compatible build has migrated, but not as the source of a bootstrap', async () => {
+    await open();
+    await addLaterStep(ownProtocol.version);
+    const { bootstrapSource } = await open();
+    await expect(bootstrapSource.read(undefined, (reader) => reader.heads())).rejects.toThrow(
+      'both regions need that version',
+    );
+  });
+
+  test('reject a database while an incompatible process uses it, and name both versions', async () => {
+    const { ownership } = await open();
+    await ownership.renew({ id: 'eu-1', address: '' }, [], 1_000);
+    await open();
+    await sql.query(
+      `update atoll.process set protocol_version = 99, oldest_protocol_version = 98, last_seen = now() + interval '1 hour'`,
+    );
+    await expect(open()).rejects.toThrow(
+      /this build has protocol version \d+ .* process eu-1 has protocol version 99 and needs at least 98/,
+    );
+    await sql.query(`update atoll.process set last_seen = now() - interval '1 minute'`);
+    await open();
+  });
+
+  test('do not keep commits waiting behind a long reader', async () => {
+    await open();
+    const step = { number: 90, name: 'a', sql: 'alter table atoll.entity add a text' };
+    await database.superuser.query('begin; select from atoll.entity');
+    await sql.query('begin');
+    const failure = await migrate(sql, [...migrations, step]).catch(String);
+    for (const client of [sql, database.superuser]) await client.query('rollback');
+    expect(failure).toContain('migration 90 needs a table that another session uses');
   });
 
   test('reject a database of a build that stores data in another format', async () => {
     await open();
     await sql.query(`update atoll.migration set name = 'initial schema' where number = 1`);
+    await sql.query('alter table atoll.migration drop oldest_protocol_version');
     await expect(open()).rejects.toThrow(/created by another build.*use new databases in all regions/);
   });
 

@@ -17,6 +17,9 @@ export class DatabaseRejected extends Error {
   override readonly name = 'DatabaseRejected';
 }
 
+/** Another session holds a table that a migration changes. Each attempt delays the commits of the running processes. */
+export class MigrationBlocked extends LogUnavailable {}
+
 /** SQLSTATE classes of errors in the given rows: cardinality, data, constraints, program limits. */
 const classesOfBadRows: ReadonlySet<string> = new Set(['21', '22', '23', '54']);
 

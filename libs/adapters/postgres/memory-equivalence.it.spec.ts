@@ -206,7 +206,7 @@ async function everything(log: EventLog): Promise<unknown> {
     ).map((list) => list),
     streams: await Promise.all(
       actors.map(async (actor) =>
-        (await log.events.range({ shard: 0, actor, from: 3, limit: 5, bytesMax: 900 })).map(plainEvent),
+        (await log.events.eventRows({ shard: 0, actor, from: 3, limit: 5, bytesMax: 900 })).map(plainEvent),
       ),
     ),
     events: await Promise.all(

@@ -1,5 +1,7 @@
 import pg, { type ClientBase } from 'pg';
-import { DatabaseRejected } from './failures.js';
+import type { ProtocolRange } from '@atoll/engine/ports/peers.js';
+import { areCompatible, describeProtocol, ownProtocol } from '@atoll/engine/ports/protocol-version.js';
+import { DatabaseRejected, lockNotAvailable, MigrationBlocked, sqlStateOf } from './failures.js';
 import { migrations, recordedName, type Migration } from './migrations.js';
 
 /**
@@ -21,7 +23,8 @@ async function ensureMigrationTable(client: ClientBase): Promise<void> {
     await ensureSchema(client, 'atoll');
     await client.query(`
       create table if not exists atoll.migration (
-        number integer primary key, name text not null, applied_at timestamptz not null default clock_timestamp())`);
+        number integer primary key, name text not null, applied_at timestamptz not null default clock_timestamp(),
+        oldest_protocol_version integer not null)`);
   } catch (error) {
     if (!(error instanceof pg.DatabaseError) || !createdMeanwhile.has(error.code)) throw error;
     await client.query('rollback to savepoint migration_table');
@@ -38,18 +41,39 @@ export async function ensureSchema(client: ClientBase, name: 'atoll' | 'atoll_da
  * Applies the missing migrations. The caller opens the transaction, so that all steps apply or none.
  * When several processes start at once, one migrates and the others wait.
  *
- * @throws DatabaseRejected when a newer build has migrated the database, or one with other steps
+ * @throws DatabaseRejected when an incompatible build has migrated the database or uses it, or one with other steps
+ * @throws MigrationBlocked
  */
 export async function migrate(client: ClientBase, steps: readonly Migration[] = migrations): Promise<void> {
   await ensureMigrationTable(client);
   await lockDatabaseSchema(client);
-  for (const step of await pendingMigrations(client, steps)) {
+  for (const step of await pendingMigrations(client, steps)) await applyStep(client, step);
+}
+
+/**
+ * Commits queue behind a step that waits for their table. The limit is shorter than a lease. It is longer than the default
+ * `deadlock_timeout`, after which Postgres cancels an autovacuum or ends a deadlock with a commit.
+ */
+const lockMillisMax = 1_500;
+const deadlockDetected = '40P01';
+const blocked: ReadonlySet<string | undefined> = new Set([lockNotAvailable, deadlockDetected]);
+
+async function applyStep(client: ClientBase, step: Migration): Promise<void> {
+  await client.query(`set local lock_timeout = ${lockMillisMax}`);
+  try {
     await client.query(step.sql);
-    await client.query('insert into atoll.migration (number, name) values ($1, $2)', [
-      step.number,
-      recordedName(step),
-    ]);
+  } catch (error) {
+    if (!blocked.has(sqlStateOf(error))) throw error;
+    throw new MigrationBlocked(
+      `migration ${step.number} needs a table that another session uses: end long transactions, such as a pg_dump or a query of the SQL views`,
+      { cause: error },
+    );
   }
+  await client.query('set local lock_timeout = 0');
+  await client.query(
+    'insert into atoll.migration (number, name, oldest_protocol_version) values ($1, $2, $3)',
+    [step.number, recordedName(step), ownProtocol.oldest],
+  );
 }
 
 /** The steps that the database is missing. Changes nothing. @throws DatabaseRejected as `migrate` does */
@@ -59,23 +83,35 @@ export async function pendingMigrations(
 ): Promise<readonly Migration[]> {
   const { rowCount } = await client.query(`select where to_regclass('atoll.migration') is not null`);
   if (rowCount === 0) return steps;
-  const { rows } = await client.query<{ number: number; name: string }>(
-    'select number, name from atoll.migration order by number',
+  // The table of a build from before 0.1 has fewer columns. Its names reject it.
+  const { rows } = await client.query<{ number: number; name: string; oldest_protocol_version: number }>(
+    'select * from atoll.migration order by number desc',
   );
-  const applied = new Map(rows.map(({ number, name }) => [number, name]));
-  const newest = Math.max(0, ...applied.keys());
-  const known = Math.max(0, ...steps.map((step) => step.number));
-  if (newest > known) {
-    throw new DatabaseRejected(
-      `the database schema has version ${newest}, but this build supports versions up to ${known}: upgrade Atoll`,
-    );
-  }
-  for (const step of steps) {
-    const recorded = applied.get(step.number);
-    if (recorded !== undefined && recorded !== recordedName(step))
+  for (const { number, name, oldest_protocol_version: oldest } of rows) {
+    const step = steps.find((one) => one.number === number);
+    // Other later steps are accepted: a process may restart during an upgrade, and an upgrade may be rolled back.
+    if (!step && oldest > ownProtocol.version)
       throw new DatabaseRejected(
-        `the database was created by another build, which stores data in another format (schema ${step.number} is '${recorded}' there and '${recordedName(step)}' here): start that build, or use new databases in all regions`,
+        `migration ${number} of the database needs at least protocol version ${oldest}, but this build has ${ownProtocol.version}: upgrade Atoll`,
+      );
+    if (step && name !== recordedName(step))
+      throw new DatabaseRejected(
+        `the database was created by another build, which stores data in another format (migration ${number} is '${name}' there and '${recordedName(step)}' here): start that build, or use new databases in all regions`,
       );
   }
-  return steps.filter((step) => !applied.has(step.number));
+  if (rows.length > 0) await requireCompatibleProcesses(client);
+  return steps.filter((step) => !rows.some(({ number }) => number === step.number));
+}
+
+/** A process renews its row about each second. @throws DatabaseRejected */
+async function requireCompatibleProcesses(client: ClientBase): Promise<void> {
+  const { rows } = await client.query<ProtocolRange & { id: string }>(
+    `select id, protocol_version as version, oldest_protocol_version as oldest from atoll.process
+     where last_seen > clock_timestamp() - interval '30 seconds'`,
+  );
+  const other = rows.find((row) => !areCompatible(ownProtocol, row));
+  if (other)
+    throw new DatabaseRejected(
+      `${describeProtocol('this build', ownProtocol)}, but ${describeProtocol(`the running process ${other.id}`, other)}: install a version between them first`,
+    );
 }

@@ -1,5 +1,4 @@
 import { createHash } from 'node:crypto';
-import { storedFormat } from '@atoll/core/entity/entity-state.js';
 import { databaseSchema } from './database-schema.js';
 
 /** One step of the database schema. After a release a step never changes; a later step changes what it created. */
@@ -9,10 +8,8 @@ export interface Migration {
   readonly sql: string;
 }
 
-/** Until the first release there is one step: edit `database-schema.ts` in place. */
-export const migrations: readonly Migration[] = [
-  { number: 1, name: `initial schema, format ${storedFormat}`, sql: databaseSchema },
-];
+/** Processes of the version before keep running during and after a step: see "Frozen formats" in CONTRIBUTING.md. */
+export const migrations: readonly Migration[] = [{ number: 1, name: 'initial schema', sql: databaseSchema }];
 
 /** What the database records about an applied step. It differs if the step was changed later. */
 export function recordedName({ name, sql }: Migration): string {

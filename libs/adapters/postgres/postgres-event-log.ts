@@ -112,7 +112,7 @@ export const defaults = {
 /**
  * Connects, migrates the database schema, and reads or creates the identity of the region.
  *
- * @throws DatabaseRejected when the database belongs to another deployment or region, has another number of shards, has a newer database schema, holds events that `types` cannot read, rejects the login, or fails `checkDatabase`
+ * @throws DatabaseRejected when the database belongs to another deployment or region, has another number of shards, is used by an incompatible version, holds events that `types` cannot read, rejects the login, or fails `checkDatabase`
  * @throws LogUnavailable when the database cannot be reached; retry later
  */
 export async function openPostgresEventLog(options: PostgresEventLogOptions): Promise<PostgresEventLog> {

@@ -1,5 +1,5 @@
 /**
- * Lets new connections go before work that can wait (ADR 0052).
+ * Lets new connections go before work that can wait (ADR 0014).
  *
  * Node accepts one connection per turn of the event loop. With turns of 50 ms, that is 20 per second. All others would wait in the
  * kernel, where the process can neither reject a request nor find a probe. So turns stay empty until one accepts no connection.

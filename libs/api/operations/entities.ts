@@ -78,7 +78,10 @@ const listQuery = z.strictObject({
 const bound = z
   .union([z.string(), z.number(), z.boolean()], { error: 'It must be a string, a number or a boolean.' })
   .optional();
-const keyRange = z.strictObject({ gt: bound, gte: bound, lt: bound, lte: bound });
+const keyRange = z.strictObject(
+  { gt: bound, gte: bound, lt: bound, lte: bound },
+  { error: 'A range has gt, gte, lt or lte.' },
+);
 
 const queryRequest = z
   .strictObject({

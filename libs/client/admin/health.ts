@@ -168,9 +168,7 @@ export function processProblemsOf(topology: Topology): readonly HealthProblem[] 
   const unserved = `${shards - servedShards} of ${shards} shards of ${region} have no owner that responds`;
   return [
     ...faulty,
-    ...(clock.isTrusted
-      ? []
-      : [stateOf(`a process of ${region} has a wrong clock`, 'atoll-clock-out-of-bounds')]),
+    ...(clock.isTrusted ? [] : [stateOf(`a process of ${region} has a wrong clock`, 'atoll-not-ready')]),
     ...(servedShards < shards ? [stateOf(unserved, 'atoll-down')] : []),
   ];
 }
@@ -190,7 +188,7 @@ export function warningsOf({ region, processes, problems, quarantined }: Topolog
 }
 
 const runbookBySubject: Readonly<Record<string, string>> = {
-  log: 'entity-damaged',
+  log: 'atoll-regions-differ',
   escrow: 'planned-switch-over',
 };
 
@@ -207,7 +205,7 @@ export function deploymentProblemOf(
 export function incompatibilitiesOf(region: string, link: LinkInfo): readonly HealthProblem[] {
   const { incompatibleVersion, incompatibleTypes } = link;
   return [
-    ...(incompatibleVersion ? [stateOf(incompatibleVersion, 'atoll-staleness-unknown')] : []),
+    ...(incompatibleVersion ? [stateOf(incompatibleVersion, 'network-partition')] : []),
     ...incompatibleTypes.map((type) =>
       stateOf(`${region} and ${link.region} declare ${type} differently`, 'atoll-policy-mismatch'),
     ),

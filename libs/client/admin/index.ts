@@ -1,7 +1,7 @@
 /** `@atoll/client/admin`: the client of one region, and what operators do with it. Applications use sessions instead. */
 export * from './browser.js';
-export { awaitConvergence, NotConverged } from '../convergence.js';
-export type { Feed } from '../feed.js';
+export { awaitConvergence, NotConverged, type QuarantinedEvents } from '../convergence.js';
+export type { Feed } from '../feeds/open-feed.js';
 export type { ExpectedDeployment } from '../http-connection.js';
 export * from '../region-client.js';
 export type * from '@atoll/api/types.js';

@@ -2,7 +2,7 @@ import type { ChangeNotification, FeedQuery } from '@atoll/api/types.js';
 import { sleep } from '../clock.js';
 import { AtollError } from '../errors.js';
 import type { Failover } from '../failover.js';
-import type { Feed } from '../feed.js';
+import type { Feed } from './open-feed.js';
 import type { RegionClient } from '../region-client.js';
 
 /** A region that sends no change for this time is asked whether it still serves. */

@@ -24,7 +24,7 @@ const entitiesMax = 1_000;
 
 /**
  * What a session has seen of one type, and so where `follow` starts. Its token cannot say that: it omits stable events, and covers
- * events of entities that were not read (ADR 0058).
+ * events of entities that were not read (ADR 0028).
  */
 export class SeenEntities {
   /** By id, the oldest first. */

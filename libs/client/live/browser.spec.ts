@@ -63,6 +63,17 @@ describe('a connection to IndexedDB', () => {
     expect(onError).toHaveBeenCalledOnce();
   });
 
+  it('uses the names under which earlier versions have stored their queues', async () => {
+    const transaction = vi.fn(() =>
+      succeeding('oncomplete', { objectStore: () => ({ getAll: () => ({}) }) }),
+    );
+    const open = vi.fn(() => succeeding('onsuccess', { result: { transaction } }));
+    stubBrowser({ indexedDB: { open } });
+    await createBrowserEnvironment(options).store.readAll();
+    expect(open).toHaveBeenCalledWith('atoll-live /live ada', 1);
+    expect(transaction).toHaveBeenCalledWith('records', 'readwrite', expect.anything());
+  });
+
   it('is opened again if it was lost without an event', async () => {
     const lost = new DOMException('The database connection is closing.', 'InvalidStateError');
     const records = { getAll: () => ({ result: [] }) };

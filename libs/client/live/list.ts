@@ -61,9 +61,13 @@ export class List implements Watcher {
     this.tab.update();
   }
 
-  receive(event: WatcherEvent): void {
+  receive(event: WatcherEvent, isFirst: boolean): void {
     if ('denied' in event) this.step({ kind: 'denied', reason: event.denied });
     if (!('rows' in event)) return;
+    // A row that has left while no stream reported on it may have been erased.
+    if (isFirst || this.listState.name === 'outdated')
+      for (const { id } of this.result?.rows ?? [])
+        if (event.ids?.includes(id) === false) this.tab.refreshStored({ type: this.watched.type, id });
     this.step({ kind: 'rows-received', update: event });
     for (const { id, erased } of [...event.rows, ...(event.erasedRows ?? [])])
       if (erased) this.tab.onErased({ type: this.watched.type, id }, erased);

@@ -2,7 +2,7 @@ import type { EntityRef, FieldOperation, Seen } from '@atoll/api/types.js';
 import { invalidRequest } from '../errors.js';
 import { Entity } from './entity/entity.js';
 import { isDisposable, keyOf, type Addition, type EntityRecord, type TextSync } from './entity/record.js';
-import type { Environment, TabMessage } from './environment.js';
+import type { Environment } from './environment.js';
 import { List } from './list.js';
 import { Observable } from './observable.js';
 import type { StreamProblem } from './stream/stream-state.js';
@@ -49,7 +49,8 @@ export class LiveTab implements Tab {
       onChange: () => this.update(),
     });
     this.stopListening = environment.listen(
-      (message) => this.onMessage(message),
+      (message) =>
+        'isCleared' in message ? this.dropMemory() : this.entity(message.changed).onWriteOfOtherTab(),
       () => this.onWake(),
     );
     this.started = this.start();
@@ -139,6 +140,10 @@ export class LiveTab implements Tab {
     this.entity(entity).onErased(erased);
   }
 
+  refreshStored(entity: EntityRef): void {
+    if (this.usedMillis.has(keyOf(entity))) this.entity(entity).refresh();
+  }
+
   onStored(key: string, record: EntityRecord | undefined): void {
     this.hasStoreFailed = false;
     const isNew = !this.usedMillis.has(key);
@@ -164,8 +169,8 @@ export class LiveTab implements Tab {
   private async start(attempt = 1): Promise<void> {
     try {
       const records = await this.environment.store.readAll();
-      const wasDropped = this.generation > 0;
-      for (const record of wasDropped ? [] : records) {
+      // After `clear` or `close`, the tab must not load them.
+      for (const record of this.generation === 0 ? records : []) {
         this.noteStored(keyOf(record), record);
         if (!isDisposable(record) || !isEqual(record.erasures, {})) this.entity(record).local.reload();
       }
@@ -189,11 +194,6 @@ export class LiveTab implements Tab {
     this.stream.restart();
     for (const one of [...this.entities.values(), ...this.lists.values()]) one.dropMemory();
     this.update();
-  }
-
-  private onMessage(message: TabMessage): void {
-    if ('isCleared' in message) return this.dropMemory();
-    this.entity(message.changed).onWriteOfOtherTab();
   }
 
   private onWake(): void {

@@ -23,6 +23,8 @@ export interface Tab {
   lookUp(entity: EntityRef, operations?: readonly FieldOperation[]): Pick<Addition, 'fields' | 'row'>;
   /** Called when a list learns of an erasure. */
   onErased(entity: EntityRef, erased: Seen): void;
+  /** Reads the entity again, if the store has a record of it. */
+  refreshStored(entity: EntityRef): void;
   /** Called after each transaction, with its result. */
   onStored(key: string, record: EntityRecord | undefined): void;
   onStoreFailed(error: unknown): void;

@@ -27,7 +27,7 @@ interface RouteTable {
 }
 
 /**
- * Knows which process of a region owns which shard (ADR 0042). That is only a hint: every process can serve every call. No call
+ * Knows which process of a region owns which shard (ADR 0001). That is only a hint: every process can serve every call. No call
  * waits for routes or for a probe.
  */
 export class ShardRouter {

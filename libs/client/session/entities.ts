@@ -2,6 +2,7 @@ import { commonVersion } from '@atoll/api/etag.js';
 import type { Conflict as AnyConflict, ConflictSide, JsonObject, Moment } from '@atoll/api/types.js';
 import type { EntityValue, IndexName, EntityEvent, EventInput, EntityUpdate, NewEntity } from '@atoll/schema';
 import { AtollError } from '../errors.js';
+import { selectParameter } from '../region-calls.js';
 import { restoreSide } from '../restore/restore-side.js';
 import {
   checkWholeValues,
@@ -255,7 +256,8 @@ export class Entities<E> implements EntityApi<E> {
       context,
       type,
       options,
-      (region, call) => region.list(type, { after: after ?? undefined, limit, select: select?.join() }, call),
+      (region, call) =>
+        region.list(type, { after: after ?? undefined, limit, select: selectParameter(select) }, call),
       ({ entities }) => entities.map(({ id }) => id),
     );
     context.seenOf(type).noteList(after ?? undefined, result, select);

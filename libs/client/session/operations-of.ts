@@ -1,4 +1,4 @@
-/** Turns the objects of `create` and `update` into operations, without a schema (ADR 0060). Browsers load this file too. */
+/** Turns the objects of `create` and `update` into operations, without a schema (ADR 0028). Browsers load this file too. */
 import type { FieldOperation } from '@atoll/api/types.js';
 import type { ServerTime } from '@atoll/schema';
 import { invalidRequest } from '../errors.js';

@@ -28,9 +28,12 @@ class Shop {
   readonly free: Record<string, number> = { cup: 2, tea: 0 };
   readonly boughtByOthers: Record<string, number> = { cup: 0, tea: 0 };
   isWorkDone = false;
+  /** A deleted item rejects notes. Its units are still counted, to check the sums. */
+  deleted: string | undefined;
 
   change(region: Region, item: string, { operations: [operation], note }: Change, mutationId: string) {
     if (this.notes[region].has(mutationId)) return { replayed: true, session: null };
+    if (!operation && item === this.deleted) throw rejection(region, 'precondition_failed');
     const by = Number(operation?.by ?? 0) * (operation?.op === 'spend' ? -1 : 1);
     if (this.free[item]! + by < 0) throw rejection(region, 'insufficient_escrow');
     const units = by > 0 ? this.boughtByOthers : this.free;
@@ -57,7 +60,7 @@ class Attempt {
     const clients = regions.map((region): unknown => ({
       region,
       types: () => Promise.resolve([]),
-      read: () => Promise.resolve({ value: {}, session: null }),
+      read: ({ id }: EntityRef) => Promise.resolve({ value: id === shop.deleted ? null : {}, session: null }),
       isReady: () => Promise.resolve(true),
       change: ({ id }: EntityRef, change: Change, { mutationId }: { readonly mutationId: string }) =>
         turn().then(() => shop.change(region, id, change, mutationId)),
@@ -127,3 +130,26 @@ it.each([
     }
   },
 );
+
+it.each([
+  ['stays deleted', 'cup', 'cup'],
+  ['exists only for the first attempt', undefined, 'cup'],
+  ['exists only for the second attempt', 'cup', undefined],
+])('gives no sold unit back if the first item %s', async (_name, forFirst, forSecond) => {
+  for (let steps = 0, hasEnded = false; !hasEnded; steps += 1) {
+    const shop = new Shop();
+    const [first, second] = [new Attempt(shop, 'us'), new Attempt(shop, 'eu')];
+    shop.deleted = forFirst;
+    await first.advance(steps);
+    hasEnded = first.outcome !== undefined;
+    shop.free.tea = 1;
+    shop.deleted = forSecond;
+    await second.advance();
+    shop.deleted = forFirst;
+    await first.advance();
+    if (shop.isWorkDone) expect(shop.boughtByOthers, `${steps}`).toEqual({ cup: 0, tea: 0 });
+    if (forFirst !== forSecond) continue;
+    const outcome = shop.isWorkDone ? 'done' : 'insufficient_escrow';
+    expect([first.outcome, second.outcome], `${steps}`).toEqual([outcome, outcome]);
+  }
+});

@@ -55,6 +55,9 @@ const catchUpMillis = 1_000;
  * shortage in every region before it looks for spends again, and the other looks for an announcement after its spends. So no
  * attempt proposes to return units with which another has begun the work. Of several proposals, one region stores the first.
  *
+ * Announcements and proposals go to the first item that exists. Attempts can differ on that, if an item is deleted and created again.
+ * So each reads the proposals of all items after it has stored its own, and acts only if they agree.
+ *
  * A retried request must take the same units: the first attempt may have sold them. The ids of part 1 do not depend on the units,
  * and the note of each spend has a digest of all units.
  */
@@ -75,7 +78,8 @@ export async function takeUnits<T>(
     const idOf = (name: Step) => context.mutationId(`${step} ${name} ${index === 0 ? 'first' : counter}`);
     const ids = {
       spend: idOf('spend'),
-      announce: idOf('announce'),
+      // One lookup finds the announcement, whichever item has it.
+      announce: context.mutationId(`${step} announce first`),
       decide: idOf('decide'),
       return: idOf('return'),
     };
@@ -135,11 +139,11 @@ async function holdAllOrNone(
 
   if (rejection)
     for (const region of names)
-      await storeNote(context, first, { step: 'announce', region, note: `not all ${first.note}` });
+      await storeNote(context, parts, { step: 'announce', region, note: `not all ${first.note}` });
   const spentAgain = await Promise.all(
     parts.map(async (part): Promise<Spent> => (taken.includes(part) ? 'taken' : spend(context, part))),
   );
-  const failure = await decide(context, first, rejectionAmong(spentAgain));
+  const failure = await decide(context, first, parts, rejectionAmong(spentAgain));
   if (failure) throw await giveBack(context, takenAmong(parts, spentAgain), failure);
 }
 
@@ -147,44 +151,61 @@ async function holdAllOrNone(
 async function decide(
   context: SessionContext,
   first: Part,
+  parts: readonly Part[],
   rejection: AtollError | undefined,
 ): Promise<AtollError | undefined> {
   if (rejection?.retryable) throw rejection;
   const region = context.failover.names.reduce((a, b) => (a < b ? a : b));
   const note = rejection ? noteOf(rejection) : `all ${first.note}`;
-  const decided = await storeNote(context, first, { step: 'decide', region, note });
-  return isNoteOfFailure(decided) ? (rejection ?? failureIn(decided)) : undefined;
+  const notes = await storeNote(context, parts, { step: 'decide', region, note });
+  // An erasure removes the note of a proposal.
+  if (notes.includes(null) || new Set(notes.map(isNoteOfFailure)).size > 1) {
+    const detail =
+      'an item was erased or created again during the request; the units stay taken, because another attempt may have sold them';
+    throw new AtollError('precondition_failed', detail, { retryable: false });
+  }
+  const failed = notes.find(isNoteOfFailure);
+  return failed ? (rejection ?? failureIn(failed)) : undefined;
 }
 
 /**
- * Stores a write without operations in one region. Returns its note, which is that of the first attempt.
+ * Stores a write without operations in one region, for the first item that exists. Returns the notes that the region has for this
+ * step, of all items. Each is that of the first attempt.
  *
- * @throws AtollError `precondition_failed` if the entity was deleted; otherwise `unavailable`. The units stay taken.
+ * @throws AtollError `precondition_failed` if no item exists; otherwise `unavailable`, and the units stay taken
  */
 async function storeNote(
   context: SessionContext,
-  { type, id, ids }: Part,
+  parts: readonly Part[],
   { step, region, note }: { readonly step: Step; readonly region: string; readonly note: string },
-): Promise<string> {
-  const [entity, mutationId] = [{ type, id }, ids[step]];
-  try {
-    const options = { onlyRegion: region, maxWaitMillis: catchUpMillis };
-    const stored = await context.write(type, options, async (client, call) => {
-      const change = { operations: [], note };
-      const { session } = await client.change(entity, change, { ...call, mutationId, ifMatch: '*' });
-      // The leader of a strong type can respond before this region has the write.
-      await client.read(entity, { ...call, session, consistency: 'session' });
-      return { session, status: await client.writeStatus(mutationId, { signal: call.signal }) };
-    });
-    if (stored.status.note !== null) return stored.status.note;
-  } catch (cause) {
-    // A partitioned region may not have received the entity, which is no delete.
-    const { result } = await context.send(type, {}, (client, call) => client.read(entity, call));
-    const detail = `the units stay taken until the request is retried, because ${region} did not store its outcome: ${messageOf(cause)}`;
-    if (result.value !== null) throw new AtollError('unavailable', detail, { retryable: true, cause });
+): Promise<readonly (string | null)[]> {
+  const options = { onlyRegion: region, maxWaitMillis: catchUpMillis };
+  for (const { type, id, ids } of parts) {
+    const [entity, mutationId] = [{ type, id }, ids[step]];
+    const otherIds = parts.map((part) => part.ids[step]).filter((other) => other !== mutationId);
+    try {
+      const { statuses } = await context.write(type, options, async (client, call) => {
+        const change = { operations: [], note };
+        const { session } = await client.change(entity, change, { ...call, mutationId, ifMatch: '*' });
+        // The leader of a strong type can respond before this region has the write.
+        await client.read(entity, { ...call, session, consistency: 'session' });
+        const statusOf = (one: string) => client.writeStatus(one, { signal: call.signal });
+        const others = otherIds.map((other) => statusOf(other).catch(ignore('write_not_found')));
+        return { session, statuses: await Promise.all([statusOf(mutationId), ...others]) };
+      });
+      return statuses.flatMap((status) => (status ? [status.note] : []));
+    } catch (cause) {
+      // A later item has the announcement.
+      if (cause instanceof AtollError && cause.code === 'mutation_reused') continue;
+      // A partitioned region may not have received the entity, which is no delete.
+      const { result } = await context.send(type, {}, (client, call) => client.read(entity, call));
+      const detail = `the units stay taken until the request is retried, because ${region} did not store its outcome: ${messageOf(cause)}`;
+      if (result.value !== null) throw new AtollError('unavailable', detail, { retryable: true, cause });
+    }
   }
-  const detail = `${type}/${id} was deleted during the request; the units of its other items stay taken`;
-  throw new AtollError('precondition_failed', detail, { retryable: false });
+  throw new AtollError('precondition_failed', 'the items were deleted during the request', {
+    retryable: false,
+  });
 }
 
 function takenAmong(parts: readonly Part[], spent: readonly Spent[]): readonly Part[] {
@@ -306,7 +327,8 @@ function isRejectedEverywhere(error: AtollError): boolean {
 async function giveBack(context: SessionContext, parts: readonly Part[], failure: unknown): Promise<unknown> {
   if (failure instanceof AtollError && failure.retryable && context.canBeRetried) return failure;
   try {
-    for (const part of parts) await write(context, part, 'return', noteOf(failure)).catch(ignoreDeleted);
+    for (const part of parts)
+      await write(context, part, 'return', noteOf(failure)).catch(ignore('precondition_failed'));
     return failure;
   } catch (cause) {
     const taken = parts.map(({ type, id, by }) => `${by} of ${type}/${id}`).join(', ');
@@ -316,8 +338,10 @@ async function giveBack(context: SessionContext, parts: readonly Part[], failure
   }
 }
 
-function ignoreDeleted(error: unknown): void {
-  if (!(error instanceof AtollError) || error.code !== 'precondition_failed') throw error;
+function ignore(code: AtollError['code']): (error: unknown) => undefined {
+  return (error) => {
+    if (!(error instanceof AtollError) || error.code !== code) throw error;
+  };
 }
 
 async function write(

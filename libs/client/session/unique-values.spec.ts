@@ -1,31 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
-import { z } from 'zod';
 import { newMutationId, ValueTaken } from '@atoll/client';
-import { counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
+import schema, { unique } from '@atoll/test/api/sign-up-schema.js';
 import { useTwoRegions } from '@atoll/test/api/two-regions.js';
-
-const strong = { consistency: 'strong', partitionBy: { idBefore: ':' } } as const;
-const schema = defineAtoll({
-  entities: {
-    user: entity({
-      ...strong,
-      fields: {
-        email: lastWriterWins(z.string(), { required: true }),
-        name: lastWriterWins(z.string()),
-        edits: counter(),
-      },
-    }),
-    claim: entity({ ...strong, fields: { owner: lastWriterWins(z.string()) } }),
-  },
-});
-
-const unique = {
-  type: 'user',
-  fields: ['email', 'name'],
-  claims: 'claim',
-  prefix: 'u:',
-  secret: 's'.repeat(32),
-} as const;
 
 const { servers, client, regionOf } = useTwoRegions(schema);
 /** A slow response on a busy machine must not cause a failover. */

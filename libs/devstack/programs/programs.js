@@ -27,7 +27,7 @@
 /** Homebrew does not put every formula on the path. @type {(formula: string) => readonly string[]} */
 const homebrew = (formula) => ['/opt/homebrew', '/usr/local'].map((prefix) => `${prefix}/opt/${formula}/bin`);
 
-/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'docker' | 'mmdebstrap'} ProgramName */
+/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'etcd' | 'docker' | 'mmdebstrap'} ProgramName */
 
 /** @type {Readonly<Record<ProgramName, Program>>} */
 export const programs = {
@@ -126,10 +126,24 @@ export const programs = {
   },
   helm: {
     title: 'Helm',
-    usedFor: 'renders the chart in a test',
+    usedFor: 'packs the chart, and installs it in a test',
     commands: ['helm'],
     places: [],
     packages: { homebrew: 'helm', condaForge: 'kubernetes-helm=4.2.0' },
+  },
+  kubernetes: {
+    title: 'kube-apiserver',
+    usedFor: 'validates the chart in a test',
+    commands: ['kube-apiserver'],
+    places: [],
+    packages: { condaForge: 'kubernetes-server=1.34.3' },
+  },
+  etcd: {
+    title: 'etcd',
+    usedFor: 'stores the data of kube-apiserver in a test',
+    commands: ['etcd'],
+    places: [],
+    packages: { homebrew: 'etcd', condaForge: 'etcd=3.4.16' },
   },
   docker: {
     title: 'Docker',

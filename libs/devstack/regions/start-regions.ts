@@ -56,6 +56,8 @@ export interface RunningRegions {
    * @throws DevStackError `start_failed`, after all processes have started or failed
    */
   restartWith(schema: string): Promise<void>;
+  /** Stops one process in order, such as `us-2`, and starts it with another build of the service. @throws DevStackError */
+  replace(name: string, program: string): Promise<void>;
   /** Stops all processes and removes their temporary data. May be called more than once. */
   stop(): Promise<void>;
 }
@@ -63,6 +65,8 @@ export interface RunningRegions {
 const readyMillisMax = 60_000;
 /** Time for a region process to finish its work before it is killed. Committed data is safe either way. */
 const graceMillis = 1_500;
+/** Longer than a process allows itself to hand its shards over. */
+const replaceGraceMillis = 6_000;
 
 /** A process of a region, and how to start it again. */
 interface Service extends RegionAddress {
@@ -70,6 +74,7 @@ interface Service extends RegionAddress {
   readonly process: Restartable<RegionProcess>;
   /** Stops the process in order. Its exit is not reported. */
   stop(): Promise<void>;
+  replace(program: string): Promise<void>;
 }
 
 /**
@@ -147,6 +152,11 @@ async function startServices(stack: OwnedDevStack, options: RegionsOptions): Pro
       processes: services,
       stopping: stopping.signal,
       restartWith,
+      async replace(name, program) {
+        const service = services.find((one) => one.name === name);
+        if (!service) throw new DevStackError('not_found', `there is no region process ${name}`);
+        await service.replace(program);
+      },
       stop: () => (stopped ??= stop()),
     };
   } catch (error) {
@@ -202,15 +212,7 @@ function planServices(
     loadBalancers,
   }: { readonly stopping: AbortSignal; readonly loadBalancers: ReadonlyMap<string, LoadBalancer> },
 ): readonly Service[] {
-  const {
-    regions,
-    persist,
-    processesPerRegion,
-    hasLoadBalancers = false,
-    program,
-    inspect,
-    onStep,
-  } = options;
+  const { regions, persist, processesPerRegion, hasLoadBalancers = false, inspect, onStep } = options;
   const environment = {
     ...(options.standbys === 'synchronous' && { ATOLL_STANDBY: 'synchronous' }),
     ...options.environment,
@@ -231,6 +233,7 @@ function planServices(
     const inspector =
       region === inspect ? `127.0.0.1:${inspectorPort(stack.descriptor.portBase, index)}` : undefined;
     const supervisor = region === regions[0] && index === 0 ? options.supervisor : undefined;
+    let { program } = options;
     let stopped: RegionProcess | undefined;
     let clientAddress: string | undefined;
     const launch = async (): Promise<RegionProcess> => {
@@ -265,11 +268,16 @@ function planServices(
       return started;
     };
     const process = restartable(launch);
-    const stop = async (): Promise<void> => {
+    const stop = async (millisMax = graceMillis): Promise<void> => {
       stopped = process.running();
-      await stopped?.stop(graceMillis);
+      await stopped?.stop(millisMax);
     };
-    return { ...regionAddress(region, name, ports), inspector, ports, process, stop };
+    const replace = async (next: string): Promise<void> => {
+      await stop(replaceGraceMillis);
+      program = next;
+      await process.start();
+    };
+    return { ...regionAddress(region, name, ports), inspector, ports, process, stop, replace };
   };
   return regions.flatMap((region) =>
     Array.from({ length: processesPerRegion }, (_, index) => plan(region, index)),

@@ -57,7 +57,10 @@ const unknownProcess = 'unknown';
 /** Timeout of cursor requests on behalf of another process. */
 const cursorRequestMillisMax = 2_000;
 
-/** Concurrent fetches. Each one holds a whole response in memory (INV-15). */
+/**
+ * Concurrent fetches. Each one holds a whole response in memory (INV-15). Fetches from silent regions count separately, because they
+ * usually hang until their timeout.
+ */
 const fetchesMax = 4;
 
 /** After so many missing heartbeats of a region, events are fetched from other regions first. */
@@ -68,7 +71,7 @@ const missedHeartbeatsMax = 4;
  * that has them (PROTOCOL §6).
  */
 export class AntiEntropy {
-  private readonly fetching = new Set<Promise<void>>();
+  private readonly fetching = new Map<MissingRange, Promise<void>>();
   private running: Promise<void>[] = [];
   private stopping = false;
   /** When a request last waited for missing events of a shard, in monotonic milliseconds. */
@@ -96,7 +99,7 @@ export class AntiEntropy {
     this.parts.missing.changed.notify();
     await this.parts.heartbeatSender.stop();
     await Promise.all(this.running);
-    await Promise.all(this.fetching);
+    await Promise.all(this.fetching.values());
   }
 
   /** Fetches an event that another region has created and that is needed here now. */
@@ -312,11 +315,20 @@ export class AntiEntropy {
         },
         nextSeq: (shard, actor) => this.parts.receiver.nextSeq(shard, actor),
       });
-      for (const range of due) {
-        if (this.fetching.size >= fetchesMax) break;
-        if (comparisonResults.isCompared(range.actor)) this.startFetch(range);
+      const ready = due.filter(({ actor }) => comparisonResults.isCompared(actor));
+      const running = Map.groupBy(this.fetching.keys(), (range) => this.hasLiveSource(range));
+      for (const [isLive, ranges] of Map.groupBy(ready, (range) => this.hasLiveSource(range))) {
+        const free = Math.max(0, fetchesMax - (running.get(isLive)?.length ?? 0));
+        for (const range of ranges.slice(0, free)) this.startFetch(range);
       }
     }
+  }
+
+  /** Whether a region that sends heartbeats reports the next event of the range. */
+  private hasLiveSource({ sources, nextSeq }: MissingRange, except?: ReadonlySet<string>): boolean {
+    return [...sources].some(
+      ([region, upTo]) => upTo >= nextSeq && !except?.has(region) && !this.isSilent(region),
+    );
   }
 
   /**
@@ -342,9 +354,9 @@ export class AntiEntropy {
     const done = this.fetchRange(range).finally(() => {
       range.isFetching = false;
       range.changedAtMillis = this.context.clock.monotonicMillis();
-      this.fetching.delete(done);
+      this.fetching.delete(range);
     });
-    this.fetching.add(done);
+    this.fetching.set(range, done);
   }
 
   /** Fetches the range until it is complete, no region has more of it, or the rest is arriving through Kafka. */
@@ -353,6 +365,7 @@ export class AntiEntropy {
     while (!this.stopping && this.parts.workQueue.stateOf(range.shard)) {
       const from = this.parts.receiver.nextSeq(range.shard, range.actor);
       if (from > this.parts.missing.upTo(range)) return;
+      range.nextSeq = from;
       const count = await this.fetchFromAny(range, from);
       if (count === 0) return;
       if (this.isArriving(range, from + count)) return;
@@ -392,10 +405,6 @@ export class AntiEntropy {
     const { clock, peers, limits, telemetry } = this.context;
     const { missing, receiver } = this.parts;
     const tried = new Set<string>();
-    const hasOtherSource = (): boolean =>
-      [...range.sources].some(
-        ([region, upTo]) => upTo >= from && !tried.has(region) && !this.isSilent(region),
-      );
     const sources = [...range.sources].sort(
       ([a], [b]) => Number(this.isSilent(a)) - Number(this.isSilent(b)),
     );
@@ -408,7 +417,7 @@ export class AntiEntropy {
       try {
         const fetched = await this.unlessAbandoned(
           peers.fetch(region, request),
-          () => this.isSilent(region) && hasOtherSource(),
+          () => this.isSilent(region) && this.hasLiveSource(range, tried),
         );
         if (!fetched || this.dropIfEnding(range, region)) continue;
         const { length } = fetched.events;

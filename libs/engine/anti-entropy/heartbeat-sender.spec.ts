@@ -12,7 +12,7 @@ import { regionContext } from '@atoll/simulation/region-context.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import type { RegionCursorRow } from '../ports/stores/shard-store.js';
 import { HeartbeatSender, readHeartbeatRecord } from './heartbeat-sender.js';
-import { ownProtocol } from '../schemas/protocol-versions.js';
+import { ownProtocol } from '../ports/protocol-version.js';
 
 function heartbeatOf(number: number): Heartbeat {
   return {

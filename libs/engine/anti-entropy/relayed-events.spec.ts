@@ -122,3 +122,26 @@ it('fetches from a third region without the timeout of a fetch that a network pa
   await world.clock.advance(2_500);
   expect(world.storedOf('ap', 'us', 'likes', 'a')).toBe(1);
 });
+
+it.each([
+  { isSilent: true, withinMillis: 2_000 },
+  { isSilent: false, withinMillis: 12_000 },
+])('fetches from one region while the fetches from another hang: %j', async ({ isSilent, withinMillis }) => {
+  const world = await MemoryWorld.started({ regions: ['us', 'eu', 'ap'], shards: 8 });
+  const write = (region: string, id: string) =>
+    world.region(region).commands.handle(world.incrementCommand('likes', id, 1), wait);
+  await world.clock.advance(1_000);
+  world.loseRecordsTo('ap', true);
+  world.links.isolate('us', ['eu']);
+  const { handlers } = world.region('us');
+  const fetch = vi.spyOn(handlers, 'fetch').mockReturnValue(new Promise(() => undefined));
+  await world.run(Promise.all(Array.from({ length: 40 }, (_, at) => write('us', `${at}`))));
+  await world.clock.until(() => fetch.mock.calls.length >= 4, 'ap fetches from us');
+  if (isSilent) world.links.isolate('us', ['ap']);
+  // Also after the first fetches have timed out, and others have begun.
+  for (let count = 1; count <= 4; count += 1) {
+    await world.run(write('eu', 'a'));
+    await world.clock.advance(withinMillis);
+    expect(world.storedOf('ap', 'eu', 'likes', 'a')).toBe(count);
+  }
+});

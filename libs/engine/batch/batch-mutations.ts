@@ -58,7 +58,7 @@ export class BatchMutations {
 
   /**
    * Records of the other events of the same command, which another region executed too: same mutation id, caller, entity,
-   * and index in the group (PROTOCOL §5).
+   * and index in the group (PROTOCOL §5). Records have no kind, so only the rebuild separates a delete from an update with its id.
    *
    * @throws Missing
    */

@@ -49,7 +49,7 @@ const done: RecordResult = { kind: 'done' };
 
 /**
  * Which types of a shard are written as strong, with the changes of one batch. A type moves by records in the shard's
- * log (ADR 0011): the leader writes `closing`, each region answers with `closed`, and the leader ends the move with
+ * log (ADR 0009): the leader writes `closing`, each region answers with `closed`, and the leader ends the move with
  * `became-strong`.
  */
 export class BatchTypeMoves {

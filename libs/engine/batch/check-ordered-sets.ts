@@ -10,7 +10,7 @@ const elementsMax = 100;
 /** Concurrent adds can exceed `elementsMax`, and must not block other fields. A set that is older than its index can have any size. */
 const movedEntriesMax = 1_000;
 
-/** Limits the cost of a new event: a change of the field `orderBy` moves the index entry of each element of the set (ADR 0061). */
+/** Limits the cost of a new event: a change of the field `orderBy` moves the index entry of each element of the set (ADR 0031). */
 export function checkOrderedSets(
   type: EntityType,
   state: EntityState,

@@ -343,7 +343,7 @@ function checkVersion(
   if (ifMatch === 'absent' && exists)
     return reject('precondition_failed', `the entity exists already ${where} (If-None-Match: *)`);
   if (ifMatch === 'exists' && !exists)
-    return reject('precondition_failed', `the entity does not exist ${where} (If-Match: *)`);
+    return reject('precondition_failed', `the entity does not exist ${where} (ifExists, or If-Match: *)`);
   if (typeof ifMatch === 'object' && !ifMatch.some((version) => isUnchangedSince(state, version)))
     return reject('precondition_failed', `the entity has another version ${where} than If-Match names`);
   if (!observed) return undefined;

@@ -71,7 +71,8 @@ export class LeaderTracker {
   ) {
     context.peers.onNotification((region, payload) => {
       if (parts.protocolVersions.rejectionOf(region) !== undefined) return;
-      this.receive(region, decodeNotification(payload, context.hashing), true);
+      const notification = decodeNotification(payload, context.hashing);
+      if (notification) this.receive(region, notification, true);
     });
   }
 

@@ -62,7 +62,7 @@ const pollMillis = 50;
 
 /**
  * Commands of operators that move entity types between eventual and strong in all shards, and show the progress (ADR
- * 0011).
+ * 0009).
  */
 export class TypeAdmin {
   constructor(

@@ -38,7 +38,7 @@ const pollMillis = 50;
 const noSubjects = (): readonly never[] => [];
 
 /**
- * Moves entity types between eventual and strong, in the shards that this process owns (ADR 0011). The steps of a move
+ * Moves entity types between eventual and strong, in the shards that this process owns (ADR 0009). The steps of a move
  * to strong:
  *
  * 1. The leader writes a `closing` record.

@@ -443,10 +443,22 @@ export class EntityLog {
     return { kind: 'start', start, baseSnapshot };
   }
 
-  /** Reads the committed state of an entity of a known type. */
+  /** As `checkedStates`, for one entity. */
   async withPresent(subject: EntityInShard): Promise<FoundEntity> {
-    const [row] = await this.context.log.entities.states([subject.entity], Infinity);
-    return this.withState(this.typed(subject), row?.state);
+    const [found] = await this.checkedStates([subject]);
+    assert(found !== undefined, 'one entity has one result');
+    return found;
+  }
+
+  /** Reads the committed states of entities of known types, and compares their versions with the log. @returns in the same order */
+  async checkedStates(subjects: readonly EntityInShard[]): Promise<readonly FoundEntity[]> {
+    const entities = subjects.map(({ entity }) => entity);
+    const rows = await this.context.log.entities.prepare({ entities, mutations: [] });
+    const texts = new Map(rows.entities.map(({ entity, state }) => [entityKey(entity), state]));
+    const found = subjects.map((one) => this.withState(this.typed(one), texts.get(entityKey(one.entity))));
+    const decoded = found.filter((one) => one.kind === 'logged');
+    const faults = await this.checkRows(decoded, rows.logged);
+    return found.map((one) => (one.kind === 'logged' ? (faults.get(entityKey(one.entity)) ?? one) : one));
   }
 
   private typed({ entity, shard }: EntityInShard): TypedEntity {
@@ -456,7 +468,7 @@ export class EntityLog {
   }
 
   /** @param text the stored state; `undefined` if the entity has none */
-  withState(subject: TypedEntity, text: string | undefined): FoundEntity {
+  private withState(subject: TypedEntity, text: string | undefined): FoundEntity {
     const present =
       text === undefined ? emptyEntity : decodeIfIntact(text, (json) => decodeEntity(subject.type, json));
     if (!present) return this.faulty.report(subject, damaged(subject.entity, 'its state cannot be decoded'));
@@ -488,7 +500,8 @@ export class EntityLog {
     return new Map(
       wrong.map((row) => {
         const how = row.present === emptyEntity ? 'is missing' : 'has another version than its log';
-        return [entityKey(row.entity), this.faulty.report(row, damagedRow(row.entity, how))];
+        const fault = { ...damagedRow(row.entity, how), wrongVersion: row.present.seen };
+        return [entityKey(row.entity), this.faulty.report(row, fault)];
       }),
     );
   }
@@ -606,9 +619,8 @@ export class EntityLog {
     const unapplied = await log.shards.unapplied({ entity: subject.entity, limit: unappliedRowsMax });
     if (dot && (!types.has(subject.entity.type) || unapplied.some((row) => sameDot(row.dot, dot))))
       return (await this.streamFrom(subject, dot, oneRow)).kind !== 'events';
-    const rows = await log.entities.prepare({ entities: [subject.entity], mutations: [] });
-    const logged = this.withState(this.typed(subject), rows.entities[0]?.state);
-    if (logged.kind !== 'logged' || (await this.checkRows([logged], rows.logged)).size > 0) return true;
+    const logged = await this.withPresent(subject);
+    if (logged.kind !== 'logged') return true;
     if (dot) {
       const read = await this.eventsOf(logged, [dot]);
       return (

@@ -10,6 +10,7 @@ import { removeEvents } from '@atoll/simulation/stores/table-rows.js';
 import { like, likesIn } from '@atoll/simulation/world-steps.js';
 import { raiseIncrement } from '@atoll/test/simulation/verification/damage.js';
 import { verifyIn } from '@atoll/test/simulation/verification/verify-in.js';
+import { sleep } from '../ports/clock.js';
 import type { Command } from '../ports/commands.js';
 import { faultyEntitiesMax } from './faulty-entities.js';
 
@@ -315,6 +316,80 @@ it.each(faults)('the status of a write shows no wrong note of an event that is %
     .run(world.region('us').history.writeStatus(mutationId))
     .then((status) => status?.note, toCode);
   expect([shown, await problemsOf(world)]).toEqual([codeOf(fault), [expect.stringContaining('likes/a')]]);
+});
+
+it.each(['altered', 'missing', 'malformed', 'overwritten by another'] as const)(
+  'a feed ends before an event that is %s, until its repair',
+  async (fault) => {
+    const { world, plant } = await start();
+    await countToFive(world);
+    const follow = async (): Promise<readonly string[]> => {
+      const received: string[] = [];
+      const feed = world
+        .region('us')
+        .feeds.follow({ after: 'beginning' }, async ({ dot }) => void received.push(dot));
+      feed.ended.catch((error: unknown) => received.push(toCode(error)));
+      await world.clock.advance(1_000);
+      feed.stop();
+      return received;
+    };
+    const [first, victim] = world.databases.get('us')!.shard(0).histories.get('likes/a')!;
+    if (fault === 'altered' || fault === 'missing') plant(fault);
+    else if (fault === 'malformed') Object.assign(victim!, { bytes: Buffer.from('no event') });
+    else Object.assign(victim!, { bytes: first!.bytes, hash: first!.hash });
+    expect(await follow()).toEqual(['us~1:0:1', 'internal']);
+    expect(await repair(world)).toBe('repaired');
+    expect(await follow()).toHaveLength(5);
+  },
+);
+
+it.each(['before', 'during'])('a repair leaves no wrong checkpoint that was begun %s it', async (when) => {
+  let [isSlow, isSaving] = [false, false];
+  const { world } = await start({
+    limits: { checkpointEvents: 5 },
+    observe(region, ports) {
+      if (region !== 'us') return ports;
+      const { entities, verification } = ports.log;
+      const save = entities.saveCheckpoint.bind(entities);
+      const replace = verification.replaceEntity.bind(verification);
+      entities.saveCheckpoint = async (row) => {
+        isSaving = isSlow;
+        if (isSlow) await sleep(ports.clock, 2_000);
+        return save(row);
+      };
+      verification.replaceEntity = (row) =>
+        sleep(ports.clock, when === 'during' ? 1_800 : 1).then(() => replace(row));
+      return ports;
+    },
+  });
+  const { checkpoints } = world.databases.get('us')!;
+  await like(world, 'us', 'a', title('right'));
+  await countToFive(world);
+  await world.clock.until(() => checkpoints.size > 0, 'us has a checkpoint');
+  const stored = checkpoints.get('likes/a')!;
+  checkpoints.set('likes/a', { ...stored, state: stored.state.replaceAll('right', 'wrong') });
+  isSlow = true;
+  await countToFive(world);
+  if (when === 'before') await world.clock.until(() => isSaving, 'us saves the next checkpoint');
+  expect(await repair(world)).toBe('repaired');
+  await world.clock.advance(10_000);
+  expect(checkpoints.get('likes/a')?.state).toContain('right');
+});
+
+it.each(['older', 'missing'])('compaction waits for the repair of a row that is %s', async (how) => {
+  const { world } = await start({ types: likesWith({ historyDays: 7 }), timing: shortDays });
+  const { entities } = world.databases.get('us')!;
+  const mutationId = world.newMutationId('us');
+  world.links.isolate('us', ['eu']);
+  for (const region of regions) await like(world, region, 'a', { mutationId });
+  const older = entities.get('likes/a')!;
+  world.links.healAll();
+  await world.converged();
+  if (how === 'older') entities.set('likes/a', older);
+  else entities.delete('likes/a');
+  const wasCompacted = await isCompacted(world);
+  expect([wasCompacted, await repair(world), await isCompacted(world)]).toEqual([false, 'repaired', true]);
+  expect(await likesIn(world, 'us')).toBe(1);
 });
 
 describe('a term start', () => {

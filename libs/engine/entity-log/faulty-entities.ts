@@ -1,16 +1,17 @@
+import { compare, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { LogFault } from './read-failures.js';
+import { errorOf, type LogFault } from './read-failures.js';
 
 /** The status of a process names so many entities (INV-15). A verification lists the others. */
 export const faultyEntitiesMax = 20;
 const checkMillis = 5_000;
 
 const remedies = {
-  damaged: 'Run atoll verify --deep --repair --apply; see the runbook entity-damaged',
-  unreadable: 'Deploy that release again; see the runbook entity-damaged',
+  damaged: 'Run atoll verify --deep --repair --apply; see the runbook atoll-regions-differ',
+  unreadable: 'Deploy that release again; see the runbook atoll-regions-differ',
 };
 
 interface Subject {
@@ -51,6 +52,12 @@ export class FaultyEntities {
       { subject: 'log', severity: 'error', problem: fault.detail, remedy: remedies[fault.kind] },
     ]);
     return fault;
+  }
+
+  /** For reads, which do not compare a row with its log. @throws OperatingError entity_damaged if this version of the row was reported */
+  rejectWrongRow(entity: EntityRef, version: VersionVector): void {
+    const fault = this.faults.size > 0 ? this.faults.get(entityKey(entity))?.fault : undefined;
+    if (fault?.wrongVersion && compare(fault.wrongVersion, version) === 'equal') throw errorOf(fault);
   }
 
   async dropRepaired(): Promise<void> {

@@ -1,4 +1,5 @@
 import { formatDot, type Dot } from '@atoll/core/clocks/dot.js';
+import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Telemetry } from '../ports/telemetry.js';
@@ -10,9 +11,13 @@ export interface LogFault {
   readonly kind: 'damaged' | 'unreadable';
   /** Absent if the fault is in a stored state. */
   readonly dot?: Dot;
+  /** The version of the row, if the fault is that it does not fit the log. */
+  readonly wrongVersion?: VersionVector;
   /** A sentence without a full stop, which names the entity. */
   readonly detail: string;
 }
+
+export type EventFault = LogFault & { readonly dot: Dot };
 
 /** The read needs events that the base snapshot has replaced, or that were erased. */
 export interface Compacted {
@@ -43,7 +48,7 @@ export function damagedEvent(
   { entity, shard }: { readonly entity: EntityRef; readonly shard: number },
   dot: Dot,
   how: 'altered' | 'missing',
-): Required<LogFault> {
+): EventFault {
   return { ...damaged(entity, `event ${formatDot(dot, shard)} is ${how}`), dot };
 }
 

@@ -1,4 +1,4 @@
-import { sameDot } from '@atoll/core/clocks/dot.js';
+import { formatDot, sameDot } from '@atoll/core/clocks/dot.js';
 import { covers, emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
@@ -11,6 +11,7 @@ import {
   type BaseSnapshot,
 } from '@atoll/core/retention/base-snapshot.js';
 import type { EventRow, PageSize } from '../ports/stores/event-store.js';
+import { EventsMissing, reportGap } from '../runtime/log-gap.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { damaged, unreadable, type LogFault } from './read-failures.js';
 
@@ -35,6 +36,30 @@ export function eventOfRow({ hashing }: RegionContext, row: EventRow, shard: num
   return row.entity.type === unreadableType || entityKey(row.entity) === entityKey(event.entity)
     ? event
     : undefined;
+}
+
+/**
+ * The events of a stream before its first altered row. No reader can skip that row, because its entity is uncertain.
+ *
+ * @throws EventsMissing if it is the first row
+ */
+export function firstIntactEvents(
+  context: RegionContext,
+  rows: readonly EventRow[],
+  shard: number,
+): readonly Event[] {
+  const events: Event[] = [];
+  for (const row of rows) {
+    const event = eventOfRow(context, row, shard);
+    if (event) events.push(event);
+    else if (events.length > 0) break;
+    else
+      throw reportGap(
+        context.telemetry,
+        new EventsMissing(`an intact event at ${formatDot(row.dot, shard)}`),
+      );
+  }
+  return events;
 }
 
 /**

@@ -61,7 +61,7 @@ const retryMillisPerJob = 2;
 const waitMillisMax = 600_000;
 
 /**
- * Runs the work that bounded counters need without a client, and retries it until it is done (ADR 0056). Commits show the
+ * Runs the work that bounded counters need without a client, and retries it until it is done (ADR 0012). Commits show the
  * entities that have such work. A scan of the database finds those of a former owner, and those that did not fit into memory.
  */
 export class Bookkeeping {

@@ -54,8 +54,10 @@ const unstableMax = 32;
  * happens outside of batches, one page of events at a time, so that it delays nothing else.
  */
 export class EntityCheckpoints implements Checkpoints {
-  /** Rises with each repair. What was read before a repair may be damaged. */
+  /** Rises when a repair begins and ends. What was read before its end may be damaged. */
   repairs = 0;
+  private runningRepairs = 0;
+  private saving = Promise.resolve();
   private readonly grownEntities = new Map<string, Grown>();
   /** Checkpoints for the events that are stored now. Events that still arrive may not have seen them. */
   private readonly unstableCheckpoints = new Map<string, TypedCheckpoint>();
@@ -80,8 +82,20 @@ export class EntityCheckpoints implements Checkpoints {
     for (const [key, one] of this.grownEntities) if (one.shard === shard) this.grownEntities.delete(key);
   }
 
-  /** The entity is repaired: what was computed from its damaged data must not be used. */
-  forget(key: string): void {
+  /** Runs the statement that repairs an entity. No checkpoint from its damaged data is stored or used afterwards. */
+  async whileRepairing<Result>(key: string, replace: () => Promise<Result>): Promise<Result> {
+    this.runningRepairs += 1;
+    this.forget(key);
+    try {
+      await Promise.allSettled([this.saving]);
+      return await replace();
+    } finally {
+      this.runningRepairs -= 1;
+      this.forget(key);
+    }
+  }
+
+  private forget(key: string): void {
     this.repairs += 1;
     this.unstableCheckpoints.delete(key);
   }
@@ -120,7 +134,7 @@ export class EntityCheckpoints implements Checkpoints {
   private async saveStable(): Promise<void> {
     for (const [key, grown] of this.grownEntities) {
       const upTo = this.parts.stable(grown.shard);
-      if (this.checks.isStopping) return;
+      if (this.checks.isStopping || this.runningRepairs > 0) return;
       if (!covers(upTo, grown.seen)) continue;
       this.grownEntities.delete(key);
       try {
@@ -146,12 +160,13 @@ export class EntityCheckpoints implements Checkpoints {
     if (result.kind !== 'replayed') return;
     if (repairs !== this.repairs) return this.grown(shard, entity, present);
     const { events } = result.checkpoint.state;
-    await log.entities.saveCheckpoint({
+    this.saving = log.entities.saveCheckpoint({
       entity,
       shard,
       events,
       state: canonicalText(encodeCheckpoint(type, result.checkpoint)),
     });
+    await this.saving;
     if (events >= (this.unstable(entity)?.state.events ?? 0))
       this.unstableCheckpoints.delete(entityKey(entity));
     // It may have grown again while its first events became stable.

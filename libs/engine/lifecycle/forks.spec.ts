@@ -222,6 +222,27 @@ it.each(['us', 'ap'])(
   },
 );
 
+it('reports no fork for an event whose epoch was altered', async () => {
+  const world = await started(withSeats);
+  const lead = (region: string) => world.run(world.region(region).leaderAdmin.handover(0, region, false));
+  await book(world, 'us', 1);
+  await lead('us');
+  await book(world, 'us', 1);
+  await lead('eu');
+  await book(world, 'eu', 1);
+  await like(world, 'us');
+  await world.converged();
+  const { histories } = world.databases.get('us')!.shard(0);
+  const [epoch] = /"epoch":"[^"]+",/.exec(Buffer.from(histories.get('seats/a')![1]!.bytes).toString())!;
+  const record = histories.get('likes/a')!.at(-1)!;
+  Object.assign(record, {
+    bytes: Buffer.from(Buffer.from(record.bytes).toString().replace('{', `{${epoch}`)),
+  });
+  await world.restart('us');
+  await world.clock.advance(2_000);
+  expect(await reportOf(world, 'us')).toEqual([]);
+});
+
 it.each(['ap', 'us'])(
   'makes the regions equal if both branches have strong writes, and %s is given up',
   async (givenUp) => {

@@ -6,6 +6,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
+import { firstIntactEvents } from '../entity-log/stored-rows.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
@@ -202,7 +203,7 @@ export class Forks {
     let from = (isInLog ? next.previousSeq : start.seq) + 1;
     for (let laterPages = isInLog ? 1 : laterPagesMax; laterPages > 0;) {
       const range = { shard, actor: start.leader, from, limit: pageEvents, bytesMax: limits.fetchBytesMax };
-      const events = (await log.events.range(range)).map(({ event }) => event);
+      const events = firstIntactEvents(this.context, await log.events.eventRows(range), shard);
       const strong = events.find(({ epoch }) => epoch !== undefined);
       const last = events.at(-1);
       if (strong || !last) return strong;

@@ -91,7 +91,7 @@ const bootstrapNote =
  * It also ends the wait of a region that has no evidence about its database: with a new actor, which is always safe, or with the
  * operator's statement that the database was not restored.
  *
- * It also takes back a removal that has not reached all regions: they end the removal when they accept the new actor (ADR 0024).
+ * It also takes back a removal that has not reached all regions: they end the removal when they accept the new actor (ADR 0022).
  */
 export class JoinCommand {
   constructor(private readonly parts: JoinCommandParts) {}

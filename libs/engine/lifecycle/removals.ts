@@ -27,7 +27,7 @@ const requestMillisMax = 2_000;
  *        │  all of them have, and this region stores what they store of its events
  *     nothing waits for it any more
  *
- * No command deletes a removal. If the region returns, it joins with a new actor, and accepting that ends the removal (ADR 0024).
+ * No command deletes a removal. If the region returns, it joins with a new actor, and accepting that ends the removal (ADR 0022).
  */
 export class Removals {
   private readonly interval: Interval;

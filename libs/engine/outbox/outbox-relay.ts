@@ -153,7 +153,7 @@ export class OutboxRelay {
         Math.min(timing.retryMillis * 2 ** progress.failures, timing.retryMillisMax);
       if (progress.failures < reportedFailuresMin) return;
       const problem = `the changes of ${type} cannot be published: ${error.message}`;
-      const remedy = 'follow the runbook atoll-outbox-backlog. The records wait in Postgres';
+      const remedy = 'follow the runbook atoll-isolated. The records wait in Postgres';
       telemetry.report(`outbox ${type}`, [{ subject: 'outbox', severity: 'warning', problem, remedy }]);
     }
   }

@@ -17,7 +17,7 @@ export type OperatorStep =
   | { readonly action: 'change-voters'; readonly change: VoterChange }
   | { readonly action: 'move'; readonly type: string; readonly to: Consistency; readonly isAbort: boolean };
 
-/** An operation of several regions or shards that has begun and not ended, as far as one region knows (ADR 0024). */
+/** An operation of several regions or shards that has begun and not ended, as far as one region knows (ADR 0022). */
 export interface UnfinishedOperation {
   readonly operation:
     | 'remove-region'

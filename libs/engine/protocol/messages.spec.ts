@@ -1,7 +1,13 @@
 import { expect, it } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { decodeNotification, decodeResponse, encodeRejection } from './messages.js';
+import {
+  decodeLocalMessage,
+  decodeNotification,
+  decodeRequest,
+  decodeResponse,
+  encodeRejection,
+} from './messages.js';
 
 it.each([
   '',
@@ -14,6 +20,23 @@ it.each([
 ])('rejects the notification %j of a faulty region', (text) => {
   expect(() => decodeNotification(Buffer.from(text), testHashing)).toThrow(
     expect.objectContaining({ code: 'invalid_request' }),
+  );
+});
+
+it('ignores a notification of a later release', () => {
+  expect(decodeNotification(Buffer.from('{"kind":"later"}'), testHashing)).toBeUndefined();
+});
+
+it.for([
+  ['{"kind":"later"}', decodeRequest],
+  ['{"kind":"later"}', decodeLocalMessage],
+  ['{"kind":"request","request":{"kind":"later"}}', decodeLocalMessage],
+] as const)('lets a later release retry its request %s', ([text, decode]) => {
+  expect(() => decode(Buffer.from(text), testHashing)).toThrow(
+    expect.objectContaining({
+      code: 'unavailable',
+      message: expect.stringMatching(/protocol version \d+ does not know the message 'later'/),
+    }),
   );
 });
 

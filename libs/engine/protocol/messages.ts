@@ -12,6 +12,7 @@ import {
   orNull,
   pair,
   text,
+  UnknownKind,
   variants,
   type Codec,
   type TypeOf,
@@ -27,6 +28,7 @@ import type { Ack } from '@atoll/core/consensus/promises.js';
 import type { Position } from '@atoll/core/consensus/strong-log.js';
 import { placesPerReadMax } from '../ports/conflicts.js';
 import { PeerUnavailable } from '../ports/peers.js';
+import { ownProtocol } from '../ports/protocol-version.js';
 import type { Hashing } from '../ports/record-auth.js';
 import {
   actor,
@@ -45,7 +47,8 @@ import { storedText, verificationRequests, verificationResponses } from './verif
  * regions, or passes them on to the process of its own region that owns the shard. A request needs a handler, see `RequestTable`.
  *
  * Each message is declared once. Its type and its checked decoder follow from the schema, so a handler receives only
- * what has the declared form, also from a faulty region. Fields that a later release has added are ignored.
+ * what has the declared form, also from a faulty region. Fields that a later release has added are ignored. So are
+ * its notifications. Its requests fail with a transient error, because this process is about to be replaced.
  */
 
 const shard = count(shardsMax - 1);
@@ -299,12 +302,18 @@ function parse(json: string | undefined): Json {
   throw new Malformed('JSON');
 }
 
-/** @throws OperatingError invalid_request */
+/** @throws OperatingError invalid_request; unavailable for a message of a later release */
 function receive<T>(codec: Codec<T>, payload: Uint8Array, hashing: Hashing): T {
   try {
     return read(codec, payload, hashing);
   } catch (error) {
     if (!(error instanceof Malformed)) throw error;
+    if (error instanceof UnknownKind)
+      throw new OperatingError(
+        'unavailable',
+        `a process with protocol version ${ownProtocol.version} does not know the message '${error.kind}': finish the upgrade of Atoll`,
+        { cause: error },
+      );
     const detail = `another region or process sent a message that cannot be read: ${error.message}`;
     throw new OperatingError('invalid_request', detail, { cause: error });
   }
@@ -314,16 +323,24 @@ export function encodeNotification(message: Notification, hashing: Hashing): Uin
   return write(notification, message, hashing);
 }
 
-/** @throws OperatingError invalid_request */
-export function decodeNotification(payload: Uint8Array, hashing: Hashing): Notification {
-  return receive(notification, payload, hashing);
+/**
+ * @returns `undefined` for a notification of a later release. An error would end the stream, and lose the notifications behind it
+ * @throws OperatingError invalid_request
+ */
+export function decodeNotification(payload: Uint8Array, hashing: Hashing): Notification | undefined {
+  try {
+    return receive(notification, payload, hashing);
+  } catch (error) {
+    if (error instanceof OperatingError && error.cause instanceof UnknownKind) return undefined;
+    throw error;
+  }
 }
 
 export function encodeRequest(message: Request, hashing: Hashing): Uint8Array {
   return write(request, message, hashing);
 }
 
-/** @throws OperatingError invalid_request */
+/** @throws OperatingError as `receive` does */
 export function decodeRequest(payload: Uint8Array, hashing: Hashing): Request {
   return receive(request, payload, hashing);
 }
@@ -332,7 +349,7 @@ export function encodeLocalMessage(message: LocalMessage, hashing: Hashing): Uin
   return write(localMessage, message, hashing);
 }
 
-/** @throws OperatingError invalid_request */
+/** @throws OperatingError as `receive` does */
 export function decodeLocalMessage(payload: Uint8Array, hashing: Hashing): LocalMessage {
   return receive(localMessage, payload, hashing);
 }

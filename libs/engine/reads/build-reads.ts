@@ -54,6 +54,7 @@ export function buildReads(
   const fresh = new FreshReads(context, { cursors, staleness, antiEntropy, owners });
   const strongReads = new StrongReads({ majority, strongReadRpc, sessions });
   const reader = new Reader(context, {
+    faulty: entityLog.faulty,
     lifecycle,
     cache,
     entities,

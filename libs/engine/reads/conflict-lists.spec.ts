@@ -257,6 +257,7 @@ describe('the list of conflicts', () => {
   });
 
   it('ends a page whose filter matches nothing in very many entities, and reads none of their states', async () => {
+    const reads = vi.spyOn(MemoryEntityStore.prototype, 'prepare');
     await start();
     await bothWrite();
     const row = database().entities.get('doc/a')!;
@@ -264,12 +265,12 @@ describe('the list of conflicts', () => {
       const entity = { type: 'doc', id: String(count).padStart(6, '0') };
       database().entities.set(entityKey(entity), { ...row, entity, conflicts: '{"lines":1}' });
     }
-    const reads = vi.spyOn(MemoryEntityStore.prototype, 'states');
+    reads.mockClear();
     const pages = await pagesOf({ field: 'title' });
     expect(pages.map(({ conflicts }) => conflicts.length)).toEqual([0, 1]);
-    expect(reads.mock.calls.flatMap(([entities]) => entities).filter(({ type }) => type === 'doc')).toEqual([
-      doc,
-    ]);
+    expect(
+      reads.mock.calls.flatMap(([{ entities }]) => entities).filter(({ type }) => type === 'doc'),
+    ).toEqual([doc]);
   });
 
   it('rejects a position that no page has returned', async () => {
@@ -443,6 +444,29 @@ describe('the history', () => {
       for (const region of ['eu', 'us']) await write(region, [tag('add', 'x')], retried);
     });
     expect(await lostNotes(task)).toEqual(['once']);
+  });
+
+  it.each([
+    ['marks an attempt that lost to a delete, and was replaced before its retry arrived', 'x', ['eu']],
+    ['does not mark such an attempt if another key was written', 'y', []],
+  ])('%s', async (_name, key, lost) => {
+    await start();
+    const retried = { entity: task, mutationId: world.newMutationId('eu') };
+    await apart(async () => {
+      await write('eu', [setAt('lines', 'x', 'edit')], { ...retried, note: 'eu' });
+      await write('us', [], { entity: task, kind: 'delete' });
+      const seenIn = async (region: string) =>
+        (await world.run(world.region(region).reader.read(task, wait))).seen;
+      world.links.healAll();
+      world.links.isolate('eu', ['ap', 'us']);
+      while ((await seenIn('ap')).size === 0) await world.clock.advance(100);
+      world.links.healAll();
+      world.links.isolate('us', ['ap', 'eu']);
+      while ((await seenIn('ap')).size === 1) await world.clock.advance(100);
+      await write('ap', [setAt('lines', key, 'newer')], { entity: task });
+      await write('us', [setAt('lines', 'x', 'edit')], { ...retried, note: 'us' });
+    });
+    expect(await lostNotes(task)).toEqual(lost);
   });
 });
 

@@ -92,9 +92,12 @@ export class EventHistory {
     const entries = stored.map(({ event, hash, bytes, arrival }): Omit<HistoryEntry, 'lost'> => {
       const isDiscarded = discardedRows.some(({ dot }) => sameDot(dot, event.dot));
       const unappliedRow = isDiscarded ? undefined : unapplied.find(({ dot }) => sameDot(dot, event.dot));
+      const isUnlisted = unapplied.length >= unappliedRowsMax && !includes(state.seen, event.dot);
       const entryState = isDiscarded
         ? 'discarded'
-        : (unappliedRow?.state ?? withoutEffect(state, event.dot, event) ?? 'applied');
+        : (unappliedRow?.state ??
+          withoutEffect(state, event.dot, event) ??
+          (isUnlisted ? 'pending' : 'applied'));
       return {
         arrival,
         event: withoutValues(state, event),

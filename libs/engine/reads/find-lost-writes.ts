@@ -27,7 +27,7 @@ export async function findLostWrites(
     return new Set();
   const lost = new LostWrites(type, present.attempts);
   const places = lost.placesAtRisk(page);
-  if (places.size === 0) return new Set();
+  if (places.removed.size === 0) return new Set();
   const add = (events: readonly Event[]): void => {
     for (const event of withoutErased(events, present.erased?.by)) lost.add(event);
   };
@@ -35,7 +35,7 @@ export async function findLostWrites(
   await scanConcurrent(entityLog, logged, page, (events) =>
     add(events.filter((event) => lost.canDefeat(event, places))),
   );
-  const commands = [...page.map(({ dot }) => dot), ...present.deletes, ...lost.removalDots];
+  const commands = [...present.deletes, ...lost.dots];
   const attempts = commands.flatMap((dot) => attemptsOf(dot, present.attempts));
   const missing = withoutRepeats(attempts.filter((dot) => !lost.has(dot)));
   for (let from = 0; from < missing.length; from += firstPageEvents) {
@@ -46,7 +46,7 @@ export async function findLostWrites(
   return new Set(page.filter((event) => lost.isLost(event)));
 }
 
-/** Begins above the events that the whole page had seen, and ends with events that have seen the whole page. */
+/** Begins above the events that the whole page had seen, and ends with events that have seen all attempts of its commands. */
 async function scanConcurrent(
   entityLog: EntityLog,
   logged: LoggedEntity,
@@ -57,7 +57,9 @@ async function scanConcurrent(
   if (found.kind !== 'found') throw errorOf(found);
   const compacted = found.baseSnapshot.state.seen;
   const seenByAll = page.map(({ context }) => context).reduce(intersection);
-  const whole = page.map(({ dot }) => dot).reduce(withDot, emptyVector);
+  const whole = page
+    .flatMap(({ dot }) => attemptsOf(dot, logged.present.attempts))
+    .reduce(withDot, emptyVector);
   let isPast = false;
   const visit = (events: readonly Event[]): void => {
     add(events);

@@ -78,7 +78,10 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const entityLog = new EntityLog(context, ({ shard, entity }) => workQueue.replay(shard, entity));
   const replication = buildReplication(context, owned, { policies: comparisonResults, processRequests });
   const { stable, receiver, publisher, peerTracker, proofs } = replication;
-  const memory = buildShardMemory(context, replication);
+  const memory = buildShardMemory(context, {
+    faulty: entityLog.faulty,
+    stabilityTest: replication.stabilityTest,
+  });
   const retryEventsOf = (from: string): void => {
     receiver.policiesCompared(from);
     workQueue.replayEventsOf(from);

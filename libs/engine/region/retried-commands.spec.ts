@@ -160,3 +160,35 @@ it.each<readonly [string, EntityType['onDelete'], Order, Order, Json]>([
     expect(after, 'after healing').toMatchObject({ eu: expected, us: expected, ap: expected });
   },
 );
+
+it.each([
+  ['update-wins', 'us', 1],
+  ['update-wins', 'eu', 1],
+  ['delete-wins', 'us', undefined],
+  ['delete-wins', 'eu', undefined],
+] as const)(
+  '%s: a delete and an update with one mutation id of %s are two commands',
+  async (onDelete, origin, likes) => {
+    const world = await MemoryWorld.started({
+      regions,
+      types: new Map([['doc', { ...type, onDelete }]]),
+      shards: 1,
+    });
+    const like = { entity, kind: 'update', operations: [commands.like] } as const;
+    await world.run(world.region('us').commands.handle(like, wait));
+    await world.converged();
+    world.links.isolate('us', ['eu', 'ap']);
+    const mutationId = world.newMutationId(origin);
+    await world.run(
+      world.region('us').commands.handle({ entity, kind: 'delete', operations: [], mutationId }, wait),
+    );
+    await world.run(world.region('eu').commands.handle({ ...like, mutationId }, wait));
+    world.links.healAll();
+    await world.converged();
+    for (const region of regions) {
+      expect((await world.run(world.region(region).reader.read(entity, wait))).value?.['likes']).toBe(likes);
+      const open = await world.run(world.region(region).conflicts.page({ state: 'open', limit: 10 }));
+      expect(open.conflicts).toMatchObject([{ field: '*' }]);
+    }
+  },
+);

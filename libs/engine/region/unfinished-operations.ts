@@ -29,7 +29,7 @@ export interface OperationFacts {
   readonly escrowHolders: readonly string[];
 }
 
-/** Finds the operations that have begun and not ended (ADR 0024). */
+/** Finds the operations that have begun and not ended (ADR 0022). */
 export function unfinishedOperations(known: OperationFacts): readonly UnfinishedOperation[] {
   const facts = withoutOutdatedRemovals(known);
   // A removed region may have been taken out of the settings.

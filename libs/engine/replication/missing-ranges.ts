@@ -135,7 +135,8 @@ export class MissingRanges {
       }
       if (input.nowMillis - range.changedAtMillis >= input.delayMillis(range, next)) due.push(range);
     }
-    return due;
+    // The longest wait first. Otherwise ranges whose fetches time out would take all turns.
+    return due.sort((a, b) => a.changedAtMillis - b.changedAtMillis);
   }
 
   lost(shard: number): void {

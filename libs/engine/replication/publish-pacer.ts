@@ -8,7 +8,7 @@ const burstRounds = 4;
 const soonMillis = 5;
 
 /**
- * Decides when committed events are published (ADR 0052). A round costs a signature, a request per cluster, and a fetch and a commit in
+ * Decides when committed events are published (ADR 0014). A round costs a signature, a request per cluster, and a fetch and a commit in
  * every other region, however few events it has. That is several times the cost of a write.
  */
 export class PublishPacer {

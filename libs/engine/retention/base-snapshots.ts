@@ -86,8 +86,9 @@ export class BaseSnapshots {
       const entities = ids.slice(from, from + entitiesAtOnce).map((id) => ({ type: type.name, id }));
       const rows = await this.context.log.entities.states(entities, bytesAtOnce);
       const requests: HistoryRequest[] = [];
-      for (const [at, entity] of entities.slice(0, rows.length).entries()) {
-        const logged = entityLog.withState({ type, entity, shard: state.shard }, rows[at]?.state);
+      const subjects = entities.slice(0, rows.length).map((entity) => ({ entity, shard: state.shard }));
+      // An older row would hide attempts and removals from the base snapshot.
+      for (const logged of await entityLog.checkedStates(subjects)) {
         if (logged.kind !== 'logged') obstacle ??= obstacleOf(logged);
         // An entity has no state if all its events were discarded.
         else if (logged.present.events > 0) requests.push({ ...logged, eventsMax: firstPageEvents - 1 });

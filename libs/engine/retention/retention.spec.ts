@@ -65,6 +65,22 @@ async function conflictsIn(world: MemoryWorld, region: string) {
 }
 
 describe('retention', () => {
+  it('compacts an event in time, although the numbers of an old watermark were raised', async () => {
+    const world = await start();
+    await world.clock.advance(historyMillis);
+    await write(world, 'us', increment);
+    await world.converged();
+    const table = world.databases.get('us')!.shard(0);
+    table.watermarks = table.watermarks.with(-6, {
+      ...table.watermarks.at(-6)!,
+      cursors: new Map([['us~1', 1]]),
+    });
+    await world.clock.advance(2_000);
+    expect([storedIn(world, 'us'), await problemsOf(world, 'us')]).toEqual([1, '']);
+    await world.clock.advance(historyMillis);
+    expect([storedIn(world, 'us'), (await valueIn(world, 'us'))?.count]).toEqual([0, 1]);
+  });
+
   it('compacts old events of types with a history, and a retried command counts once', async () => {
     const world = await start();
     for (const region of [...regions, ...regions]) await write(world, region, increment);

@@ -65,6 +65,8 @@ export class Watermarks {
   private async pair(shard: number, age: number): Promise<CompactionTarget | undefined> {
     const [watermark, next] = await this.context.log.retention.watermarks(shard, [age, age - 1]);
     if (!watermark || !next || !covers(this.stable(shard), next.cursors)) return undefined;
+    // One of the two is damaged. Compaction continues with later ones.
+    if (!covers(next.cursors, watermark.cursors)) return undefined;
     return { upTo: watermark.cursors, next: next.cursors };
   }
 

@@ -1,6 +1,7 @@
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { ProtocolRange } from '../ports/peers.js';
+import { ownProtocol } from '../ports/protocol-version.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import type { AppliedTypes } from './applied-types.js';
@@ -8,7 +9,7 @@ import type { ComparisonResults } from './comparison-results.js';
 import { schemaHandlers } from './schema-handlers.js';
 import { KnownTypes } from './known-types.js';
 import { PolicyAgreement } from './policy-agreement.js';
-import { ownProtocol, ProtocolVersions } from './protocol-versions.js';
+import { ProtocolVersions } from './protocol-versions.js';
 
 export type Schemas = ReturnType<typeof buildSchemas>;
 

@@ -4,7 +4,7 @@ import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 /** The heartbeats of a region alternate between two releases while its processes are replaced. */
 const removalMillis = 3_000;
 
-/** Decides which of the fields that this process does not declare are declared by no other release either (ADR 0039). */
+/** Decides which of the fields that this process does not declare are declared by no other release either (ADR 0017). */
 export class FieldUsage {
   /** By type and region: the fields of its last description, and whether its code declares them, with any policy. */
   private readonly reported = new Map<string, Map<string, ReadonlyMap<string, boolean>>>();

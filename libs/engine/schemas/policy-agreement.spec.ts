@@ -16,7 +16,8 @@ import { PolicyAgreement } from './policy-agreement.js';
 import { AppliedTypes } from './applied-types.js';
 import { ComparisonResults } from './comparison-results.js';
 import { describeTypes } from './schema-handlers.js';
-import { ownProtocol, ProtocolVersions } from './protocol-versions.js';
+import { ownProtocol } from '../ports/protocol-version.js';
+import { ProtocolVersions } from './protocol-versions.js';
 
 const wait = { maxWaitMillis: 5_000 };
 const otherwise = appliedOtherwise(likes, 'likes');

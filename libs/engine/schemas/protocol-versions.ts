@@ -1,12 +1,7 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Heartbeat, ProtocolRange } from '../ports/peers.js';
+import { areCompatible, describeProtocol } from '../ports/protocol-version.js';
 import type { RegionPorts } from '../ports/region-ports.js';
-
-/**
- * Raise `version` when regions have to behave differently, and `oldest` when this build no longer works with the builds before.
- * `docs/operating/upgrades.md` has both numbers.
- */
-export const ownProtocol: ProtocolRange = { version: 1, oldest: 1 };
 
 /** The processes of a region may run different builds. A rejection ends when the rejected ones have been silent for so long. */
 const rejectionMillis = 3_000;
@@ -24,11 +19,11 @@ export class ProtocolVersions {
     const { clock, telemetry } = this.parts;
     const atMillis = clock.monotonicMillis();
     const before = this.rejections.get(region);
-    if (protocol.version >= this.own.oldest && this.own.version >= protocol.oldest) {
+    if (areCompatible(this.own, protocol)) {
       if (before && atMillis - before.atMillis >= rejectionMillis) this.rejections.delete(region);
       return;
     }
-    const reason = `${describe(this.parts.region, this.own)}, but ${describe(region, protocol)}`;
+    const reason = `${describeProtocol(this.parts.region, this.own)}, but ${describeProtocol(region, protocol)}`;
     if (!before) telemetry.log('error', 'a region runs an incompatible version of Atoll', { region, reason });
     this.rejections.set(region, { reason, atMillis });
   }
@@ -43,8 +38,4 @@ export class ProtocolVersions {
     const reason = this.rejectionOf(region);
     if (reason !== undefined) throw new OperatingError('unavailable', reason);
   }
-}
-
-function describe(region: string, { version, oldest }: ProtocolRange): string {
-  return `${region} has protocol version ${version} and needs at least ${oldest}`;
 }

@@ -9,7 +9,7 @@ export type ShardMemory = ReturnType<typeof buildShardMemory>;
 /** What this process keeps in memory of its shards. */
 export function buildShardMemory(
   context: RegionContext,
-  { stabilityTest }: Pick<CommittedEntitiesParts, 'stabilityTest'>,
+  { faulty, stabilityTest }: Omit<CommittedEntitiesParts, 'cache'>,
 ) {
   const { limits, types } = context;
   const cache = new EntityCache({
@@ -21,6 +21,6 @@ export function buildShardMemory(
     cache,
     largeEntities: new LargeEntities(context),
     bufferedEvents: new BufferedEvents(limits.bufferedEventsBytesMax),
-    entities: new CommittedEntities(context, { cache, stabilityTest }),
+    entities: new CommittedEntities(context, { cache, faulty, stabilityTest }),
   };
 }

@@ -43,7 +43,7 @@ type StoredValueReader = (
 ) => { readonly value: JsonObject; readonly state: EntityState } | undefined;
 
 /**
- * Reads rows from their stored values, where that gives the same result as their merge states (ADR 0061).
+ * Reads rows from their stored values, where that gives the same result as their merge states (ADR 0031).
  *
  * @param select default: all fields
  */

@@ -3,7 +3,7 @@ import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js'
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { causeOf } from '../ports/stores/pending-rows.js';
 import type { UnappliedRow } from '../ports/stores/shard-store.js';
-import { SortedSeqs } from './sorted-seqs.js';
+import { SortedSeqs } from '../runtime/sorted-seqs.js';
 
 /** The events that wait for dependencies in one stream. */
 interface Dependents {

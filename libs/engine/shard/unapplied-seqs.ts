@@ -2,7 +2,7 @@ import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { isWaitingFor } from '../ports/stores/pending-rows.js';
 import type { UnappliedRow } from '../ports/stores/shard-store.js';
-import { SortedSeqs } from './sorted-seqs.js';
+import { SortedSeqs } from '../runtime/sorted-seqs.js';
 
 /** Whether events that depend on this event have to wait. They do not wait for quarantined and undecided events. */
 export function isAwaited(row: UnappliedRow): boolean {

@@ -9,7 +9,7 @@ import { entityKey, type Event } from '@atoll/core/events/event.js';
 import { combineDependencies, type Dependencies } from '@atoll/core/sessions/dependencies.js';
 import { eventsWithin, firstPageEvents, outlineOf, type LogOutline } from '@atoll/core/retention/replay.js';
 import type { EntityLog, TypedEntity } from '../entity-log/entity-log.js';
-import { damagedEvent, tooLong, type LogFault, type Unfinished } from '../entity-log/read-failures.js';
+import { damagedEvent, tooLong, type EventFault, type Unfinished } from '../entity-log/read-failures.js';
 import { vectorOf } from '../anti-entropy/region-cursors.js';
 import { suspectsMax, unprovenMax } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -41,7 +41,7 @@ export const isAbsent = ({ hash }: UnprovenEvent): boolean => hash === undefined
 export interface CheckedHistory {
   readonly kind: 'checked';
   /** Events of the entity that are damaged or missing. */
-  readonly damaged: readonly Required<LogFault>[];
+  readonly damaged: readonly EventFault[];
   /** The first events that only other regions can confirm. */
   readonly unproven: readonly UnprovenEvent[];
   /** The first ones of each actor. Only these are compared with their successors in the stream. */
@@ -67,7 +67,7 @@ export async function checkHistory(
   const found = await readHistory(entityLog, history, vectorOf(cursors, 'stored'));
   if (!found) return tooLong(entity);
   const { doubtful, firstEvents, commands, erasures, discarding, dependencies } = found;
-  const damaged: Required<LogFault>[] = [];
+  const damaged: EventFault[] = [];
   const unproven: UnprovenEvent[] = [];
   const candidates = [...doubtful, ...firstEvents.map(({ dot }) => dot)];
   for (const dot of new Map(candidates.map((one) => [dotKey(one), one])).values()) {

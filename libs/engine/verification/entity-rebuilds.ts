@@ -24,7 +24,7 @@ export interface EntityRebuildsParts {
   readonly workQueue: Pick<WorkQueue, 'betweenBatches' | 'replay' | 'stateOf'>;
   readonly receiver: Pick<Receiver, 'resumeRejected'>;
   readonly cache: Pick<EntityCache, 'remove'>;
-  readonly checkpoints: Pick<EntityCheckpoints, 'forget' | 'grown'>;
+  readonly checkpoints: Pick<EntityCheckpoints, 'whileRepairing' | 'grown'>;
   readonly stable: (shard: number) => VersionVector;
 }
 
@@ -74,8 +74,7 @@ export class EntityRebuilds {
     const row = entityRow(type, entity, shard.shard, { ...state, dependencies });
     // Before the statement, whose outcome may stay unknown. Only a batch fills the cache again.
     cache.remove(key);
-    checkpoints.forget(key);
-    const isReplaced = await log.verification.replaceEntity({
+    const replacement = {
       entity,
       shard: shard.shard,
       fence: shard.fence,
@@ -87,7 +86,10 @@ export class EntityRebuilds {
         baseSnapshot === undefined
           ? undefined
           : { state: baseSnapshot, events: newBaseSnapshot.state.events },
-    });
+    };
+    const isReplaced = await checkpoints.whileRepairing(key, () =>
+      log.verification.replaceEntity(replacement),
+    );
     if (!isReplaced) throw changed;
     if (state.events >= this.context.limits.checkpointEvents) checkpoints.grown(shard.shard, entity, state);
   }

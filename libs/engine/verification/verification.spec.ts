@@ -424,6 +424,30 @@ describe('a row that does not fit its log', () => {
     await expect(likesIn(world, 'eu')).rejects.toMatchObject(damagedError);
   });
 
+  it('is not read after a write has found it, until its repair', async () => {
+    const world = await worldWith(['a'], { shards: 1 });
+    const earlier = rowOf(world, 'a');
+    await like(world, 'eu');
+    await world.converged();
+    damage(world, 'a', 'earlier row', { earlier });
+    await world.restart('eu');
+    await expect(like(world, 'eu')).rejects.toMatchObject(damagedError);
+    const { reader } = world.region('eu');
+    const many = [...'abcdef'].map((id) => ({ ...entity, id }));
+    const readAll = () => {
+      const reads = [
+        reader.read(entity, wait),
+        reader.readMany(many, wait).then(([first]) => first),
+        reader.list('likes', undefined, { limit: 9 }).then(({ outcomes }) => outcomes[0]),
+        reader.committedValue(entity, true),
+      ];
+      return world.run(Promise.allSettled(reads.map(async (read) => (await read)?.value?.['count'])));
+    };
+    expect(await readAll()).toMatchObject(Array(4).fill({ reason: damagedError }));
+    expect(await repair(world, 'a')).toBe('repaired');
+    expect(await readAll()).toMatchObject(Array(4).fill({ value: 3 }));
+  });
+
   it('is not suspected because its last events are compacted or missing', async () => {
     const world = await worldWith(['a', 'b'], { shards: 1 });
     damage(world, 'a', 'event deleted');

@@ -1,14 +1,12 @@
 import { compareDots, dotKey } from '@atoll/core/clocks/dot.js';
 import { includes, emptyVector } from '@atoll/core/clocks/version-vector.js';
-import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
-import type { EntityRef, EventBytes, StoredEvent } from '@atoll/core/events/event.js';
+import type { EntityRef, EventBytes } from '@atoll/core/events/event.js';
 import {
   type ArrivalPage,
   type ArrivedRow,
   type EntityEventRange,
   type RowOfRange,
   type EventRange,
-  damagedEvent,
   type EventRow,
   type PageSize,
   type EventStore,
@@ -16,8 +14,6 @@ import {
 import { undecidedReason } from '@atoll/engine/ports/stores/shard-store.js';
 import { findSeq, type EventRecord, type MemoryDatabase } from '../memory-database.js';
 import { firstBytes, historyOf, requireCheckedServer } from './table-rows.js';
-
-const utf8 = new TextDecoder();
 
 export class MemoryEventStore implements EventStore {
   constructor(private readonly database: MemoryDatabase) {}
@@ -49,10 +45,6 @@ export class MemoryEventStore implements EventStore {
     return firstBytes(page, bytesMax, ({ bytes }) => bytes.length);
   }
 
-  async range(range: EventRange): Promise<readonly StoredEvent[]> {
-    return this.recordsIn(range).map(read);
-  }
-
   async rangeBytes(range: EventRange): Promise<readonly EventBytes[]> {
     return this.recordsIn(range)
       .filter(({ seq }, index) => seq === range.from + index)
@@ -78,13 +70,6 @@ export class MemoryEventStore implements EventStore {
     const start = findSeq(stream, from).at;
     return firstBytes(stream.slice(start, start + limit), bytesMax, ({ bytes }) => bytes.length);
   }
-}
-
-function read(record: EventRecord): StoredEvent {
-  const event = decodeStoredEvent(utf8.decode(record.bytes));
-  if (!event) throw damagedEvent();
-  const { bytes, hash, proof } = record;
-  return { event, bytes, hash, ...(proof && { proof }) };
 }
 
 function toEventRow({ actor, seq, entity, bytes, hash }: EventRecord): EventRow {

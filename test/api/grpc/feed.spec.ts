@@ -1,8 +1,11 @@
-import { credentials, loadPackageDefinition, type ClientReadableStream } from '@grpc/grpc-js';
+import { once } from 'node:events';
+import { credentials, loadPackageDefinition, status, type ClientReadableStream } from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { atollLoaderOptions, atollProtoPaths } from '@atoll/region/grpc/grpc-server.js';
 import { addWinsMap, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
+import { MemoryOwnershipStore } from '@atoll/simulation/stores/memory-ownership-store.js';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 
@@ -66,3 +69,13 @@ it('a client with default limits receives the changes after those of an entity t
     { id: 'other', valueOmitted: false, valueJson: '{"photos":{"small":"x"}}' },
   ]);
 });
+
+it('ends the feed of a process that has lost its database', async () => {
+  const stream = client.followChanges({ type: 'album' }).resume();
+  await once(stream, 'metadata');
+  const outage = vi
+    .spyOn(MemoryOwnershipStore.prototype, 'countRenewal')
+    .mockRejectedValue(new LogUnavailable('the database is stopped'));
+  onTestFinished(() => outage.mockRestore());
+  expect(await once(stream, 'error')).toMatchObject([{ code: status.UNAVAILABLE }]);
+}, 30_000);

@@ -776,6 +776,26 @@ describe('an erased entity', () => {
     expect(shown()).toEqual(['only in eu']);
   });
 
+  it('leaves the store of a tab whose list was offline, without requests for other rows', async () => {
+    const ids = ['row 1', 'row 2', 'row 3'];
+    for (const id of ids) await items().create(id, { list: 'offline rows', any: 'Maria' });
+    const browser = startBrowser();
+    const live = browser.open();
+    for (const id of ['row 1', 'row 2']) live.item(id).change(like);
+    await live.saved();
+    const list = live.item.list('byList', { where: { list: 'offline rows' } });
+    keep(list);
+    await reach(list, 'fresh');
+    browser.setOnline(false);
+    await reach(list, 'offline');
+    for (const id of ['row 1', 'row 3']) await erase(id);
+    browser.requests.length = 0;
+    browser.setOnline(true);
+    await expect.poll(() => list.current().rows).toMatchObject([{ id: 'row 2' }]);
+    await expect.poll(() => recordOf(browser, 'row 1')).not.toContain('Maria');
+    expect(browser.requests).toMatchObject([{ id: 'row 1' }]);
+  });
+
   it('leaves a tab whose first response was on its way', async () => {
     const browser = startBrowser();
     const live = browser.open();

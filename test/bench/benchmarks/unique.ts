@@ -1,21 +1,14 @@
 import { fileURLToPath } from 'node:url';
 import { connectAtoll } from '@atoll/client';
+import { unique, type default as schema } from '../../api/sign-up-schema.js';
 import { alternate, atLeast, measure, ratesOf, type Benchmark, type Slice } from '../benchmark.js';
 import { generateLoad } from '../load/generator.js';
 import { regionSettings, startService } from '../region/regions.js';
-import type schema from '../region/user-types.js';
 import { rateRow } from '../report.js';
 import { pairedRatios } from '../statistics.js';
 
 const plans = { full: { rounds: 5, seconds: 2 }, smoke: { rounds: 1, seconds: 0.2 } };
 const heapMebibytes = 512;
-const unique = {
-  type: 'user',
-  fields: ['email', 'name'],
-  claims: 'claim',
-  prefix: 'u:',
-  secret: 's'.repeat(32),
-} as const;
 
 /** How many sign-ups one partition key allows. */
 export const uniqueBenchmark: Benchmark = {
@@ -24,7 +17,9 @@ export const uniqueBenchmark: Benchmark = {
     const { rounds: count, seconds } = plans[context.scale];
     const { near, far, third } = context.servers;
     const settings = await regionSettings(context, [near, far, third]);
-    const environment = { ATOLL_CONFIG: fileURLToPath(new URL('../region/user-types.js', import.meta.url)) };
+    const environment = {
+      ATOLL_CONFIG: fileURLToPath(new URL('../../api/sign-up-schema.js', import.meta.url)),
+    };
     const services = await Promise.all(
       settings.map((one) => startService(context, one, heapMebibytes, environment)),
     );

@@ -42,8 +42,8 @@ async function countRows(log: EventLog): Promise<Record<string, number>> {
   const image = await log.shards.loadShard(0);
   return {
     events:
-      (await log.events.range({ shard: 0, actor, from: 1, limit: 10, bytesMax: 1e6 })).length +
-      (await log.events.range({ shard: 0, actor: otherActor, from: 1, limit: 10, bytesMax: 1e6 })).length,
+      (await log.events.eventRows({ shard: 0, actor, from: 1, limit: 10, bytesMax: 1e6 })).length +
+      (await log.events.eventRows({ shard: 0, actor: otherActor, from: 1, limit: 10, bytesMax: 1e6 })).length,
     entities: prepared.entities.length,
     cursors: image.cursors.length,
     mutations: prepared.mutations.length,
@@ -215,7 +215,7 @@ export function commitContract(opened: Opened): void {
 
     await writer.write({ events: [storedEvent({ dot: { ...dot, seq: 2 }, entity: cart('1') })], lastSeq: 2 });
     expect(
-      await log.events.range({ shard: 0, actor: dot.actor, from: 1, limit: 10, bytesMax: 1e6 }),
+      await log.events.eventRows({ shard: 0, actor: dot.actor, from: 1, limit: 10, bytesMax: 1e6 }),
     ).toHaveLength(2);
   });
 

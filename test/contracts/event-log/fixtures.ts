@@ -171,8 +171,8 @@ export class Writer {
 }
 
 /** Makes events comparable: logs may return `Buffer` or `Uint8Array`. */
-export function plainEvent(stored: StoredEvent): unknown {
-  return { event: stored.event, hash: stored.hash, bytes: hex(stored.bytes) };
+export function plainEvent(stored: Pick<StoredEvent, 'hash' | 'bytes'>): unknown {
+  return { hash: stored.hash, bytes: hex(stored.bytes) };
 }
 
 function hex(bytes: Uint8Array): string {

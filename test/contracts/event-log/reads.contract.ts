@@ -31,7 +31,7 @@ export function readsContract(opened: Opened): void {
     await writer.write({ events: events.slice(0, 2) });
     await writer.write({ events: events.slice(2) });
     expect(
-      (await other.events.range({ shard: 0, actor, from: 1, limit: 100, bytesMax: 1e9 })).map(plainEvent),
+      (await other.events.eventRows({ shard: 0, actor, from: 1, limit: 100, bytesMax: 1e9 })).map(plainEvent),
     ).toEqual(events.map(plainEvent));
     const encoded = await other.events.rangeBytes({ shard: 0, actor, from: 1, limit: 100, bytesMax: 1e9 });
     expect(encoded.map(({ bytes }) => Buffer.from(bytes))).toEqual(
@@ -56,7 +56,7 @@ export function readsContract(opened: Opened): void {
     );
     await writer.write({ events });
     const seqs = async (from: number, limit: number, bytesMax: number): Promise<readonly number[]> =>
-      (await log.events.range({ shard: 0, actor, from, limit, bytesMax })).map(({ event }) => event.dot.seq);
+      (await log.events.eventRows({ shard: 0, actor, from, limit, bytesMax })).map(({ dot }) => dot.seq);
     expect(await log.events.rangeBytes({ shard: 0, actor, from: 2, limit: 3, bytesMax: 1e9 })).toHaveLength(
       3,
     );
@@ -69,9 +69,9 @@ export function readsContract(opened: Opened): void {
     expect(await seqs(2, 100, 0)).toEqual([2]);
     expect(await seqs(1, 100, 1_500)).toEqual([1, 2]);
     expect(await seqs(6, 100, 1e9)).toEqual([]);
-    expect(await log.events.range({ shard: 1, actor, from: 1, limit: 100, bytesMax: 1e9 })).toEqual([]);
+    expect(await log.events.eventRows({ shard: 1, actor, from: 1, limit: 100, bytesMax: 1e9 })).toEqual([]);
     expect(
-      await log.events.range({ shard: 0, actor: 'ap~unknown', from: 1, limit: 100, bytesMax: 1e9 }),
+      await log.events.eventRows({ shard: 0, actor: 'ap~unknown', from: 1, limit: 100, bytesMax: 1e9 }),
     ).toEqual([]);
   });
 

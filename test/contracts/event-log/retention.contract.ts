@@ -27,7 +27,7 @@ async function withEvents(log: EventLog) {
     untilMillis: 7,
   };
   const range = { shard: 0, actor, from: 1, limit: 10, bytesMax: 1e9 };
-  const stored = async () => (await log.events.range(range)).map(({ event }) => event.dot.seq);
+  const stored = async () => (await log.events.eventRows(range)).map(({ dot }) => dot.seq);
   return { actor, writer, owner, change, range, stored };
 }
 

@@ -111,7 +111,7 @@ it(
     log(JSON.stringify(checked));
     expect(checked.acknowledged).toBeGreaterThan(commandsMin);
   },
-  6 * minute,
+  sized({ short: 6, full: 12 }) * minute,
 );
 
 const ticket = { type: 'ticket', id: 't' };

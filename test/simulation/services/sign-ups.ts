@@ -1,21 +1,11 @@
 import { AtollError, type AtollClient } from '@atoll/client';
-import type { Atoll, EntitySchema, Fields } from '@atoll/schema';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { unique, type default as schema } from '../../api/sign-up-schema.js';
 import { createSimClient, type ServiceFaults } from '../browsers/sim-service.js';
 import { check } from '../checks/commit-checks.js';
 import { rowsOf } from '../checks/query-checks.js';
 import type { SimWorld } from '../world/sim-world.js';
-
-const unique = {
-  type: 'user',
-  fields: ['email', 'name'],
-  claims: 'claim',
-  prefix: 'u:',
-  secret: 's'.repeat(32),
-} as const;
-
-type Schema = Atoll<Record<'user' | 'claim', EntitySchema<Fields, 'strong'>>>;
 
 interface Race {
   readonly requests: number;
@@ -49,7 +39,7 @@ export async function raceForAddresses(
       const faults: ServiceFaults = { unreachable: new Set(), responseLoss: 0.03, keyAgeMillis: 0 };
       if (random.chance(0.2)) world.clock.after(random.between(0, 300), () => (faults.hasCrashed = true));
       const client = createSimClient({ world, random, faults }, random.pick(world.regions));
-      const users = (client as unknown as AtollClient<Schema>).session({ request }).unique(unique);
+      const users = (client as unknown as AtollClient<typeof schema>).session({ request }).unique(unique);
       try {
         await (kind === 'delete' ? users.delete(id) : users[kind](id, fields as never));
         if (kind === 'create') signedUp.push(id);

@@ -95,6 +95,26 @@ export class Client {
     );
   }
 
+  /** Misuses one mutation id: one region gets an update, and another region a delete. */
+  async sendWithDelete(update: Command, regions: readonly string[]): Promise<void> {
+    const sent = this.record(update, this.world.mutationId(regions[0]!));
+    // The records of the id can be those of the other command.
+    sent.isInDoubt = true;
+    const deletion: SentCommand = {
+      ...sent,
+      command: { ...sent.command, kind: 'delete', operations: [] },
+      acknowledgements: [],
+    };
+    this.history.commands.push(deletion);
+    await Promise.all(
+      [sent, deletion].map((one, at) =>
+        this.attempt(regions[at]!, one, { acks: undefined, past: new Set() }),
+      ),
+    );
+    if (sent.acknowledgements.length > 0 && deletion.acknowledgements.length > 0)
+      this.world.tally('delete and update with one id');
+  }
+
   private record(change: Command, mutationId: string, expectedOwner?: string | null): SentCommand {
     const isNamed = this.swarm.has('publishing') && change.kind !== 'erase' && this.random.chance(0.7);
     const sent: SentCommand = {

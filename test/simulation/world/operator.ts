@@ -59,7 +59,7 @@ export class Operator {
   }
 
   /**
-   * Runbooks "A region is lost" and "Replace a region that is destroyed", until the region is back after `forMillis`. The
+   * The runbook close-region, until the region is back after `forMillis`. The
    * operator takes their steps in any order, because the product must reject a step that comes too early.
    */
   async giveUp(
@@ -314,7 +314,7 @@ export class Operator {
     return forks === undefined || forks instanceof OperatingError ? [] : forks;
   }
 
-  /** Runbook "The volume of a Postgres is restored from a snapshot". */
+  /** The runbook database-lost. */
   private async join(region: string, random: SeededRandom, statement: JoinStatement = {}): Promise<void> {
     const { world } = this;
     const { memory } = world.database(region);
@@ -330,7 +330,7 @@ export class Operator {
     if (result.code === 'database_replaced') this.rebuild(region);
   }
 
-  /** Runbook "AtollFork", steps 1 to 4. */
+  /** The runbook atoll-fork, steps 1 to 4. */
   private async endFork(region: string): Promise<void> {
     const { world } = this;
     if (this.isEndingFork) return;

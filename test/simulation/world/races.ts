@@ -52,9 +52,13 @@ export class Races {
       return { entity, kind: 'update', operations: [operation] };
     };
     await Promise.all(
-      Array.from({ length: commandsPerRace }, (_, at) =>
-        client.sendAtOnce(drawCommand(), random.chance(swarm.retryChance) ? regions : [regions[at % 2]!]),
-      ),
+      Array.from({ length: commandsPerRace }, (_, at) => {
+        const command = drawCommand();
+        if (!random.chance(swarm.retryChance)) return client.sendAtOnce(command, [regions[at % 2]!]);
+        // The checks expect a published record for each id, which a transfer of escrow does not have.
+        const isMisused = at === 0 && command.kind === 'update' && entity.type !== 'stock';
+        return isMisused ? client.sendWithDelete(command, regions) : client.sendAtOnce(command, regions);
+      }),
     );
   }
 }

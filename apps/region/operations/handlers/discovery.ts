@@ -22,7 +22,7 @@ export function discoveryHandlers(context: ApiContext): Handlers<keyof typeof di
       return { body: { region, types: readable.map(describeForClients) } };
     },
 
-    /** What a client needs to call the owner of a shard (ADR 0042). */
+    /** What a client needs to call the owner of a shard (ADR 0001). */
     async GetRoutes() {
       const processes = service.owners.routes;
       const partitionKeys: Record<string, string> = {};

@@ -1,6 +1,6 @@
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
 
-/** What can be wrong with a cluster. docs/operating/kafka.md has the assumption behind each. */
+/** What can be wrong with a cluster. docs/operating/kafka.md has the assumptions. */
 export type Cause =
   | 'unreachable'
   | 'security'

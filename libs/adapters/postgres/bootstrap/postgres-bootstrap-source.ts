@@ -14,6 +14,7 @@ import type {
 } from '@atoll/engine/ports/region-database.js';
 import type { Connections } from '../connections.js';
 import { sqlStateOf, unavailable } from '../failures.js';
+import { migrations } from '../migrations.js';
 import { copiedTables, compactedEvents, packRows, schemaHash, type CopiedTable } from './copied-tables.js';
 
 /** A snapshot that is not read ends after this time, because it keeps the vacuum from removing old rows. */
@@ -121,12 +122,18 @@ export class PostgresBootstrapSource implements BootstrapSource {
     let working: Promise<T> | undefined;
     const read = async (client: ClientBase): Promise<T | undefined> => {
       hasBegun = true;
-      const { rows } = await client.query<{ id: string }>(
-        `select ${snapshotId('$2::text')} as id from atoll.region_identity
+      const { rows } = await client.query<{ id: string; steps: number }>(
+        `select ${snapshotId('$2::text')} as id, (select max(number) from atoll.migration) as steps
+         from atoll.region_identity
          where actor = $1 and loss is null and server_started_at = pg_postmaster_start_time()`,
         [this.identity.actor, name],
       );
       if (rows.length === 0) throw new LogUnavailable('it is not certain that its database has all commits');
+      // Its tables are not those that `format` stands for.
+      if (rows[0]?.steps !== migrations.length)
+        throw new LogUnavailable(
+          'a later version of Atoll has migrated its database: both regions need that version',
+        );
       if (id !== undefined && rows[0]?.id !== id) return undefined;
       return (working = work(readerOf(client)));
     };

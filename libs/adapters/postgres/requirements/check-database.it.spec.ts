@@ -150,6 +150,8 @@ test('an inspection finds what a start would reject or stop for, and changes not
   await database.sql.query('update atoll.region_identity set database_oid = 1');
   expect(await textsOf()).toEqual([expect.stringMatching(/cannot serve.*is a clone/)]);
   expect(await log.database.read()).toMatchObject({ loss: undefined });
-  await database.sql.query(`insert into atoll.migration (number, name) values (99, 'later')`);
+  await database.sql.query(
+    `insert into atoll.migration (number, name, oldest_protocol_version) values (99, 'later', 99)`,
+  );
   expect(await textsOf()).toEqual([expect.stringContaining('upgrade Atoll')]);
 });

@@ -1,13 +1,11 @@
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
-import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
-import type { EntityRef, EventBytes, StoredEvent } from '@atoll/core/events/event.js';
+import type { EntityRef, EventBytes } from '@atoll/core/events/event.js';
 import {
   type ArrivalPage,
   type ArrivedRow,
   type EntityEventRange,
   type RowOfRange,
   type EventRange,
-  damagedEvent,
   type EventRow,
   type PageSize,
   type StreamRow,
@@ -22,11 +20,6 @@ import type { StoreContext } from './store-context.js';
 /** The bytes of an event are canonical JSON in UTF-8. As a binary column they arrive as text. */
 const eventColumns = `event.bytes, encode(event.hash, 'hex')`;
 const eventBinaryColumns = [true, false];
-function readEvent([text, hash]: Row): StoredEvent {
-  const event = decodeStoredEvent(text as string);
-  if (!event) throw damagedEvent();
-  return { event, bytes: Buffer.from(text as string), hash: hash as string };
-}
 
 /** For events that are passed on without decoding. */
 const eventBytesColumns = `${eventColumns}, event.entity_type, event.entity_id, encode(event.proof, 'hex'), event.seq`;
@@ -164,7 +157,6 @@ function rangeStatement(name: string, columns: string, binaryColumns: readonly b
   return { name, text, binaryColumns };
 }
 
-const readRange = rangeStatement('atoll_range', eventColumns, eventBinaryColumns);
 const readRangeBytes = rangeStatement('atoll_range_bytes', eventBytesColumns, eventBytesBinaryColumns);
 
 function parametersOfRange({ shard, actor, from, limit, bytesMax }: EventRange): readonly ParameterWriter[] {
@@ -232,12 +224,6 @@ export class PostgresEventStore implements EventStore {
     ]);
     const rows = await serverCheck.trusted(read);
     return rows.map((row) => ({ ...readEventRow(entity, row[4], row), arrival: Number(row[3]) }));
-  }
-
-  async range(of: EventRange): Promise<readonly StoredEvent[]> {
-    return (await this.context.reads.runBinary(readRange, parametersOfRange(of))).map((row) =>
-      readEvent(row),
-    );
   }
 
   async rangeBytes(of: EventRange): Promise<readonly EventBytes[]> {

@@ -1,3 +1,4 @@
+import { ownProtocol } from '@atoll/engine/ports/protocol-version.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type {
   Fence,
@@ -88,8 +89,10 @@ const renewLease: Statement = {
       delete from atoll.process where id <> $1 and last_seen < clock_timestamp() - interval '1 hour'
         and id not in (select owner from atoll.shard_owner)
     )
-    insert into atoll.process (id, address, client_address, last_seen, shards, lease_until)
-    values ($1, $2, nullif($3, ''), clock_timestamp(), $4::int2[], ${leaseEnd('$5')})
+    insert into atoll.process (id, address, client_address, last_seen, shards, lease_until,
+      protocol_version, oldest_protocol_version)
+    values ($1, $2, nullif($3, ''), clock_timestamp(), $4::int2[], ${leaseEnd('$5')},
+      ${ownProtocol.version}, ${ownProtocol.oldest})
     on conflict (id) do update set address = excluded.address, last_seen = excluded.last_seen,
       shards = excluded.shards, lease_until = excluded.lease_until`,
 };

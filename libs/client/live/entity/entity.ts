@@ -258,18 +258,10 @@ export class Entity implements Watcher {
   }
 
   private endOf(result: RoundResult | 'cancelled'): RequestEnd {
-    switch (result) {
-      case 'cancelled':
-      case 'region-behind':
-        return { kind: result };
-      case 'progress':
-        return { kind: 'answered' };
-      case 'no-progress':
-        if (!this.needsRequest(this.view.record)) return { kind: 'answered' };
-        return { kind: 'stalled', jitter: this.tab.environment.random() };
-      case 'failed':
-        return { kind: 'failed', jitter: this.tab.environment.random() };
-    }
+    if (result === 'cancelled' || result === 'region-behind') return { kind: result };
+    if (result === 'failed') return { kind: 'failed', jitter: this.tab.environment.random() };
+    if (result === 'progress' || !this.needsRequest(this.view.record)) return { kind: 'answered' };
+    return { kind: 'stalled', jitter: this.tab.environment.random() };
   }
 
   private stepRequest(fact: RequestFact): void {
@@ -306,11 +298,6 @@ export class Entity implements Watcher {
     else if (!isSameWait) this.behindTimer.start(behindMillisMax);
     // A screen that goes back must say `syncing`, also if only another tab has waited for the region.
     if (this.isObserved && goesBack(before, record)) this.refresh();
-    this.notifyTextReaders();
-    this.resolveWaiters();
-  }
-
-  private notifyTextReaders(): void {
     for (const { onRecord } of this.textReaders) {
       try {
         onRecord();
@@ -319,9 +306,6 @@ export class Entity implements Watcher {
         this.tab.environment.report(error);
       }
     }
-  }
-
-  private resolveWaiters(): void {
     const { changes } = this.view.record;
     for (const waiter of this.waiters) {
       if (changes.some((change) => isPending(change) && waiter.changeIds.has(change.id))) continue;

@@ -1,7 +1,6 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { OperatingError } from '@atoll/core/errors.js';
-import type { EntityRef, EventBytes, StoredEvent } from '@atoll/core/events/event.js';
+import type { EntityRef, EventBytes } from '@atoll/core/events/event.js';
 
 /** A page ends at `limit` rows, or with the row that reaches `bytesMax` together with those before it. */
 export interface PageSize {
@@ -67,11 +66,6 @@ export interface ArrivedRow extends EventRow {
   readonly arrival: number;
 }
 
-/** For a read of the log that meets bytes which are no event. It must not stop the process, which has to repair them. */
-export function damagedEvent(): OperatingError {
-  return new OperatingError('internal', 'a stored event cannot be decoded; run atoll verify --deep');
-}
-
 /** Reads stored events, and checks neither hashes nor gaps. The engine reads the events of an entity through `EntityLog`. */
 export interface EventStore {
   /**
@@ -89,9 +83,7 @@ export interface EventStore {
     page: ArrivalPage,
     above?: VersionVector,
   ): Promise<readonly ArrivedRow[]>;
-  /** Committed events of one actor in one shard, in order. Compacted ones leave gaps. */
-  range(range: EventRange): Promise<readonly StoredEvent[]>;
-  /** The same as encoded bytes, to pass them on. They end before the first gap, so there are none if the event `from` is missing. */
+  /** Committed events of a stream, to pass them on. They end before the first gap, so there are none if the event `from` is missing. */
   rangeBytes(range: EventRange): Promise<readonly EventBytes[]>;
   /** The next stored events of a stream, also after a gap. */
   eventRows(range: EventRange): Promise<readonly StreamRow[]>;

@@ -1,0 +1,16 @@
+import type { ProtocolRange } from './peers.js';
+
+/**
+ * The version of everything that this build stores and sends, and the oldest one that it works with. "Frozen formats" in
+ * CONTRIBUTING.md says when to raise them. `docs/operating/compatibility.md` has both numbers.
+ */
+export const ownProtocol: ProtocolRange = { version: 1, oldest: 1 };
+
+export function areCompatible(one: ProtocolRange, other: ProtocolRange): boolean {
+  return one.version >= other.oldest && other.version >= one.oldest;
+}
+
+/** @param subject a region or a process */
+export function describeProtocol(subject: string, { version, oldest }: ProtocolRange): string {
+  return `${subject} has protocol version ${version} and needs at least ${oldest}`;
+}

@@ -1,0 +1,27 @@
+import { z } from 'zod';
+import { counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
+
+const strong = { consistency: 'strong', partitionBy: { idBefore: ':' } } as const;
+
+export const unique = {
+  type: 'user',
+  fields: ['email', 'name'],
+  claims: 'claim',
+  prefix: 'u:',
+  secret: 's'.repeat(32),
+} as const;
+
+/** A schema of its own: a strong type would add elections and heartbeats to other tests and benchmarks. */
+export default defineAtoll({
+  entities: {
+    user: entity({
+      ...strong,
+      fields: {
+        email: lastWriterWins(z.string(), { required: true }),
+        name: lastWriterWins(z.string()),
+        edits: counter(),
+      },
+    }),
+    claim: entity({ ...strong, fields: { owner: lastWriterWins(z.string()) } }),
+  },
+});

@@ -1,0 +1,74 @@
+import { expect, it } from 'vitest';
+import { verify } from '@atoll/client/admin';
+import { execute } from '../integration/own-database.js';
+import { passDay } from '../integration/retention/pass-days.js';
+import { byTag, entityOf, like, readEntities, update, wait } from './example-data.js';
+import { dumpExampleDatabases } from './example-databases.js';
+import { allVersions, expectReadable, Fixture } from './fixtures.js';
+import { createDatabase, withRegions, type PostgresRegions } from './postgres-regions.js';
+import schema from './schema.js';
+
+const dumps = new Fixture('databases.json.gz', dumpExampleDatabases);
+
+/** An upgrade keeps its database. Without this, the region would stop as restored. */
+const adoptServer = `
+  update atoll.region_identity set system_identifier = 0, timeline = 0, server_started_at = pg_postmaster_start_time(),
+    database_oid = (select oid from pg_database where datname = current_database())`;
+
+/** As the migration of a later version can, while this build runs with its prepared statements. */
+const addColumns = `
+  do $$ declare name text; begin
+    for name in select tablename from pg_tables where schemaname = 'atoll' loop
+      execute format('alter table atoll.%I add of_later_version text', name);
+      commit;
+    end loop;
+  end $$`;
+
+async function restore(region: string, dump: string): Promise<string> {
+  const database = await createDatabase(region);
+  // Not every server has lz4.
+  await database.restore(dump.replaceAll('SET COMPRESSION lz4', 'SET COMPRESSION default'));
+  await execute(database.url, adoptServer);
+  return database.url;
+}
+
+async function writeAndVerify(
+  { us, eu, admins, converge }: PostgresRegions,
+  names: readonly string[],
+): Promise<void> {
+  const spend = { field: 'units', op: 'spend', by: 1 };
+  for (const region of [us, eu]) {
+    for (const name of names)
+      await region.commands.handle(update(name, entityOf(name).type === 'stock' ? spend : like), wait);
+    expect((await region.queries.query('item', { ...byTag, limit: 10 }, wait)).outcomes).toHaveLength(2);
+  }
+  await converge();
+  expect(await readEntities(us, names)).toEqual(await readEntities(eu, names));
+  await expect
+    .poll(() => verify(admins[0]!, { deep: true }), { interval: 1_000 })
+    .toMatchObject({ outcome: 'equal', findings: [], skipped: [] });
+}
+
+it.for(allVersions)(
+  'migrates, reads and continues the databases of protocol version %i, also with further columns',
+  { timeout: 400_000 },
+  async (version) => {
+    const { entities, sql } = await dumps.read(version);
+    const names = Object.keys(entities);
+    const urls = { us: await restore('us', sql.us), eu: await restore('eu', sql.eu) };
+    await expectReadable(() =>
+      withRegions(urls, { us: schema, eu: schema }, async (regions) => {
+        const { servers, us, eu, converge } = regions;
+        await converge();
+        for (const region of [us, eu]) expect(await readEntities(region, names)).toMatchObject(entities);
+        await expect
+          .poll(() => JSON.stringify(servers.clusters.cluster('us').published.get('item')))
+          .toContain('large');
+        await writeAndVerify(regions, names);
+        await execute(urls.us, addColumns);
+        await passDay([urls.us, urls.eu]);
+        await writeAndVerify(regions, names);
+      }),
+    );
+  },
+);

@@ -1,0 +1,129 @@
+import { expect } from 'vitest';
+import { openPostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
+import type { Command } from '@atoll/engine/ports/commands.js';
+import { counter, defineAtoll, entity, maxRegister, type Fields } from '@atoll/schema';
+import { dumpOf, execute } from '../integration/own-database.js';
+import { passDay } from '../integration/retention/pass-days.js';
+import { like, readEntities, update, wait, writeExampleData } from './example-data.js';
+import { createDatabase, withRegions, type PostgresRegions } from './postgres-regions.js';
+import schema from './schema.js';
+
+/** What the dump of us has, beside events and entities. */
+const features = [
+  'base_snapshot',
+  'checkpoint',
+  'discarded_event',
+  'entity where changed_fields is not null',
+  'entity where needs_decision',
+  'erasure where completed_at is null',
+  'erasure where completed_at is not null',
+  'event where has_met',
+  'index_entry',
+  `known_type where description::text like '%"isFinal"%'`,
+  `known_type where description::text like '%"revision"%'`,
+  'last_compacted',
+  'mutation',
+  'outbox',
+  `shard_owner where actors #> '{removed,ap}' is not null`,
+  `shard_owner where actors #> '{replacementRecords,eu}' is not null`,
+  `unapplied_event where state = 'pending'`,
+  `unapplied_event where state = 'quarantined'`,
+];
+
+async function untilRowsIn(url: string, tables: readonly string[]): Promise<void> {
+  const findEmpty = tables.map(
+    (from) => `select $$${from}$$ as empty where not exists (select from atoll.${from})`,
+  );
+  await expect.poll(() => execute(url, findEmpty.join(' union all ')), { interval: 250 }).toEqual([]);
+}
+
+/** An earlier release, in which a draft has no custom policy. */
+const releaseWith = (rank: Fields[string]) =>
+  defineAtoll({ entities: { ...schema.entities, draft: entity({ fields: { likes: counter(), rank } }) } });
+
+/** Dumps of us and eu after each operation that leaves rows behind, and the entities that both must show with `schema`. */
+export async function dumpExampleDatabases() {
+  const urlOf = async (region: string): Promise<string> => (await createDatabase(region)).url;
+  const urls = { us: await urlOf('us'), eu: await urlOf('eu'), ap: await urlOf('ap') };
+  const disputing = { us: releaseWith(counter()), eu: schema, ap: schema };
+  const { region, actor, shards } = await withRegions(urls, disputing, async (regions) => {
+    await discardStrongWrite(regions);
+    await untilRowsIn(urls.us, [`known_type where description::text like '%"others"%'`]);
+    await removeAp(regions);
+    return regions.eu.log.identity;
+  });
+
+  // The effect of `atoll region join eu`.
+  const log = await openPostgresEventLog({ region, shards, url: urls.eu });
+  await log.database.replaceActor([actor]).finally(() => log.close());
+
+  const agreeing = { us: releaseWith(maxRegister()), eu: schema };
+  const names = await withRegions(urls, agreeing, async ({ servers, us, eu }) => {
+    const written = await writeExampleData({ us, eu, cut: () => servers.cut(), heal: () => servers.heal() });
+    const move = { type: 'seat', to: 'strong', dryRun: false, isAbort: false } as const;
+    await expect.poll(() => us.typeAdmin.move(move, wait)).toMatchObject({ isDone: true });
+    // Enough for a compaction, an expiry and the end of an erasure.
+    for (let day = 0; day < 12; day += 1) await passDay([urls.us, urls.eu]);
+    return written;
+  });
+
+  // A process looks for expired entities when it starts.
+  const entities = await withRegions(urls, agreeing, async (regions) => {
+    await untilRowsIn(urls.us, [`event where position('"expired"' in bytes) > 0`]);
+    await leaveWorkUnfinished(regions);
+    await writeWithoutMajority(regions, update('account/undecided', like));
+    await untilRowsIn(urls.us, features);
+    const further = ['account/discarded', 'item/of-all', 'item/large', 'draft/revised', 'draft/held'];
+    return readEntities(regions.eu, [...names, ...further]);
+  });
+  return { entities, sql: { us: await dumpOf(urls.us), eu: await dumpOf(urls.eu) } };
+}
+
+/** Partitions us from the others while it is the leader. It stores the command, and cannot decide it. */
+async function writeWithoutMajority({ servers, us }: PostgresRegions, command: Command): Promise<void> {
+  const { shard } = await us.commands.handle(command, wait);
+  await us.leaderAdmin.handover(shard, 'us', false);
+  await us.commands.handle(command, wait);
+  servers.links.isolate('us', ['eu', 'ap']);
+  await expect(us.commands.handle(command, { maxWaitMillis: 1_000 })).rejects.toThrow();
+}
+
+async function discardStrongWrite(regions: PostgresRegions): Promise<void> {
+  const command = update('account/discarded', like);
+  await writeWithoutMajority(regions, command);
+  await expect.poll(() => regions.eu.commands.handle(command, wait)).toBeDefined();
+  regions.servers.links.healAll();
+}
+
+async function removeAp({ servers, us, eu, converge }: PostgresRegions): Promise<void> {
+  for (const region of [us, eu, servers.at('ap').process])
+    await region.commands.handle(update('item/of-all', like), wait);
+  await converge();
+  await us.membershipAdmin.change(
+    { kind: 'remove', region: 'ap', isStopped: false },
+    { ...wait, dryRun: false },
+  );
+  await expect.poll(() => us.membershipAdmin.show()).toMatchObject({ former: [{ isRetired: true }] });
+  await servers.stopRegion('ap');
+  const removal = { apply: true, waitMillis: wait.maxWaitMillis };
+  await expect
+    .poll(() => Promise.all([us, eu].map((region) => region.removalAdmin.remove('ap', removal))))
+    .toMatchObject([{ state: 'removed' }, { state: 'removed' }]);
+}
+
+async function leaveWorkUnfinished({ servers, us, eu, converge }: PostgresRegions): Promise<void> {
+  const writeInUs = async (command: Command): Promise<void> => {
+    await us.commands.handle(command, wait);
+    await converge();
+  };
+  for (const name of ['archive/open', 'seat/1']) await writeInUs(update(name, like));
+  await writeInUs(update('draft/revised', { field: 'rank', op: 'raise', value: 3 }));
+  await writeInUs({ ...update('item/large'), kind: 'erase' });
+  await writeInUs(update('item/large', { field: 'title', op: 'set', value: 'large '.repeat(2_000) }));
+  for (let count = 0; count < 12; count += 1) await writeInUs(update('item/large', like));
+  // Without Kafka, the record stays in the outbox.
+  servers.clusters.cluster('us').crash();
+  await writeInUs(update('item/large', like));
+  // The release of us does not have this policy.
+  await eu.commands.handle(update('draft/held', { field: 'rounds', op: 'add' }), { ...wait, acks: 'all' });
+}

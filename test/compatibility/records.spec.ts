@@ -1,0 +1,162 @@
+import { readFileSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+import { proofHeader } from '@atoll/adapters/kafka/driver.js';
+import { controlTopicOf } from '@atoll/adapters/kafka/topics.js';
+import { migrations, recordedName } from '@atoll/adapters/postgres/migrations.js';
+import { storedFormat } from '@atoll/core/entity/entity-state.js';
+import { unpackEvents } from '@atoll/core/events/event-pack.js';
+import { shardsDefault } from '@atoll/core/events/sharding.js';
+import { publicTopicOf } from '@atoll/core/lifecycle/deployment-name.js';
+import { readHeartbeatRecord } from '@atoll/engine/anti-entropy/heartbeat-sender.js';
+import { eventTopicOf } from '@atoll/engine/ports/transport.js';
+import * as schemaExports from '@atoll/schema';
+import { testHashing } from '@atoll/simulation/memory-auth.js';
+import type { ClusterRecord } from '@atoll/simulation/memory-clusters.js';
+import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { annotatedCommand, byTag, readEntities, wait, writeExampleData } from './example-data.js';
+import { advice, allVersions, expectReadable, Fixture, shapeOf } from './fixtures.js';
+import { authOf, regions } from './keys.js';
+import schema from './schema.js';
+
+const shards = 4;
+/** Longer than a region waits for the types of a silent region. */
+const settleMillis = 15_000;
+
+async function startWithout(...notStarted: readonly string[]): Promise<MemoryWorld> {
+  const world = await MemoryWorld.started({
+    regions,
+    notStarted,
+    shards,
+    types: schema.entityTypes,
+    observe: (region, ports) => ({ ...ports, ...authOf(region) }),
+  });
+  await world.clock.advance(settleMillis);
+  return world;
+}
+
+/** Latin-1 keeps each byte, and leaves the JSON readable. */
+const toText = ({ key, value, proof }: ClusterRecord) => ({
+  key,
+  value: Buffer.from(value).toString('latin1'),
+  proof: Buffer.from(proof ?? []).toString('base64'),
+});
+const toBytes = ({ key, value, proof }: ReturnType<typeof toText>) => ({
+  key,
+  value: Buffer.from(value, 'latin1'),
+  proof: Buffer.from(proof, 'base64'),
+});
+const parse = (bytes: Uint8Array): unknown => JSON.parse(Buffer.from(bytes).toString());
+
+const topicsOf = (deployment: string) => [
+  eventTopicOf('us', deployment),
+  controlTopicOf(deployment),
+  publicTopicOf('item', deployment),
+];
+const names = { topics: ['default', 'shop'].flatMap(topicsOf), proofHeader, shardsDefault };
+
+/** What us and eu have sent to the Kafka of ap, which has not started yet, and the tokens of their clients. */
+const kafka = new Fixture('kafka-and-tokens.json', async () => {
+  const world = await startWithout('ap');
+  const us = world.region('us');
+  const written = await world.run(
+    writeExampleData({
+      us,
+      eu: world.region('eu'),
+      cut: () => world.links.isolate('us', ['eu']),
+      heal: () => world.links.reconnect('us', regions),
+    }),
+  );
+  await world.clock.advance(1_000);
+  const partitions = regions.flatMap((origin) => world.clusters.cluster('ap').partitionsOf(origin));
+  const { controlRecords, published } = world.clusters.cluster('us');
+  const { session, next: page } = await world.run(us.queries.query('item', byTag, wait));
+  const cursors = us.sessions.read(session);
+  // Only a leader can tell ap that strong events are decided.
+  const eventual = written.filter((name) => !name.startsWith('account/'));
+  return {
+    names,
+    atMillis: world.clock.monotonicMillis(),
+    records: partitions.flatMap(({ origin, shard, records }) =>
+      records.map((record) => ({ origin, shard, ...toText(record) })),
+    ),
+    control: toText([...controlRecords.values()].at(-1)!),
+    publishedShape: shapeOf(published.get('item')),
+    tokens: { session, position: us.sessions.signPosition(cursors), page },
+    cursors: [...cursors].map(([shard, vector]) => [shard, [...vector]] as const),
+    entities: await world.run(readEntities(us, eventual)),
+  };
+});
+
+const stored = new Fixture('migrations.json', () => ({
+  storedFormat,
+  steps: migrations.map((step) => `${step.number}: ${recordedName(step)}`),
+}));
+
+describe('this build', () => {
+  it('has the migrations and the stored format of its protocol version', async () => {
+    const [recorded, own] = [await stored.read(), await stored.produce()];
+    expect([own.storedFormat, own.steps.length], advice.changed).toEqual([
+      recorded.storedFormat,
+      recorded.steps.length,
+    ]);
+  });
+
+  it('writes the Kafka records and the tokens of its protocol version', async () => {
+    const formOf = ({ records, control, publishedShape, tokens }: Awaited<ReturnType<typeof kafka.read>>) => [
+      shapeOf(records.flatMap((record) => unpackEvents(toBytes(record).value)?.map(parse))),
+      shapeOf(parse(toBytes(control).value)),
+      shapeOf(parse(Buffer.from(tokens.position.split('.')[0]!, 'base64url'))),
+      publishedShape,
+      tokens.page,
+    ];
+    expect(formOf(await kafka.produce()), advice.changed).toEqual(formOf(await kafka.read()));
+  });
+
+  it('has every merge policy in the schema of the fixtures', () => {
+    const source = readFileSync(new URL('schema.ts', import.meta.url), 'utf8');
+    const missing = Object.keys(schemaExports).filter(
+      (name) => /^[a-z]/.test(name) && !source.includes(`${name}(`),
+    );
+    expect(missing, 'Add a field to schema.ts, and write it in example-data.ts').toEqual([]);
+  });
+});
+
+describe.for(allVersions)('of protocol version %i, this build', (version) => {
+  it('keeps each migration unchanged', async () => {
+    const [recorded, own] = [await stored.read(version), await stored.produce()];
+    expect(own.steps.slice(0, recorded.steps.length), advice.edited).toEqual(recorded.steps);
+  });
+
+  it('reads the Kafka records, the tokens and the mutation ids', async () => {
+    const recorded = await kafka.read(version);
+    const { records, control, tokens, cursors, entities } = recorded;
+    const world = await startWithout('us', 'eu');
+    await world.clock.advance(recorded.atMillis - settleMillis);
+    for (const { origin, shard, ...record } of records)
+      world.clusters.cluster('ap').inject(origin, shard, toBytes(record));
+    await world.clock.advance(1_000);
+    const ap = world.region('ap');
+    await expectReadable(async () => {
+      expect(names).toEqual(recorded.names);
+      expect(await world.run(readEntities(ap, Object.keys(entities)))).toMatchObject(entities);
+      expect(ap.status.report()).toMatchObject({ quarantined: 0, stoppedStreams: [] });
+      expect(await world.run(ap.commands.handle(annotatedCommand, wait))).toMatchObject({ replayed: true });
+
+      const covered = new Map(cursors.map(([shard, vector]) => [shard, new Map(vector)]));
+      expect([ap.sessions.read(tokens.session), ap.sessions.readPosition(tokens.position)]).toEqual([
+        covered,
+        covered,
+      ]);
+      expect(ap.sessions.arePositions(tokens.position)).toBe(true);
+      const page = await world.run(ap.queries.query('item', { ...byTag, after: tokens.page }, wait));
+      expect(page.outcomes).toMatchObject([{ value: { slot: 'agreed' } }]);
+
+      const identity = { deployment: 'default', region: 'us', actor: 'us~1', shards };
+      const heartbeat = { ...toBytes(control), origin: 'us', shard: 0, offset: '0' };
+      expect(readHeartbeatRecord(heartbeat, { ...authOf('us'), identity, hashing: testHashing })).toEqual({
+        actor: 'us~1',
+        renewals: expect.any(Number),
+      });
+    });
+  });
+});

@@ -1,0 +1,65 @@
+import { z } from 'zod';
+import {
+  addWinsMap,
+  addWinsSet,
+  boundedCounter,
+  counter,
+  custom,
+  defineAtoll,
+  entity,
+  flag,
+  growOnlyCounter,
+  lastWriterWins,
+  maxRegister,
+  minRegister,
+  multiValue,
+  orderedStatus,
+  removeWinsSet,
+  text,
+} from '@atoll/schema';
+
+const fields = {
+  title: lastWriterWins(z.string(), { default: 'untitled' }),
+  slot: multiValue(z.string()),
+  likes: counter(),
+  views: growOnlyCounter(),
+  tags: addWinsSet(),
+  guests: removeWinsSet(),
+  gift: flag({ concurrent: 'enable-wins' }),
+  consent: flag({ concurrent: 'disable-wins' }),
+  best: maxRegister(),
+  least: minRegister(),
+  state: orderedStatus(['open', 'paid', 'sent']),
+  lines: addWinsMap(counter()),
+  body: text(),
+  rounds: custom({
+    name: 'rounds',
+    version: 1,
+    initial: 0,
+    operations: ['add'],
+    samples: [{ op: 'add' }],
+    decide: () => ({ change: 1 }),
+    apply: (count: number, change: number) => count + change,
+  }),
+};
+
+const strong = { consistency: 'strong', partitionBy: { idBefore: ':' } } as const;
+
+/** The types of the fixtures and of the upgrade test. Only add to them: the fixtures of all versions are loaded with this file. */
+export default defineAtoll({
+  entities: {
+    item: entity({
+      fields,
+      indexes: { byTag: { by: ['tags'], orderBy: 'best' } },
+      events: { Placed: z.object({ total: z.int() }) },
+      publish: true,
+    }),
+    archive: entity({ fields, onDelete: 'delete-wins', historyDays: 7 }),
+    visit: entity({ fields: { likes: counter() }, historyDays: 7, expires: true }),
+    stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
+    seat: entity({ fields: { likes: counter() } }),
+    draft: entity({ fields: { likes: counter(), rank: maxRegister(), rounds: fields.rounds } }),
+    account: entity({ ...strong, fields: { likes: counter(), email: lastWriterWins(z.string()) } }),
+    claim: entity({ ...strong, fields: { owner: lastWriterWins(z.string()) } }),
+  },
+});

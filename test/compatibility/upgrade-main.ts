@@ -1,0 +1,160 @@
+/** `npm run test:upgrade -- [REF]`: starts regions of an earlier commit, and replaces each process by this build, under load. */
+import { existsSync, readFileSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { regionProgram } from '@atoll/cli/dev/programs.js';
+import { loadSchema } from '@atoll/cli/dev/schema.js';
+import { awaitConvergence, createRegionClient, findProblems, type RegionClient } from '@atoll/client/admin';
+import { messageOf } from '@atoll/core/errors.js';
+import { makeTemporaryDirectory } from '@atoll/devstack/processes/directories.js';
+import { startRegions, type RunningRegions } from '@atoll/devstack/regions/start-regions.js';
+import { exitWhenWritten } from '@atoll/region/exit-when-written.js';
+import { rehearse, type DrillReport, type Operation } from '@atoll/testing';
+import { until } from '../integration/until.js';
+import { buildCommit, defaultRef } from './earlier-build.js';
+import { like, writeEachField } from './example-data.js';
+import { regions } from './keys.js';
+import type schema from './schema.js';
+
+const say = (line: string): void => void process.stdout.write(`${line}\n`);
+
+/** Not a multiple of the number of regions, so all regions write each entity. */
+const ids = Array.from({ length: 20 }, (_, index) => `${index}`);
+const idOf = (turn: number): string => ids[turn % ids.length]!;
+const patienceMillis = 90_000;
+
+/** @param fields of an item in the earlier build */
+function loadOf(fields: ReadonlyMap<string, unknown>): Readonly<Record<string, Operation<typeof schema>>> {
+  // The multi-value field is written once: a blind write is rejected after two concurrent ones.
+  const isWritten = (field: string, turn: number): boolean =>
+    fields.has(field) && (field !== 'slot' || turn < ids.length);
+  return {
+    'eventual writes': (atoll, turn) =>
+      atoll.session().item.change(
+        idOf(turn),
+        writeEachField(`${turn}`, turn + 1).filter(({ field }) => isWritten(field, turn)),
+      ),
+    'strong writes': (atoll, turn) => atoll.session().account.change(idOf(turn), [like]),
+    'strong reads': (atoll, turn) => atoll.session().account.read(idOf(turn), { consistency: 'strong' }),
+  };
+}
+
+async function untilHealthy(admins: readonly RegionClient[]): Promise<void> {
+  const problems = async (): Promise<string> =>
+    Object.values(await findProblems(admins))
+      .flat()
+      .join('\n');
+  await until(async () => (await problems()) === '', {
+    millisMax: patienceMillis,
+    pollMillis: 500,
+    diagnosis: problems,
+  });
+}
+
+/** Each write adds one like. A lost write, or one that was executed twice, changes the sum. */
+async function findWrongSums(
+  admins: readonly RegionClient[],
+  { total }: DrillReport,
+): Promise<readonly string[]> {
+  const failures: string[] = [];
+  for (const admin of admins) {
+    let likes = 0;
+    for (const type of ['item', 'account'])
+      for (const id of ids) likes += Number((await admin.read({ type, id })).value?.likes ?? 0);
+    if (likes !== total.acknowledgedWrites)
+      failures.push(
+        `${admin.region} has ${likes} likes after ${total.acknowledgedWrites} acknowledged writes`,
+      );
+  }
+  return failures;
+}
+
+function printLoggedErrors({ stack, processes }: RunningRegions): void {
+  for (const { name } of processes) {
+    const path = join(stack.descriptor.logDirectory, `${name}.log`);
+    const lines = existsSync(path) ? readFileSync(path, 'utf8').split('\n') : [];
+    for (const line of lines.filter((one) => one.includes('"level":"error"')).slice(-5))
+      say(`${name}: ${line}`);
+  }
+}
+
+/** @returns the failures */
+async function upgradeFrom(ref: string, directory: string): Promise<readonly string[]> {
+  const earlier = buildCommit(ref, directory);
+  const { module, types } = await loadSchema(earlier.schema);
+  const exits: string[] = [];
+  const running = await startRegions({
+    regions,
+    latency: 'none',
+    portBase: 0,
+    processesPerRegion: 2,
+    hasLoadBalancers: true,
+    program: earlier.program,
+    schema: module,
+    // The load balancer notices a stop before the process closes its ports.
+    environment: { ATOLL_STOP_DELAY_SECONDS: '1' },
+    onStep: (step) => void (step.includes('has exited') && exits.push(step)),
+  });
+  const urlsAt = (port: 'http' | 'readyHttp') =>
+    Object.fromEntries(
+      running.stack.regions.map(({ region, ports }) => [region, `http://127.0.0.1:${ports[port]}`]),
+    );
+  const admins = Object.entries(urlsAt('http')).map(([region, url]) => createRegionClient({ region, url }));
+  const replace = (name: string, program: string) => async (): Promise<void> => {
+    await running.replace(name, program);
+    await untilHealthy(admins);
+  };
+  const plan = {
+    perSecond: 12,
+    load: loadOf(types.find(({ name }) => name === 'item')!.fields),
+    steps: {
+      'us-1 migrates the database': replace('us-1', regionProgram),
+      'us-2 restarts with the earlier build': replace('us-2', earlier.program),
+      'us-1 is rolled back': replace('us-1', earlier.program),
+      ...Object.fromEntries(
+        running.processes.map(({ name }) => [`${name} is upgraded`, replace(name, regionProgram)]),
+      ),
+    },
+    expect: {
+      failedRequests: 0,
+      lostWrites: 0,
+      // Includes a deep verification.
+      differences: 0,
+      forks: 0,
+      staleReads: { 'strong reads': 0 },
+      nonLinearizable: { 'strong writes': 0, 'strong reads': 0 },
+    },
+  };
+  const deployment = {
+    regions: urlsAt('readyHttp'),
+    adminRegions: urlsAt('http'),
+    token: undefined,
+    async converged() {
+      const quarantined = await awaitConvergence(admins, patienceMillis);
+      if (quarantined.length > 0) throw new Error(`events are quarantined: ${JSON.stringify(quarantined)}`);
+    },
+  };
+  try {
+    await untilHealthy(admins);
+    const report = await rehearse({ name: `upgrade from ${ref}`, plan }, deployment, say);
+    for (const [error, count] of Object.entries(report.errors)) say(`${count} requests failed: ${error}`);
+    say(`acknowledged writes: ${report.total.acknowledgedWrites}`);
+    for (const { name, operation = 'all requests', measured } of report.checks)
+      say(`${name} of ${operation}: ${measured ?? 'not measured'}`);
+    return [...exits, ...(report.passed ? await findWrongSums(admins, report) : report.failures)];
+  } finally {
+    printLoggedErrors(running);
+    for (const admin of admins) admin.close();
+    await running.stop();
+  }
+}
+
+const ref = process.argv[2] ?? defaultRef();
+const directory = makeTemporaryDirectory('atoll-upgrade-');
+say(`building ${ref}`);
+const failures = await upgradeFrom(ref, directory).catch((error: unknown) => [messageOf(error)]);
+await rm(directory, { recursive: true });
+for (const failure of failures) say(failure);
+say(`the upgrade from ${ref} has ${failures.length === 0 ? 'passed' : 'failed'}`);
+// Node 24 sometimes hangs while it tears down its environment. An explicit exit skips the teardown.
+await exitWhenWritten(failures.length === 0 ? 0 : 1);
