@@ -9,7 +9,9 @@ RUN /tmp/node/install-node.sh /opt/tools \
   # What running needs: the program, and the libraries that it finds in ../lib.
   && mkdir -p /opt/node/bin /opt/node/lib \
   && cp /opt/tools/bin/node /opt/node/bin/ \
-  && cp -P /opt/tools/lib/*.so.* /opt/node/lib/
+  && cp -P /opt/tools/lib/*.so.* /opt/node/lib/ \
+  # Their licences, and their versions for scanners of images.
+  && cp -r /opt/tools/licenses /opt/tools/conda-meta /opt/node/
 # Certificates of the base image, for builds behind a corporate proxy.
 ENV NODE_EXTRA_CA_CERTS=/etc/ssl/certs/ca-certificates.crt PATH=/opt/tools/bin:$PATH
 WORKDIR /build

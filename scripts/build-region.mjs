@@ -23,6 +23,9 @@ const installed = /^(@grpc\/|kafkajs$|protobufjs$|@platformatic\/(wasm-utils|dyn
 const unused =
   /^(@nestjs\/(websockets|platform-express)|@fastify\/(cors|static|view|multipart)|@nats-io\/|class-(validator|transformer)|file-type|ioredis|mqtt|amqp)/;
 
+/** For `importSchema`, which gives a schema the copy of `@atoll/schema` that is in the bundle. */
+const schemaEntries = { '@atoll/schema': './schema.js', '@atoll/schema/internal': './schema-internal.js' };
+
 export async function buildRegion() {
   const { rolldown } = await import('rolldown');
   const bundle = await rolldown({
@@ -38,8 +41,12 @@ export async function buildRegion() {
     external: [installed, unused],
     resolve: { conditionNames: ['atoll-source', 'node', 'default'] },
     tsconfig: false,
-    transform: { target: 'node22.22', decorator: { legacy: true, emitDecoratorMetadata: true } },
-    plugins: [lighterKafkaClient(), licences(), schemaPackage(), sourceLines()],
+    transform: {
+      target: 'node22.22',
+      decorator: { legacy: true, emitDecoratorMetadata: true },
+      define: { schemaFiles: JSON.stringify(schemaEntries) },
+    },
+    plugins: [lighterKafkaClient(), licences(), sourceLines()],
     onLog: (level, log, handle) => handle(log.code === 'UNRESOLVED_IMPORT' ? 'error' : level, log),
   });
   const { output } = await bundle.write({
@@ -84,21 +91,6 @@ function lighterKafkaClient() {
         id.endsWith('/dist/utils.js')
           ? { code: code + compileOnFirstUse, map: null }
           : { moduleSideEffects: false },
-    },
-  };
-}
-
-/**
- * Gives a schema the copy of `@atoll/schema` that is in the bundle. `importSchema` resolves that name from a file of
- * the bundle, and Node resolves the name of the enclosing package to its own `exports`.
- */
-function schemaPackage() {
-  const exports = { '.': './schema.js', './internal': './schema-internal.js' };
-  const source = JSON.stringify({ name: '@atoll/schema', type: 'module', exports });
-  return {
-    name: 'schema-package',
-    generateBundle() {
-      this.emitFile({ type: 'asset', fileName: 'package.json', source });
     },
   };
 }

@@ -1,5 +1,8 @@
-import { readdirSync, readFileSync } from 'node:fs';
+import { globSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+
+const fileName = 'THIRD-PARTY-LICENSES.txt';
+const separator = `\n\n${'-'.repeat(80)}\n\n`;
 
 /** A plugin for rolldown. It writes the licences of all npm packages in a bundle to a file beside the bundle. */
 export function licences() {
@@ -10,10 +13,17 @@ export function licences() {
       const folders = modules.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id) ?? []);
       const texts = new Set([...new Set(folders)].map(licenceOf));
       if (texts.size === 0) return;
-      const source = [...texts].sort().join(`\n\n${'-'.repeat(80)}\n\n`);
-      this.emitFile({ type: 'asset', fileName: 'THIRD-PARTY-LICENSES.txt', source: `${source}\n` });
+      const source = [...texts].sort().join(separator);
+      this.emitFile({ type: 'asset', fileName, source: `${source}\n` });
     },
   };
+}
+
+/** The npm packages in the bundles below a folder, as `name@version`. */
+export function bundledPackages(folder) {
+  return globSync(`**/${fileName}`, { cwd: folder })
+    .flatMap((file) => readFileSync(join(folder, file), 'utf8').split(separator))
+    .map((text) => text.slice(0, text.indexOf('\n')).replace(' ', '@'));
 }
 
 function licenceOf(folder) {

@@ -7,6 +7,7 @@ on:
   schedule:
     - cron: '17 2 * * *'
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
@@ -18,12 +19,41 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 75
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - run: .ci/in-container
+
+  # With development dependencies, because the bundles contain some of them.
+  audit:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: npm audit --package-lock-only --include=dev --audit-level=high
+
+  release-files:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - run: npm ci --ignore-scripts
+      - run: npm run release -- --dry-run
+      - if: github.ref_type == 'tag'
+        uses: actions/upload-artifact@v6
+        with:
+          name: release
+          path: dist/release
+          if-no-files-found: error
 
   # Each has a machine of its own, because drills and full scenarios limit durations.
   nightly:
@@ -39,13 +69,23 @@ jobs:
           - name: new seeds
             command: npm run sim -- --seed "$(date +%s)" --seeds 500
           - name: drills
-            command: npm run drills
+            command: npm run drills -- --reports /reports
           - name: full scenarios
             command: npm run test:scenarios
           - name: soak
             command: npm run bench -- --only soak --check
+          - name: upgrade
+            command: npm run test:upgrade
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The upgrade builds an earlier commit.
+          fetch-depth: 0
       - run: .ci/in-container ${{ matrix.command }}
+      - if: failure() && matrix.name == 'drills'
+        uses: actions/upload-artifact@v6
+        with:
+          name: drill-reports
+          path: .atoll/reports
+          include-hidden-files: true

@@ -158,6 +158,13 @@ describe('the image of a region', () => {
     expect(status).toBe(1);
   });
 
+  it('has the licences of Atoll, of its bundle and of Node', () => {
+    const files =
+      'LICENSE apps/region/dist/bundle/THIRD-PARTY-LICENSES.txt /opt/node/licenses/nodejs-*/LICENSE';
+    const { status, stderr } = runImage(['--entrypoint=sh'], ['-c', `wc ${files}`]);
+    expect({ status, stderr }).toEqual({ status: 0, stderr: '' });
+  });
+
   it('has the packages that the driver for kafkajs loads', () => {
     const { status, stderr } = runImage(['--entrypoint=node'], ['apps/region/dist/bundle/kafkajs-driver.js']);
     expect({ status, stderr }).toEqual({ status: 0, stderr: '' });

@@ -8,6 +8,7 @@ import { readText, trackedFiles } from './repository.js';
 
 interface Manifest {
   readonly name: string;
+  readonly version: string;
   readonly dependencies?: Readonly<Record<string, string>>;
   readonly devDependencies?: Readonly<Record<string, string>>;
   readonly peerDependencies?: Readonly<Record<string, string>>;
@@ -53,6 +54,19 @@ describe('no document, message or script', () => {
     expect([...wrong, ...correct].filter((line) => pattern.test(line))).toEqual(wrong);
     expect(linesWith(pattern)).toEqual([]);
   });
+});
+
+it('all packages, their dependencies on each other, and the chart have one version', () => {
+  const manifests = files
+    .filter((path) => /^((libs|apps)\/[^/]+|test)\/package\.json$/.test(path))
+    .map(readManifest);
+  const needed = manifests.flatMap((one) => Object.entries({ ...one.dependencies, ...one.devDependencies }));
+  const versions = [
+    ...manifests.map(({ version }) => version),
+    ...needed.filter(([name]) => isOurs(name)).map(([, version]) => version),
+    ...(readText('deploy/helm/Chart.yaml').match(/(?<=^(version|appVersion): ).*/gm) ?? []),
+  ];
+  expect([...new Set(versions)]).toEqual([readManifest('package.json').version]);
 });
 
 it('no example depends on one of our packages by its name', () => {

@@ -73,6 +73,19 @@ describe('the bundle of a region', () => {
   });
 });
 
+it('the SBOM lists what the packages bundle and install, and no tool of this repository', async () => {
+  const script = pathToFileURL(join(repositoryRoot, 'scripts', 'release', 'create-sbom.mjs')).href;
+  const { createSbom } = (await import(script)) as {
+    readonly createSbom: () => { readonly components: readonly { readonly name: string }[] };
+  };
+  const names = createSbom().components.map(({ name }) => name);
+  const bundled = ['fastify', '@nestjs/core', 'pg', 'yjs', 'preact'];
+  expect(names).toEqual(expect.arrayContaining([...bundled, '@atoll/region', 'kafkajs', 'long']));
+  expect(names.filter((name) => /^(vitest|eslint|testcontainers|express|@atoll\/demo)$/.test(name))).toEqual(
+    [],
+  );
+});
+
 describe('the bundle of a browser client', () => {
   /** Bundles everything that the package exports under this name, as the build of an application does. */
   async function bundleOf(name: string) {

@@ -1,8 +1,9 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cp, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
+import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
-import { basename, join } from 'node:path';
+import { basename, join, resolve } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { readText } from '../conventions/repository.js';
@@ -17,6 +18,10 @@ const installMillisMax = 600_000;
 const pageMillisMax = 100_000;
 
 const installOptions = ['--no-audit', '--no-fund', '--loglevel=error'];
+
+/** The folder of a release, whose packages are tested instead of new ones. */
+const released = process.env.ATOLL_PACKAGES;
+const packages = resolve(repositoryRoot, released ?? join('dist', 'packages'));
 
 /** Outside the repository: nothing is found in a folder above. */
 let scratch: string;
@@ -36,10 +41,9 @@ const programOf = (folder: string, name: string): string => join(folder, 'node_m
 
 /** Packs everything that is published, as the tutorial describes, and returns the tarball of each package. */
 async function packAll(): Promise<ReadonlyMap<string, string>> {
-  await run('npm', ['run', '--silent', 'pack'], repositoryRoot);
-  const packages = join(repositoryRoot, 'dist', 'packages');
-  const files = await readdir(packages);
-  return new Map(files.map((file) => [file.replace(/^atoll-(.*)-.*$/, '@atoll/$1'), join(packages, file)]));
+  if (released === undefined) await run('npm', ['run', '--silent', 'pack'], repositoryRoot);
+  const files = (await readdir(packages)).filter((file) => file.endsWith('.tgz'));
+  return new Map(files.map((file) => [file.replace(/^atoll-(\w+)-.*$/, '@atoll/$1'), join(packages, file)]));
 }
 
 /** An npm project with these packages, and with what they need of ours, all from tarballs. */
@@ -93,11 +97,13 @@ liveText(cart, 'coupon');
 `;
 
 const clientOfOtherFolder = `
-import type { TestAtoll } from '@atoll/testing';
+import type { DrillReport, StartOptions, TestAtoll } from '@atoll/testing';
 import type schema from '../service/atoll.config.js';
 
 export const teaIn = async (atoll: TestAtoll<typeof schema>): Promise<number | undefined> =>
   (await atoll.in.us.cart.read('42')).value?.lines.tea;
+export const cartIn = (atoll: TestAtoll<typeof schema>) => atoll.in.us.cart.read('42');
+export const partsOf = (report: DrillReport, { tokens }: StartOptions) => ({ ...report, tokens });
 `;
 
 const compilerOptions = {
@@ -105,6 +111,8 @@ const compilerOptions = {
   module: 'nodenext',
   strict: true,
   noEmit: true,
+  // As in a new Nest project. It fails for an inferred type that no entry point exports.
+  declaration: true,
   skipLibCheck: false,
   types: ['node'],
   exactOptionalPropertyTypes: true,
@@ -175,12 +183,28 @@ describe.concurrent(
       await run(programOf(service, 'tsc'), ['-p', '.'], service);
     });
 
+    it('have the licence, and export no module that only their own package imports', async () => {
+      const licence = await readFile(join(service, 'node_modules', '@atoll', 'core', 'LICENSE'), 'utf8');
+      expect(licence).toBe(readText('LICENSE'));
+      const require = createRequire(join(service, 'package.json'));
+      expect(require.resolve('@atoll/api/proto/atoll/v1/atoll.proto')).toContain('node_modules');
+      expect(() => require.resolve('@atoll/core/crdt/registers/min-max-register.js')).toThrow(
+        'not defined by "exports"',
+      );
+    });
+
+    it('have their sources in their source maps', async () => {
+      const map = await readFile(join(service, 'node_modules/@atoll/client/dist/errors.js.map'), 'utf8');
+      expect(JSON.parse(map).sourcesContent).toEqual([readText('libs/client/errors.ts')]);
+    });
+
     it('take a reader through the tutorial, from an empty folder to a board in two regions', async (context) => {
       const browser = await launchChromium(context);
       context.onTestFinished(() => browser.close());
       const board = join(scratch, 'tutorial');
       await mkdir(board);
-      await symlink(repositoryRoot, join(scratch, 'atoll'));
+      await mkdir(join(scratch, 'atoll', 'dist'), { recursive: true });
+      await symlink(packages, join(scratch, 'atoll', 'dist', 'packages'));
       const reader = new TutorialReader({
         tutorial: readText('docs/start.md'),
         folder: board,
@@ -209,7 +233,7 @@ describe.concurrent(
     it('run the example shop with Nest 11 and Jest in CommonJS', async () => {
       const shop = await copyShop('shop');
       await run('npm', ['install', ...installOptions, '--prefer-offline', ...tarballs.values()], shop);
-      await run(programOf(shop, 'tsc'), ['--noEmit', '-p', '.'], shop);
+      await run(programOf(shop, 'tsc'), ['--noEmit', '--declaration', '-p', '.'], shop);
       await withRegions(() => run(programOf(shop, 'jest'), ['shop.spec'], shop));
     });
 

@@ -31,3 +31,9 @@ curl -sSfL --retry 3 -o "$scratch/micromamba.tar.bz2" \
 echo "$hash  $scratch/micromamba.tar.bz2" | sha256sum --check --quiet
 tar -xjf "$scratch/micromamba.tar.bz2" -C "$scratch" bin/micromamba
 MAMBA_ROOT_PREFIX="$scratch/root" "$scratch/bin/micromamba" create --quiet --yes --no-rc --prefix "$folder" "${packages[@]}"
+
+# An installation does not contain the licences of its packages.
+mkdir -p "$folder/licenses"
+find "$scratch/root" -type d -path '*/info/licenses' | while read -r licences; do
+  cp -r "$licences" "$folder/licenses/$(basename "${licences%/info/licenses}")"
+done

@@ -1,0 +1,61 @@
+import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
+import { bundledPackages } from '../licences.mjs';
+import { root } from '../node.mjs';
+import { publishedPackages } from './write-packages.mjs';
+
+/** npm refers to a component as `name@version`. */
+const refOf = ({ name, version }) => `${name}@${version}`;
+const nameOf = (ref) => ref.slice(0, ref.lastIndexOf('@'));
+
+/**
+ * The software bill of materials of the built packages, in the format CycloneDX: what they install, and what they bundle.
+ *
+ * `npm sbom --omit dev` misses bundled packages, because they are development dependencies. So this selects from the whole list.
+ */
+export function createSbom() {
+  const args = ['sbom', '--package-lock-only', '--include=dev', '--sbom-format=cyclonedx'];
+  const all = JSON.parse(execFileSync('npm', args, { cwd: root, encoding: 'utf8', maxBuffer: 2 ** 26 }));
+  const components = new Map(all.components.map((one) => [one['bom-ref'], one]));
+  const installs = new Map(all.dependencies.map(({ ref, dependsOn }) => [ref, dependsOn]));
+  const bundles = new Map();
+  const ours = new Map(publishedPackages().map((one) => [refOf(one.manifest), one]));
+  for (const [ref, { folder, manifest }] of ours) {
+    const needed = { ...manifest.dependencies, ...manifest.optionalDependencies };
+    const withoutDevelopment = [...installs.get(ref), ...ours.keys()].filter((one) => nameOf(one) in needed);
+    installs.set(ref, withoutDevelopment);
+    bundles.set(ref, bundledPackages(join(root, folder, 'dist')));
+  }
+
+  const installed = new Set(ours.keys());
+  for (const ref of installed) for (const next of installs.get(ref)) installed.add(next);
+  const bundled = new Set([...bundles.values()].flat());
+  const shipped = [...installed.union(bundled)].sort();
+
+  function componentOf(ref) {
+    if (!components.has(ref)) throw new Error(`${ref} is bundled, but not in package-lock.json: run npm ci`);
+    // npm names a workspace after its folder.
+    const component = { ...components.get(ref), name: nameOf(ref), properties: [] };
+    const properties = [{ name: 'cdx:npm:package:bundled', value: 'true' }];
+    return bundled.has(ref) ? { ...component, scope: 'required', properties } : component;
+  }
+  function dependenciesOf(ref) {
+    const used = new Set([...installs.get(ref), ...(bundles.get(ref) ?? [])]);
+    return { ref, dependsOn: shipped.filter((one) => used.has(one)) };
+  }
+  const { version, description, licenses } = all.metadata.component;
+  const component = {
+    'bom-ref': 'atoll',
+    type: 'application',
+    name: 'Atoll',
+    version,
+    description,
+    licenses,
+  };
+  return {
+    ...all,
+    metadata: { ...all.metadata, lifecycles: [{ phase: 'build' }], component },
+    components: shipped.map(componentOf),
+    dependencies: [{ ref: 'atoll', dependsOn: [...ours.keys()] }, ...shipped.map(dependenciesOf)],
+  };
+}
