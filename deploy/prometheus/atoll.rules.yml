@@ -37,7 +37,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'Strong reads and writes fail in {{ $labels.job }}: it reaches no leader for {{ $value }} shards'
-          runbook: docs/operating/runbooks/atoll-no-leader.md
+          runbook: docs/operating/runbooks/network-partition.md
       - alert: AtollOverloaded
         expr: sum by (reason, job) (rate(atoll_requests_rejected_total[5m])) > 0.1
         for: 5m
@@ -58,14 +58,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Reads in {{ $labels.job }} may be missing writes of {{ $labels.from }} that are more than 2 s old'
-          runbook: docs/operating/runbooks/atoll-stale.md
+          runbook: docs/operating/runbooks/network-partition.md
       - alert: AtollStalenessUnknown
         expr: max by (from, job) (atoll_staleness_unknown_shards) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'The age of the data from {{ $labels.from }} is unknown in {{ $labels.job }}'
-          runbook: docs/operating/runbooks/atoll-staleness-unknown.md
+          runbook: docs/operating/runbooks/network-partition.md
       - alert: AtollConflictRateHigh
         expr: atoll:conflicts:ratio5m > 0.01
         for: 15m
@@ -79,7 +79,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Writes in {{ $labels.job }} are not confirmed by other regions in time'
-          runbook: docs/operating/runbooks/atoll-acks-incomplete.md
+          runbook: docs/operating/runbooks/network-partition.md
       - alert: AtollWritesFailed
         # The first term also finds a region that receives no writes, because it is not ready.
         expr: max by (job) (atoll_writes_failing) > 0 or sum by (job) (rate(atoll_commands_total{outcome="failed", code=~"unavailable|deadline_exceeded|internal"}[5m])) > 0.1
@@ -87,14 +87,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'Writes fail in {{ $labels.job }}'
-          runbook: docs/operating/runbooks/atoll-writes-failed.md
+          runbook: docs/operating/runbooks/atoll-not-ready.md
       - alert: AtollReadsRejected
         expr: sum by (level, code, job) (rate(atoll_reads_rejected_total[5m])) > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'Reads at level {{ $labels.level }} fail in {{ $labels.job }}: {{ $labels.code }}'
-          runbook: docs/operating/runbooks/atoll-reads-rejected.md
+          runbook: docs/operating/runbooks/network-partition.md
       - alert: AtollIsolated
         expr: max by (job) (atoll_isolated) > 0
         for: 2m
@@ -108,13 +108,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'Events of {{ $labels.job }} wait for their public topic, so its consumers are behind. The backlog grows on the disk of Postgres'
-          runbook: docs/operating/runbooks/atoll-outbox-backlog.md
+          runbook: docs/operating/runbooks/atoll-isolated.md
       - alert: AtollClockOutOfBounds
         expr: max by (job) (atoll_clock_out_of_bounds) > 0
         labels: { severity: critical }
         annotations:
           summary: 'A process of {{ $labels.job }} accepts no writes, because its wall clock differs too much from the others'
-          runbook: docs/operating/runbooks/atoll-clock-out-of-bounds.md
+          runbook: docs/operating/runbooks/atoll-not-ready.md
       - alert: AtollStreamBlocked
         expr: max by (from, job) (atoll_blocked_streams) > 0
         for: 1m
@@ -148,7 +148,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'A bug in {{ $labels.job }} rejects each {{ $labels.during }} that meets it'
-          runbook: docs/operating/runbooks/atoll-unexpected-errors.md
+          runbook: docs/operating/runbooks/atoll-stream-blocked.md
       # increase() misses the first increment of a new series, so alerts on events that must never happen compare the value.
       - alert: AtollFork
         expr: max by (actor, job) (atoll_forks_total) > 0
@@ -168,7 +168,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} applies events of {{ $labels.region }} without knowing its merge policies'
-          runbook: docs/operating/runbooks/atoll-policy-unverified.md
+          runbook: docs/operating/runbooks/network-partition.md
       - alert: AtollRegionsDiffer
         expr: max by (cause, job) (atoll_verification_differences) > 0
         labels: { severity: warning }
@@ -181,7 +181,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} has not completed a verification for a week'
-          runbook: docs/operating/runbooks/atoll-not-verified.md
+          runbook: docs/operating/runbooks/atoll-regions-differ.md
       - alert: AtollRecordsRejected
         expr: sum by (reason, job) (rate(atoll_records_rejected_total[10m])) > 0
         for: 10m

@@ -117,6 +117,11 @@ describe('a document', () => {
     expect(named.filter(({ target }) => !files.includes(target))).toEqual([]);
   });
 
+  it('exists if a comment or another document cites it as a decision', () => {
+    const numbers = documents.flatMap((path) => /(?<=\/decisions\/)\d{4}/.exec(path) ?? []);
+    expect(linesWith(new RegExp(`\\bADR (?!${numbers.join('|')})\\d`), texts)).toEqual([]);
+  });
+
   it('is in the index of the documentation, unless its folder has an index', () => {
     const index = readText('docs/README.md');
     const listed = documents.filter((path) => /^docs\/([\w-]+\/)?(?!README)[\w-]+\.md$/.test(path));

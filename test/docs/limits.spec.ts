@@ -1,0 +1,102 @@
+import { expect, it } from 'vitest';
+import { readText } from '../conventions/repository.js';
+
+/** For each row of the page: a file in `libs`, and its constant. Most are private, so the test reads the source. */
+const constants: Readonly<Record<string, string>> = {
+  'Entity types': 'schema/define-atoll entityTypesMax',
+  'Fields of a type': 'schema/define-atoll fieldsMax',
+  'Name of a type': 'core/events/event-codec typeNameLengthMax',
+  'Indexes of a type': 'schema/indexes indexesMax',
+  'Fields in `by` of an index': 'schema/indexes byFieldsMax',
+  'Values of an `orderedStatus`': 'schema/policies statusesMax',
+  'Shortest `historyDays`': 'core/entity/entity-type historyDaysMin',
+  'Escrow lease': 'schema/policies leaseMillisMax',
+  Id: 'core/events/event-codec entityIdLengthMax',
+  'Stored state': 'engine/ports/limits entityBytesMax',
+  'Yjs items of a text': 'core/crdt/text/text-bounds itemsMax',
+  'Yjs clients of a text': 'core/crdt/text/text-bounds clientsMax',
+  'Set in an index with `orderBy`': 'engine/batch/check-ordered-sets elementsMax',
+  'Sorted part of a string': 'core/entity/index-definition sortedTextBytesMax',
+  Reservation: 'core/crdt/escrow/counter-decide reservationMillisMax',
+  Body: 'api/limits bodyBytesMax',
+  'Body of a batch': 'api/limits batchBodyBytesMax',
+  Headers: 'api/limits headerBytesMax',
+  'Session tokens': 'api/limits sessionLengthMax',
+  'Levels of JSON': 'core/encoding/text-limits jsonDepthMax',
+  'Values in JSON': 'api/limits jsonValuesMax',
+  'Properties of an object': 'api/limits jsonPropertiesMax',
+  'Time to send a request': 'api/limits requestReceiveMillisMax',
+  '`Atoll-Max-Wait`': 'api/limits maxWaitMillisMax',
+  'Operations of a change': 'core/events/event operationsMax',
+  'Changes of a batch': 'api/limits batchChangesMax',
+  'Entities of a transaction': 'core/events/event groupSizeMax',
+  'Stored event': 'engine/ports/limits eventBytesMax',
+  'Events of a transaction': 'engine/ports/limits groupBytesMax',
+  'Yjs update': 'core/policies/text updateBytesMax',
+  'Data of a named event': 'core/events/annotations eventDataLengthMax',
+  'Keys of `metadata`': 'core/events/annotations metadataKeysMax',
+  'Value in `metadata`': 'core/events/annotations metadataValueLengthMax',
+  Note: 'core/events/event noteLengthMax',
+  User: 'core/events/event userLengthMax',
+  'Mutation id': 'core/events/mutation-id mutationIdLengthMax',
+  'Time for a retry': 'engine/ports/limits mutationRetentionMillis',
+  'Conflict sides that a write names': 'core/events/event metDotsMax',
+  'Ids of one read': 'api/limits getManyIdsMax',
+  'Values of one read': 'engine/reads/values-limit valuesLengthMax',
+  'Rows of a page': 'api/limits pageSizeMax',
+  'Size of a page': 'api/limits pageBytesMax',
+  'Values in `in`': 'api/limits inValuesMax',
+  'Count of a query': 'api/limits countedEntitiesMax',
+  'All counts of `in`': 'api/limits countedEntriesMax',
+  'Conflicts shown in a read': 'engine/ports/conflicts placesPerReadMax',
+  'Feeds of a process': 'api/limits feedClientsMax',
+  'Pause of the reader of a feed': 'api/limits feedStallMillisMax',
+  'Value in a gRPC feed': 'api/limits feedValueBytesMax',
+  'Value in a published record': 'schema/events valueBytesDefault',
+  'Highest `valueBytesMax`': 'schema/events valueBytesLimit',
+  'Pending changes of an entity': 'client/live/entity/entity pendingMax',
+  'Stored entities': 'client/live/live-tab recordsMax',
+  'Rows of a list': 'client/live/list limitMax',
+  'Subscriptions of a stream': 'client/live/wire watchedMax',
+  'Streams of a user': 'nestjs/live/live-service streamsPerUserMax',
+  'Time for a rule': 'nestjs/live/live-rules ruleMillisMax',
+  Shards: 'core/events/sharding shardsMax',
+  Regions: 'engine/protocol/messages regionsMax',
+  'Regions of `atoll dev`': 'devstack/ports regionsMax',
+  'Processes of a region': 'engine/anti-entropy/heartbeat-sender processesPerRegionMax',
+  'Timestamp ahead of a receiver': 'core/clocks/hybrid-timestamp driftMillisMax',
+  'Queued commands of a process': 'engine/ports/limits commandQueueMax',
+  'Damaged entities in the status': 'engine/entity-log/faulty-entities faultyEntitiesMax',
+  'Events of one repair': 'engine/verification/repair restoredMax',
+};
+
+const units: Readonly<Record<string, number>> = {
+  KiB: 1024,
+  MiB: 1024 * 1024,
+  s: 1_000,
+  h: 3_600_000,
+  days: 86_400_000,
+};
+
+/** Of a product of numbers and other constants of the file. */
+function valueOf(file: string, name: string): number {
+  const definition = new RegExp(`(?:const ${name} =|^  ${name}:) ([\\w *]+)[;,]$`, 'm');
+  const product = definition.exec(readText(file))?.[1] ?? expect.fail(`${file} has no constant ${name}`);
+  return product
+    .split(' * ')
+    .map((factor) => (/^\d/.test(factor) ? Number(factor.replaceAll('_', '')) : valueOf(file, factor)))
+    .reduce((a, b) => a * b);
+}
+
+it('the page of limits has the numbers of the code', () => {
+  const rows = readText('docs/reference/limits.md').matchAll(/^\| (?!what |-)(.+?) +\| ([\d,]*) ?(\w*)/gm);
+  const documented = [...rows].map(([, what, number, unit]) => [
+    what,
+    Number(number!.replaceAll(',', '')) * (units[unit!] ?? 1),
+  ]);
+  const actual = Object.entries(constants).map(([what, place]) => {
+    const [file, name] = place.split(' ');
+    return [what, valueOf(`libs/${file}.ts`, name!)];
+  });
+  expect(documented).toEqual(actual);
+});
