@@ -57,6 +57,8 @@ interface BatchInProgress {
   /** Commands of the batch that may be put back. */
   commands: number;
   commandBytes: number;
+  /** Regions whose unapplied events are tried again after the batch. */
+  readonly regionsToReplay: Set<string>;
 }
 
 /** Commands of an entity that batches have passed over. They count as queued commands, but not as items. */
@@ -246,9 +248,17 @@ export class WorkQueue {
 
   /** Tries the unapplied events of a region again, in all shards. */
   replayEventsOf(region: string): void {
-    for (const shard of this.owned())
-      for (const entity of this.stateOf(shard)?.unapplied.entitiesOfRegion(region) ?? [])
-        this.replay(shard, entity);
+    for (const worker of this.workers) {
+      // A batch in progress may add unapplied events, for a cause that has ended since its decision.
+      const batch = this.batchWith(worker);
+      if (batch) batch.regionsToReplay.add(region);
+      else this.replayIn(worker, region);
+    }
+  }
+
+  private replayIn({ shards }: Worker, region: string): void {
+    for (const [shard, { state }] of shards)
+      for (const entity of state.unapplied.entitiesOfRegion(region)) this.replay(shard, entity);
   }
 
   /** Queues a task. Resolves with its result after the commit of its batch. @throws OperatingError owner_moved */
@@ -343,6 +353,7 @@ export class WorkQueue {
       workers,
       commands: commands - this.queuedCommands.total,
       commandBytes: commandBytes - this.queuedCommandBytes.total,
+      regionsToReplay: new Set(),
     });
     const isSeparate = workers.length === 1;
     this.isChained &&= isSeparate;
@@ -351,13 +362,21 @@ export class WorkQueue {
   }
 
   batchEnded(worker: Worker): void {
-    if (!this.inProgress.delete(worker)) return;
+    const batch = this.inProgress.get(worker);
+    if (!batch) return;
+    this.inProgress.delete(worker);
+    for (const region of batch.regionsToReplay) for (const one of batch.workers) this.replayIn(one, region);
     for (const other of this.workers) if (other !== worker) other.wake.notify();
+  }
+
+  /** The batch in progress that has the shards of this worker. */
+  private batchWith(worker: Worker): BatchInProgress | undefined {
+    return [...this.inProgress.values()].find(({ workers }) => workers.includes(worker));
   }
 
   /** The workers whose items the next batch of this worker may take. */
   private availableTo(worker: Worker): readonly Worker[] {
-    for (const batch of this.inProgress.values()) if (batch.workers.includes(worker)) return [];
+    if (this.batchWith(worker)) return [];
     const isChainDue = this.isChained && this.separateBatches >= separateBatchesMin;
     if (!this.isSmall && !isChainDue) return [worker];
     return this.inProgress.size > 0 ? [] : this.workers;
@@ -466,7 +485,7 @@ export class WorkQueue {
     const commands: CommandWork[] = [];
     const events: EventWork[] = [];
     const worker = this.workerOf(queues.state.shard);
-    const batch = [...this.inProgress.values()].find(({ workers }) => workers.includes(worker));
+    const batch = this.batchWith(worker);
     for (const item of items) {
       if (item.kind === 'command') {
         commands.push(item);
