@@ -217,7 +217,14 @@ export const responses: {
         kind: 'found',
         shard: 0,
         epoch,
-        values: [{ value: { state: 1 }, seen: vector, conflicts: [{ field: 'state', path: ['a'] }] }],
+        values: [
+          {
+            value: { state: 1 },
+            seen: vector,
+            conflicts: [{ field: 'state', path: ['a'] }],
+            dependencies: new Map([[0, vector]]),
+          },
+        ],
         isSnapshot: true,
       },
       { kind: 'failed', shard: 1, error: rejection },

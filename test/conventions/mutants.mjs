@@ -1845,4 +1845,22 @@ export const mutants = [
     spec: 'libs/engine/outbox/outbox.spec.ts',
     test: 'has the value after a repair',
   },
+  {
+    rule: '§12',
+    name: 'a batch in progress misses the comparison of policies',
+    file: 'libs/engine/executor/work-queue.ts',
+    find: 'if (batch) batch.regionsToReplay.add(region);',
+    replace: 'if (batch) this.replayIn(worker, region);',
+    spec: 'libs/engine/executor/work-queue.spec.ts',
+    test: 'committed as pending while the policies',
+  },
+  {
+    rule: '§7',
+    name: 'a quorum read drops the dependencies of its entity',
+    file: 'libs/core/sessions/level.ts',
+    find: "kind !== 'eventual' && kind !== 'session'",
+    replace: "kind === 'causal'",
+    spec: 'libs/engine/consensus/lagging-groups.spec.ts',
+    test: 'after a quorum read',
+  },
 ];

@@ -18,6 +18,11 @@ export type Level =
 export const eventual: Level = { kind: 'eventual' };
 export const session: Level = { kind: 'session' };
 
+/** Whether the token of a read covers the dependencies of the value. One stronger read must not break the chain of a causal session. */
+export function isCausal({ kind }: Level): boolean {
+  return kind !== 'eventual' && kind !== 'session';
+}
+
 const bounded = /^bounded;max=(\d{1,7})ms(?:;else=(fetch|redirect|reject))?$/;
 
 /** Parses a level; `undefined` if the text is invalid. */

@@ -34,7 +34,7 @@ import { checkSeen, checkUnchanged } from './check-conditions.js';
 import { checkOrderedSets } from './check-ordered-sets.js';
 import { fitsFullEntity } from './fits-full-entity.js';
 import type { WorkingEntity } from './working-entity.js';
-import { partsOf, type PreparedCommand, dependenciesFor } from '../shard/prepared-command.js';
+import { partsOf, type PreparedCommand } from '../shard/prepared-command.js';
 import type { Cursor } from '../shard/shard-state.js';
 import { firstMissing, includes } from '@atoll/core/clocks/version-vector.js';
 import { isUnchangedSince, type EntityState } from '@atoll/core/entity/entity-state.js';
@@ -323,7 +323,7 @@ export function outcomeOfRetry(
   const { observed } = command;
   const hasUnread =
     type !== undefined && hasUnreadSiblings(type, state, { dot: row.dot, ...(observed && { observed }) });
-  return { kind: 'replayed', row, hasUnread, ...dependenciesFor(command, state) };
+  return { kind: 'replayed', row, hasUnread };
 }
 
 /**

@@ -159,3 +159,29 @@ it('lets a client retry an atomic change in a region that is missing the events 
   world.links.healAll();
   expect(await write('sa', command)).toMatchObject({ dot, replayed: true });
 });
+
+describe('the session token covers the causes of an entity', () => {
+  async function withCause() {
+    const { world, add, transfer, write } = await started(2);
+    world.loseRecordsTo('sa', true);
+    const { session } = await write('us', add(idInOtherShard(world)));
+    await write('us', { ...add(b), consistency: 'causal', session });
+    await world.clock.advance(1_000);
+    const shardsOf = (token: string) => [...world.region('us').sessions.read(token).keys()].sort();
+    return { world, transfer, write, shardsOf };
+  }
+
+  it.each(['causal', 'quorum', 'strong'] as const)('after a %s read', async (kind) => {
+    const { world, shardsOf } = await withCause();
+    const read = world.region('eu').reader.read({ type: 'account', id: b }, { ...wait, level: { kind } });
+    expect(shardsOf((await world.run(read)).session)).toEqual([0, 1]);
+  });
+
+  it('after a causal transaction that changes it second, and after its retry', async () => {
+    const { transfer, write, shardsOf } = await withCause();
+    const command = { ...transfer, consistency: 'causal' } as const;
+    const first = await write('us', command);
+    const retry = await write('us', { ...command, mutationId: first.mutationId });
+    for (const { session } of [first, retry]) expect(shardsOf(session)).toEqual([0, 1]);
+  });
+});

@@ -1,4 +1,5 @@
-import type { JsonObject } from '@atoll/core/encoding/json.js';
+import { memoryOf } from '../runtime/memory-size.js';
+import type { CommittedValue } from '../shard/committed-entities.js';
 
 /** Bounds the values in one response by their approximate size in bytes. Several shards may share it. */
 export class ResponseRoom {
@@ -8,9 +9,9 @@ export class ResponseRoom {
   constructor(private bytesLeft: number) {}
 
   /** @returns whether the value may be sent. The first one always may, so that each response makes progress. */
-  take(value: JsonObject | undefined): boolean {
+  take({ value, dependencies }: CommittedValue): boolean {
     if (this.isFull || this.bytesLeft === Infinity) return !this.isFull;
-    const bytes = JSON.stringify(value ?? null).length;
+    const bytes = JSON.stringify(value ?? null).length + memoryOf(dependencies);
     this.isFull = !this.isEmpty && bytes > this.bytesLeft;
     if (this.isFull) return false;
     this.isEmpty = false;

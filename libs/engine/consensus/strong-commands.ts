@@ -164,7 +164,7 @@ export class StrongCommands {
     for (let from = 0; from < entities.length && !room.isFull; from += lookupsMax) {
       const some = entities.slice(from, from + lookupsMax);
       for (const value of await Promise.all(some.map((entity) => this.parts.entities.read(entity)))) {
-        if (!room.take(value.value)) break;
+        if (!room.take(value)) break;
         values.push(value);
       }
     }

@@ -94,7 +94,7 @@ const part = {
 };
 const sentPart = object(part);
 
-const dependencies = custom('cursors by shard', {
+export const dependencies = custom('cursors by shard', {
   write: encodeSession,
   read: (json) => decodeSession(json, shardsMax),
 });

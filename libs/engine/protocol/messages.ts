@@ -33,6 +33,7 @@ import type { Hashing } from '../ports/record-auth.js';
 import {
   actor,
   decidedCommand,
+  dependencies,
   entityFields,
   epoch,
   preparedCommand,
@@ -174,6 +175,7 @@ const foundValue = object({
   value: orNull(anyObject(eventDepthMax)),
   seen: vector,
   conflicts: list(place, placesPerReadMax),
+  dependencies: optional(dependencies),
 });
 
 const shardValues = variants({

@@ -1,7 +1,7 @@
 import { formatDot } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { combineSessions, firstUncovered, type SessionCursors } from '@atoll/core/sessions/session-token.js';
-import type { Level } from '@atoll/core/sessions/level.js';
+import { isCausal, type Level } from '@atoll/core/sessions/level.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { CursorKind, Staleness } from '../anti-entropy/staleness.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
@@ -88,10 +88,7 @@ export class EntityQueries {
     const query = { ...selection, after, limit, bytesMax, countMax, countMaxPerKey };
     const { page, ...result } = await this.readAtLevel({ query, select, level, session, deadlineMillis });
     // No entity of the page names the event that has removed another entity from it.
-    const seen = [
-      page.lastApplied,
-      ...(level.kind === 'causal' ? result.outcomes.map((one) => one.after) : []),
-    ];
+    const seen = [page.lastApplied, ...(isCausal(level) ? result.outcomes.map((one) => one.after) : [])];
     return {
       ...result,
       next: page.next && formatPageToken(selection, page.next, hashing),
@@ -125,7 +122,7 @@ export class EntityQueries {
   ): Promise<Pick<QueryOutcome, 'outcomes' | 'stalenessMillis'> & { readonly page: IndexPage }> {
     const { clock, telemetry } = this.context;
     const { query, select, level, deadlineMillis } = request;
-    const causal = level.kind === 'causal';
+    const causal = isCausal(level);
     try {
       for (;;) {
         const since = await this.waitForLevel(query.index.type, request);

@@ -63,7 +63,7 @@ export interface ReadState extends Omit<ReadRequest, 'level' | 'deadlineMillis' 
   readonly sinceMillis: number | undefined;
 }
 
-/** The session after the read: it also covers what was read and, at level causal, its dependencies (PROTOCOL §7). */
+/** The session after the read: it also covers what was read and, from level causal on, its dependencies (PROTOCOL §7). */
 export function sessionAfter({ session, shard, state, causal }: ReadState): SessionCursors {
   const seen = withCursors(session, shard, state.seen);
   return causal && state.dependencies ? combineSessions(seen, state.dependencies) : seen;

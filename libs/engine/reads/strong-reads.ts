@@ -1,4 +1,4 @@
-import { withCursors } from '@atoll/core/sessions/session-token.js';
+import { combineSessions, withCursors } from '@atoll/core/sessions/session-token.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { MajorityContact } from '../consensus/majority-contact.js';
@@ -39,8 +39,12 @@ export class StrongReads {
     const limit = requests.length > 1 ? new ValuesLimit() : undefined;
     const found = await strongReadRpc.read(reads, first.deadlineMillis, limit);
     let after = first.session;
-    for (const [shard, values] of found)
-      for (const { seen } of values) after = withCursors(after, shard, seen);
+    for (const [shard, values] of found) {
+      for (const { seen, dependencies } of values) {
+        after = withCursors(after, shard, seen);
+        if (dependencies) after = combineSessions(after, dependencies);
+      }
+    }
     let token: string | undefined;
     // One for all results, because signing one for each takes longer than reading them.
     const issueToken = (): string => (token ??= sessions.issue(after));

@@ -2,7 +2,6 @@ import type { Acks } from '@atoll/core/sessions/acks.js';
 import { type VersionVector, emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { Dependencies } from '@atoll/core/sessions/dependencies.js';
 import { canonicalText, escaped } from '@atoll/core/encoding/canonical-json.js';
-import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { Writable } from '@atoll/core/encoding/collections.js';
 import { withoutBasis } from '@atoll/core/policies/resolve-operation.js';
 import type { Hashing } from '../ports/record-auth.js';
@@ -128,14 +127,6 @@ function prepare(
   if (command.user !== undefined) prepared.user = command.user;
   if (command.note !== undefined) prepared.note = command.note;
   return prepared;
-}
-
-/** The dependencies that the answer to a causal command adds to the session token (PROTOCOL §7). */
-export function dependenciesFor(
-  { consistency }: PreparedCommand,
-  state: EntityState | undefined,
-): { readonly dependencies?: Dependencies } {
-  return consistency === 'causal' && state?.dependencies ? { dependencies: state.dependencies } : {};
 }
 
 /**
