@@ -1863,4 +1863,13 @@ export const mutants = [
     spec: 'libs/engine/consensus/lagging-groups.spec.ts',
     test: 'after a quorum read',
   },
+  {
+    rule: '§16',
+    name: 'a revision that keeps a final policy makes its base snapshots unreadable',
+    file: 'libs/core/entity/type-compatibility.ts',
+    find: 'one.finalSince ?? revisionOf(one)',
+    replace: 'one.finalSince ?? revisionOf(later)',
+    spec: 'libs/engine/retention/retention.spec.ts',
+    test: 'a returning region brings a revision',
+  },
 ];

@@ -36,6 +36,7 @@ const fieldDescription = pair(
     isLearned: optional(flag),
     revision: optional(count()),
     isFinal: optional(flag),
+    finalSince: optional(count()),
     declared: optional(anyJson(policyDepthMax)),
   }),
 );

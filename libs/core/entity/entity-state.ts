@@ -204,7 +204,7 @@ export function cachedStateJson(type: EntityType, state: EntityState): string {
 }
 
 /** A field is stored under its name, with the revision of its policy. Names have no dot. */
-function storedName(name: string, revision: number | undefined): string {
+export function storedName(name: string, revision: number | undefined): string {
   return revision === undefined ? name : `${name}.${revision}`;
 }
 

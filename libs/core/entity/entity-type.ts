@@ -31,6 +31,8 @@ export interface Field {
   readonly revision?: number;
   /** The policy can no longer be replaced, because changes of the field may be deleted (PROTOCOL §16). */
   readonly isFinal?: true;
+  /** The revision at which the policy became final, if a later one has kept it. */
+  readonly finalSince?: number;
   /** The description of the policy that the code of this region declares, if it is not the one that is applied. */
   readonly declared?: Json;
   /** Other regions whose code declares another policy. Until they agree, clients cannot write the field. */

@@ -68,7 +68,7 @@ function fieldOf(
   declaredIn: readonly string[],
   isConfigured: RegionSchemas['isConfigured'],
 ): Field | undefined {
-  const { fallback, revision } = described;
+  const { fallback, revision, finalSince } = described;
   const own = declared && policyWithStatuses(declared.policy, described.policy);
   const policy = own ?? policyFromDescription(described.policy);
   if (!policy) return declared && { ...declared, ...(declaredIn.length > 0 && { disputedWith: declaredIn }) };
@@ -78,6 +78,7 @@ function fieldOf(
     policy: revision === undefined ? policy : replacing(policy),
     ...(revision !== undefined && { revision }),
     ...(described.isFinal === true && { isFinal: true }),
+    ...(finalSince !== undefined && { finalSince }),
     ...(declared && !own && { declared: withoutValueSchemas(declared.policy.description) }),
     ...(declared && disputedWith.length > 0 && { disputedWith }),
   };

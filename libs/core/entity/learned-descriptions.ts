@@ -173,6 +173,7 @@ function learnedFrom({ kind, region }: Source, { fields, ...type }: TypeDescript
         ...(kind === 'event' ? { writers: { [region]: policy } } : { others: { [region]: declared } }),
         ...(revision !== undefined && { revision }),
         ...(field.isFinal === true && { isFinal: true }),
+        ...(field.finalSince !== undefined && { finalSince: field.finalSince }),
       },
     ];
   });
@@ -181,7 +182,8 @@ function learnedFrom({ kind, region }: Source, { fields, ...type }: TypeDescript
 
 /**
  * A revision means that one region took the policy of another. So it replaces a policy that the code of this region declares only
- * when two other regions declare the new one. Until then the field is disputed, and keeps its values.
+ * when two other regions declare the new one. Until then the field is disputed, and keeps its values. A final policy stays disputed:
+ * no other policy can read its base snapshots.
  */
 function withoutLoneRevisions(
   { declared, stored }: TypeKnowledge,
@@ -196,7 +198,7 @@ function withoutLoneRevisions(
     if (isAlike(withoutValueSchemas(own)) || isAlike(before.policy)) return [name, field];
     const declaring = Object.values({ ...before.others, ...field.others }).filter(isAlike);
     const { revision: _revision, ...disputed } = field;
-    return [name, declaring.length >= 2 ? field : disputed];
+    return [name, declaring.length >= 2 && before.isFinal !== true ? field : disputed];
   });
   return { ...learned, fields: Object.fromEntries(fields) };
 }

@@ -29,8 +29,10 @@ export type FieldDescription = {
   readonly isLearned?: boolean;
   /** How often the policy was replaced. The highest revision holds in all regions. Default: 0. */
   readonly revision?: number;
-  /** Whether this revision is the last one. Default: false. */
+  /** Whether this policy is the last one. Default: false. */
   readonly isFinal?: boolean;
+  /** The revision at which the policy became final, if a later one has kept it. */
+  readonly finalSince?: number;
   /** The policy that the code of the region declares, if it differs. */
   readonly declared?: Json;
   /** In the database only: by region, the policy that its code declares, if it differs. `null`: none any more. */
@@ -42,7 +44,10 @@ export type FieldDescription = {
 export function describeType(type: EntityType): TypeDescription {
   const { name, schemaVersion, onDelete, consistency, fields, partitionBy } = type;
   const described: [string, FieldDescription][] = [];
-  for (const [field, { policy, fallback, isRequired, declaredIn, revision, isFinal, declared }] of fields)
+  for (const [
+    field,
+    { policy, fallback, isRequired, declaredIn, revision, isFinal, finalSince, declared },
+  ] of fields)
     described.push([
       field,
       {
@@ -52,6 +57,7 @@ export function describeType(type: EntityType): TypeDescription {
         ...(declaredIn && { isLearned: true }),
         ...(revision !== undefined && { revision }),
         ...(isFinal && { isFinal }),
+        ...(finalSince !== undefined && { finalSince }),
         ...(declared !== undefined && { declared }),
       },
     ]);
@@ -185,13 +191,14 @@ function combineFields(field: FieldDescription, other: FieldDescription): FieldD
   const [later, earlier] = revisionOf(other) > revisionOf(field) ? [other, field] : [field, other];
   const combined = combinePolicies(later.policy, earlier.policy);
   const policy = combined ?? later.policy;
-  const isSameRevision = combined !== undefined && revisionOf(later) === revisionOf(earlier);
+  const final = (combined === undefined ? [later] : [later, earlier]).filter(({ isFinal }) => isFinal);
   return storedField({
     ...later,
     policy,
     isRequired: field.isRequired === true,
     isLearned: later.isLearned === true && (earlier.isLearned === true || !combined),
-    isFinal: later.isFinal === true || (earlier.isFinal === true && isSameRevision),
+    isFinal: final.length > 0,
+    finalSince: Math.min(revisionOf(later), ...final.map((one) => one.finalSince ?? revisionOf(one))),
     others: { ...field.others, ...other.others },
     // Later events of a region under this policy do not undo its earlier ones.
     writers: { ...field.writers, ...differingFrom(policy, other.writers) },
@@ -206,6 +213,7 @@ function storedField({
   isLearned,
   revision,
   isFinal,
+  finalSince,
   ...regions
 }: FieldDescription): FieldDescription {
   const others = differingFrom(policy, regions.others);
@@ -217,6 +225,7 @@ function storedField({
     ...(isLearned === true && { isLearned }),
     ...(revision !== undefined && { revision }),
     ...(isFinal === true && { isFinal }),
+    ...(finalSince !== undefined && finalSince < (revision ?? 0) && { finalSince }),
     ...(others && { others }),
     ...(writers && { writers }),
   };

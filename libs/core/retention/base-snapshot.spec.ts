@@ -29,3 +29,22 @@ describe('the base snapshot of a deleted entity', () => {
     expect(encodeBaseSnapshot(revised, snapshot)).toEqual(encodeBaseSnapshot(before, snapshot));
   });
 });
+
+describe('a field of a base snapshot', () => {
+  const finalType = (revision: number, finalSince: number) =>
+    typeWith({ policy: counter(), revision, isFinal: true, finalSince });
+  const before = typeWith({ policy: counter(), revision: 1, isFinal: true });
+  const state = rebuildFromLog(before, [eventOf('us:1', { set: { count: { by: 5 } } })]);
+  const snapshot = { state, known: state.seen, untilMillis: 1 };
+  const stored = encodeBaseSnapshot(before, snapshot);
+
+  it('has the same bytes after a revision that keeps its policy', () => {
+    expect(encodeBaseSnapshot(finalType(3, 1), snapshot)).toEqual(stored);
+  });
+
+  it('is readable only if the present policy was final at its revision', () => {
+    const states = [0, 1, 2].map((since) => decodeBaseSnapshot(finalType(3, since), stored).state);
+    expect(states.map(({ isOutdated = false }) => isOutdated)).toEqual([false, false, true]);
+    expect(states[0]?.fields).toEqual(state.fields);
+  });
+});

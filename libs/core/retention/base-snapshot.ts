@@ -6,7 +6,13 @@ import { storedNumber, storedObject } from '../crdt/state-codec.js';
 import { assert } from '../encoding/assert.js';
 import type { Json, JsonObject } from '../encoding/json.js';
 import { emptyCheckpoint, type Checkpoint } from '../entity/checkpoint.js';
-import { decodeEntity, encodeEntity, revisionsOf, type EntityState } from '../entity/entity-state.js';
+import {
+  decodeEntity,
+  encodeEntity,
+  revisionsOf,
+  storedName,
+  type EntityState,
+} from '../entity/entity-state.js';
 import { fieldOf, type EntityType } from '../entity/entity-type.js';
 
 /** A checkpoint whose events were compacted. The log of its entity begins with it (PROTOCOL §16). */
@@ -18,12 +24,12 @@ export interface BaseSnapshot extends Checkpoint {
 /** Of an entity that has all its events. */
 export const emptyBaseSnapshot: BaseSnapshot = { ...emptyCheckpoint, untilMillis: 0 };
 
-/** A base snapshot has only changes under final policies. So it holds for all revisions, and names none. */
+/** A base snapshot has only changes under final policies. So its bytes do not depend on later revisions. */
 export function encodeBaseSnapshot(type: EntityType, baseSnapshot: BaseSnapshot): JsonObject {
-  const state = Object.entries(encodeEntity(type, baseSnapshot.state)).filter(([key]) => key !== 'revisions');
+  const { revisions: _revisions, ...state } = encodeEntity(type, baseSnapshot.state);
   return {
     known: encodeVector(baseSnapshot.known),
-    state: Object.fromEntries(state),
+    state: renameFinalFields(type, state, 'finalSince'),
     untilMillis: baseSnapshot.untilMillis,
   };
 }
@@ -33,8 +39,21 @@ export function decodeBaseSnapshot(type: EntityType, json: Json): BaseSnapshot {
   const stored = storedObject(json);
   const known = decodeVector(stored.known);
   assert(known !== undefined, 'a stored version vector is an object of seqs');
-  const state = decodeEntity(type, { ...storedObject(stored.state), revisions: revisionsOf(type) });
+  const renamed = renameFinalFields(type, storedObject(stored.state), 'revision');
+  const state = decodeEntity(type, { ...renamed, revisions: revisionsOf(type) });
   return { state, known, untilMillis: storedNumber(stored.untilMillis) };
+}
+
+/** A final policy is the same from `finalSince` to `revision`. Fields with one of these revisions get the name of the first or the last. */
+function renameFinalFields(type: EntityType, state: JsonObject, to: 'finalSince' | 'revision'): JsonObject {
+  const fields = Object.entries(storedObject(state.fields)).map(([key, json]) => {
+    const [name = '', stored = 0] = key.split('.');
+    const { revision = 0, finalSince = Infinity } = type.fields.get(name) ?? {};
+    if (Number(stored) < finalSince || Number(stored) > revision) return [key, json] as const;
+    const named = to === 'revision' ? revision : finalSince;
+    return [named === 0 ? name : storedName(name, named), json] as const;
+  });
+  return { ...state, fields: Object.fromEntries(fields) };
 }
 
 /**

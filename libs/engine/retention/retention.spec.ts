@@ -1,5 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
+import { describeType } from '@atoll/core/entity/type-compatibility.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import {
   addWinsSet,
@@ -254,6 +255,29 @@ describe('the policy of a field', () => {
     expect(storedIn(world, 'us')).toBe(0);
     await deploy('eu', removes);
     expect(world.databases.get('us')!.canRead(removes)).toBe(false);
+  });
+
+  it('stays final and keeps its compacted changes when a returning region brings a revision with that policy', async () => {
+    const { world, deploy } = await startReleases();
+    for (const region of regions) await deploy(region, adds);
+    await write(world, 'us', tag);
+    await world.clock.advance(historyMillis);
+    expect(storedIn(world, 'us')).toBe(0);
+    // A removed region is not asked before a compaction. It can end its own dispute meanwhile.
+    const described = describeType(adds.get('note')!);
+    const tags = { ...described.fields.tags!, revision: 1 };
+    world.databases.get('eu')!.learnTypes([{ ...described, fields: { tags } }]);
+    await deploy('eu', adds);
+    for (const region of regions) {
+      expect(await valueIn(world, region)).toMatchObject({ tags: ['tea'] });
+      expect(world.databases.get(region)!.types.get('note')?.fields.tags).toMatchObject({
+        revision: 1,
+        isFinal: true,
+      });
+    }
+    await write(world, 'us', { ...tag, element: 'rum' });
+    await world.clock.advance(historyMillis);
+    expect([storedIn(world, 'eu'), (await valueIn(world, 'eu'))?.tags]).toEqual([0, ['rum', 'tea']]);
   });
 
   it('holds its events during a dispute, and a revision keeps what other fields have compacted', async () => {

@@ -42,6 +42,17 @@ const fieldsOfLikes = (types: AppliedTypes): readonly string[] => [
   ...types.ofUsers.get('likes')!.fields.keys(),
 ];
 
+it.each([
+  [[], 'last-writer-wins'],
+  [['count'], 'counter'],
+])('takes the revision of two regions only if the policy is not final: %j', async (final, policy) => {
+  const { known, types } = await started();
+  await known.makeFinal('likes', final);
+  const revised = described('likes', { count: { policy: lastWriterWins(), revision: 1 } });
+  for (const region of ['eu', 'ap']) await known.learn(region, [revised]);
+  expect(types.ofUsers.get('likes')?.fields.get('count')?.policy.name).toBe(policy);
+});
+
 it('keeps a field that was learned while a slow read of the stored descriptions was in progress', async () => {
   const log = newLog();
   const slowRead = Promise.withResolvers<void>();
