@@ -67,7 +67,7 @@ export class Operator {
     { isDestroyed, forMillis }: { readonly isDestroyed: boolean; readonly forMillis: number },
   ): Promise<void> {
     const { world } = this;
-    const random = this.random.branch(`give up ${region}`);
+    const random = this.random.branch(`give up ${region} at ${world.now}`);
     const entry = { isDestroyed };
     this.givenUp.set(region, entry);
     const removes = !isDestroyed || random.chance(0.5);
