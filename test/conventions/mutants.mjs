@@ -1872,4 +1872,14 @@ export const mutants = [
     spec: 'libs/engine/retention/retention.spec.ts',
     test: 'a returning region brings a revision',
   },
+  {
+    rule: 'INV-6',
+    name: 'the history of a prepared rebuild has pending events',
+    file: 'libs/engine/executor/history-loader.ts',
+    find: 'await this.read(requests, Infinity)',
+    replace:
+      'await this.read(requests.map((one) => ({ ...one, upTo: one.data.prepared(entityKey(one.entity)).upTo })), Infinity)',
+    spec: 'libs/engine/executor/long-history.spec.ts',
+    test: 'before its cause when a write arrives',
+  },
 ];

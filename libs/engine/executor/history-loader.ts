@@ -107,14 +107,24 @@ export class HistoryLoader {
   /** Passes prepared histories to their batches, with the events that were applied since. If that fails, a batch misses its history. */
   async addPrepared(rebuilds: readonly OfBatch<PreparedRebuild>[]): Promise<void> {
     const requests = [];
-    for (const rebuild of rebuilds) {
-      const { entity, present: before, history, data } = rebuild;
+    // Without `upTo`, which includes pending events.
+    for (const { type, entity, shard, present: before, history, data } of rebuilds) {
       if (history.kind !== 'events') continue;
       const present = data.entity(entityKey(entity))?.state ?? before;
       const prepared = { state: before, known: before.seen };
       if (present.events === before.events) data.addHistory(entityKey(entity), history);
       else
-        requests.push({ ...rebuild, present, history, eventsMax: Infinity, usesCheckpoint: true, prepared });
+        requests.push({
+          type,
+          entity,
+          shard,
+          present,
+          history,
+          data,
+          eventsMax: Infinity,
+          usesCheckpoint: true,
+          prepared,
+        });
     }
     for (const [request, since] of await this.read(requests, Infinity)) {
       const { entity, prepared, history, data } = request;

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 import { driftMillisMax } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import type { Command } from '../ports/commands.js';
 
 const wait = { maxWaitMillis: 60_000 };
 const regions = ['us', 'eu', 'ap'];
@@ -217,6 +218,39 @@ it('does not apply an event of another shard whose cause waits until a long hist
   resumeHistories();
   await world.clock.advance(5_000);
   expect(await countInEu()).toBe(1);
+});
+
+it('does not apply an event before its cause when a write arrives while the long history of its entity is read', async () => {
+  const world = await MemoryWorld.started({ regions, limits });
+  world.links.isolate('ap', ['us', 'eu']);
+  const write = (region: string, id: string, more: Partial<Command> = {}) =>
+    world.run(
+      world.region(region).commands.handle({ ...world.incrementCommand(entity.type, id, 1), ...more }, wait),
+    );
+  const countInEu = async () => (await world.run(world.region('eu').reader.read(entity, wait))).value?.count;
+  for (const id of ['cause', entity.id]) for (let count = 0; count < 200; count += 1) await write('us', id);
+  await world.clock.advance(1_000);
+
+  world.links.isolate('eu', ['us']);
+  const writeTwice = async (id: string) => {
+    const { mutationId } = await write('eu', id);
+    return write('us', id, { mutationId });
+  };
+  const { session } = await writeTwice('cause');
+  await writeTwice(entity.id);
+  await write('us', entity.id, { session, consistency: 'causal' });
+  const resumeCause = world.pauseHistories('eu', 'cause');
+  const resumeEffect = world.pauseHistories('eu', entity.id);
+  world.links.heal('us', 'eu');
+  world.links.heal('eu', 'us');
+  await world.clock.advance(5_000);
+  await write('eu', entity.id);
+  resumeEffect();
+  await world.clock.advance(5_000);
+  expect(await countInEu()).toBe(202);
+  resumeCause();
+  await world.clock.advance(5_000);
+  expect(await countInEu()).toBe(203);
 });
 
 it('reads only recent events for retries and deletes while two regions write an entity all the time', async () => {
