@@ -193,12 +193,13 @@ function withoutLoneRevisions(
   const fields = Object.entries(learned.fields).map(([name, field]): [string, FieldDescription] => {
     const own = declared.get(learned.name)?.fields.get(name)?.policy.description;
     const before = fieldsBefore.get(name);
-    if (own === undefined || !before) return [name, field];
     const isAlike = (policy: Json): boolean => combinePolicies(field.policy, policy) !== undefined;
-    if (isAlike(withoutValueSchemas(own)) || isAlike(before.policy)) return [name, field];
-    const declaring = Object.values({ ...before.others, ...field.others }).filter(isAlike);
+    if (!before || isAlike(before.policy)) return [name, field];
     const { revision: _revision, ...disputed } = field;
-    return [name, declaring.length >= 2 && before.isFinal !== true ? field : disputed];
+    if (before.isFinal === true) return [name, disputed];
+    if (own === undefined || isAlike(withoutValueSchemas(own))) return [name, field];
+    const declaring = Object.values({ ...before.others, ...field.others }).filter(isAlike);
+    return [name, declaring.length >= 2 ? field : disputed];
   });
   return { ...learned, fields: Object.fromEntries(fields) };
 }

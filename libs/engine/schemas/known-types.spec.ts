@@ -53,6 +53,13 @@ it.each([
   expect(types.ofUsers.get('likes')?.fields.get('count')?.policy.name).toBe(policy);
 });
 
+it('keeps the final policy of a field that only other regions declare', async () => {
+  const { known, types } = await started();
+  await known.learn('eu', [described('likes', { views: { ...views, isFinal: true } })]);
+  await known.learn('ap', [described('likes', { views: { policy: lastWriterWins(), revision: 1 } })]);
+  expect(types.ofUsers.get('likes')?.fields.get('views')?.policy.name).toBe('counter');
+});
+
 it('keeps a field that was learned while a slow read of the stored descriptions was in progress', async () => {
   const log = newLog();
   const slowRead = Promise.withResolvers<void>();
