@@ -217,15 +217,9 @@ export const responses: {
         kind: 'found',
         shard: 0,
         epoch,
-        values: [
-          {
-            value: { state: 1 },
-            seen: vector,
-            conflicts: [{ field: 'state', path: ['a'] }],
-            dependencies: new Map([[0, vector]]),
-          },
-        ],
+        values: [{ value: { state: 1 }, seen: vector, conflicts: [{ field: 'state', path: ['a'] }] }],
         isSnapshot: true,
+        dependencies: new Map([[0, vector]]),
       },
       { kind: 'failed', shard: 1, error: rejection },
     ],

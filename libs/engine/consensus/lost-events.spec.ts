@@ -210,6 +210,11 @@ describe('a causal write whose dependency is lost', () => {
         );
       const { session } = await read({});
       await expect(read({ session })).resolves.toMatchObject({ value: { count: 1 } });
+      const twice = [reply, reply].map((id) => ({ type: 'likes', id }));
+      for (const kind of ['causal', 'quorum'] as const) {
+        const reads = world.region(region).reader.readMany(twice, { maxWaitMillis, level: { kind } });
+        await expect(world.run(reads)).resolves.toHaveLength(2);
+      }
     }
   });
 

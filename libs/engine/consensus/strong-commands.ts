@@ -5,6 +5,7 @@ import { sameEpoch, type Epoch } from '@atoll/core/consensus/epoch.js';
 import { typeMovesEntity } from '@atoll/core/consensus/records.js';
 import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
 import { votes } from '@atoll/core/lifecycle/join-state.js';
+import { combineSessions, emptySession } from '@atoll/core/sessions/session-token.js';
 import { lastDot, type DecidedCommand } from '../protocol/command-codec.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { CommandDecider } from '../escrow/command-decider.js';
@@ -161,11 +162,14 @@ export class StrongCommands {
     await this.untilApplied(state, [typeMovesEntity(shard), ...entities], deadlineMillis);
     this.checkModes(state, entities);
     const values: CommittedValue[] = [];
+    let dependencies = emptySession;
     for (let from = 0; from < entities.length && !room.isFull; from += lookupsMax) {
       const some = entities.slice(from, from + lookupsMax);
-      for (const value of await Promise.all(some.map((entity) => this.parts.entities.read(entity)))) {
-        if (!room.take(value)) break;
+      const found = await Promise.all(some.map((entity) => this.parts.entities.read(entity)));
+      for (const { dependencies: own, ...value } of found) {
+        if (!room.take(value.value)) break;
         values.push(value);
+        if (own) dependencies = combineSessions(dependencies, own);
       }
     }
     const read = values.map(({ seen }, at) => {
@@ -176,7 +180,14 @@ export class StrongCommands {
       read,
       async (entity) => (await this.parts.entities.stateOf(entity)).seen,
     );
-    return { kind: 'found', shard, epoch, values, isSnapshot };
+    return {
+      kind: 'found',
+      shard,
+      epoch,
+      values,
+      isSnapshot,
+      ...(dependencies.size > 0 && { dependencies }),
+    };
   }
 
   /**

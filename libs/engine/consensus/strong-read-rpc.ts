@@ -105,10 +105,14 @@ export class StrongReadRpc {
       if (clock.monotonicMillis() >= deadlineMillis) throw incomplete(reads, missing);
       const room = new ResponseRoom(limit ? responseBytesMax : Infinity);
       for (const result of await this.readUntilFound(missing, { ...options, room }, waitForOwner)) {
-        const { shard, epoch, values, isSnapshot } = result;
+        const { shard, epoch, values, isSnapshot, dependencies } = result;
         for (const { value } of values) limit?.add(value);
         const snapshot = isSnapshot ? result : undefined;
-        found.get(shard)?.push(...values.map((value) => ({ ...value, epoch, snapshot })));
+        found
+          .get(shard)
+          ?.push(
+            ...values.map((value) => ({ ...value, epoch, snapshot, ...(dependencies && { dependencies }) })),
+          );
       }
     }
   }

@@ -175,15 +175,21 @@ const foundValue = object({
   value: orNull(anyObject(eventDepthMax)),
   seen: vector,
   conflicts: list(place, placesPerReadMax),
-  dependencies: optional(dependencies),
 });
 
 const shardValues = variants({
   /**
    * `values` are those of the first entities, in order; the others did not fit into the response and have to be requested
    * again. `epoch` is the one in which the leader answered. `isSnapshot`: values with the same partition key are of one moment.
+   * `dependencies` are those of all values together.
    */
-  found: { shard, epoch, values: list(foundValue, 1_000), isSnapshot: flag },
+  found: {
+    shard,
+    epoch,
+    values: list(foundValue, 1_000),
+    isSnapshot: flag,
+    dependencies: optional(dependencies),
+  },
   failed: { shard, error: rejection },
 });
 

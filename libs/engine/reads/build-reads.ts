@@ -69,7 +69,14 @@ export function buildReads(
     sessions,
     fresh,
     reader,
-    pointInTimeReads: new PointInTimeReads(context, { lifecycle, entityLog, reader, entities, cursors }),
+    pointInTimeReads: new PointInTimeReads(context, {
+      lifecycle,
+      entityLog,
+      reader,
+      sessions,
+      entities,
+      cursors,
+    }),
     conflictLists: new ConflictLists(context, { entities, entityLog }),
     eventHistory: new EventHistory(context, { entityLog, entities, workQueue, stabilityTest }),
   };

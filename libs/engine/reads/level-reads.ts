@@ -12,6 +12,7 @@ import {
   type ReadState,
   type ReadOutcome,
 } from './read-result.js';
+import type { Sessions } from './sessions.js';
 import { SnapshotReads, type ReadSnapshot } from './snapshot-reads.js';
 import { ValuesLimit } from './values-limit.js';
 import type { CursorKind, Staleness } from '../anti-entropy/staleness.js';
@@ -20,6 +21,7 @@ import type { TimeSlices } from '../runtime/time-slices.js';
 
 export interface LevelReadsParts {
   readonly slices: TimeSlices;
+  readonly sessions: Pick<Sessions, 'withoutLost'>;
   readonly staleness: Staleness;
   readonly fresh: FreshReads;
   readonly strongReads: StrongReads;
@@ -93,7 +95,8 @@ export class LevelReads {
     const reads = new SnapshotReads(requests, { readSnapshot: this.parts.readSnapshot, readAlone });
     for (const [at, one] of requests.entries()) {
       const state = await reads.read(at, before ? { ...one, session: before } : one);
-      if (one.level.kind !== 'eventual') before = sessionAfter(state);
+      // An entity can depend on an event that was lost.
+      if (one.level.kind !== 'eventual') before = this.parts.sessions.withoutLost(sessionAfter(state));
       await this.parts.slices.run(() => {
         const result = this.parts.resultOf(state);
         limit?.add(result.value);

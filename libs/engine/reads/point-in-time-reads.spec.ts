@@ -189,3 +189,18 @@ describe('the list of changed entities', () => {
     ]);
   });
 });
+
+it('returns a session token that covers an event which arrived during the read', async () => {
+  const world = await start();
+  world.links.isolate('us', ['eu']);
+  const { reader, commands, pointInTime, sessions } = world.region('us');
+  const read = reader.read.bind(reader);
+  vi.spyOn(reader, 'read').mockImplementationOnce(async (...args) => {
+    const outcome = await read(...args);
+    await commands.handle(increment, wait);
+    return outcome;
+  });
+  const moment = { atMillis: world.clock.wallMillis() + 1_000 };
+  const { value, seen, session } = await world.run(pointInTime.read(note, moment, wait));
+  expect([value?.count, ...sessions.read(session).values()]).toEqual([1, seen]);
+});

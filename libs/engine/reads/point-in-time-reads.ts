@@ -13,6 +13,7 @@ import { PeriodChanges, type Period } from '@atoll/core/entity/period-changes.js
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { isCausal } from '@atoll/core/sessions/level.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
 import { compacted, errorOf, type ReadFailure } from '../entity-log/read-failures.js';
@@ -25,14 +26,16 @@ import { memoryOf } from '../runtime/memory-size.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
-import type { ReadOutcome } from './read-result.js';
+import { sessionAfter, type ReadOutcome } from './read-result.js';
 import type { Reader, ReadOptions } from './reader.js';
+import type { Sessions } from './sessions.js';
 import { TimeCut } from './time-cut.js';
 
 export interface PointInTimeReadsParts {
   readonly lifecycle: Pick<RegionLifecycle, 'requireServing'>;
   readonly entityLog: EntityLog;
   readonly reader: Reader;
+  readonly sessions: Pick<Sessions, 'issue'>;
   readonly entities: CommittedEntities;
   readonly cursors: RegionCursors;
 }
@@ -58,7 +61,7 @@ export class PointInTimeReads {
    */
   async read(entity: EntityRef, moment: Moment, options: ReadOptions): Promise<ReadOutcome> {
     const { clock, userTypes } = this.context;
-    const { reader, entities } = this.parts;
+    const { reader, entities, sessions } = this.parts;
     if (options.level?.kind === 'strong')
       throw new OperatingError(
         'level_not_available',
@@ -66,7 +69,7 @@ export class PointInTimeReads {
       );
     const deadlineMillis = clock.monotonicMillis() + options.maxWaitMillis;
     // It waits for the events that the level requires.
-    const { after, session, quarantined, stalenessMillis } = await reader.read(entity, options);
+    const { after: before, quarantined, stalenessMillis } = await reader.read(entity, options);
     const type = typeNamed(entity.type, userTypes);
     const shard = entities.shardOf(entity);
     const logged = { type, entity, shard, present: await entities.stateOf(entity) };
@@ -76,12 +79,15 @@ export class PointInTimeReads {
     if (earlier.kind !== 'state') throw errorOf(earlier);
     const { state } = earlier;
     const value = entities.valueOf(type, state, shard);
+    // Events may have arrived since the first read.
+    const causal = options.level !== undefined && isCausal(options.level);
+    const after = sessionAfter({ session: before, shard, state: logged.present, causal });
     return {
       entity,
       value,
       seen: state.seen,
       after,
-      session,
+      session: sessions.issue(after),
       conflicts: [],
       quarantined,
       stalenessMillis,

@@ -64,7 +64,12 @@ export interface ReadState extends Omit<ReadRequest, 'level' | 'deadlineMillis' 
 }
 
 /** The session after the read: it also covers what was read and, from level causal on, its dependencies (PROTOCOL §7). */
-export function sessionAfter({ session, shard, state, causal }: ReadState): SessionCursors {
+export function sessionAfter({
+  session,
+  shard,
+  state,
+  causal,
+}: Pick<ReadState, 'session' | 'shard' | 'state' | 'causal'>): SessionCursors {
   const seen = withCursors(session, shard, state.seen);
   return causal && state.dependencies ? combineSessions(seen, state.dependencies) : seen;
 }

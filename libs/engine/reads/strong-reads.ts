@@ -40,10 +40,10 @@ export class StrongReads {
     const found = await strongReadRpc.read(reads, first.deadlineMillis, limit);
     let after = first.session;
     for (const [shard, values] of found) {
-      for (const { seen, dependencies } of values) {
-        after = withCursors(after, shard, seen);
+      for (const { seen } of values) after = withCursors(after, shard, seen);
+      // The values of one response share them.
+      for (const dependencies of new Set(values.map((value) => value.dependencies)))
         if (dependencies) after = combineSessions(after, dependencies);
-      }
     }
     let token: string | undefined;
     // One for all results, because signing one for each takes longer than reading them.
