@@ -135,6 +135,7 @@ describe('a read whose database does not respond', () => {
     const levels = new LevelReads(region.context, {
       slices: new TimeSlices(region.context.clock),
       ...region,
+      sessions: { withoutLost: unused },
       strongReads: undefined as never,
       readCovered: unused,
       readSnapshot: unused,
