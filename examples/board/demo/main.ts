@@ -20,10 +20,13 @@ await once(server, 'listening');
 console.log('Starting the regions us and eu, each with its own Postgres and Kafka …');
 const regions = ['us', 'eu'] as const;
 const atoll = await startAtoll<Boards, 'us' | 'eu'>({ config: source('atoll.config.ts'), regions });
+const { token } = atoll;
 
 for (const type of ['board', 'card']) {
   const args = ['import', type, source(`demo/${type}s.csv`), '--csv', '--endpoint', `us=${atoll.regions.us}`];
-  const { stdout } = await promisify(execFile)('atoll', args);
+  const { stdout } = await promisify(execFile)('atoll', args, {
+    env: { ...process.env, ATOLL_TOKEN: token },
+  });
   console.log(`atoll import ${type}: ${stdout.trim()}`);
 }
 // The imported cards count against the quota. If they exceed it, the region rejects this change.
@@ -33,7 +36,9 @@ await atoll.converged();
 
 // In production, a service has the addresses of all regions. Here it would then bypass the network partition.
 const services = await Promise.all(
-  regions.map((nearest) => startService(0, { nearest, regions: { [nearest]: atoll.regions[nearest] } })),
+  regions.map((nearest) =>
+    startService(0, { nearest, token, regions: { [nearest]: atoll.regions[nearest] } }),
+  ),
 );
 const [us, eu] = await Promise.all(services.map((service) => service.getUrl()));
 const html = await readFile(source('demo/index.html'), 'utf8');
