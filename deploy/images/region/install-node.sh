@@ -32,8 +32,9 @@ echo "$hash  $scratch/micromamba.tar.bz2" | sha256sum --check --quiet
 tar -xjf "$scratch/micromamba.tar.bz2" -C "$scratch" bin/micromamba
 MAMBA_ROOT_PREFIX="$scratch/root" "$scratch/bin/micromamba" create --quiet --yes --no-rc --prefix "$folder" "${packages[@]}"
 
-# An installation does not contain the licences of its packages.
-mkdir -p "$folder/licenses"
+# Only the GCC runtime installs a licence text: its exception to the GPL, which is in Debian's common-licenses. The other texts stay
+# in the downloaded packages. SQLite is in the public domain.
+cp -r "$folder/share/licenses" "$folder/licenses"
 find "$scratch/root" -type d -path '*/info/licenses' | while read -r licences; do
   cp -r "$licences" "$folder/licenses/$(basename "${licences%/info/licenses}")"
 done
