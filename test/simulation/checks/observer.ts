@@ -349,6 +349,8 @@ export class Observer {
       return entities.flatMap((row) => this.oracle.recordShown(region, row.entity, seenOf(row.state)));
     });
     for (const effect of this.isRemoved(region) ? [] : fresh) {
+      // Only the version includes a discarded event, not the value.
+      if (memory.shard(effect.shard).discarded.has(dotKey(effect.dot))) continue;
       const cause = this.oracle.missingCause(region, effect, ({ name }) =>
         this.unawaited.has(`${region} ${name}`),
       );
