@@ -1882,4 +1882,13 @@ export const mutants = [
     spec: 'libs/engine/executor/long-history.spec.ts',
     test: 'before its cause when a write arrives',
   },
+  {
+    rule: '§9',
+    name: 'an event that waits for a discarded move is not checked for lost predecessors',
+    file: 'libs/engine/anti-entropy/dependency-watch.ts',
+    find: 'return state.actors.lastSeqs.size > 0;',
+    replace: 'return false;',
+    spec: 'libs/engine/lifecycle/forks.spec.ts',
+    test: 'is discarded with the strong write that it had seen',
+  },
 ];

@@ -136,6 +136,8 @@ export class DependencyWatch {
 function mayBeOrphaned(state: ShardState, row: UnappliedRow): boolean {
   if (row.reason === 'duplicate_in_context') return state.actors.lastSeqs.has(row.dot.actor);
   const cause = causeOf(row);
+  // A fork can discard the move, together with the predecessors. The row does not name them.
+  if (cause?.kind === 'type_moving') return state.actors.lastSeqs.size > 0;
   return cause?.kind === 'predecessor' && isFinal(state, cause.dot);
 }
 

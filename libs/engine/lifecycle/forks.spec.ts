@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
 import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
@@ -221,6 +221,56 @@ it.each(['us', 'ap'])(
     await book(world, 'us', 1_000);
   },
 );
+
+describe('an eventual write after a move of its type that a fork has discarded', () => {
+  const move = (world: MemoryWorld, region: string) =>
+    world.run(
+      world
+        .region(region)
+        .typeAdmin.move(
+          { type: 'seats', to: 'eventual', isAbort: false, dryRun: false },
+          { maxWaitMillis: 20_000 },
+        ),
+    );
+  const seatsIn = async (world: MemoryWorld, region: string) =>
+    (await world.run(world.region(region).reader.read({ type: 'seats', id: 'a' }, { maxWaitMillis: 1_000 })))
+      .value;
+
+  async function forked({ hasSeenDiscarded }: { readonly hasSeenDiscarded: boolean }): Promise<MemoryWorld> {
+    const world = await started(withSeats);
+    await book(world, 'us', 1);
+    await fork(world, {
+      async lost() {
+        await world.run(world.region('us').leaderAdmin.handover(0, 'us', true));
+        if (hasSeenDiscarded) await book(world, 'us', 10);
+        await move(world, 'us');
+        await book(world, 'us', 100);
+      },
+      async second() {
+        await world.run(world.region('ap').leaderAdmin.handover(0, 'ap', true));
+      },
+    });
+    return world;
+  }
+
+  it('is discarded with the strong write that it had seen', async () => {
+    const world = await forked({ hasSeenDiscarded: true });
+    await rebuild(world, 'us');
+    await expectEqualRegions(world);
+    expect(await seatsIn(world, 'us')).toEqual({ count: 1 });
+  });
+
+  it('is otherwise applied when an operator repeats the move', async () => {
+    const world = await forked({ hasSeenDiscarded: false });
+    await empty(world, 'us');
+    await join(world, 'us');
+    await world.clock.advance(10_000);
+    await move(world, 'ap');
+    await reaches(world, 'us', 'serving');
+    await expectEqualRegions(world);
+    expect(await seatsIn(world, 'us')).toEqual({ count: 101 });
+  });
+});
 
 it('reports no fork for an event whose epoch was altered', async () => {
   const world = await started(withSeats);
