@@ -171,6 +171,21 @@ describe('a removal', () => {
     for (const name of [...regions, 'eu#2']) expect(await operationsIn(world, name)).toEqual([]);
   });
 
+  it('does not show in a process without shards while the region joins with a new database', async () => {
+    const world = await started({ shards: 1, regionsWithTwoProcesses: ['ap'] });
+    await like(world, 'eu');
+    await stop(world, 'eu');
+    await removeIn(world, ['ap', 'us'], 'eu');
+    await follow(world, [{ action: 'start', region: 'eu' }]);
+    await world.run(world.guarded('eu').join(true));
+    await world.clock.advance(1_000);
+    expect(world.databases.get('ap')!.shard(0).actors.removed.has('eu')).toBe(true);
+    for (const name of ['ap', 'ap#2'])
+      expect(
+        (await operationsIn(world, name)).filter(({ operation }) => operation !== 'join-region'),
+      ).toEqual([]);
+  });
+
   it('shows also if the settings do not name the region any more', async () => {
     const world = await started();
     await like(world, 'eu');

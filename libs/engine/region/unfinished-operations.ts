@@ -81,8 +81,10 @@ function removalOf(subject: string, facts: OperationFacts): UnfinishedOperation 
   const { region, shards, responses } = facts;
   const removers = removersOf(subject, facts);
   const joining = joiningActorOf(subject, facts);
-  // The regions forget the removal when they accept the new database.
-  const isReturning = joining !== undefined && ![...removers.values()].flat().includes(joining);
+  const { isJoining = false, isStopped = false } = responses.get(subject) ?? {};
+  // The regions forget the removal when they accept the new database. A process without shards knows it only from its response.
+  const isReturning =
+    joining === undefined ? isJoining && !isStopped : ![...removers.values()].flat().includes(joining);
   if (removers.size === 0 || isReturning) return undefined;
 
   const remaining = allRegions(facts).filter((one) => one !== subject && !isRemovedByAll(one, facts));
