@@ -214,7 +214,7 @@ export class Browsers {
       if (value === undefined) return;
       const shown: ShownValue = value ?? {};
       checks.screenShown(name, before, shown, state);
-      if (state === 'fresh') checks.checkFresh(name, this.versionIn(browser), tab.announced);
+      if (state === 'fresh') checks.checkFresh(name, tab.announced);
       before = Object.keys(shown.marks ?? {});
     });
     text.subscribe(() => undefined);

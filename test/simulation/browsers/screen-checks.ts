@@ -43,6 +43,8 @@ interface User {
   readonly choices: Set<string>;
   /** The erasures that the browser has learned of. */
   erasures: Seen;
+  /** The version of the last stored value. An erasure clears the store a moment before the tabs. */
+  seen: Seen;
   behindMillis: number;
   hasPendingDelete: boolean;
 }
@@ -71,6 +73,7 @@ export class ScreenChecks {
       takenMillis: new Map(),
       choices: new Set<string>(),
       erasures: {},
+      seen: {},
       behindMillis: -1,
       hasPendingDelete: false,
     };
@@ -82,6 +85,7 @@ export class ScreenChecks {
     const known = this.user(user);
     const { takenMillis } = known;
     known.erasures = union(known.erasures, erasures);
+    if (value !== undefined) known.seen = seen;
     const mayShow = !value || covers(seen, known.erasures) || this.world.observer.lostDatabases > 0;
     this.check(mayShow, `${user} has an erased value again`);
     for (const { id, operations, code, reason, isUndecided } of rejections) {
@@ -131,7 +135,8 @@ export class ScreenChecks {
     for (const choice of choicesOf(value)) this.user(user).choices.add(choice);
   }
 
-  checkFresh(user: string, seen: Seen, announced: Seen): void {
+  checkFresh(user: string, announced: Seen): void {
+    const { seen } = this.user(user);
     const hasAnnounced = Object.entries(announced).every(([actor, seq]) => (seen[actor] ?? 0) >= seq);
     this.check(hasAnnounced, `the browser of ${user} is fresh, although it knows of a newer version`);
   }
