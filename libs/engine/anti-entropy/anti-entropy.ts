@@ -423,7 +423,9 @@ export class AntiEntropy {
         const { length } = fetched.events;
         if (length > 0) {
           telemetry.count('events_fetched_total', { from: region }, length);
-          await receiver.receiveFetched(range.shard, range.actor, fetched, missing.upTo(range));
+          // The report of the origin is forgotten if it has just failed to deliver, as after a compaction.
+          const reported = Math.max(upTo, missing.upTo(range));
+          await receiver.receiveFetched(range.shard, range.actor, fetched, reported);
         }
         if (receiver.nextSeq(range.shard, range.actor) > from) {
           missing.delivered(range, region);

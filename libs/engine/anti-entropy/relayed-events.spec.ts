@@ -1,6 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { decodeEvent, encodeEvent } from '@atoll/core/events/event-codec.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { like, likesIn } from '@atoll/simulation/world-steps.js';
 import type { ProvenEvents } from '../ports/peers.js';
 import type { PeerHandlers } from '../ports/peer-handlers.js';
 
@@ -35,6 +36,35 @@ describe('events that a third region passes on', () => {
   it('are stored while their origin cannot be reached', async () => {
     const world = await writtenInUs();
     await world.clock.until(() => world.storedOf('ap', 'us', 'likes', 'a') === 2, 'ap stores the events');
+  });
+
+  it('are stored at the first fetch if the new database of their origin cannot deliver them', async () => {
+    const world = await MemoryWorld.started({ regions: ['us', 'eu', 'ap'], shards: 1, hasGuards: true });
+    const rebuild = async (region: string): Promise<void> => {
+      const reaches = (state: string) =>
+        world.clock.until(() => world.region(region).lifecycle.standing.state === state, state);
+      world.clusters.cluster(region).empty();
+      await world.restore(region, world.emptyDatabase(region));
+      await reaches('stopped');
+      await world.run(world.guarded(region).join(true));
+      await reaches('serving');
+    };
+    for (const region of ['us', 'ap']) await like(world, region);
+    await world.converged();
+    await rebuild('us');
+    // As after a compaction. eu delivers only after us was asked.
+    const inUs = vi
+      .spyOn(world.region('us').handlers, 'fetch')
+      .mockResolvedValue({ events: [], proof: new Uint8Array() });
+    let deliveries = 0;
+    forgeIn(world, (fetched) => {
+      if (inUs.mock.calls.length === 0) return { ...fetched, events: [] };
+      deliveries += fetched.events.length;
+      return fetched;
+    });
+    await rebuild('ap');
+    expect(await likesIn(world, 'ap')).toBe(2);
+    expect(deliveries).toBe(2);
   });
 
   it('are passed on further, by a region that fetched them itself', async () => {
