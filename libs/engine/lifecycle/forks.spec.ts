@@ -250,21 +250,22 @@ describe('an eventual write after a move of its type that a fork has discarded',
         await world.run(world.region('ap').leaderAdmin.handover(0, 'ap', true));
       },
     });
+    await empty(world, 'us');
+    await join(world, 'us');
+    await world.clock.advance(10_000);
     return world;
   }
 
   it('is discarded with the strong write that it had seen', async () => {
     const world = await forked({ hasSeenDiscarded: true });
-    await rebuild(world, 'us');
+    expect(await reportOf(world, 'us')).toEqual([]);
     await expectEqualRegions(world);
     expect(await seatsIn(world, 'us')).toEqual({ count: 1 });
   });
 
   it('is otherwise applied when an operator repeats the move', async () => {
     const world = await forked({ hasSeenDiscarded: false });
-    await empty(world, 'us');
-    await join(world, 'us');
-    await world.clock.advance(10_000);
+    expect(await reportOf(world, 'us')).toEqual(['joining']);
     await move(world, 'ap');
     await reaches(world, 'us', 'serving');
     await expectEqualRegions(world);
