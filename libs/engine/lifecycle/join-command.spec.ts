@@ -159,6 +159,16 @@ it('is rejected while a region is silent that the others have not removed', asyn
   expect(await apply()).toMatchObject({ isApplied: true });
 });
 
+it.each([{ isStopped: true }, { isJoining: true }] as const)(
+  'does not wait until a region that does not serve has removed a silent one too: %j',
+  async (sa) => {
+    const { world, apply } = commanded({ us: {}, sa, ap: 'silent' });
+    await expect(apply()).rejects.toThrow(/atoll region remove ap/);
+    world.answers['us'] = { removed: [['ap', ['ap~1']]] };
+    expect(await apply()).toMatchObject({ isApplied: true });
+  },
+);
+
 it('says how to continue when no region runs in which another region could be removed', async () => {
   await expect(commanded({ us: 'silent' }).apply()).rejects.toThrow(/ATOLL_PEERS/);
 });

@@ -216,8 +216,11 @@ export class JoinCommand {
   private async askAll(): Promise<DatabaseResponses> {
     const { regions, requests } = this.parts;
     const responses = await askAboutDatabases(requests, regions, requestMillisMax);
+    // A stopped region cannot remove a region, and one that joins first waits for this region. The join of each shard asks them again.
+    const current = [...responses.values()].filter(hasCurrentRemovals);
+    const counted = current.length > 0 ? current : [...responses.values()];
     const isRemoved = (region: string): boolean =>
-      responses.size > 0 && [...responses.values()].every((response) => hasRemoved(response, region));
+      counted.length > 0 && counted.every((response) => hasRemoved(response, region));
     const silent = regions.find((region) => !responses.has(region) && !isRemoved(region));
     if (silent === undefined) return responses;
     const detail = `region '${silent}' does not respond, so it is not certain that the earlier database is out of use. If ${silent} runs, ATOLL_PEERS must have its admin address, which also leads to processes that are not ready. If ${silent} is lost for good, run: atoll region remove ${silent}. If no region serves, take it out of ATOLL_PEERS and ATOLL_KAFKA instead`;
