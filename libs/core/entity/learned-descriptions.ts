@@ -182,8 +182,7 @@ function learnedFrom({ kind, region }: Source, { fields, ...type }: TypeDescript
 
 /**
  * A revision means that one region took the policy of another. So it replaces a policy that the code of this region declares only
- * when two other regions declare the new one. Until then the field is disputed, and keeps its values. A final policy stays disputed:
- * no other policy can read its base snapshots.
+ * when two other regions declare the new one. Until then the field is disputed, and keeps its values.
  */
 function withoutLoneRevisions(
   { declared, stored }: TypeKnowledge,
@@ -196,7 +195,6 @@ function withoutLoneRevisions(
     const isAlike = (policy: Json): boolean => combinePolicies(field.policy, policy) !== undefined;
     if (!before || isAlike(before.policy)) return [name, field];
     const { revision: _revision, ...disputed } = field;
-    if (before.isFinal === true) return [name, disputed];
     if (own === undefined || isAlike(withoutValueSchemas(own))) return [name, field];
     const declaring = Object.values({ ...before.others, ...field.others }).filter(isAlike);
     return [name, declaring.length >= 2 ? field : disputed];

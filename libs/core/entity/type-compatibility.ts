@@ -171,7 +171,8 @@ export function findDifferences(before: TypeDescription, now: TypeDescription): 
 }
 
 /**
- * The first description, with the fields and statuses that only the second one has, and its policies of a higher revision.
+ * The first description, with the fields and statuses that only the second one has, and its policies of a higher revision. A final
+ * policy stays.
  *
  * @param type `undefined`: the type was not described before
  */
@@ -188,7 +189,9 @@ export function combineDescriptions(
 }
 
 function combineFields(field: FieldDescription, other: FieldDescription): FieldDescription {
-  const [later, earlier] = revisionOf(other) > revisionOf(field) ? [other, field] : [field, other];
+  // No other policy can read the base snapshots of a final one.
+  const isKept = field.isFinal === true && combinePolicies(field.policy, other.policy) === undefined;
+  const [later, earlier] = !isKept && revisionOf(other) > revisionOf(field) ? [other, field] : [field, other];
   const combined = combinePolicies(later.policy, earlier.policy);
   const policy = combined ?? later.policy;
   const final = (combined === undefined ? [later] : [later, earlier]).filter(({ isFinal }) => isFinal);

@@ -16,9 +16,7 @@ import { KnownTypes, type KnownTypesParts } from './known-types.js';
 const newLog = (): MemoryEventLog =>
   new MemoryEventLog(new MemoryDatabase({ region: 'us', actor: 'us~1', shards: 1, nowMillis: () => 0 }));
 
-async function started(
-  log: KnownTypesParts['log'] = newLog(),
-): Promise<{ readonly known: KnownTypes; readonly types: AppliedTypes }> {
+function created(log: KnownTypesParts['log']) {
   const types = new AppliedTypes(likes);
   const allRegions = ['us', 'eu', 'ap'];
   const owners = { whileNoneOwned: (change: () => void) => change() };
@@ -31,8 +29,13 @@ async function started(
     owners,
     onLearned: () => undefined,
   });
-  await known.start();
   return { known, types };
+}
+
+async function started(log: KnownTypesParts['log'] = newLog()) {
+  const process = created(log);
+  await process.known.start();
+  return process;
 }
 
 const described = (name: string, fields: Readonly<Record<string, Field>>): TypeDescription =>
@@ -58,6 +61,35 @@ it('keeps the final policy of a field that only other regions declare', async ()
   await known.learn('eu', [described('likes', { views: { ...views, isFinal: true } })]);
   await known.learn('ap', [described('likes', { views: { policy: lastWriterWins(), revision: 1 } })]);
   expect(types.ofUsers.get('likes')?.fields.get('views')?.policy.name).toBe('counter');
+});
+
+it('keeps a policy that a peer process has just made final', async () => {
+  const log = newLog();
+  const [peer, { known, types }] = [await started(log), await started(log)];
+  await peer.known.learn('eu', [described('likes', { views: { ...views, isFinal: true } })]);
+  await known.learn('ap', [described('likes', { views: { policy: lastWriterWins(), revision: 1 } })]);
+  expect(types.ofUsers.get('likes')?.fields.get('views')?.policy.name).toBe('counter');
+});
+
+it('does not take the revision of one region while the process starts', async () => {
+  const log = newLog();
+  await started(log);
+  const { known, types } = created(log);
+  await known.learn('eu', [described('likes', { count: { policy: lastWriterWins(), revision: 1 } })]);
+  await known.start();
+  expect(types.ofUsers.get('likes')?.fields.get('count')?.policy.name).toBe('counter');
+});
+
+it('does not make a policy final while two other regions dispute it', async () => {
+  const { known, types } = await started();
+  const becomesFinal = async (declaredInAp: Field): Promise<boolean> => {
+    await known.learn('ap', [described('likes', { views: declaredInAp })]);
+    await known.makeFinal('likes', ['views']);
+    return known.isFinalIn(['us'], types.ofUsers.get('likes')!, 'views');
+  };
+  await known.learn('eu', [described('likes', { views })]);
+  expect(await becomesFinal({ policy: lastWriterWins() })).toBe(false);
+  expect(await becomesFinal(views)).toBe(true);
 });
 
 it('keeps a field that was learned while a slow read of the stored descriptions was in progress', async () => {

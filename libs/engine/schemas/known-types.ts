@@ -86,6 +86,8 @@ export class KnownTypes {
 
   /** Learns what another region declares or has learned. @throws LogUnavailable */
   async learn(region: string, descriptions: readonly TypeDescription[]): Promise<void> {
+    // A heartbeat can arrive before the start, and what is learned depends on the stored descriptions.
+    if (!this.hasStarted) await this.storeAndUse([]);
     const { accepted, added } = learnFromRegion(this.knowledge, region, descriptions);
     const ofRegion = getOrPut(this.declaredBy, region, () => new Map<string, ReadonlySet<string>>());
     for (const description of accepted) ofRegion.set(description.name, declaredFields(description));
@@ -122,7 +124,11 @@ export class KnownTypes {
     const stored = this.stored.get(type);
     const applied = this.parts.types.ofUsers.get(type)?.fields;
     const fields = Object.entries(stored?.fields ?? {}).flatMap(([name, field]) => {
-      const isDisputed = applied?.get(name)?.disputedWith !== undefined || field.writers !== undefined;
+      const isDisputed =
+        applied?.get(name)?.disputedWith !== undefined ||
+        field.writers !== undefined ||
+        // Other regions can dispute a field that this region does not declare.
+        Object.keys(field.others ?? {}).some((region) => this.parts.allRegions.includes(region));
       if (!names.includes(name) || field.isFinal === true || isDisputed) return [];
       return [[name, { ...field, others: {}, isFinal: true }] as const];
     });
