@@ -15,6 +15,7 @@ import { removedByAll } from '@atoll/core/lifecycle/removals.js';
 import { storedLostEvents, type ReplacementRecord } from '@atoll/core/lifecycle/shard-actors.js';
 import type { ShardReport } from '@atoll/core/lifecycle/shard-report.js';
 import {
+  acceptReplacement,
   earlierActors,
   endEarlierStreams,
   learnFromReports,
@@ -25,6 +26,7 @@ import type { LeaderTracker } from '../consensus/leader-tracker.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
+import { causeOf } from '../ports/stores/pending-rows.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { signReplacementRecord } from '../protocol/replacement-record.js';
 import type { AcceptedActors } from '../replication/accepted-actors.js';
@@ -68,6 +70,8 @@ const requestMillisMax = 3_000;
 const silenceMillisMax = 10_000;
 /** After this time the other regions are asked again, because one of them may have lost what it had reported. */
 const roundMillisMax = 5_000;
+/** A faulty region can name any number of databases in its events, and all regions would store them for ever. */
+const awaitedActorsMax = 100;
 
 const postponed: JoinFact = { kind: 'postponed' };
 const noSubjects = (): readonly never[] => [];
@@ -200,6 +204,7 @@ export class Joining {
         return this.applyNextMembership(state, round.membership);
       case 'apply': {
         await this.untilCovered(state, settledVector, round);
+        if (await this.replaceAwaitedActors(state, claim)) return postponed;
         const ageMillis = this.context.clock.monotonicMillis() - round.respondedMillis;
         return { kind: 'applied', settled: settledVector(state), ageMillis };
       }
@@ -245,6 +250,25 @@ export class Joining {
     const required = requiredVector(state.joinState);
     const isDone = (): boolean => !this.isCurrent(state) || covers(vectorOf(state), required);
     await this.context.progress.until(isDone, respondedMillis + roundMillisMax);
+  }
+
+  /**
+   * After the loss of all databases, only the events that had seen an earlier database of this region may still name it. They wait
+   * until its stream has ended, so the next round replaces it too.
+   *
+   * @returns whether there is such a database
+   */
+  private async replaceAwaitedActors(state: ShardState, claim: ReplacementRecord): Promise<boolean> {
+    const { actor, region } = this.context.identity;
+    const earlier = new Set(claim.replaces);
+    for (const row of state.unapplied.rows()) {
+      const cause = causeOf(row);
+      if (cause?.kind === 'predecessor' && regionOf(cause.dot.actor) === region) earlier.add(cause.dot.actor);
+    }
+    earlier.delete(actor);
+    if (earlier.size === claim.replaces.length || earlier.size > awaitedActorsMax) return false;
+    const extended = signReplacementRecord({ actor, replaces: [...earlier].toSorted() }, this.context);
+    return this.parts.actorChanges.save(state, ({ actors }) => acceptReplacement(actors, extended));
   }
 
   private async promiseEpoch(state: ShardState): Promise<JoinFact> {
