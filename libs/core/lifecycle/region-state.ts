@@ -115,7 +115,7 @@ export type Evidence = 'confirmed' | 'all-regions' | 'process' | 'kafka';
 
 export const initialRegionState: RegionState = { name: 'checking', isRunning: false };
 
-/** The loss of a database that has counted fewer renewals than a witness remembers. */
+/** The loss of a database that has fewer renewals or commits than a witness remembers. */
 export const laterStateKnown =
   'a later state of its database is known, so the database was restored or is a clone';
 

@@ -82,6 +82,7 @@ export function buildExecutor(
     causal,
     links,
     workQueue,
+    owners,
     listener,
     health: commitHealth,
   });

@@ -22,6 +22,7 @@ import type { OwnershipStore } from '../ports/stores/ownership-store.js';
 import type { ShardCommit } from '../ports/stores/shard-store.js';
 import { completeDecisions, ShardDecision } from './shard-decision.js';
 import type { ShardListener } from './shard-listener.js';
+import type { ShardOwners } from './shard-owners.js';
 import type { ShardQueues, ShardWork } from './take-batch.js';
 import type { ShardState } from '../shard/shard-state.js';
 import { isAwaited } from '../shard/unapplied-seqs.js';
@@ -41,6 +42,7 @@ export interface ExecutorParts {
   readonly causal: (shard: number) => VersionVector;
   readonly bufferedEvents: BufferedEvents;
   readonly workQueue: WorkQueue;
+  readonly owners: Pick<ShardOwners, 'committedBatches'>;
   readonly links: LinkDelays;
   readonly listener: ShardListener;
 }
@@ -263,6 +265,7 @@ export class Executor {
     }
     if (batch.counts.redelivered > 0)
       telemetry.count('events_redelivered_total', {}, batch.counts.redelivered);
+    if (commit) this.parts.owners.committedBatches.set(state.shard, commit.fence.batch + 1);
     // If the shard was lost and acquired again during the commit, its new state was read with this batch.
     const isCurrent = this.parts.workQueue.stateOf(state.shard) === state;
     if (!isCurrent) return undefined;

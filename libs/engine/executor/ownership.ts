@@ -3,7 +3,7 @@ import { typeMovesEntity, shardEntity } from '@atoll/core/consensus/records.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
 import type { LogFault } from '../entity-log/read-failures.js';
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
-import type { ProcessRow } from '../ports/stores/ownership-store.js';
+import type { ProcessRow, ShardOwner } from '../ports/stores/ownership-store.js';
 import { planOwnership } from './plan-ownership.js';
 import { generationSize, KnownMutations, type MutationHorizon } from '../shard/known-mutations.js';
 import type { WorkQueue } from './work-queue.js';
@@ -19,9 +19,10 @@ const trustedLeasePart = 0.9;
 
 /**
  * `replaced`: the region uses another database now. `restarted`: the database server was started, and this process takes over no
- * shards before it is certain that no commits were lost. `uncertain`: the same, and some shards have no owner.
+ * shards before it is certain that no commits were lost. `uncertain`: the same, and some shards have no owner. `restored`: the database
+ * is missing a commit of this process.
  */
-export type DatabaseChange = 'replaced' | 'restarted' | 'uncertain';
+export type DatabaseChange = 'replaced' | 'restarted' | 'uncertain' | 'restored';
 
 export interface OwnershipParts {
   readonly workQueue: WorkQueue;
@@ -131,8 +132,10 @@ export class Ownership {
         this.parts.owners.renewals = Math.max(this.parts.owners.renewals, counted.renewals);
       if (this.onLeft && (await this.releaseToOthers())) return;
       await this.renew();
+      const owners = await this.readOwners();
+      if (owners === 'restored') return this.parts.onDatabaseChange('restored');
       // The state of a shard that this process owns is in its memory. That of any other shard may be missing commits.
-      const hasFree = await this.rebalance(counted.isServerChecked);
+      const hasFree = await this.rebalance(owners, counted.isServerChecked);
       if (!counted.isServerChecked) this.parts.onDatabaseChange(hasFree ? 'uncertain' : 'restarted');
     } catch (error) {
       if (!isStorageError(error)) throw error;
@@ -195,11 +198,19 @@ export class Ownership {
     return clock.monotonicMillis() + timing.leaseMillis * trustedLeasePart;
   }
 
+  /** The count of renewals does not show a restore that has lost only the commits since the last renewal. */
+  private async readOwners(): Promise<readonly ShardOwner[] | 'restored'> {
+    // Copied first, because further batches commit while the rows are on their way.
+    const committed = new Map(this.parts.owners.committedBatches);
+    const owners = await this.context.log.ownership.owners();
+    return owners.some(({ shard, batch }) => batch < (committed.get(shard) ?? 0)) ? 'restored' : owners;
+  }
+
   /** @returns whether there are shards to take over */
-  private async rebalance(mayTake: boolean): Promise<boolean> {
+  private async rebalance(owners: readonly ShardOwner[], mayTake: boolean): Promise<boolean> {
     const { log, clock } = this.context;
     const { workQueue } = this.parts;
-    const [owners, processes] = [await log.ownership.owners(), await this.liveProcesses()];
+    const processes = await this.liveProcesses();
     this.parts.owners.update(owners, clock.monotonicMillis(), processes);
     this.noteAddresses(processes);
     const plan = planOwnership({

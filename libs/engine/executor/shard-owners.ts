@@ -15,6 +15,8 @@ export class ShardOwners {
   private joinedCount = 0;
   /** How often the database has renewed its leases, also if it has forgotten some; 0 before the first renewal of this process. */
   renewals = 0;
+  /** By shard: the number of the last batch that this process has committed. It stays when the shard is lost. */
+  readonly committedBatches = new Map<number, number>();
   /** Wakes `Ownership`, which reads the owners again. */
   readonly outdated = new Signal();
   /** Whether the database has failed the last attempt to renew the leases. */

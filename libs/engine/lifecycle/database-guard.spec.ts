@@ -38,7 +38,7 @@ function heartbeatOf(renewals: number, actor = identity.actor, signer = 'eu'): I
   return { origin: 'eu', shard: 0, value, proof: testAuth(signer).sign(value), offset: '9' };
 }
 
-const owner = { shard: 0, owner: '', address: '', ownerEpoch: 0, leaseRemainingMillis: 0 };
+const owner = { shard: 0, owner: '', address: '', ownerEpoch: 0, batch: 0, leaseRemainingMillis: 0 };
 const newDatabase: Partial<DatabaseState> = { isConfirmed: false };
 const restartedServer: Partial<DatabaseState> = { isServerChecked: false, renewals: 100 };
 

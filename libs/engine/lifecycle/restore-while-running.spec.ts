@@ -42,6 +42,26 @@ describe('a process that keeps running while its database is restored', () => {
     await expect(query()).rejects.toBeInstanceOf(ServerUnchecked);
   });
 
+  it.each([false, true])(
+    'stops if only commits since its last renewal are missing, with a write after the restore: %s',
+    async (writes) => {
+      const { world } = await started();
+      world.links.isolate('eu', ['us', 'ap']);
+      world.clusters.cluster('eu').crash();
+      const database = world.databases.get('eu')!;
+      const { renewals } = database;
+      await world.clock.until(() => database.renewals > renewals, 'the leases are renewed');
+      await world.clock.advance(20);
+      const snapshot = snapshotOf(world, 'eu');
+      await like(world, 'eu');
+      expect(database.renewals).toBe(snapshot.renewals);
+      Object.assign(database, snapshot.restartServer());
+      if (writes) await expect(like(world, 'eu')).rejects.toThrow();
+      await world.clock.advance(5_000);
+      expect(world.region('eu').lifecycle.rejection?.code).toBe('database_replaced');
+    },
+  );
+
   it('sends no heartbeat with the earlier cursors', async ({ onTestFinished }) => {
     const { world, restore } = await started();
     const { dot } = await like(world, 'eu');

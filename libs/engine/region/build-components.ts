@@ -54,7 +54,7 @@ export type Components = ReturnType<typeof buildComponents>['components'];
 export interface ProcessListener {
   /** The database is missing an event that this region has signed. */
   readonly onLoss: (loss: string) => void;
-  /** The region uses another database, or its database server was started. */
+  /** The region uses another database or a restored one, or its database server was started. */
   readonly onDatabaseChange: (change: DatabaseChange) => void;
 }
 

@@ -1,3 +1,4 @@
+import { laterStateKnown } from '@atoll/core/lifecycle/region-state.js';
 import type { DatabaseChange } from '../executor/ownership.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
 import { buildComponents, type Components } from './build-components.js';
@@ -41,6 +42,7 @@ export function createRegionProcess(
   function onDatabaseChange(change: DatabaseChange): void {
     if (!restart) return;
     if (change === 'replaced') restart();
+    else if (change === 'restored') onLoss(laterStateKnown);
     else lifecycle.note({ kind: 'server-started', ownsAllShards: change === 'restarted' });
   }
 

@@ -125,8 +125,8 @@ export class MemoryOwnershipStore implements OwnershipStore {
   }
 
   private ownerOf(shard: number, table: ShardTable): ShardOwner {
-    const { owner, address, ownerEpoch, actors } = table;
+    const { owner, address, ownerEpoch, batch, actors } = table;
     const leaseRemainingMillis = Math.max(0, this.leaseEndOf(shard) - this.database.nowMillis());
-    return { shard, owner, address, ownerEpoch, leaseRemainingMillis, actors };
+    return { shard, owner, address, ownerEpoch, batch, leaseRemainingMillis, actors };
   }
 }

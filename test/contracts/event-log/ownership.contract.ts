@@ -171,6 +171,12 @@ export function ownershipContract(opened: Opened): void {
     expect(await listed()).toEqual([processB.id]);
   });
 
+  test('lists the last batch of a shard', async () => {
+    const { log, other } = opened();
+    await log.shards.commit([part(await owned(log), { lastSeq: 7 })]);
+    expect((await other.ownership.owners()).slice(0, 2)).toMatchObject([{ batch: 1 }, { batch: 0 }]);
+  });
+
   test('raises the owner epoch and returns the committed fence', async () => {
     const { log } = opened();
     const fence = await owned(log);

@@ -33,13 +33,22 @@ export const leasedShards = `select from atoll.shard_owner where ${leaseOfShard(
 
 const ownerColumns = `shard_owner.shard, shard_owner.owner, shard_owner.owner_address, shard_owner.owner_epoch,
   greatest(0, extract(epoch from case when isfinite(shard_owner.lease_until)
-    then ${leaseOfShard()} - clock_timestamp() else interval '0' end) * 1000), shard_owner.actors`;
-function readOwner([shard, owner, address, ownerEpoch, leaseRemainingMillis, actors]: Row): ShardOwner {
+    then ${leaseOfShard()} - clock_timestamp() else interval '0' end) * 1000), shard_owner.actors, shard_owner.batch`;
+function readOwner([
+  shard,
+  owner,
+  address,
+  ownerEpoch,
+  leaseRemainingMillis,
+  actors,
+  batch,
+]: Row): ShardOwner {
   return {
     shard: Number(shard),
     owner: owner as string,
     address: address as string,
     ownerEpoch: Number(ownerEpoch),
+    batch: Number(batch),
     leaseRemainingMillis: Number(leaseRemainingMillis),
     actors: readActors(actors),
   };

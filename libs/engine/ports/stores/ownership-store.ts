@@ -29,6 +29,8 @@ export interface ShardOwner {
   /** gRPC address for other processes of the region. */
   readonly address: string;
   readonly ownerEpoch: number;
+  /** See `Fence`. */
+  readonly batch: number;
   readonly leaseRemainingMillis: number;
   readonly actors: ShardActors;
 }
