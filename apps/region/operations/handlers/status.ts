@@ -242,7 +242,7 @@ function describeShard(
 ) {
   const { region, epoch } = leaders.get(owner.shard) ?? { region: null, epoch: noEpoch };
   const ofShard = cursors.get(owner.shard) ?? new Map();
-  const { actors, ...described } = owner;
+  const { actors, batch: _batch, ...described } = owner;
   return {
     ...described,
     joined: actors.isJoined,
