@@ -1,5 +1,5 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
-import { firstMissing, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { firstMissing, includes, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { checkPhase } from '@atoll/core/consensus/type-moves.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { isErased } from '@atoll/core/entity/erasure.js';
@@ -367,10 +367,29 @@ export class EventApplier {
       : this.unapplied.firstUnseenBy(event);
   }
 
-  private missingDependencyOf({ dependencies }: Event): Dependency | undefined {
-    return missingDependency(dependencies, (shard) =>
+  /** @throws Missing */
+  private missingDependencyOf(event: Event): Dependency | undefined {
+    const missing = missingDependency(event.dependencies, (shard) =>
       shard === this.parts.shard ? this.parts.causalVector() : this.causalVectorOf(shard),
     );
+    return missing && !this.coversLostBranch(event) ? missing : undefined;
+  }
+
+  /**
+   * Whether a pending event waits for this event in place of one in a lost branch (`mayStillCover`). After forks of two regions, the
+   * dependencies of this event can name the number of the pending one, and neither would ever be applied.
+   *
+   * @throws Missing
+   */
+  private coversLostBranch({ entity, dot: { actor, seq }, context }: Event): boolean {
+    if (!this.context.lastSeqs.has(actor)) return false;
+    return this.unapplied.firstRowsOf(entityKey(entity), isAwaited).some((row) => {
+      const cause = causeOf(row);
+      if (cause?.kind !== 'predecessor' || cause.dot.actor !== actor) return false;
+      if (cause.dot.seq >= seq || includes(context, cause.dot)) return false;
+      // The row of a group can have the cause of another entity.
+      return seqOf(this.parts.storedEvent(row).context, actor) === cause.dot.seq;
+    });
   }
 
   /** All events of the event's group, in order. @throws Missing */

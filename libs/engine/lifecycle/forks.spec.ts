@@ -365,3 +365,32 @@ it('applies a write that had seen a branch which no database has, once the resto
   await expectEqualRegions(world);
   expect(await likesIn(world, 'us', 'c')).toBe(2);
 });
+
+it('ends the join after two forks, if each kept branch had seen the lost one of the other region', async () => {
+  const first = await MemoryWorld.started({ regions, types: likes, shards: 1 });
+  await like(first, 'ap', 'c');
+  await first.converged();
+  await like(first, 'eu', 'c');
+  await first.converged();
+
+  const second = await MemoryWorld.started({ regions, types: likes, shards: 1 });
+  await like(second, 'ap', 'a');
+  const { session } = await like(second, 'eu', 'b');
+  await like(second, 'ap', 'c', { session, consistency: 'causal' });
+  await second.converged();
+  await second.run(Promise.all(regions.map((region) => second.region(region).stop())));
+
+  // Only Kafka is left, with the first branch of eu and the second one of ap.
+  for (const region of regions) {
+    const cluster = second.clusters.cluster(region);
+    cluster.recreate('eu');
+    for (const { shard, records } of first.clusters.cluster(region).partitionsOf('eu'))
+      for (const record of records) cluster.inject('eu', shard, record);
+  }
+  await Promise.all(
+    regions.map((one) => second.restore(one, second.emptyDatabase(one).withActor(`${one}~3`, [`${one}~1`]))),
+  );
+  await second.clock.advance(30_000);
+  for (const region of regions) expect(await likesIn(second, region, 'c')).toBe(2);
+  await expectEqualRegions(second);
+});
