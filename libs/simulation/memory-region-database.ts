@@ -39,6 +39,7 @@ export class MemoryRegionDatabase implements RegionDatabase {
     if (this.database.checkedServerStart !== Number(serverStart)) {
       this.database.skipOutboxSequence();
       for (const table of this.database.shards) {
+        table.restartSeq = table.lastSeq;
         const epoch = table.promised === '' ? undefined : parseEpoch(table.promised);
         if (epoch) table.promised = formatEpoch({ ...epoch, counter: epoch.counter + skippedEpochs });
       }

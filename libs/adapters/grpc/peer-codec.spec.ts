@@ -25,6 +25,7 @@ const heartbeat: Heartbeat = {
       ]),
       applied: new Map([['eu~2', 7]]),
       isJoining: true,
+      mayHaveLostEvents: true,
     },
     { shard: 1, lastSeq: 0, stored: new Map([['us~1', Number.MAX_SAFE_INTEGER]]), applied: new Map() },
   ],

@@ -120,6 +120,7 @@ interface ShardMessage {
   readonly lastSeq: number;
   readonly cursors: readonly { readonly actor: number; readonly stored: number; readonly applied: number }[];
   readonly isJoining: boolean;
+  readonly mayHaveLostEvents: boolean;
 }
 
 export function encodeHeartbeat(heartbeat: Heartbeat): HeartbeatMessage {
@@ -200,7 +201,7 @@ class ActorIndexes {
 }
 
 function encodeShard(
-  { shard, lastSeq, stored, applied, isJoining = false }: ShardHeartbeat,
+  { shard, lastSeq, stored, applied, isJoining = false, mayHaveLostEvents = false }: ShardHeartbeat,
   indexes: ActorIndexes,
 ): ShardMessage {
   const actors = new Set([...stored.keys(), ...applied.keys()]);
@@ -209,7 +210,7 @@ function encodeShard(
     stored: stored.get(actor) ?? 0,
     applied: applied.get(actor) ?? 0,
   }));
-  return { shard, lastSeq, cursors, isJoining };
+  return { shard, lastSeq, cursors, isJoining, mayHaveLostEvents };
 }
 
 function decodeShard(encoded: ShardMessage, actors: readonly string[]): ShardHeartbeat | undefined {
@@ -222,8 +223,15 @@ function decodeShard(encoded: ShardMessage, actors: readonly string[]): ShardHea
     if (cursor.stored > 0) stored.set(actor, cursor.stored);
     if (cursor.applied > 0) applied.set(actor, cursor.applied);
   }
-  const { shard, lastSeq, isJoining } = encoded;
-  return { shard, lastSeq, stored, applied, ...(isJoining && { isJoining }) };
+  const { shard, lastSeq, isJoining, mayHaveLostEvents } = encoded;
+  return {
+    shard,
+    lastSeq,
+    stored,
+    applied,
+    ...(isJoining && { isJoining }),
+    ...(mayHaveLostEvents && { mayHaveLostEvents }),
+  };
 }
 
 /** An int64 above 2^53-1 has lost digits in the conversion to a number, so it is rejected. */

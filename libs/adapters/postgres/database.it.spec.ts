@@ -179,6 +179,23 @@ test('skips epochs once for each start of the server, in the shards that have on
   ]);
 });
 
+test('remembers the last own event of each shard at a start of the server, until it has another actor', async () => {
+  const log = await open();
+  const restartSeqs = (of = log) =>
+    Promise.all([0, 1].map(async (shard) => (await of.shards.loadShard(shard)).restartSeq));
+  const confirm = async () => log.database.confirm((await log.database.read()).serverStart, true, 0);
+  await confirm();
+  expect(await restartSeqs()).toEqual([undefined, undefined]);
+  await sql.query('update atoll.shard_owner set last_seq = 7 where shard = 1');
+  await sql.query(`update atoll.region_identity set server_started_at = now() - interval '1 year'`);
+  await confirm();
+  await sql.query('update atoll.shard_owner set last_seq = 8');
+  await confirm();
+  expect(await restartSeqs()).toEqual([0, 7]);
+  await log.database.replaceActor([log.identity.actor]);
+  expect(await restartSeqs(await open())).toEqual([undefined, undefined]);
+});
+
 describe('another actor for the same database', () => {
   test('ends the work of all processes, and has to join in all shards', async () => {
     const [log, other] = [await open(), await open()];

@@ -39,6 +39,12 @@ const skipOutboxSequence = `
   from atoll.outbox_sequence, cast(extract(epoch from now()) * 1000000 as int8) as micros
   where last_value < micros`;
 
+/** `ShardImage.restartSeq` of all shards, as a JSON array. */
+const storeRestartSeqs = `
+  insert into atoll.setting (name, value)
+  select 'restart_seqs', json_agg(last_seq order by shard)::text from atoll.shard_owner
+  on conflict (name) do update set value = excluded.value`;
+
 /**
  * Reads the identity of the region from the database, or creates it in a new one. Call it in the transaction that
  * migrates.
@@ -224,7 +230,7 @@ async function joinAgain(
   await client.query(skipOutboxSequence);
   await client.query(
     'delete from atoll.process; delete from atoll.published_offset; delete from atoll.process_secret; ' +
-      'insert into atoll.process_secret default values',
+      "insert into atoll.process_secret default values; delete from atoll.setting where name = 'restart_seqs'",
   );
 }
 
@@ -340,7 +346,7 @@ export class PostgresRegionDatabase implements RegionDatabase {
         'select from atoll.region_identity where actor = $1 and server_started_at <> $2::timestamptz for update',
         [actor, serverStart],
       );
-      if (rowCount === 1) await client.query(skipOutboxSequence);
+      if (rowCount === 1) await client.query(`${skipOutboxSequence}; ${storeRestartSeqs}`);
       // The rows are locked in the order of their shards, as in every statement on several of them.
       if (rowCount === 1 && skippedEpochs > 0)
         await client.query(

@@ -1,3 +1,4 @@
+import type { Dot } from '../clocks/dot.js';
 import type { EntityRef, Event } from '../events/event.js';
 import { shardOfEntity, type Layout } from '../events/sharding.js';
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
@@ -73,7 +74,7 @@ export function readTermStart({ entity, epoch: text, changes, dot, shard }: Even
   return { epoch, leader: dot.actor, seq: dot.seq, previousEpoch: previous, previousSeq };
 }
 
-/** Internal entity with the records of type moves in a shard. Declared types cannot have this name. */
+/** Internal entity with the records of type moves in a shard, and its restart records. Declared types cannot have this name. */
 const typeMovesType = 'atoll.type';
 const moveField = 'move';
 
@@ -95,19 +96,20 @@ export type WrittenRecord = { readonly type: string; readonly phase: number } & 
   | { readonly kind: 'became-strong' | 'aborted' | 'became-eventual'; readonly requiredVector: VersionVector }
 );
 
+type RecordParts = Pick<Event, 'entity' | 'kind' | 'changes' | 'mutation' | 'schemaVersion'>;
+
 /**
  * The parts of the event that records a type move.
  *
  * @param unique distinguishes the attempts of a leader
  */
-export function writeTypeRecord(
-  record: WrittenRecord,
-  shard: number,
-  unique: string,
-): Pick<Event, 'entity' | 'kind' | 'changes' | 'mutation' | 'schemaVersion'> {
+export function writeTypeRecord(record: WrittenRecord, shard: number, unique: string): RecordParts {
   const { kind, type, phase } = record;
   const required = 'requiredVector' in record && { requiredVector: encodeVector(record.requiredVector) };
-  const change: Json = { kind, type, phase, ...required };
+  return writeRecord({ kind, type, phase, ...required }, shard, unique);
+}
+
+function writeRecord(change: Json, shard: number, unique: string): RecordParts {
   return {
     entity: typeMovesEntity(shard),
     kind: 'update',
@@ -115,6 +117,11 @@ export function writeTypeRecord(
     changes: [{ field: moveField, policyVersion: 1, change }],
     mutation: { id: `atoll.type.${shard}.${unique}`, digest: '' },
   };
+}
+
+/** The parts of a restart record (PROTOCOL §9). It has no effect. Every release skips it, because it names no type. */
+export function writeRestartRecord(shard: number, { actor, seq }: Dot): RecordParts {
+  return writeRecord({ kind: 'restart' }, shard, `restart.${actor}.${seq}`);
 }
 
 /** Decodes the record of an event; `undefined` if it has none, or an invalid one. */

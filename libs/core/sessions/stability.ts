@@ -7,6 +7,8 @@ export interface StabilityReport {
   /** The region's own actor, and the last seq that it had created in the shard. */
   readonly actor: Actor;
   readonly lastSeq: number;
+  /** An unnoticed restore may have lost events after `lastSeq`, which can still arrive (PROTOCOL §9). */
+  readonly mayHaveLostEvents?: boolean | undefined;
 }
 
 /**
@@ -23,7 +25,7 @@ export interface StabilityReport {
  */
 export class StabilityTracker {
   private readonly pending = new Map<string, StabilityReport>();
-  private readonly confirmed = new Map<string, VersionVector>();
+  private readonly confirmed = new Map<string, StabilityReport>();
 
   constructor(private readonly peers: readonly string[]) {}
 
@@ -48,7 +50,7 @@ export class StabilityTracker {
     for (const [region, report] of this.pending) {
       if (!covers(appliedHere, report.applied)) continue;
       if (seqOf(appliedHere, report.actor) >= report.lastSeq) {
-        this.confirmed.set(region, report.applied);
+        this.confirmed.set(region, report);
         this.pending.delete(region);
       }
     }
@@ -62,7 +64,12 @@ export class StabilityTracker {
   stable(appliedHere: VersionVector, isCounted: (region: string) => boolean = () => true): VersionVector {
     let stable = appliedHere;
     for (const peer of this.peers)
-      if (isCounted(peer)) stable = intersection(stable, this.confirmed.get(peer) ?? emptyVector);
+      if (isCounted(peer)) stable = intersection(stable, this.confirmed.get(peer)?.applied ?? emptyVector);
     return stable;
+  }
+
+  /** Whether `stable` rests on the report of a region that may have lost events. @param isCounted as for `stable` */
+  awaitsRestartRecord(isCounted: (region: string) => boolean): boolean {
+    return [...this.confirmed].some(([peer, report]) => report.mayHaveLostEvents === true && isCounted(peer));
   }
 }

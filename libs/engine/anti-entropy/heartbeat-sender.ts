@@ -15,6 +15,7 @@ import type { PolicyAgreement } from '../schemas/policy-agreement.js';
 import { signRenewals } from '../protocol/replacement-record.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
+import { mayHaveLostEvents, type ShardState } from '../shard/shard-state.js';
 import type { KnownTypes } from '../schemas/known-types.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 
@@ -122,12 +123,10 @@ export class HeartbeatSender {
   private async readOwnShards(): Promise<readonly ShardHeartbeat[] | undefined> {
     const { log } = this.context;
     const { workQueue, cursors } = this.parts;
-    const claims = workQueue.owned().flatMap((shard) => {
-      const state = workQueue.stateOf(shard);
-      return state ? [{ shard, ownerEpoch: state.fence.ownerEpoch }] : [];
-    });
-    // Before the cursors are read: a shard that joins meanwhile may have more than they say.
-    const joining = new Set(claims.map(({ shard }) => shard).filter((shard) => isJoining(workQueue, shard)));
+    const states = workQueue.owned().flatMap((shard) => workQueue.stateOf(shard) ?? []);
+    const claims = states.map(({ shard, fence }) => ({ shard, ownerEpoch: fence.ownerEpoch }));
+    // Before the cursors are read: a shard that joins or creates an event meanwhile may have more than they say.
+    const flags = new Map(states.map((state) => [state.shard, flagsOf(state)]));
     try {
       const [owned, { shards }] = await Promise.all([
         log.ownership.stillOwned(claims),
@@ -141,7 +140,7 @@ export class HeartbeatSender {
           stored,
           applied: vectorOf(rows, 'applied'),
           lastSeq: seqOf(stored, log.identity.actor),
-          ...(joining.has(shard) && { isJoining: true }),
+          ...flags.get(shard),
         };
       });
     } catch (error) {
@@ -180,9 +179,11 @@ export class HeartbeatSender {
   }
 }
 
-function isJoining(workQueue: WorkQueue, shard: number): boolean {
-  const state = workQueue.stateOf(shard);
-  return state !== undefined && !serves(state.joinState);
+function flagsOf(state: ShardState): Pick<ShardHeartbeat, 'isJoining' | 'mayHaveLostEvents'> {
+  return {
+    ...(!serves(state.joinState) && { isJoining: true }),
+    ...(mayHaveLostEvents(state) && { mayHaveLostEvents: true }),
+  };
 }
 
 /**

@@ -47,6 +47,8 @@ export class Ownership {
   private running: Promise<void> | undefined;
   private stopping = false;
   private readonly startedMillis: number;
+  /** Of the database server, at the last renewal. */
+  private serverStart: string | undefined;
   /** Present after `leave`. Called after each round. */
   private onLeft: (() => void) | undefined;
 
@@ -130,6 +132,7 @@ export class Ownership {
       // An unchecked database counts nothing, and its number must not pass for one that this process has seen before.
       if (counted.isServerChecked)
         this.parts.owners.renewals = Math.max(this.parts.owners.renewals, counted.renewals);
+      this.noteServerStart(counted.serverStart);
       if (this.onLeft && (await this.releaseToOthers())) return;
       await this.renew();
       const owners = await this.readOwners();
@@ -142,6 +145,15 @@ export class Ownership {
       this.parts.owners.isDatabaseFailing = true;
       this.context.telemetry.log('warn', 'shard leases could not be renewed', { reason: error.message });
     }
+  }
+
+  /** A shard can stay in memory through a restore. While this process was paused, another owner may have created events in it. */
+  private noteServerStart(serverStart: string): void {
+    const { workQueue } = this.parts;
+    if (serverStart === this.serverStart) return;
+    this.serverStart = serverStart;
+    for (const state of workQueue.owned().flatMap((shard) => workQueue.stateOf(shard) ?? []))
+      state.restartSeq = state.fence.lastSeq;
   }
 
   /** @returns false if no other process lives */

@@ -30,7 +30,7 @@ export function buildHistory(
     readonly entityLog: EntityLog;
   },
 ) {
-  const cleaner = new MutationLogCleaner(context, { workQueue, stable, horizon });
+  const cleaner = new MutationLogCleaner(context, { workQueue, peerTracker, horizon });
   const checkpoints = new EntityCheckpoints(context, { entityLog, workQueue, entities, stable, knownTypes });
   const histories = new HistoryLoader(context, { entityLog, checkpoints });
   const rebuilds = new PostponedRebuilds(context, {

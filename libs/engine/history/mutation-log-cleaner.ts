@@ -1,5 +1,5 @@
-import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { WorkQueue } from '../executor/work-queue.js';
+import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { MutationHorizon } from '../shard/known-mutations.js';
 import { Interval } from '../runtime/interval.js';
 import { isStorageError } from '../runtime/errors.js';
@@ -7,7 +7,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 
 export interface MutationLogCleanerParts {
   readonly workQueue: WorkQueue;
-  readonly stable: (shard: number) => VersionVector;
+  readonly peerTracker: Pick<PeerTracker, 'stable' | 'awaitsRestartRecord'>;
   readonly horizon: MutationHorizon;
 }
 
@@ -43,15 +43,15 @@ export class MutationLogCleaner {
 
   private async clean(): Promise<void> {
     const { log, clock, timing, telemetry } = this.context;
-    const { workQueue, stable, horizon } = this.parts;
-    const owned = workQueue.owned();
-    if (owned.length === 0) return;
+    const { workQueue, peerTracker, horizon } = this.parts;
+    const shards = workQueue.owned().filter((shard) => !peerTracker.awaitsRestartRecord(shard));
+    if (shards.length === 0) return;
     const horizonMillis = clock.wallMillis() - timing.mutationRetentionMillis;
     // Raise the horizon first: a batch that does not find a record must know that it may have been deleted.
     horizon.raise(horizonMillis);
     const dropped = await log.mutations.dropMutations(
       horizonMillis,
-      new Map(owned.map((shard) => [shard, stable(shard)])),
+      new Map(shards.map((shard) => [shard, peerTracker.stable(shard)])),
     );
     horizon.raise(await log.mutations.mutationHorizonMillis());
     if (dropped > 0)

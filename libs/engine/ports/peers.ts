@@ -14,6 +14,8 @@ export interface ShardHeartbeat {
   readonly lastSeq: number;
   /** The database of the sender has not joined yet: it may be missing what the region had reported before (PROTOCOL §9). */
   readonly isJoining?: boolean;
+  /** The sender has created no event in the shard since its Postgres started (PROTOCOL §9). */
+  readonly mayHaveLostEvents?: boolean;
 }
 
 /** How often a database has renewed its leases, signed by its region. */

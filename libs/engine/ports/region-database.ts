@@ -25,7 +25,8 @@ export interface RegionDatabase {
   /** Reads the state over a new connection. */
   read(): Promise<DatabaseState>;
   /**
-   * The database has lost no commits, and its server was started at `serverStart`.
+   * The database has lost no commits, and its server was started at `serverStart`. The first call for a start sets
+   * `ShardImage.restartSeq`.
    *
    * @param isConfirmed it also replaces no earlier database
    * @param skippedEpochs added to the counter of the promised epoch of each shard that has one, unless this start was confirmed before

@@ -5,7 +5,7 @@ import { countsForStability } from '@atoll/core/lifecycle/removals.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { Heartbeat, ShardHeartbeat, SignedRenewals } from '../ports/peers.js';
-import { appliedVector, type ShardState } from '../shard/shard-state.js';
+import { appliedVector, mayHaveLostEvents, type ShardState } from '../shard/shard-state.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface PeerTrackerParts {
@@ -95,8 +95,9 @@ export class PeerTracker {
   report(
     state: ShardState,
     { region, actor }: Pick<Heartbeat, 'region' | 'actor'>,
-    { stored, applied, lastSeq, isJoining }: ShardHeartbeat,
+    heartbeat: ShardHeartbeat,
   ): void {
+    const { stored, lastSeq, isJoining } = heartbeat;
     const peer = this.peer(region);
     peer.created.set(state.shard, { actor, seq: lastSeq, atMillis: this.context.clock.monotonicMillis() });
     peer.storedOfOurs.set(state.shard, seqOf(stored, this.context.identity.actor));
@@ -104,7 +105,7 @@ export class PeerTracker {
     else peer.joiningShards.delete(state.shard);
     if (isJoining === true) return this.forgetApplied(state.shard, region);
     peer.reportedAtMillis.set(state.shard, this.context.clock.monotonicMillis());
-    this.stabilityOf(state.shard).report(region, { applied, lastSeq, actor }, appliedVector(state));
+    this.stabilityOf(state.shard).report(region, { ...heartbeat, actor }, appliedVector(state));
   }
 
   /** The same for a shard of another process. */
@@ -127,6 +128,13 @@ export class PeerTracker {
     return this.context.clock.monotonicMillis() - reportedAt < reportAgeMillisMax;
   }
 
+  /** A region that stability waits for, and that does not report the shard. */
+  awayRegion({ shard, actors }: ShardState): string | undefined {
+    return this.context.peers.regions.find(
+      (region) => countsForStability(actors, region) && !this.isReporting(region, shard),
+    );
+  }
+
   lost(shard: number): void {
     this.stability.delete(shard);
     for (const { joiningShards } of this.peers.values()) joiningShards.delete(shard);
@@ -138,6 +146,16 @@ export class PeerTracker {
     if (!state) return emptyVector;
     const isCounted = (region: string): boolean => countsForStability(state.actors, region);
     return this.stabilityOf(shard).stable(appliedVector(state), isCounted);
+  }
+
+  /**
+   * Whether an event can still arrive that is concurrent with stable ones, because an unnoticed restore has lost it. Meanwhile nothing
+   * may be deleted that its merge needs (PROTOCOL §9).
+   */
+  awaitsRestartRecord(shard: number): boolean {
+    const state = this.parts.workQueue.stateOf(shard);
+    if (!state || mayHaveLostEvents(state)) return true;
+    return this.stabilityOf(shard).awaitsRestartRecord((region) => countsForStability(state.actors, region));
   }
 
   /**

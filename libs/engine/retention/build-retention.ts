@@ -9,6 +9,7 @@ import { BaseSnapshots } from './base-snapshots.js';
 import { Erasures } from './erasures.js';
 import { Expiry } from './expiry.js';
 import { Watermarks } from './watermarks.js';
+import { RestartRecords } from './restart-records.js';
 import { Retention } from './retention.js';
 
 /** Compacts the log, and deletes erased events and expired entities. */
@@ -17,7 +18,7 @@ export function buildRetention(
   {
     owned: { workQueue },
     schemas: { knownTypes },
-    replication: { stable, peerTracker },
+    replication: { peerTracker },
     antiEntropy: { staleness },
     ownCommands,
     entityLog,
@@ -30,13 +31,21 @@ export function buildRetention(
     readonly entityLog: EntityLog;
   },
 ) {
-  const watermarks = new Watermarks(context, stable);
+  const watermarks = new Watermarks(context, peerTracker);
   const baseSnapshots = new BaseSnapshots(context, { entityLog, workQueue, knownTypes });
   const erasures = new Erasures(context, { watermarks, baseSnapshots });
+  const restartRecords = new RestartRecords(context, { workQueue, peerTracker });
   return {
     watermarks,
     baseSnapshots,
-    runnable: new Retention(context, { workQueue, peerTracker, watermarks, baseSnapshots, erasures }),
+    runnable: new Retention(context, {
+      workQueue,
+      peerTracker,
+      watermarks,
+      baseSnapshots,
+      erasures,
+      restartRecords,
+    }),
     expiry: new Expiry(context, { workQueue, staleness, ownCommands, watermarks }),
   };
 }

@@ -8,7 +8,6 @@ import {
 } from '@atoll/core/clocks/version-vector.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { countsForStability } from '@atoll/core/lifecycle/removals.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { ReadRejected } from '../ports/event-log.js';
 import type { Watermark } from '../ports/stores/retention-store.js';
@@ -20,14 +19,16 @@ import { storedVector, type ShardState } from '../shard/shard-state.js';
 import type { BaseSnapshots } from './base-snapshots.js';
 import type { Erasures } from './erasures.js';
 import { reportHolds, type Hold } from './held-log.js';
+import type { RestartRecords } from './restart-records.js';
 import { ownerOf, type CompactionTarget, type Watermarks } from './watermarks.js';
 
 export interface RetentionParts {
   readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
-  readonly peerTracker: Pick<PeerTracker, 'isReporting'>;
+  readonly peerTracker: Pick<PeerTracker, 'awayRegion' | 'stable'>;
   readonly watermarks: Watermarks;
   readonly baseSnapshots: BaseSnapshots;
   readonly erasures: Erasures;
+  readonly restartRecords: RestartRecords;
 }
 
 /** Events of a stream that one step passes. */
@@ -64,6 +65,7 @@ export class Retention {
       const state = this.parts.workQueue.stateOf(shard);
       if (this.rounds.isStopping) return;
       if (!state?.actors.isJoined) continue;
+      this.parts.restartRecords.attend(state);
       const found = await this.attend(state).catch(toHolds);
       if (found.length > 0) hindered.add(shard);
       if (this.hindered.has(shard)) holds.push(...found);
@@ -79,7 +81,8 @@ export class Retention {
     const types = [...userTypes.values()].filter(({ historyDays }) => historyDays !== undefined);
     const holds: Hold[] = [];
     const late = await watermarks.advance(state);
-    if (late && (types.length > 0 || (await erasures.hasOpen(state)))) holds.push(this.holdOf(state, late));
+    if (late && (types.length > 0 || (await erasures.hasOpen(state))))
+      holds.push(...this.holdsOf(state, late));
     const obstacle = await erasures.completeDue(state);
     if (obstacle) holds.push({ ...obstacle, events: 1 });
     if (types.length === 0) return holds;
@@ -132,20 +135,22 @@ export class Retention {
     return undefined;
   }
 
-  /** Why a watermark does not become stable. */
-  private holdOf(state: ShardState, { cursors }: Watermark): Hold {
-    const { shard, actors, unapplied } = state;
+  /** Why the watermark after this watermark is late. */
+  private holdsOf(state: ShardState, { cursors, createdMillis }: Watermark): readonly Hold[] {
+    const { clock, timing } = this.context;
+    const { peerTracker } = this.parts;
+    const { shard, unapplied } = state;
     const events = Math.max(1, causalSize(storedVector(state)) - causalSize(cursors));
     if (unapplied.quarantined > 0)
-      return { cause: 'quarantine', detail: `shard ${shard} has quarantined events`, events };
-    const away = this.context.peers.regions.find(
-      (region) => countsForStability(actors, region) && !this.parts.peerTracker.isReporting(region, shard),
-    );
-    const detail =
-      away === undefined
-        ? `a region has not applied all events of shard ${shard}`
-        : `region ${away} is away or joins`;
-    return { cause: 'region', detail, events };
+      return [{ cause: 'quarantine', detail: `shard ${shard} has quarantined events`, events }];
+    const away = peerTracker.awayRegion(state);
+    if (away !== undefined) return [{ cause: 'region', detail: `region ${away} is away or joins`, events }];
+    if (!covers(peerTracker.stable(shard), cursors))
+      return [{ cause: 'region', detail: `a region has not applied all events of shard ${shard}`, events }];
+    // A short wait is normal after each start of Postgres.
+    if (clock.wallMillis() - createdMillis < timing.watermarkMillis + 2 * timing.restartRecordMillis)
+      return [];
+    return [{ cause: 'region', detail: `shard ${shard} waits for the restart record of a region`, events }];
   }
 }
 

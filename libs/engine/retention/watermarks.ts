@@ -2,6 +2,7 @@ import { covers, emptyVector, type VersionVector } from '@atoll/core/clocks/vers
 import { historyDaysMin } from '@atoll/core/entity/entity-type.js';
 import type { OwnedShard } from '../ports/stores/ownership-store.js';
 import type { Watermark } from '../ports/stores/retention-store.js';
+import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
 
@@ -24,17 +25,19 @@ export function ownerOf({ shard, fence }: ShardState): OwnedShard {
 export class Watermarks {
   constructor(
     private readonly context: RegionContext,
-    private readonly stable: (shard: number) => VersionVector,
+    private readonly peerTracker: Pick<PeerTracker, 'stable' | 'awaitsRestartRecord'>,
   ) {}
 
-  /** Adds a watermark if it is time for one. @returns the newest watermark, if it is not stable in time @throws LogUnavailable */
+  /** Adds a watermark if it is time for one. @returns the newest watermark, if the next one is late @throws LogUnavailable */
   async advance(state: ShardState): Promise<Watermark | undefined> {
     const { log, clock, timing, userTypes } = this.context;
     const [newest] = await log.retention.watermarks(state.shard, [0]);
     const createdMillis = clock.wallMillis();
     // A watermark of a clock that was ahead must not stop the following ones.
     if (newest && Math.abs(createdMillis - newest.createdMillis) < timing.watermarkMillis) return undefined;
-    if (!covers(this.stable(state.shard), newest?.cursors ?? emptyVector)) return newest;
+    if (!covers(this.peerTracker.stable(state.shard), newest?.cursors ?? emptyVector)) return newest;
+    // The new watermark must have all events that are concurrent with the newest.
+    if (newest && this.peerTracker.awaitsRestartRecord(state.shard)) return newest;
     const days = Math.max(
       historyDaysMin,
       ...[...userTypes.values()].map(({ historyDays = 0 }) => historyDays),
@@ -64,7 +67,7 @@ export class Watermarks {
 
   private async pair(shard: number, age: number): Promise<CompactionTarget | undefined> {
     const [watermark, next] = await this.context.log.retention.watermarks(shard, [age, age - 1]);
-    if (!watermark || !next || !covers(this.stable(shard), next.cursors)) return undefined;
+    if (!watermark || !next || !covers(this.peerTracker.stable(shard), next.cursors)) return undefined;
     // One of the two is damaged. Compaction continues with later ones.
     if (!covers(next.cursors, watermark.cursors)) return undefined;
     return { upTo: watermark.cursors, next: next.cursors };

@@ -65,6 +65,8 @@ export interface ShardState {
   actors: ShardActors;
   /** Whether the shard receives, votes and serves follows from it (PROTOCOL §9). Only `noteJoinFact` changes it. */
   joinState: JoinState;
+  /** See `ShardImage`. */
+  restartSeq: number | undefined;
 }
 
 export interface ShardStateOptions {
@@ -112,6 +114,7 @@ export function createShardState(
     described: new WeakMap(),
     actors: image.actors,
     joinState: initialJoinState(image.actors),
+    restartSeq: image.restartSeq,
   };
 }
 
@@ -125,6 +128,14 @@ export function noteJoinFact(shard: ShardState, fact: JoinFact): JoinAction {
 /** Whether the shard's database joins in place of an earlier one of its region (PROTOCOL §9). */
 export function isReplacing({ actors }: ShardState, region: string): boolean {
   return !actors.isJoined && (actors.replacementRecords.get(region)?.replaces.length ?? 0) > 0;
+}
+
+/**
+ * Whether this region has created no event in the shard since Postgres started. If that start was an unnoticed restore, a lost event can
+ * still continue the stream (PROTOCOL §9).
+ */
+export function mayHaveLostEvents({ fence, restartSeq }: ShardState): boolean {
+  return fence.lastSeq === restartSeq;
 }
 
 export function storedVector(shard: ShardState): VersionVector {

@@ -71,6 +71,7 @@ export class MemoryOwnershipStore implements OwnershipStore {
     if (database.isServerChecked) database.renewals += 1;
     return {
       renewals: database.renewals,
+      serverStart: String(database.serverStart),
       isServerChecked: database.isServerChecked && database.loss === undefined,
     };
   }

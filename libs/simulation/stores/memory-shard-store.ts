@@ -22,6 +22,7 @@ export class MemoryShardStore implements ShardStore {
       fence: fenceOf(table),
       promised: table.promised,
       hybridFloorMillis: table.hybridFloorMillis,
+      restartSeq: table.restartSeq,
       cursors: cursorsOf(table),
       unapplied: unappliedOf(table),
       publishedOffsets: new Map(table.publishedOffsets),

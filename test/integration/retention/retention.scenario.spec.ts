@@ -1,6 +1,6 @@
 import { expect, it, type TestContext } from 'vitest';
 import { connectAtoll } from '@atoll/client';
-import { readTopology } from '@atoll/client/admin';
+import { readTopology, verify } from '@atoll/client/admin';
 import { findStack } from '@atoll/devstack/control.js';
 import { rehearse, startAtoll } from '@atoll/testing';
 import databaseLost from '../../../drills/database-lost.js';
@@ -120,6 +120,46 @@ it(
     const reads = await clientOf('ap').session().cart.readMany(ids);
     const teas = regions.length * days + daysAway;
     expect(reads.map(({ value }) => value?.lines['tea'])).toEqual(ids.map(() => teas));
+  },
+);
+
+it(
+  'after a crash of Postgres, compaction waits for an event of that region in each shard',
+  { timeout: millisMax },
+  async (context) => {
+    const { harness, databases, clientOf, addTea, untilEqual } = await start(context, ['us', 'eu']);
+    const [us, eu] = databases as [string, string];
+    await addTea('us');
+    await untilEqual();
+    await passDay(databases);
+    await harness.shutDown('eu');
+    await harness.kill('eu', 'postgres');
+    await harness.start('eu', 'postgres');
+    await harness.restart('eu', { schema: compiledModule('integration/retention/late-restart-records.js') });
+    await harness.ready('eu');
+    await clientOf('eu').session().cart.change('0', tea);
+    await untilEqual();
+
+    const shardsOf = async (url: string, query: string): Promise<readonly unknown[]> =>
+      (await execute(url, query)).map((row) => (row as { shard: number }).shard);
+    const [written] = await shardsOf(eu, "select shard from atoll.entity where type = 'cart' and id = '0'");
+    const advanced = 'select distinct shard from atoll.watermark where created_millis > 0';
+    // The first watermark has that write. The second one needs a report of the restarted region.
+    for (let day = 0; day < 3; day += 1) {
+      await endDay([us]);
+      await until(async () => (await shardsOf(us, advanced)).includes(written));
+    }
+    const idle = await shardsOf(
+      eu,
+      `select shard from atoll.shard_owner, atoll.setting
+       where name = 'restart_seqs' and (value::json ->> shard::int)::int8 = last_seq`,
+    );
+    expect(idle).not.toEqual([]);
+    expect((await shardsOf(us, advanced)).filter((shard) => idle.includes(shard))).toEqual([]);
+
+    await harness.restart('eu', { schema });
+    await compactEventsOf('cart', databases);
+    expect(await verify(harness.client('us'), { deep: true })).toMatchObject({ outcome: 'equal' });
   },
 );
 

@@ -326,6 +326,7 @@ export class Observer {
     const aheadMillis = time.wallMillis - this.world.clock.wallMillis();
     if (Math.abs(aheadMillis) > driftMillisMax)
       throw new BrokenInvariant(`§10: ${dotKey(dot)} is stamped ${aheadMillis} ms ahead of the time`);
+    if (mutation.id.includes('.restart.')) this.world.tally('restart record');
     if (isLogEntity(entity)) return;
     if (event.erasure !== undefined)
       this.world.tally(event.epoch === undefined ? 'erasure' : 'strong erasure');

@@ -44,6 +44,7 @@ const retentionTiming: Timing = {
   ...simTiming,
   retentionCheckMillis: 50,
   watermarkMillis: 70,
+  restartRecordMillis: 300,
   historyDayMillis: 50,
 };
 

@@ -121,7 +121,8 @@ const countOneRenewal: Statement = {
     update atoll.region_identity
     set renewals = renewals + case when server_started_at = pg_postmaster_start_time() then 1 else 0 end
     where actor = $1
-    returning renewals, server_started_at = pg_postmaster_start_time() and loss is null`,
+    returning renewals, server_started_at = pg_postmaster_start_time() and loss is null,
+      extract(epoch from pg_postmaster_start_time())::text`,
 };
 
 const readDrained: Statement = {
@@ -221,11 +222,11 @@ export class PostgresOwnershipStore implements OwnershipStore {
     return ascending(numbers.filter((shard) => !renewed.has(shard)));
   }
 
-  async countRenewal(): Promise<
-    { readonly renewals: number; readonly isServerChecked: boolean } | undefined
-  > {
+  async countRenewal(): ReturnType<OwnershipStore['countRenewal']> {
     const [row] = await this.context.brief.run(countOneRenewal, [this.context.identity.actor]);
-    return row && { renewals: Number(row[0]), isServerChecked: row[1] === true };
+    return (
+      row && { renewals: Number(row[0]), isServerChecked: row[1] === true, serverStart: row[2] as string }
+    );
   }
 
   async release(shards: readonly OwnedShard[], stoppedProcess?: string): Promise<void> {

@@ -137,7 +137,8 @@ export class PostgresShardStore implements ShardStore {
         (await client.query<unknown[]>({ text, values: [shard], rowMode: 'array' })).rows;
 
       const [owner] = await read(
-        `select ${fenceColumns}, shard_owner.hybrid_floor_millis, shard_owner.promised_epoch, shard_owner.actors
+        `select ${fenceColumns}, shard_owner.hybrid_floor_millis, shard_owner.promised_epoch, shard_owner.actors,
+           (select value::json ->> shard::int from atoll.setting where name = 'restart_seqs')
          from atoll.shard_owner where shard = $1::int2`,
       );
       const [identity] = (
@@ -158,6 +159,7 @@ export class PostgresShardStore implements ShardStore {
         hybridFloorMillis: Number(owner[3]),
         promised: owner[4] as string,
         actors: readActors(owner[5]),
+        restartSeq: owner[6] === null ? undefined : Number(owner[6]),
         cursors: cursorRows.map(readCursor),
         unapplied: unappliedRows.map((row) => {
           const { shard: _shard, ...rest } = readUnapplied(row);

@@ -43,6 +43,13 @@ export interface ProcessRow {
   readonly ageMillis: number;
 }
 
+export interface Renewal {
+  readonly renewals: number;
+  /** Differs after each start of the database server. Opaque. */
+  readonly serverStart: string;
+  readonly isServerChecked: boolean;
+}
+
 /** The processes of the region, and their leases on shards (PROTOCOL §1). */
 export interface OwnershipStore {
   /**
@@ -78,7 +85,7 @@ export interface OwnershipStore {
    * @returns `undefined` if the region uses another database now. `isServerChecked` is false after a start of the database server,
    * until it is certain that no commits were lost. The number does not grow then: it would hide the loss
    */
-  countRenewal(): Promise<{ readonly renewals: number; readonly isServerChecked: boolean } | undefined>;
+  countRenewal(): Promise<Renewal | undefined>;
   /**
    * Ends the leases of shards at once, so that other processes can take them over.
    *

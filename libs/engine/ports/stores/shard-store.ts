@@ -93,6 +93,8 @@ export interface ShardImage {
   /** Per cluster (by region name): this region's events up to this sequence number are known to be published there. */
   readonly publishedOffsets: ReadonlyMap<string, number>;
   readonly actors: ShardActors;
+  /** `Fence.lastSeq` when the last start of the database server was confirmed. Absent if the server has not started since the actor began. */
+  readonly restartSeq?: number | undefined;
 }
 
 /** Commits batches, and keeps the progress of each shard: its cursors, its unapplied events and its published offsets. */
