@@ -1927,4 +1927,13 @@ export const mutants = [
     spec: 'libs/engine/retention/restart-records.spec.ts',
     test: 'waits for a silent region',
   },
+  {
+    rule: '§11',
+    name: 'a saved edit requests its rejected text again for ever',
+    file: 'libs/client/live/entity/round.ts',
+    find: '+ 1).filter((one) => !isInRegion(one))',
+    replace: '+ 1).filter((one) => !isInRegion(one) && !one.isInValue)',
+    spec: 'libs/client/live/entity/text-sync.spec.ts',
+    test: 'does not send them for ever',
+  },
 ];

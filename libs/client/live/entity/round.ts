@@ -416,9 +416,10 @@ function sentChange(record: EntityRecord, { request }: Round, at: number): Chang
 function reject(record: EntityRecord, change: Change, reason: Reason, { textSync }: RoundEnd): EntityRecord {
   const field = textUpdateOf(change)?.field;
   if (field === undefined || change.isInValue) return rejectTogether(record, [change], reason);
-  // Later edits of the text may refer to the characters of this edit, so they are rejected with it.
+  // Later edits of the text may refer to the characters of this edit, so they are rejected with it. That includes saved edits
+  // which are sent again: they would otherwise request the same missing text for ever.
   const edits = record.changes.filter((one) => textUpdateOf(one)?.field === field);
-  const later = edits.slice(edits.indexOf(change) + 1).filter((one) => !isInRegion(one) && !one.isInValue);
+  const later = edits.slice(edits.indexOf(change) + 1).filter((one) => !isInRegion(one));
   // The rejection has the whole text, from which the user can copy what was typed.
   const text = textSync?.typedText(record.texts[field], edits);
   return rejectTogether(withTextReset(record, field), [change, ...later], { ...reason, text });
