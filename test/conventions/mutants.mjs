@@ -1936,4 +1936,13 @@ export const mutants = [
     spec: 'libs/client/live/entity/text-sync.spec.ts',
     test: 'does not send them for ever',
   },
+  {
+    rule: 'INV-7',
+    name: 'a past conflict is listed without the side that a compaction has just deleted',
+    file: 'libs/engine/reads/entity-conflicts.ts',
+    find: 'conflict.sides.length < sidesOf(named).length',
+    replace: 'false',
+    spec: 'libs/engine/reads/conflict-lists.spec.ts',
+    test: 'while it is listed',
+  },
 ];

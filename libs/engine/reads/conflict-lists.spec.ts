@@ -9,6 +9,7 @@ import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { MemoryEntityStore } from '@atoll/simulation/stores/memory-entity-store.js';
 import { MemoryEventStore } from '@atoll/simulation/stores/memory-event-store.js';
 import { removeEvents } from '@atoll/simulation/stores/table-rows.js';
+import { sleep } from '../ports/clock.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
 import type { ConflictPage, ConflictQuery, ListedConflict } from '../ports/conflicts.js';
 import { stepsPerPageMax } from './conflict-lists.js';
@@ -511,6 +512,27 @@ describe('compaction', () => {
     expect(await listed({ state: 'past' })).toEqual(['doc/a title: +us~1:1 -eu~1:1 by ap~1:1']);
     await world.clock.advance(historyMillis);
     expect(storedDots()).toEqual([]);
+  });
+
+  it('leaves out a past conflict that loses a side to a compaction while it is listed', async () => {
+    const read = MemoryEventStore.prototype.entityEventRows;
+    const reads = vi.spyOn(MemoryEventStore.prototype, 'entityEventRows');
+    await start(shortDays);
+    const operations = (region: string) => [
+      set('title', region),
+      ...(region === 'us' ? [set('slot', 'x')] : []),
+    ];
+    await bothWrite(operations);
+    await write('ap', [set('title', 'decided')]);
+    await world.converged();
+    // The first read returns the event with `met`. Its sides are read after the compaction.
+    reads.mockImplementationOnce(async function (this: MemoryEventStore, ...args) {
+      const rows = await read.apply(this, args);
+      await sleep(world.clock, historyMillis);
+      return rows;
+    });
+    expect(await listed({ state: 'past' })).toEqual([]);
+    expect(storedDots()).toEqual(['us~1:1']);
   });
 
   it('neither lists nor follows the `met` of an event that stays only as a side', async () => {

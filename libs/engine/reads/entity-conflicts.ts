@@ -104,6 +104,12 @@ export class EntityConflicts {
       const fault = await this.readSides(named);
       if (fault) return yield fault;
       const conflict = { ...this.listed(named), metBy: dot };
+      if (conflict.sides.length < sidesOf(named).length) {
+        // A compaction may have deleted the event meanwhile, with only some of its sides.
+        const found = await this.entityLog.baseSnapshot(this.logged);
+        if (found.kind !== 'found') return yield found;
+        if (includes(found.baseSnapshot.state.seen, dot)) return;
+      }
       yield conflict.sides.length > 0 ? { ...step, conflict } : step;
     }
   }
