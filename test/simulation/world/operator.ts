@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { dotKey, regionOf } from '@atoll/core/clocks/dot.js';
 import type { VoterChange } from '@atoll/core/consensus/membership.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
@@ -239,8 +240,11 @@ export class Operator {
     const fork = stoppedStreams.find(({ reason }) => reason === 'fork');
     if (fork && process.life.isAlive) return this.endFork(regionOf(fork.dot.actor));
     const [found] = await this.forksOf(process);
-    if (found && process.life.isAlive && !this.isEndingFork)
-      return found.kind === 'other-event' ? this.endFork(regionOf(found.dot.actor)) : this.rebuild(region);
+    if (found && process.life.isAlive && !this.isEndingFork) {
+      if (found.kind === 'other-event') return this.endFork(regionOf(found.dot.actor));
+      const mayBeCopied = found.kind === 'applied-discarded' && this.swarm.has('retention');
+      return mayBeCopied ? this.endAppliedWrite(region, found, random) : this.rebuild(region);
+    }
     if (operations.length === 0) return;
     const { operation, subject, forward, back } = random.pick(operations);
     if (this.givenUp.has(subject)) return;
@@ -345,6 +349,24 @@ export class Operator {
     this.rebuild(region);
     start();
     this.isEndingFork = false;
+  }
+
+  /** Step 5 of the runbook atoll-fork, where a rebuilt region copies the database of another region. */
+  private async endAppliedWrite(region: string, fork: Fork, random: SeededRandom): Promise<void> {
+    const { world } = this;
+    const isReady = (one: string): boolean =>
+      world.anyProcess(one)?.service.lifecycle.state.name === 'serving';
+    const hasApplied = async (one: string): Promise<boolean> => {
+      const forks = await Promise.all(world.processesOf(one).map((process) => this.forksOf(process)));
+      return forks.flat().some((other) => isDeepStrictEqual(other, fork));
+    };
+    const haveApplied = await Promise.all(world.others(region).map(hasApplied));
+    if (!world.regions.every(isReady)) return;
+    if (haveApplied.includes(false)) return this.rebuild(region);
+    const to = random.pick(world.regions);
+    await this.run(region, `leader of ${fork.shard} to ${to}`, ({ process }) =>
+      process.leaderAdmin.handover(fork.shard, to, false),
+    );
   }
 
   /** The region then stops, and names the join command. */
