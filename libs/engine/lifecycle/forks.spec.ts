@@ -222,6 +222,18 @@ it.each(['us', 'ap'])(
   },
 );
 
+it('reports an applied strong write until its shard has had 32 further leaders', async () => {
+  const world = await started(withSeats);
+  await book(world, 'us', 1);
+  const lead = (region: string) => world.run(world.region(region).leaderAdmin.handover(0, region, true));
+  const leadAndBook = (region: string) => lead(region).then(() => book(world, region, 1));
+  await fork(world, { lost: () => leadAndBook('us'), second: () => leadAndBook('ap') });
+  expect(await reportOf(world, 'us')).toEqual(['applied-discarded']);
+  for (let count = 0; count < 32; count += 1) await lead(regions[count % regions.length]!);
+  await world.converged();
+  expect(await reportOf(world, 'us')).toEqual([]);
+});
+
 describe('an eventual write after a move of its type that a fork has discarded', () => {
   const move = (world: MemoryWorld, region: string) =>
     world.run(
