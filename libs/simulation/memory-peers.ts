@@ -5,6 +5,7 @@ import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import {
   PeerUnavailable,
   type Ack,
+  type FetchedRange,
   type Heartbeat,
   type Peers,
   type ProvenEvents,
@@ -13,7 +14,6 @@ import {
   type EscrowRequest,
   type LocalProcesses,
 } from '@atoll/engine/ports/peers.js';
-import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
 import { FixedLinks, type Links } from './links.js';
 
 export interface MemoryNetworkOptions {
@@ -106,7 +106,7 @@ export class MemoryPeers implements Peers, LocalProcesses {
     return this.network.regions.filter((region) => region !== this.region);
   }
 
-  fetch(region: string, range: EventRange): Promise<ProvenEvents> {
+  fetch(region: string, range: FetchedRange): Promise<ProvenEvents> {
     return this.callAny(region, (handlers) => handlers.fetch({ ...range, caller: this.region }));
   }
 

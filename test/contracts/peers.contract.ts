@@ -82,7 +82,11 @@ function fetchesEvents(test: PeersTest): void {
     const fetched = await test.harness.run(eu.peers.fetch('us', request));
     expect(fetched.events.map((event) => Uint8Array.from(event))).toEqual(events);
     expect(Uint8Array.from(fetched.proof)).toEqual(bytes(7));
-    expect(requests).toEqual([{ ...request, caller: 'eu' }]);
+    await test.harness.run(eu.peers.fetch('us', { ...request, isComparison: true }));
+    expect(requests).toEqual([
+      { ...request, caller: 'eu' },
+      { ...request, caller: 'eu', isComparison: true },
+    ]);
   });
 
   it('fetches nothing if the region stores none of the events', async () => {

@@ -1945,4 +1945,22 @@ export const mutants = [
     spec: 'libs/engine/reads/conflict-lists.spec.ts',
     test: 'while it is listed',
   },
+  {
+    rule: 'INV-12',
+    name: 'events are published to a removed region',
+    file: 'libs/engine/replication/publisher.ts',
+    find: 'this.skipIfRemoved(cluster);',
+    replace: '',
+    spec: 'libs/engine/escrow/escrow-of-lost-region.spec.ts',
+    test: 'keeps the bounds in a removed region that returns',
+  },
+  {
+    rule: 'INV-12',
+    name: 'a removed region fetches new events',
+    file: 'libs/engine/protocol/peer-access.ts',
+    find: 'actors && withholdsEvents(actors, region)',
+    replace: 'false',
+    spec: 'libs/engine/escrow/escrow-of-lost-region.spec.ts',
+    test: 'keeps the bounds in a removed region that returns',
+  },
 ];

@@ -6,13 +6,13 @@ import {
   type Ack,
   type EscrowRequest,
   type EscrowResponse,
+  type FetchedRange,
   type Heartbeat,
   type Peers,
   type ProvenEvents,
   type ShardCursors,
   type LocalProcesses,
 } from '@atoll/engine/ports/peers.js';
-import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
 import { MessageStream } from './message-stream.js';
 import {
   decodePayload,
@@ -112,7 +112,7 @@ export class GrpcPeers implements Peers, LocalProcesses {
     }
   }
 
-  async fetch(region: string, range: EventRange): Promise<ProvenEvents> {
+  async fetch(region: string, range: FetchedRange): Promise<ProvenEvents> {
     const { events, proof } = await callAny<ProvenEvents>(this.peer(region).fetchEndpoints, {
       region,
       method: 'FetchEvents',

@@ -11,10 +11,9 @@ import {
 import { OperatingError } from '@atoll/core/errors.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { CommitUnknown, LogUnavailable } from '@atoll/engine/ports/event-log.js';
-import { PeerUnavailable, type Ack, type Heartbeat } from '@atoll/engine/ports/peers.js';
+import { PeerUnavailable, type Ack, type FetchedRange, type Heartbeat } from '@atoll/engine/ports/peers.js';
 import { ownProtocol } from '@atoll/engine/ports/protocol-version.js';
 import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
-import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
 import type { KeyFingerprints } from '../system/key-fingerprints.js';
 import { createCallGuard } from './call-guard.js';
 import { describeTo } from './check-peer.js';
@@ -83,13 +82,13 @@ export function peerService(options: PeerServiceOptions): UntypedServiceImplemen
     describe: unary(options, 'Describe', async (_request, caller) =>
       describeTo(caller, options.fingerprints?.() ?? []),
     ),
-    fetchEvents: unary(options, 'FetchEvents', async (range: EventRange, caller) => {
+    fetchEvents: unary(options, 'FetchEvents', async ({ isComparison, ...range }: FetchedRange, caller) => {
       if (!isValidRange(range))
         throw new OperatingError(
           'invalid_request',
           'a range needs an actor, `from` >= 1, `limit` >= 1 and `bytes_max` >= 1',
         );
-      return handlers.fetch({ ...range, caller });
+      return handlers.fetch({ ...range, caller, ...(isComparison === true && { isComparison }) });
     }),
     getCursors: unary(options, 'GetCursors', async ({ shard }: { readonly shard: number }) =>
       encodePayload(shardCursors, await handlers.cursors(shard)),
@@ -295,6 +294,6 @@ function statusOf(error: unknown, key: CallKey): Partial<ServiceError> {
   return { code: grpcStatusNumbers[errorCatalogue[error.code].grpcStatus], details: error.message, metadata };
 }
 
-function isValidRange({ actor, from, limit, bytesMax }: EventRange): boolean {
+function isValidRange({ actor, from, limit, bytesMax }: FetchedRange): boolean {
   return actor !== '' && Number.isSafeInteger(from) && from >= 1 && limit >= 1 && bytesMax >= 1;
 }

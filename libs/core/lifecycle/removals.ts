@@ -48,6 +48,14 @@ export function adoptRemovals(shard: StoredShard, removed: RemovedActors): Shard
   );
 }
 
+/**
+ * Whether a region gets no events. They can rely on its removal, so they must not meet its lost events: both could spend the same units.
+ * A database that joins does not know yet whether the region has returned.
+ */
+export function withholdsEvents({ isJoined, removed }: ShardActors, region: string): boolean {
+  return isJoined && removed.has(region);
+}
+
 /** Whether an event becomes stable only when this region has applied it. */
 export function countsForStability({ isJoined, removed }: ShardActors, region: string): boolean {
   // A database that joins does not know yet whether the removed region has returned.

@@ -27,7 +27,7 @@ export function antiEntropyHandlers(
   { antiEntropy, proofs, cursors, staleness }: AntiEntropyHandlersParts,
 ): Pick<PeerHandlers, 'fetch' | 'cursors' | 'relayHeartbeat'> {
   return {
-    async fetch({ caller: _caller, ...range }) {
+    async fetch({ caller: _caller, isComparison: _isComparison, ...range }) {
       const limit = Math.min(range.limit, limits.fetchEventsMax);
       const bytesMax = Math.min(range.bytesMax, limits.fetchBytesMax);
       const events = await log.events.rangeBytes({ ...range, limit, bytesMax });

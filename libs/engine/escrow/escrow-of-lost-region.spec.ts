@@ -255,3 +255,18 @@ describe('the escrow of a lost region', () => {
     expect(sale.by + (await sellOut(world, ['us', 'eu']))).toBe(6);
   });
 });
+
+it('keeps the bounds in a removed region that returns, although the others have sold its units again', async () => {
+  const world = await started();
+  world.links.isolate('eu', ['us', 'ap']);
+  const mutationId = world.newMutationId('eu');
+  for (const region of ['eu', 'us']) await change(world, region, { op: 'increment', by: 20 }, { mutationId });
+  await change(world, 'eu', { op: 'spend', by: 20 });
+  await world.clock.advance(silenceMillisMax + 1_000);
+  await removeIn(world, ['us', 'ap'], 'eu');
+  await world.clock.advance(1_000);
+  await change(world, 'us', { op: 'spend', by: 20 });
+  world.links.healAll();
+  await world.clock.advance(15_000);
+  expect(await unitsIn(world, 'eu')).toMatchObject({ value: 9 });
+});

@@ -98,7 +98,14 @@ export class LostCommits {
     const { proofs } = this.parts;
     // More than one, because only the last event of a record has a proof.
     const { fetchEventsMax: limit, fetchBytesMax: bytesMax } = limits;
-    const { events, proof } = await peers.fetch(region, { shard, actor, from: seq, limit, bytesMax });
+    const { events, proof } = await peers.fetch(region, {
+      shard,
+      actor,
+      from: seq,
+      limit,
+      bytesMax,
+      isComparison: true,
+    });
     let proven: string | undefined;
     for (const [index, bytes] of [...events.entries()].reverse()) {
       const hash = hashing.sha256Hex(bytes);

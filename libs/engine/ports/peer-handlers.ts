@@ -1,5 +1,11 @@
-import type { Heartbeat, EscrowResponse, EscrowRequest, ProvenEvents, ShardCursors } from './peers.js';
-import type { EventRange } from './stores/event-store.js';
+import type {
+  FetchedRange,
+  Heartbeat,
+  EscrowResponse,
+  EscrowRequest,
+  ProvenEvents,
+  ShardCursors,
+} from './peers.js';
 
 /**
  * Requests that a process receives from other regions and from other processes of its region: the server side
@@ -11,7 +17,7 @@ export interface PeerHandlers {
    *
    * @param request `caller` is the region that the transport has authenticated
    */
-  fetch(request: EventRange & { readonly caller: string }): Promise<ProvenEvents>;
+  fetch(request: FetchedRange & { readonly caller: string }): Promise<ProvenEvents>;
   /** Cursors of a shard, read after the request arrived. */
   cursors(shard: number): Promise<ShardCursors>;
   /** Another region requests escrow of a bounded counter. `request.to` is an actor of that region. */

@@ -18,6 +18,11 @@ export interface ShardHeartbeat {
   readonly mayHaveLostEvents?: boolean;
 }
 
+export interface FetchedRange extends EventRange {
+  /** The caller compares the events with its own, and does not store them. */
+  readonly isComparison?: boolean;
+}
+
 /** How often a database has renewed its leases, signed by its region. */
 export interface SignedRenewals {
   readonly actor: Actor;
@@ -140,7 +145,7 @@ export interface Peers extends ConsensusPeers {
    *
    * @throws PeerUnavailable
    */
-  fetch(region: string, range: EventRange): Promise<ProvenEvents>;
+  fetch(region: string, range: FetchedRange): Promise<ProvenEvents>;
   /**
    * Sends the request to any process of that region. After an error it is unknown whether the transfer was
    * made; retry the same request.

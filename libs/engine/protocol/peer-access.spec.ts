@@ -58,6 +58,14 @@ it('audits each region that copies the database, and what a removed region fetch
   ]);
 });
 
+it('gives events to a removed region only for a comparison', async () => {
+  const { world } = await withoutEu();
+  const range = { caller: 'eu', shard: 0, actor: 'us~1', from: 1, limit: 9, bytesMax: 1e6 };
+  const { fetch } = world.region('us').handlers;
+  await expect(world.run(fetch(range))).rejects.toThrow('was removed');
+  expect((await world.run(fetch({ ...range, isComparison: true }))).events).toHaveLength(1);
+});
+
 it('audits the call by which a removed region joins again', async () => {
   const { world, send, audit } = await withoutEu();
   const replacementRecord = { actor: 'eu~2', replaces: ['eu~1'], signature: 'unsigned' };

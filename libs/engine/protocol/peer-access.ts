@@ -1,5 +1,7 @@
 import { OperatingError } from '@atoll/core/errors.js';
+import { withholdsEvents } from '@atoll/core/lifecycle/removals.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
+import { PeerUnavailable, type FetchedRange } from '../ports/peers.js';
 import { auditLog } from '../runtime/audited.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Request } from './messages.js';
@@ -18,7 +20,7 @@ const auditIntervalMillis = 60_000;
 
 /**
  * Decides which regions get data (PROTOCOL §9). A valid key is not enough: that of a closed region stays in the settings, for its
- * events. A removed region gets data while it is a peer, because its new database needs that to join.
+ * events. A removed region can copy the database while it is a peer, because its new database needs that to join.
  */
 export class PeerAccess {
   /** By region and call. */
@@ -44,6 +46,18 @@ export class PeerAccess {
     }
     if (this.isRemoved(region)) this.audit(region, 'removed region', call, 'requested');
     else if (copyingCalls.has(call)) this.audit(region, 'region', call, 'requested');
+  }
+
+  /**
+   * A removed region gets events only to compare them with its own, before it joins.
+   *
+   * @throws OperatingError permission_denied; PeerUnavailable, so that the region retries without a long pause
+   */
+  admitFetch(region: string, { shard, isComparison }: FetchedRange): void {
+    this.admit(region, 'fetch');
+    const actors = this.owners.ownerOf(shard)?.actors;
+    if (isComparison !== true && actors && withholdsEvents(actors, region))
+      throw new PeerUnavailable(`region '${region}' was removed, and gets events when it joins`);
   }
 
   private isRemoved(region: string): boolean {

@@ -31,7 +31,7 @@ export function buildPeerHandlers({ hashing }: RegionContext, parts: PeerHandler
     parts;
   return {
     fetch: async (request) => {
-      parts.peerAccess.admit(request.caller, 'fetch');
+      parts.peerAccess.admitFetch(request.caller, request);
       return antiEntropy.fetch(request);
     },
     cursors: async (shard) => {

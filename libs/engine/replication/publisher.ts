@@ -3,6 +3,7 @@ import { seqOf } from '@atoll/core/clocks/version-vector.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { packEvents, packOverheadBytes } from '@atoll/core/events/event-pack.js';
 import { entityKey, type EventBytes, type StoredEvent } from '@atoll/core/events/event.js';
+import { withholdsEvents } from '@atoll/core/lifecycle/removals.js';
 import type { ShardState } from '../shard/shard-state.js';
 import { Signal } from '../runtime/signal.js';
 import type { Limits } from '../ports/limits.js';
@@ -64,6 +65,7 @@ interface PackedRun extends SeqRange {
  */
 export class Publisher {
   private readonly clusters: readonly Cluster[];
+  private readonly states = new Map<number, ShardState>();
   /** This region's latest events, per shard. */
   private readonly recent: RecentEvents<number>;
   /** The last records of each shard, because all clusters receive the same bytes. */
@@ -115,12 +117,14 @@ export class Publisher {
 
   /** Starts to publish a shard, from the offsets that its last owner saved. */
   acquired(state: ShardState, offsets: ReadonlyMap<string, number>): void {
+    this.states.set(state.shard, state);
     for (const { region, queue } of this.clusters)
       queue.addShard(state.shard, offsets.get(region) ?? 0, state.fence.lastSeq);
     this.wakeAll();
   }
 
   lost(shard: number): void {
+    this.states.delete(shard);
     this.held.delete(shard);
     this.recent.drop(shard);
     this.packed.delete(shard);
@@ -167,6 +171,7 @@ export class Publisher {
         // One connection continues slowly, so the cluster still gets all events.
         if (connection > 0) continue;
       }
+      this.skipIfRemoved(cluster);
       const ranges = this.startRuns(cluster.queue);
       if (ranges.length === 0) {
         await wake.wait();
@@ -191,6 +196,15 @@ export class Publisher {
       progress.silentMillis < heartbeatAgeMillisMax ||
       clock.monotonicMillis() - reconnectedAtMillis < reconnectedMillisMax;
     return isProgressKnown && queue.unconfirmed(progress.stored) > limits.publishWindowEventsMax;
+  }
+
+  /** If the region joins again, it fetches these events. */
+  private skipIfRemoved(cluster: Cluster): void {
+    const { region, queue } = cluster;
+    for (const range of queue.candidates(Infinity)) {
+      const actors = this.states.get(range.shard)?.actors;
+      if (actors && withholdsEvents(actors, region)) this.acknowledged(cluster, queue.start(range), range.to);
+    }
   }
 
   /** Takes runs of several shards for one request, within its limits. */
