@@ -58,8 +58,12 @@ export function ownershipContract(opened: Opened): void {
   test('counts the renewals of all processes', async () => {
     const { log, other } = opened();
     const first = await log.ownership.countRenewal();
-    expect(first).toEqual({ renewals: first?.renewals, isServerChecked: true });
-    expect((await other.ownership.countRenewal())?.renewals).toBe((first?.renewals ?? 0) + 1);
+    expect(first).toEqual({
+      renewals: first?.renewals,
+      serverStart: expect.any(String),
+      isServerChecked: true,
+    });
+    expect(await other.ownership.countRenewal()).toEqual({ ...first, renewals: (first?.renewals ?? 0) + 1 });
   });
 
   test('does not give a shard to another process during the lease', async () => {
