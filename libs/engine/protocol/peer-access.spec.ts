@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import type { OperatingError } from '@atoll/core/errors.js';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { like, removeIn } from '@atoll/simulation/world-steps.js';
+import { like, removeIn, snapshotOf } from '@atoll/simulation/world-steps.js';
 import { decodeResponse, encodeRequest, type Request } from './messages.js';
 
 async function started() {
@@ -64,6 +64,15 @@ it('gives events to a removed region only for a comparison', async () => {
   const { fetch } = world.region('us').handlers;
   await expect(world.run(fetch(range))).rejects.toThrow('was removed');
   expect((await world.run(fetch({ ...range, isComparison: true }))).events).toHaveLength(1);
+});
+
+it('gives no events before the process has read the removals', async () => {
+  const world = await MemoryWorld.started({ regions: ['us', 'eu'], shards: 1, hasGuards: true });
+  await like(world, 'us', 'a');
+  world.links.isolate('us', ['eu']);
+  await world.restore('us', snapshotOf(world, 'us').restartServer());
+  const range = { caller: 'eu', shard: 0, actor: 'us~1', from: 1, limit: 9, bytesMax: 1e6 };
+  await expect(world.run(world.region('us').handlers.fetch(range))).rejects.toThrow('has not read');
 });
 
 it('audits the call by which a removed region joins again', async () => {

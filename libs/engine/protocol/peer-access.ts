@@ -49,14 +49,17 @@ export class PeerAccess {
   }
 
   /**
-   * A removed region gets events only to compare them with its own, before it joins.
+   * A removed region gets events only to compare them with its own, before it joins. The caller states that purpose, so this
+   * protects a correct region and is no access control.
    *
-   * @throws OperatingError permission_denied; PeerUnavailable, so that the region retries without a long pause
+   * @throws OperatingError permission_denied; PeerUnavailable, because an empty response would pause its fetches for up to a minute
    */
   admitFetch(region: string, { shard, isComparison }: FetchedRange): void {
     this.admit(region, 'fetch');
+    if (isComparison === true) return;
     const actors = this.owners.ownerOf(shard)?.actors;
-    if (isComparison !== true && actors && withholdsEvents(actors, region))
+    if (!actors) throw new PeerUnavailable(`this process has not read the removals of shard ${shard}`);
+    if (withholdsEvents(actors, region))
       throw new PeerUnavailable(`region '${region}' was removed, and gets events when it joins`);
   }
 

@@ -60,7 +60,7 @@ interface PackedRun extends SeqRange {
 }
 
 /**
- * Sends this region's events to the Kafka clusters of all regions: to each cluster independently, over
+ * Sends this region's events to the Kafka clusters of all regions that are not removed: to each cluster independently, over
  * several connections, from memory or else from the log. Only committed events are sent (INV-2).
  */
 export class Publisher {
@@ -171,7 +171,7 @@ export class Publisher {
         // One connection continues slowly, so the cluster still gets all events.
         if (connection > 0) continue;
       }
-      this.skipIfRemoved(cluster);
+      this.skipWithheldEvents(cluster);
       const ranges = this.startRuns(cluster.queue);
       if (ranges.length === 0) {
         await wake.wait();
@@ -198,8 +198,8 @@ export class Publisher {
     return isProgressKnown && queue.unconfirmed(progress.stored) > limits.publishWindowEventsMax;
   }
 
-  /** If the region joins again, it fetches these events. */
-  private skipIfRemoved(cluster: Cluster): void {
+  /** A removed region gets no events. If it joins again, it fetches them. */
+  private skipWithheldEvents(cluster: Cluster): void {
     const { region, queue } = cluster;
     for (const range of queue.candidates(Infinity)) {
       const actors = this.states.get(range.shard)?.actors;
