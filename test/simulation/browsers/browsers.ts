@@ -155,6 +155,10 @@ export class Browsers {
     this.queues.checkEnd();
     for (const { name, browser } of this.users)
       this.checks.checkErased(name, browser.records.get(entityKey(this.entity)));
+    if (!this.world.observer.isForked) return;
+    // No check has waited for their pending changes, and the next part of the run compares rows with earlier ones.
+    for (const { browser } of this.users) browser.setOnline(false);
+    await this.world.pause(30_000 / pace);
   }
 
   private createUser(name: string): User {

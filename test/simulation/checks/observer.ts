@@ -14,7 +14,7 @@ import type { ReadOutcome } from '@atoll/engine/reads/read-result.js';
 import { isAwaited } from '@atoll/engine/shard/unapplied-seqs.js';
 import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import type { ObservedWorld } from './observed-world.js';
-import { CausalOracle } from './causal-oracle.js';
+import { CausalOracle, type KnownEvent } from './causal-oracle.js';
 import {
   BrokenInvariant,
   checkNonNull,
@@ -59,6 +59,10 @@ export class Observer {
   /** The run changes rows and events behind the regions, so commits are not checked any more. */
   isDamaged = false;
   private readonly commits = new CommitChecks();
+  /** Regions whose removal has been complete. */
+  private readonly wereRemoved = new Set<string>();
+  /** What the database of such a region has applied during its join. */
+  private readonly appliedInJoin = new WeakMap<MemoryDatabase, readonly KnownEvent[]>();
   private readonly strong: StrongChecks;
   private readonly guarantees: GuaranteeChecks;
   private readonly retention: RetentionChecks;
@@ -341,15 +345,28 @@ export class Observer {
       this.guarantees.eventCreated(entity, { shard, dot, isBookkeeping: isBookkeepingEvent(event) });
   }
 
-  /** INV-6: no region shows an event before the events that it depends on. */
+  /**
+   * INV-6: no region shows an event before the events that it depends on. Events omit what was stable during a removal. So a removed
+   * region applies them in any order while it joins, and must have all causes when it begins to serve.
+   */
   private checkCauses(memory: MemoryDatabase, parts: readonly ShardCommit[]): void {
     const { region } = memory.identity;
+    for (const one of this.world.regions) if (this.isRemoved(one)) this.wereRemoved.add(one);
+    const isJoining = this.wereRemoved.has(region) && memory.shards.some(({ actors }) => !actors.isJoined);
+    const earlier = this.appliedInJoin.get(memory) ?? [];
+    if (!isJoining && this.appliedInJoin.delete(memory)) this.checkCausesOf(memory, earlier);
     const fresh = parts.flatMap(({ shard, unapplied, entities }) => {
       for (const row of unapplied)
         if (!isAwaited(row)) this.unawaited.add(`${region} ${formatDot(row.dot, shard)}`);
       return entities.flatMap((row) => this.oracle.recordShown(region, row.entity, seenOf(row.state)));
     });
-    for (const effect of this.isRemoved(region) ? [] : fresh) {
+    if (isJoining) this.appliedInJoin.set(memory, [...earlier, ...fresh]);
+    else this.checkCausesOf(memory, fresh);
+  }
+
+  private checkCausesOf(memory: MemoryDatabase, effects: readonly KnownEvent[]): void {
+    const { region } = memory.identity;
+    for (const effect of this.isRemoved(region) ? [] : effects) {
       // Only the version includes a discarded event, not the value.
       if (memory.shard(effect.shard).discarded.has(dotKey(effect.dot))) continue;
       const cause = this.oracle.missingCause(region, effect, ({ name }) =>
