@@ -1963,4 +1963,13 @@ export const mutants = [
     spec: 'libs/engine/escrow/escrow-of-lost-region.spec.ts',
     test: 'keeps the bounds in a removed region that returns',
   },
+  {
+    rule: '§9',
+    name: 'a joining region extends an old removal to a database that it has accepted',
+    file: 'libs/core/lifecycle/removals.ts',
+    find: '!hasReturned(shard.actors, region, named)',
+    replace: 'true',
+    spec: 'libs/engine/lifecycle/removals.spec.ts',
+    test: 'does not extend an old removal',
+  },
 ];

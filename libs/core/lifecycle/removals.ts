@@ -39,12 +39,25 @@ export function removedByAll(reports: ShardReports): RemovedActors {
 
 /** The removals of a new database: those of the other regions. It drops its own, because the region may have returned since. */
 export function adoptRemovals(shard: StoredShard, removed: RemovedActors): ShardActors['removed'] {
+  const current = [...removed].filter(([region, named]) => !hasReturned(shard.actors, region, named));
   return new Map(
-    [...removed].map(([region, named]) => {
+    current.map(([region, named]) => {
       const known = shard.actors.removed.get(region);
       const actors = [...new Set([...actorsOf(shard, region), ...named])];
       return [region, known?.actors.length === actors.length ? known : { actors, isComplete: false }];
     }),
+  );
+}
+
+/** Whether the shard has accepted a database in place of the removed ones. The other regions may not have received its request yet. */
+function hasReturned(
+  { replacementRecords, removed }: ShardActors,
+  region: string,
+  named: readonly Actor[],
+): boolean {
+  const accepted = replacementRecords.get(region);
+  return (
+    accepted !== undefined && !removed.has(region) && named.every((one) => accepted.replaces.includes(one))
   );
 }
 

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { like, likesIn } from '@atoll/simulation/world-steps.js';
+import { like, likesIn, returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
 import { decodeRequest } from '../protocol/messages.js';
 import type { RemovalReport } from './removal-admin.js';
 
@@ -160,4 +160,29 @@ it('a database that was removed while it joined is not accepted', async () => {
   world.links.healAll();
   await world.clock.advance(20_000);
   expect(world.region('eu').lifecycle.rejection?.message).toContain('accepted by: us');
+});
+
+it('a region that joins does not extend an old removal to a new database that it has accepted', async () => {
+  const world = await started();
+  for (const region of regions) await like(world, region);
+  await world.converged();
+  world.links.isolate('us', ['eu', 'ap']);
+  await world.clock.advance(4_000);
+  const old = ['eu', 'ap'].map((region) => snapshotOf(world, region));
+  for (const region of ['eu', 'ap'])
+    await world.run(world.region('us').removalAdmin.remove(region, { apply: true, waitMillis: 15_000 }));
+  await isRemoved(world, 'us');
+  for (const snapshot of old) await returnTo(world, snapshot);
+  // eu accepts ap. Then it joins with the response of us alone, which still has the removal of ap.
+  world.links.reconnect('us', ['eu']);
+  await world.clock.advance(15_000);
+  world.links.isolate('ap', ['eu']);
+  await joined(world, 'eu');
+  await world.clock.advance(5_000);
+  expect(world.databases.get('eu')!.shards.filter(({ actors }) => actors.lastSeqs.has('ap~2'))).toEqual([]);
+  world.links.healAll();
+  await joined(world, 'ap');
+  await like(world, 'ap');
+  await world.converged();
+  expect(await likesIn(world, 'eu')).toBe(4);
 });
