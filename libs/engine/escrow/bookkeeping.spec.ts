@@ -322,3 +322,17 @@ it.each([
     await change('us', add(1));
   },
 );
+
+it('cancels an expired reservation soon after a wall clock that was behind is corrected', async () => {
+  const { world, change, unitsIn } = await start('stock', {
+    limits: { escrowSharesMax: 0 },
+    skewMillis: new Map(),
+  });
+  await change('us', add(3));
+  await change('us', reserve(3, 1_000));
+  world.setSkew('us', -500_000);
+  await world.clock.advance(2_000);
+  world.setSkew('us', 0);
+  await world.clock.advance(15_000);
+  expect(await unitsIn('us')).toMatchObject({ escrowHere: 3 });
+});

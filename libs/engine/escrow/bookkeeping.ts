@@ -57,8 +57,10 @@ const retryMillisMin = 100;
 const retryMillisMax = 3_000;
 /** Each job lengthens the longest pause, so that all retries together read at most 500 entities per second. */
 const retryMillisPerJob = 2;
-/** The wall clock can jump, so no job waits longer before it is checked again. */
+/** No job waits longer before it is checked again. */
 const waitMillisMax = 600_000;
+/** Interval at which the wall clock is compared with the monotonic one, and the least difference that counts as a jump. */
+const jumpMillis = 5_000;
 
 /**
  * Runs the work that bounded counters need without a client, and retries it until it is done (ADR 0012). Commits show the
@@ -72,6 +74,8 @@ export class Bookkeeping {
   private nextScanMillis = Infinity;
   /** No job is due before this time. */
   private nextJobMillis = Infinity;
+  /** The wall clock minus the monotonic one, at its lowest since the last jump. */
+  private clockOffsetMillis = Infinity;
   private stopping = false;
 
   constructor(
@@ -116,6 +120,7 @@ export class Bookkeeping {
     const { entity, shard } = counters;
     const waitMillis = task.dueInMillis(counters);
     if (waitMillis === undefined) return void jobs.delete(entityKey(entity));
+    this.followClockJump();
     const dueMillis = clock.monotonicMillis() + Math.min(waitMillis, waitMillisMax);
     jobs.set(entityKey(entity), { entity, shard, dueMillis, attempts: 0 });
     if (jobs.size > limits.bookkeepingEntitiesMax) {
@@ -136,14 +141,27 @@ export class Bookkeeping {
   private async run(): Promise<void> {
     const { clock } = this.context;
     while (!this.stopping) {
+      this.followClockJump();
       const hasBacklog = await this.runDue();
       // The next page could replace jobs that have not had their turn.
       if (hasBacklog) continue;
       await this.scanPage();
       if (this.scan) continue;
       const waitMillis = Math.min(this.nextJobMillis, this.nextScanMillis) - clock.monotonicMillis();
-      await this.signal.wait(clock, Math.max(1, Math.min(waitMillis, waitMillisMax)));
+      await this.signal.wait(clock, Math.max(1, Math.min(waitMillis, jumpMillis)));
     }
+  }
+
+  /** Reservations expire by the wall clock. If that jumps ahead, their jobs are due earlier. */
+  private followClockJump(): void {
+    const { clock } = this.context;
+    const offsetMillis = clock.wallMillis() - clock.monotonicMillis();
+    const aheadMillis = offsetMillis - this.clockOffsetMillis;
+    if (aheadMillis >= 0 && aheadMillis < jumpMillis) return;
+    this.clockOffsetMillis = offsetMillis;
+    if (aheadMillis < 0) return;
+    this.nextJobMillis -= aheadMillis;
+    for (const { jobs } of this.queues) for (const job of jobs.values()) job.dueMillis -= aheadMillis;
   }
 
   /** Runs the jobs of each task that have been due for longest. @returns whether others were due too */
