@@ -70,6 +70,15 @@ export class HarnessBroker {
     }
   }
 
+  /** The first topic and record of a new broker can exceed the time limit of a request, while the JVM loads its classes. */
+  async warmUp(driver: KafkaDriverName): Promise<void> {
+    const harness = this.open(driver);
+    const { receiver, writer } = await pairIn(harness);
+    await untilPublished(writer, writer.createRecords(harness.shards));
+    await until(() => receiver.hasAllOf(writer));
+    await harness.close();
+  }
+
   /** Uses new region names, and so new topics, for each test. */
   open(driver: KafkaDriverName, shards = 4): KafkaHarness {
     const run = randomBytes(4).toString('hex');
@@ -82,6 +91,8 @@ export class HarnessBroker {
       brokers: Object.fromEntries([reader, ...writers].map((name) => [name, this.addresses])),
       shards,
       clientId: `spec-${region}`,
+      // The first `publish` also creates the topic, in several requests. Each still has its own time limit.
+      publishMillisMax: 60_000,
     });
     return {
       settings,

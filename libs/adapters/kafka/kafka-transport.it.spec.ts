@@ -21,8 +21,8 @@ import { until } from '@atoll/test/integration/until.js';
 import { readTopic } from '@atoll/test/integration/faults/topic-tools.js';
 import { KafkaTransport } from './kafka-transport.js';
 
-let broker: HarnessBroker;
-beforeAll(() => void (broker = new HarnessBroker('ap')));
+const broker = new HarnessBroker('ap');
+beforeAll(() => broker.warmUp('platformatic'));
 
 describe.each(driverNames)('topics with %s', (driver) => {
   let harness: KafkaHarness;

@@ -1,6 +1,8 @@
+import { beforeAll } from 'vitest';
 import { transportContract } from '@atoll/test/contracts/transport.contract.js';
 import { HarnessBroker } from '@atoll/test/integration/kafka-harness.js';
 
-transportContract('Kafka by platformatic', () =>
-  Promise.resolve(new HarnessBroker('us').open('platformatic')),
-);
+const broker = new HarnessBroker('us');
+beforeAll(() => broker.warmUp('platformatic'));
+
+transportContract('Kafka by platformatic', () => Promise.resolve(broker.open('platformatic')));
