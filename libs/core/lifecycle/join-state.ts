@@ -4,7 +4,7 @@ import { laterEpoch, noEpoch, type Epoch } from '../consensus/epoch.js';
 import { assert } from '../encoding/assert.js';
 import { removedByAll } from './removals.js';
 import { storedLostEvents, type ShardActors, type StoredShard, type StreamEnds } from './shard-actors.js';
-import { reportedEnd, type ShardReport, type ShardReports } from './shard-report.js';
+import { currentReports, reportedEnd, type ShardReport, type ShardReports } from './shard-report.js';
 import { earlierActors } from './replacement-records.js';
 
 /*
@@ -220,13 +220,12 @@ type Fact<Kind> = Extract<JoinFact, { readonly kind: Kind }>;
 
 function afterResponses(before: JoinState, fact: Fact<'responded'>): JoinTransition {
   const { claim, shard, others } = fact;
-  // An earlier database of a region may still run.
-  const reports = new Map(
-    [...fact.reports].filter(
-      ([region, { actor }]) => shard.actors.replacementRecords.get(region)?.replaces.includes(actor) !== true,
-    ),
-  );
-  const removed = removedByAll(reports);
+  const current = currentReports(shard.actors, fact.reports);
+  const removed = removedByAll(current);
+  // A removed database may still run, and its lost events must not be fetched. One region cannot exclude it, so the shard waits.
+  const isEnded = (actor: Actor): boolean =>
+    [...current.values()].some((report) => reportedEnd(report, actor) !== undefined);
+  const reports = new Map([...current].filter(([, { actor }]) => !isEnded(actor)));
   const isExcused = ({ region, isSilent }: OtherRegion): boolean =>
     removed.has(region) || (claim.replaces.length === 0 && isSilent && !hasEvents(region, shard, reports));
   const excused = others.filter(isExcused).map(({ region }) => region);

@@ -1,4 +1,4 @@
-import type { Actor } from '../clocks/dot.js';
+import { regionOf, type Actor } from '../clocks/dot.js';
 import { actorsOf, endStreams, type ShardActors, type StoredShard } from './shard-actors.js';
 import type { ShardReports } from './shard-report.js';
 
@@ -63,10 +63,16 @@ function hasReturned(
 
 /**
  * Whether a region gets no events. They can rely on its removal, so they must not meet its lost events: both could spend the same units.
- * A database that joins does not know yet whether the region has returned.
+ * A database that joins learns where the stream of a removed region ends before it receives events, and adopts the removal later.
  */
-export function withholdsEvents({ isJoined, removed }: ShardActors, region: string): boolean {
-  return isJoined && removed.has(region);
+export function withholdsEvents(
+  { isJoined, removed, lastSeqs, replacementRecords }: ShardActors,
+  region: string,
+): boolean {
+  if (removed.has(region)) return true;
+  if (isJoined) return false;
+  const replaced = replacementRecords.get(region)?.replaces ?? [];
+  return [...lastSeqs.keys()].some((actor) => regionOf(actor) === region && !replaced.includes(actor));
 }
 
 /** Whether an event becomes stable only when this region has applied it. */

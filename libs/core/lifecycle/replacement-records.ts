@@ -11,7 +11,7 @@ import {
   type StreamEnds,
   type ReplacementRecord,
 } from './shard-actors.js';
-import { reportedEnd, type ShardReport, type ShardReports } from './shard-report.js';
+import { currentReports, reportedEnd, type ShardReport, type ShardReports } from './shard-report.js';
 
 /*
  * What a new database changes in a shard (PROTOCOL §9). The caller has checked the signature of each replacement record.
@@ -88,10 +88,12 @@ export function storeReportedEnds(
 export function learnFromReports(shard: StoredShard, own: Actor, reports: ShardReports): ShardActors {
   const replacementRecords = [...reports.values()].flatMap((report) => report.replacementRecords);
   const replaced = replacementRecords.flatMap(({ replaces }) => replaces);
-  const removed = [...removedByAll(reports).values()].flat();
-  const current = [...reports.values()].filter(({ actor }) => !replaced.includes(actor));
+  const current = new Map(
+    [...currentReports(shard.actors, reports)].filter(([, { actor }]) => !replaced.includes(actor)),
+  );
+  const removed = [...removedByAll(current).values()].flat();
   const ends = [...new Set([...replaced, ...earlierActors(shard, own), ...removed])].flatMap((actor) => {
-    const last = lastSeqOf(actor, current, shard.actors.lastSeqs.get(actor));
+    const last = lastSeqOf(actor, [...current.values()], shard.actors.lastSeqs.get(actor));
     return last === undefined ? [] : [[actor, last] as const];
   });
   return replacementRecords.reduce(learnReplacement, withStreamEnds(shard.actors, ends));

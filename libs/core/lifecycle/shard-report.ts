@@ -32,6 +32,16 @@ export function reportShard(
   };
 }
 
+/** Leaves out the responses of databases that still run, although they were replaced, or their streams have ended. */
+export function currentReports(
+  { lastSeqs, replacementRecords }: ShardActors,
+  reports: ShardReports,
+): ShardReports {
+  const isCurrent = ([region, { actor }]: [string, ShardReport]): boolean =>
+    !lastSeqs.has(actor) && replacementRecords.get(region)?.replaces.includes(actor) !== true;
+  return new Map([...reports].filter(isCurrent));
+}
+
 /** Where the stream of an actor ends according to the report; `undefined` if it does not say. */
 export function reportedEnd({ lastSeqs }: ShardReport, actor: Actor): number | undefined {
   return lastSeqs.find(([ended]) => ended === actor)?.[1];

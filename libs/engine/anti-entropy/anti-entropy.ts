@@ -1,5 +1,6 @@
 import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { receives } from '@atoll/core/lifecycle/join-state.js';
 import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
 import type { ClockGuard } from '../executor/clock-guard.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
@@ -315,13 +316,21 @@ export class AntiEntropy {
         },
         nextSeq: (shard, actor) => this.parts.receiver.nextSeq(shard, actor),
       });
-      const ready = due.filter(({ actor }) => comparisonResults.isCompared(actor));
+      const ready = due.filter(
+        ({ shard, actor }) => comparisonResults.isCompared(actor) && this.receives(shard),
+      );
       const running = Map.groupBy(this.fetching.keys(), (range) => this.hasLiveSource(range));
       for (const [isLive, ranges] of Map.groupBy(ready, (range) => this.hasLiveSource(range))) {
         const free = Math.max(0, fetchesMax - (running.get(isLive)?.length ?? 0));
         for (const range of ranges.slice(0, free)) this.startFetch(range);
       }
     }
+  }
+
+  /** A shard that joins first asks where the streams of removed regions end. Such a region may still offer its lost events. */
+  private receives(shard: number): boolean {
+    const state = this.parts.workQueue.stateOf(shard);
+    return state !== undefined && receives(state.joinState);
   }
 
   /** Whether a region that sends heartbeats reports the next event of the range. */

@@ -256,17 +256,59 @@ describe('the escrow of a lost region', () => {
   });
 });
 
-it('keeps the bounds in a removed region that returns, although the others have sold its units again', async () => {
-  const world = await started();
-  world.links.isolate('eu', ['us', 'ap']);
-  const mutationId = world.newMutationId('eu');
-  for (const region of ['eu', 'us']) await change(world, region, { op: 'increment', by: 20 }, { mutationId });
-  await change(world, 'eu', { op: 'spend', by: 20 });
-  await world.clock.advance(silenceMillisMax + 1_000);
-  await removeIn(world, ['us', 'ap'], 'eu');
-  await world.clock.advance(1_000);
-  await change(world, 'us', { op: 'spend', by: 20 });
-  world.links.healAll();
-  await world.clock.advance(15_000);
-  expect(await unitsIn(world, 'eu')).toMatchObject({ value: 9 });
+describe('a removed region that still runs, and whose units the others have sold again', () => {
+  /** Each region shows 9 units. Both sales together leave -11. */
+  async function soldTwice() {
+    const world = await started();
+    world.links.isolate('eu', ['us', 'ap']);
+    const before = snapshotOf(world, 'ap');
+    const mutationId = world.newMutationId('eu');
+    for (const region of ['eu', 'us'])
+      await change(world, region, { op: 'increment', by: 20 }, { mutationId });
+    await change(world, 'eu', { op: 'spend', by: 20 });
+    await world.clock.advance(silenceMillisMax + 1_000);
+    await removeIn(world, ['us', 'ap'], 'eu');
+    await world.clock.advance(1_000);
+    await change(world, 'us', { op: 'spend', by: 20 });
+    await world.clock.advance(1_000);
+    return { world, backups: { before, after: snapshotOf(world, 'ap') } };
+  }
+
+  async function expectJoined(world: MemoryWorld): Promise<void> {
+    await world.clock.advance(15_000);
+    for (const region of ['eu', 'us', 'ap'])
+      expect(await unitsIn(world, region).catch(String), region).toMatchObject({ value: 9 });
+  }
+
+  it('keeps the bounds when it returns', async () => {
+    const { world } = await soldTwice();
+    world.links.healAll();
+    await world.clock.advance(15_000);
+    expect(await unitsIn(world, 'eu')).toMatchObject({ value: 9 });
+  });
+
+  it('exchanges no events with a region that joins, and has the removal in its backup', async () => {
+    const { world, backups } = await soldTwice();
+    world.links.reconnect('eu', ['ap']);
+    await returnTo(world, backups.after);
+    await expectJoined(world);
+  });
+
+  it('exchanges no events with a region that joins, if it returns during the first requests', async () => {
+    const { world, backups } = await soldTwice();
+    await returnTo(world, backups.before);
+    await world.clock.advance(200);
+    world.links.reconnect('eu', ['ap']);
+    await expectJoined(world);
+  });
+
+  it('delays the join of a region with an older backup, until it is silent', async () => {
+    const { world, backups } = await soldTwice();
+    world.links.reconnect('eu', ['ap']);
+    await returnTo(world, backups.before);
+    await world.clock.advance(15_000);
+    expect(world.region('ap').lifecycle.rejection?.message ?? 'joined').toContain('accepted by: eu');
+    world.links.isolate('eu', ['ap']);
+    await expectJoined(world);
+  });
 });

@@ -66,13 +66,16 @@ it('gives events to a removed region only for a comparison', async () => {
   expect((await world.run(fetch({ ...range, isComparison: true }))).events).toHaveLength(1);
 });
 
-it('gives no events before the process has read the removals', async () => {
-  const world = await MemoryWorld.started({ regions: ['us', 'eu'], shards: 1, hasGuards: true });
+it('gives no events to a removed region while the process owns no shard', async () => {
+  const world = await MemoryWorld.started({ regions: ['us', 'eu', 'ap'], shards: 1, hasGuards: true });
   await like(world, 'us', 'a');
-  world.links.isolate('us', ['eu']);
+  world.links.isolate('eu', ['us', 'ap']);
+  await world.clock.advance(15_000);
+  await removeIn(world, ['us', 'ap'], 'eu');
+  world.links.isolate('us', ['ap']);
   await world.restore('us', snapshotOf(world, 'us').restartServer());
   const range = { caller: 'eu', shard: 0, actor: 'us~1', from: 1, limit: 9, bytesMax: 1e6 };
-  await expect(world.run(world.region('us').handlers.fetch(range))).rejects.toThrow('has not read');
+  await expect(world.run(world.region('us').handlers.fetch(range))).rejects.toThrow('was removed');
 });
 
 it('audits the call by which a removed region joins again', async () => {

@@ -1,10 +1,16 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import { withholdsEvents } from '@atoll/core/lifecycle/removals.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
-import { PeerUnavailable, type FetchedRange } from '../ports/peers.js';
+import type { WorkQueue } from '../executor/work-queue.js';
+import { PeerUnavailable, type FetchedRange, type ProvenEvents } from '../ports/peers.js';
 import { auditLog } from '../runtime/audited.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Request } from './messages.js';
+
+export interface PeerAccessParts {
+  readonly owners: Pick<ShardOwners, 'ownerOf'>;
+  readonly workQueue: Pick<WorkQueue, 'stateOf'>;
+}
 
 type PeerCall = Request['kind'] | 'fetch' | 'escrow';
 
@@ -28,7 +34,7 @@ export class PeerAccess {
 
   constructor(
     private readonly context: RegionContext,
-    private readonly owners: Pick<ShardOwners, 'ownerOf'>,
+    private readonly parts: PeerAccessParts,
   ) {}
 
   /**
@@ -54,18 +60,30 @@ export class PeerAccess {
    *
    * @throws OperatingError permission_denied; PeerUnavailable, because an empty response would pause its fetches for up to a minute
    */
-  admitFetch(region: string, { shard, isComparison }: FetchedRange): void {
+  async admitFetch(
+    region: string,
+    { shard, isComparison }: FetchedRange,
+    read: () => Promise<ProvenEvents>,
+  ): Promise<ProvenEvents> {
     this.admit(region, 'fetch');
-    if (isComparison === true) return;
-    const actors = this.owners.ownerOf(shard)?.actors;
-    if (!actors) throw new PeerUnavailable(`this process has not read the removals of shard ${shard}`);
-    if (withholdsEvents(actors, region))
+    const events = await read();
+    // Afterwards, because a removal is stored before the events that rely on it.
+    if (isComparison !== true && (await this.withholdsEvents(shard, region)))
       throw new PeerUnavailable(`region '${region}' was removed, and gets events when it joins`);
+    return events;
+  }
+
+  /** Does not use `owners`, which can be a second old. */
+  private async withholdsEvents(shard: number, region: string): Promise<boolean> {
+    const current =
+      this.parts.workQueue.stateOf(shard) ??
+      (await this.context.log.ownership.owners()).find((owner) => owner.shard === shard);
+    return current !== undefined && withholdsEvents(current.actors, region);
   }
 
   private isRemoved(region: string): boolean {
     for (let shard = 0; shard < this.context.identity.shards; shard += 1)
-      if (this.owners.ownerOf(shard)?.actors.removed.has(region)) return true;
+      if (this.parts.owners.ownerOf(shard)?.actors.removed.has(region)) return true;
     return false;
   }
 

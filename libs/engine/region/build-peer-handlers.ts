@@ -30,10 +30,8 @@ export function buildPeerHandlers({ hashing }: RegionContext, parts: PeerHandler
   const { lifecycle, antiEntropy, transfers, router, commandRouter, status, leaders, owners, ackTracker } =
     parts;
   return {
-    fetch: async (request) => {
-      parts.peerAccess.admitFetch(request.caller, request);
-      return antiEntropy.fetch(request);
-    },
+    fetch: (request) =>
+      parts.peerAccess.admitFetch(request.caller, request, () => antiEntropy.fetch(request)),
     cursors: async (shard) => {
       // The database may be missing what this region had confirmed to store, and a majority of regions relies on that.
       lifecycle.requireServing();

@@ -11,7 +11,7 @@ export interface RestartRecordsParts {
 
 /**
  * Writes a restart record in each shard in which this region has created no event since Postgres started (PROTOCOL §9). Until then, the
- * regions delete nothing in that shard. Afterwards an event that a restore has lost is a fork, because its number is taken.
+ * regions delete nothing in that shard. Afterwards the number of a lost event is taken, so that event stays lost or is a fork.
  *
  * An event that returns earlier loses nothing. So the record waits until all regions have had time to read their Kafka.
  */
