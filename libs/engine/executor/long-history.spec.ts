@@ -1,6 +1,7 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { driftMillisMax } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { like, likesIn } from '@atoll/simulation/world-steps.js';
 import type { Command } from '../ports/commands.js';
 
 const wait = { maxWaitMillis: 60_000 };
@@ -103,40 +104,61 @@ it('reads only recent events for retries, deletes and writes of an entity with a
   expect(Math.max(read.retry, read.delete, read.write), JSON.stringify(read)).toBeLessThanOrEqual(100);
 });
 
-it('rebuilds an entity while the long history of another entity is still read', async () => {
-  const world = await MemoryWorld.started({ regions, limits });
-  for (const region of ['us', 'eu']) {
-    world.links.cut(region, 'ap');
-    world.links.cut('ap', region);
+describe('while the long history of one entity is still read', () => {
+  const writers = ['us', 'eu'];
+
+  async function readingHistory() {
+    const world = await MemoryWorld.started({ regions, limits });
+    world.links.isolate('ap', writers);
+    const submitTwice = (id: string): Promise<unknown> => {
+      const command = {
+        ...world.incrementCommand(entity.type, id, 1),
+        mutationId: world.newMutationId('us'),
+      };
+      return Promise.all(writers.map((region) => world.region(region).commands.handle(command, wait)));
+    };
+    const counts = (id: string): Promise<unknown> =>
+      world.run(Promise.all(writers.map((region) => likesIn(world, region, id))));
+    const pendingInEu = () =>
+      world.databases.get('eu')?.shards.flatMap((shard) => [...shard.unapplied.values()]);
+    for (const id of [entity.id, 'other'])
+      for (let written = 0; written < 150; written += 1) await like(world, 'us', id);
+    await world.clock.advance(1_000);
+    const resume = writers.map((region) => world.pauseHistories(region, entity.id));
+    await world.run(submitTwice(entity.id));
+    await world.clock.advance(1_000);
+    const finishReading = async (): Promise<void> => {
+      for (const resumeHistories of resume) resumeHistories();
+      await world.clock.advance(5_000);
+    };
+    return { world, submitTwice, counts, pendingInEu, finishReading };
   }
-  const submitTwice = (id: string): Promise<unknown> => {
-    const command = { ...world.incrementCommand(entity.type, id, 1), mutationId: world.newMutationId('us') };
-    return world.run(
-      Promise.all(['us', 'eu'].map((region) => world.region(region).commands.handle(command, wait))),
-    );
-  };
-  const counts = async (id: string): Promise<unknown> =>
-    Promise.all(
-      ['us', 'eu'].map(
-        async (region) =>
-          (await world.region(region).reader.read({ type: entity.type, id }, wait)).value?.count,
-      ),
-    );
-  for (const id of [entity.id, 'other'])
-    for (let written = 0; written < 150; written += 1)
-      await world.run(world.region('us').commands.handle(world.incrementCommand(entity.type, id, 1), wait));
-  await world.clock.advance(1_000);
-  const resume = ['us', 'eu'].map((region) => world.pauseHistories(region, entity.id));
-  await submitTwice(entity.id);
-  await world.clock.advance(1_000);
-  await submitTwice('other');
-  await world.clock.advance(5_000);
-  const unapplied = world.databases.get('eu')?.shards.flatMap((shard) => [...shard.unapplied.values()]);
-  expect(unapplied).toEqual([expect.objectContaining({ entity, reason: 'rebuilding' })]);
-  expect(await world.run(counts('other'))).toEqual([151, 151]);
-  for (const resumeHistories of resume) resumeHistories();
-  await world.clock.advance(5_000);
-  expect(await world.run(counts(entity.id))).toEqual([151, 151]);
+
+  it('rebuilds another entity', async () => {
+    const { world, submitTwice, counts, pendingInEu, finishReading } = await readingHistory();
+    await world.run(submitTwice('other'));
+    await world.clock.advance(5_000);
+    expect(pendingInEu()).toEqual([expect.objectContaining({ entity, reason: 'rebuilding' })]);
+    expect(await counts('other')).toEqual([151, 151]);
+    await finishReading();
+    expect(await counts(entity.id)).toEqual([151, 151]);
+  });
+
+  it('begins no second rebuild if commands wait long for their batch', async () => {
+    const { world, submitTwice, counts, pendingInEu, finishReading } = await readingHistory();
+    const resumeBatches = world.pauseReads('eu');
+    const ahead = world.region('eu').commands.handle(world.incrementCommand(entity.type, 'new', 1), wait);
+    await world.clock.advance(10);
+    const delayed = submitTwice('other');
+    await world.clock.advance(100);
+    resumeBatches();
+    await world.run(Promise.all([ahead, delayed]));
+    await world.clock.advance(500);
+    expect(pendingInEu()).toHaveLength(2);
+    await finishReading();
+    expect(pendingInEu()).toEqual([]);
+    expect(await counts('other')).toEqual([151, 151]);
+  });
 });
 
 it('applies other events while a long history is read, also while a region is away', async () => {

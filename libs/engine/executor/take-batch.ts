@@ -36,6 +36,8 @@ export interface BatchRules {
   readonly batchNumber: number;
   /** Whether clients write at the moment. A command waits for the batch in progress, and then for its own. */
   readonly hasWriters: boolean;
+  /** `TakenBatch.excessEvents` of the worker's previous batch. */
+  readonly excessEvents: number;
   /** Removes the next replay, task or command from the queues of a shard. */
   readonly nextLocal: (queues: ShardQueues) => Work | undefined;
   /** Removes the next received event of a shard. */
@@ -47,6 +49,10 @@ export interface TakenBatch {
   readonly commands: number;
   /** Sum over all commands. */
   readonly waitedMillis: number;
+  /** Whether the commands have waited so long that a backlog has to slow down. */
+  readonly isDelayed: boolean;
+  /** Received events that batches with delayed commands have taken beyond their share, because a record is taken whole. */
+  readonly excessEvents: number;
 }
 
 /** The items taken from one shard so far. */
@@ -66,9 +72,14 @@ interface Progress {
 /** Received events of a batch while clients write, unless it has more local items. They take about ten milliseconds. */
 export const eventsBesideWritesMax = 128;
 
+/** The commands of a batch are delayed if they have waited longer on average. */
+const delayedMillis = 50;
+/** Replaces `eventsBesideWritesMax` beside delayed commands. It is not lower, because a slow database also delays them. */
+export const eventsBesideDelayedWritesMax = 64;
+
 /**
  * Takes the items of one batch. Local items and received events each get half of it, and what the others leave. While clients
- * write, a backlog does not fill the batch.
+ * write, a backlog does not fill the batch. While their commands are delayed, it slows down further.
  */
 export function takeBatch(shards: readonly ShardQueues[], rules: BatchRules): TakenBatch {
   const { batchItemsMax, batchBytesMax } = rules.limits;
@@ -83,13 +94,23 @@ export function takeBatch(shards: readonly ShardQueues[], rules: BatchRules): Ta
   };
   takeLocalItems(partial, progress, rules);
   progress.itemsLeft += forEvents;
-  if (rules.hasWriters) {
-    const localItems = batchItemsMax - progress.itemsLeft;
-    progress.itemsLeft = Math.min(progress.itemsLeft, Math.max(eventsBesideWritesMax, localItems));
-  }
-  takeEvents(partial, progress, rules);
   const { commands, waitedMillis } = progress;
-  return { work: partial.filter(({ items }) => items.length > 0), commands, waitedMillis };
+  const localItems = batchItemsMax - progress.itemsLeft;
+  const isDelayed = rules.hasWriters && waitedMillis > commands * delayedMillis;
+  const share = isDelayed
+    ? Math.max(eventsBesideDelayedWritesMax, localItems) - rules.excessEvents
+    : Math.max(eventsBesideWritesMax, localItems);
+  if (rules.hasWriters) progress.itemsLeft = Math.min(progress.itemsLeft, share);
+  const room = progress.itemsLeft;
+  if (share > 0) takeEvents(partial, progress, rules);
+  const excessEvents = isDelayed ? Math.max(0, room - progress.itemsLeft - share) : 0;
+  return {
+    work: partial.filter(({ items }) => items.length > 0),
+    commands,
+    waitedMillis,
+    isDelayed,
+    excessEvents,
+  };
 }
 
 /**

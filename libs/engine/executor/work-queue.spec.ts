@@ -5,7 +5,7 @@ import { limitsDefault } from '../ports/limits.js';
 import type { Clock } from '../ports/clock.js';
 import { pendingRow } from '../ports/stores/pending-rows.js';
 import { ReorderBuffer } from '../replication/reorder-buffer.js';
-import { eventsBesideWritesMax } from './take-batch.js';
+import { eventsBesideDelayedWritesMax, eventsBesideWritesMax } from './take-batch.js';
 import { WorkQueue, type Worker } from './work-queue.js';
 import { prepareCommand } from '../shard/prepared-command.js';
 import { createShardState } from '../shard/shard-state.js';
@@ -122,6 +122,26 @@ it('fills batches with a backlog only while no client writes', async () => {
   expect([sizeOfNext(), sizeOfNext()]).toEqual([eventsBesideWritesMax + 1, eventsBesideWritesMax]);
   await clock.advance(1_000);
   expect(sizeOfNext()).toBe(limitsDefault.batchItemsMax);
+});
+
+it('gives a backlog a smaller share while commands wait long, although each record is taken whole', async () => {
+  const clock = new ManualClock();
+  const workQueue = new WorkQueue(limitsDefault, clock);
+  const [worker] = workQueue.workers as [Worker];
+  workQueue.acquired(createShardState(0, image));
+  const record = 2 * eventsBesideDelayedWritesMax;
+  for (let seq = 1; seq <= 10 * record; seq += 1)
+    workQueue.queueEvent(0, { ...stored(seq, 1), ...(seq % record === 0 && { proof: new Uint8Array() }) });
+  const eventsOfBatches = [];
+  for (const waitMillis of [100, 100, 100, 100, 100, 10, 10]) {
+    void workQueue.submit(0, command('a'), 10_000);
+    await clock.advance(waitMillis);
+    const items = workQueue.nextBatch(worker).flatMap((work) => work.items);
+    workQueue.batchEnded(worker);
+    eventsOfBatches.push(items.filter(({ kind }) => kind === 'event').length);
+    expect(workQueue.hasDelayedWriters).toBe(waitMillis === 100);
+  }
+  expect(eventsOfBatches).toEqual([record, 0, record, 0, record, record, record]);
 });
 
 describe('limits', () => {

@@ -27,6 +27,8 @@ import { Signal } from '../runtime/signal.js';
 export interface Worker {
   readonly wake: Signal;
   readonly shards: Map<number, ShardQueues>;
+  /** See `TakenBatch`. */
+  excessEvents: number;
 }
 
 /** Two transactions at a time, and never two for one shard: each worker has half of the shards (PROTOCOL §1). */
@@ -89,6 +91,8 @@ export class WorkQueue {
   private separateBatches = 0;
   private batchNumber = 0;
   private lastCommandMillis = -Infinity;
+  /** Of the last batch with commands. */
+  private wasDelayed = false;
   private closed = false;
   /** False when the process stops. */
   isReceiving = true;
@@ -104,6 +108,7 @@ export class WorkQueue {
     this.workers = Array.from({ length: workerCount }, () => ({
       wake: new Signal(),
       shards: new Map<number, ShardQueues>(),
+      excessEvents: 0,
     }));
   }
 
@@ -331,6 +336,11 @@ export class WorkQueue {
     return this.clock.monotonicMillis() - this.lastCommandMillis < writersMillis;
   }
 
+  /** Whether clients write, and their commands wait long for a batch. */
+  get hasDelayedWriters(): boolean {
+    return this.hasWriters && this.wasDelayed;
+  }
+
   get depths(): { readonly commands: number; readonly commandBytes: number; readonly eventBytes: number } {
     return {
       commands: this.queuedCommands.total,
@@ -347,7 +357,10 @@ export class WorkQueue {
     const workers = this.availableTo(worker);
     const commands = this.queuedCommands.total;
     const commandBytes = this.queuedCommandBytes.total;
-    const work = this.take(workers.flatMap(({ shards }) => [...shards.values()]));
+    const work = this.take(
+      worker,
+      workers.flatMap(({ shards }) => [...shards.values()]),
+    );
     if (work.length === 0) return work;
     this.inProgress.set(worker, {
       workers,
@@ -398,15 +411,16 @@ export class WorkQueue {
     worker.wake.notify();
   }
 
-  private take(shards: readonly ShardQueues[]): readonly ShardWork[] {
+  private take(worker: Worker, shards: readonly ShardQueues[]): readonly ShardWork[] {
     const nowMillis = this.clock.monotonicMillis();
     this.batchNumber += 1;
     const taken = new Map<ShardQueues, number>();
-    const { work, commands, waitedMillis } = takeBatch(shards, {
+    const { work, commands, waitedMillis, isDelayed, excessEvents } = takeBatch(shards, {
       limits: this.limits,
       nowMillis,
       batchNumber: this.batchNumber,
       hasWriters: this.hasWriters,
+      excessEvents: worker.excessEvents,
       nextLocal: (queues) => {
         const count = taken.get(queues) ?? 0;
         taken.set(queues, count + 1);
@@ -416,6 +430,8 @@ export class WorkQueue {
       },
       nextEvent: (queues) => this.takeEvent(queues),
     });
+    worker.excessEvents = excessEvents;
+    if (commands > 0) this.wasDelayed = isDelayed;
     const isEmptied = shards.every((queues) => queues.commands.length === 0);
     if (commands > 0) this.congestion.recordTaken(commands, waitedMillis / commands, nowMillis, isEmptied);
     return work.length > 0 ? [...work, ...this.dependentsOf(work, shards)] : [];

@@ -34,7 +34,7 @@ import type { EntityCheckpoints } from './entity-checkpoints.js';
 import { LongReplay, type PartialHistory } from './long-replay.js';
 
 export interface PostponedRebuildsParts {
-  readonly workQueue: Pick<WorkQueue, 'task' | 'owned' | 'stateOf' | 'holdingCommands'>;
+  readonly workQueue: Pick<WorkQueue, 'task' | 'owned' | 'stateOf' | 'holdingCommands' | 'hasDelayedWriters'>;
   readonly entities: Pick<CommittedEntities, 'stateOf'>;
   readonly entityLog: Pick<EntityLog, 'scan' | 'streamFrom' | 'replay'>;
   readonly histories: Pick<HistoryLoader, 'fitting'>;
@@ -72,7 +72,7 @@ const heldCommandsMax = 32;
 /** After so many further replays they do: the new removals of this entity never fit. */
 const refreshesMax = 2;
 
-/** Rebuilds that may always run together, so that a long one does not delay all others. */
+/** Rebuilds that run together, so that a long one does not delay all others. While commands are delayed, only one runs. */
 const runningMin = 2;
 /** Further ones run while all their pending events fit into a batch. */
 const runningMax = 8;
@@ -187,6 +187,7 @@ export class PostponedRebuilds implements Rebuilds {
 
   private hasRoom(pendingEvents: number): boolean {
     const { size } = this.running;
+    if (this.parts.workQueue.hasDelayedWriters) return size === 0;
     const together = [...this.running.values()].reduce((sum, one) => sum + one.pendingEvents, pendingEvents);
     return size < runningMin || (size < runningMax && together <= this.context.limits.batchItemsMax);
   }
