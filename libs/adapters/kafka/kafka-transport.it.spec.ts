@@ -20,6 +20,7 @@ import {
 import { until } from '@atoll/test/integration/until.js';
 import { readTopic } from '@atoll/test/integration/faults/topic-tools.js';
 import { KafkaTransport } from './kafka-transport.js';
+import { limits } from './settings.js';
 
 const broker = new HarnessBroker('ap');
 beforeAll(() => broker.warmUp('platformatic'));
@@ -194,12 +195,14 @@ describe('a broker, with both drivers', () => {
   let harnesses: readonly KafkaHarness[];
   const withEach = <T>(work: (harness: KafkaHarness) => Promise<T>): Promise<T[]> =>
     Promise.all(harnesses.map(work));
-  beforeEach(() => void (harnesses = driverNames.map((driver) => broker.open(driver))));
+  beforeEach(
+    () => void (harnesses = driverNames.map((driver) => broker.open(driver, 4, limits.publishMillisMax))),
+  );
   afterEach(() => withEach((harness) => harness.close()));
 
   it('that stops responding fails requests and is used again when it responds', async () => {
     const pairs = await withEach(async (harness) => ({ harness, ...(await pairIn(harness)) }));
-    for (const { writer } of pairs) await writer.publish(writer.createRecords(4));
+    for (const { writer } of pairs) await untilPublished(writer, writer.createRecords(4));
     const expectTimeout = async ({ harness, writer, reading }: (typeof pairs)[number]): Promise<void> => {
       const published = writer.transport.publish(harness.reader, 0, writer.createRecords(1));
       await expect(published).rejects.toBeInstanceOf(TransportUnavailable);

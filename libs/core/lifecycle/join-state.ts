@@ -124,7 +124,7 @@ export function initialJoinState({ isJoined }: ShardActors): JoinState {
   return { stage, step: 'accept', reports: new Map(), excused: [], isOutdated: false, ends: [] };
 }
 
-/** Whether the shard reads Kafka. Before, it does not know which databases were replaced, and their late records do not count. */
+/** Whether the shard reads Kafka and fetches. Before, it does not know which databases have ended, and their late events do not count. */
 export function receives({ stage }: JoinState): boolean {
   return stage !== 'asking';
 }

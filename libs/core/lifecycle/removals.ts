@@ -63,16 +63,16 @@ function hasReturned(
 
 /**
  * Whether a region gets no events. They can rely on its removal, so they must not meet its lost events: both could spend the same units.
- * A database that joins learns where the stream of a removed region ends before it receives events, and adopts the removal later.
+ * A database that joins adopts the removals late. Before it receives events, it knows which streams have ended without a successor.
  */
 export function withholdsEvents(
   { isJoined, removed, lastSeqs, replacementRecords }: ShardActors,
   region: string,
 ): boolean {
-  if (removed.has(region)) return true;
-  if (isJoined) return false;
+  if (isJoined) return removed.has(region);
+  const ended = [...lastSeqs.keys(), ...(removed.get(region)?.actors ?? [])];
   const replaced = replacementRecords.get(region)?.replaces ?? [];
-  return [...lastSeqs.keys()].some((actor) => regionOf(actor) === region && !replaced.includes(actor));
+  return ended.some((actor) => regionOf(actor) === region && !replaced.includes(actor));
 }
 
 /** Whether an event becomes stable only when this region has applied it. */

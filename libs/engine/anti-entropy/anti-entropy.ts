@@ -317,7 +317,7 @@ export class AntiEntropy {
         nextSeq: (shard, actor) => this.parts.receiver.nextSeq(shard, actor),
       });
       const ready = due.filter(
-        ({ shard, actor }) => comparisonResults.isCompared(actor) && this.receives(shard),
+        ({ shard, actor }) => comparisonResults.isCompared(actor) && this.mayFetch(shard),
       );
       const running = Map.groupBy(this.fetching.keys(), (range) => this.hasLiveSource(range));
       for (const [isLive, ranges] of Map.groupBy(ready, (range) => this.hasLiveSource(range))) {
@@ -328,7 +328,7 @@ export class AntiEntropy {
   }
 
   /** A shard that joins first asks where the streams of removed regions end. Such a region may still offer its lost events. */
-  private receives(shard: number): boolean {
+  private mayFetch(shard: number): boolean {
     const state = this.parts.workQueue.stateOf(shard);
     return state !== undefined && receives(state.joinState);
   }

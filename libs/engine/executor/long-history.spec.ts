@@ -144,7 +144,7 @@ describe('while the long history of one entity is still read', () => {
     expect(await counts(entity.id)).toEqual([151, 151]);
   });
 
-  it('begins no second rebuild if commands wait long for their batch', async () => {
+  it('begins no second rebuild while commands wait long for their batch', async () => {
     const { world, submitTwice, counts, pendingInEu, finishReading } = await readingHistory();
     const resumeBatches = world.pauseReads('eu');
     const ahead = world.region('eu').commands.handle(world.incrementCommand(entity.type, 'new', 1), wait);
@@ -155,9 +155,9 @@ describe('while the long history of one entity is still read', () => {
     await world.run(Promise.all([ahead, delayed]));
     await world.clock.advance(500);
     expect(pendingInEu()).toHaveLength(2);
-    await finishReading();
-    expect(pendingInEu()).toEqual([]);
+    await world.clock.advance(5_000);
     expect(await counts('other')).toEqual([151, 151]);
+    await finishReading();
   });
 });
 

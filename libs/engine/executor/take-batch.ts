@@ -74,8 +74,8 @@ export const eventsBesideWritesMax = 128;
 
 /** The commands of a batch are delayed if they have waited longer on average. */
 const delayedMillis = 50;
-/** Replaces `eventsBesideWritesMax` beside delayed commands. It is not lower, because a slow database also delays them. */
-export const eventsBesideDelayedWritesMax = 64;
+/** Received events of a batch with delayed commands, on average. Fewer would starve replication if the database is the cause. */
+export const eventsBesideDelayedWrites = 64;
 
 /**
  * Takes the items of one batch. Local items and received events each get half of it, and what the others leave. While clients
@@ -98,12 +98,14 @@ export function takeBatch(shards: readonly ShardQueues[], rules: BatchRules): Ta
   const localItems = batchItemsMax - progress.itemsLeft;
   const isDelayed = rules.hasWriters && waitedMillis > commands * delayedMillis;
   const share = isDelayed
-    ? Math.max(eventsBesideDelayedWritesMax, localItems) - rules.excessEvents
+    ? Math.max(eventsBesideDelayedWrites, localItems) - rules.excessEvents
     : Math.max(eventsBesideWritesMax, localItems);
   if (rules.hasWriters) progress.itemsLeft = Math.min(progress.itemsLeft, share);
   const room = progress.itemsLeft;
   if (share > 0) takeEvents(partial, progress, rules);
-  const excessEvents = isDelayed ? Math.max(0, room - progress.itemsLeft - share) : 0;
+  const beyondShare = Math.max(0, room - progress.itemsLeft - share);
+  // After a long range, at most two batches take no events. Strong writes wait for them.
+  const excessEvents = isDelayed ? Math.min(beyondShare, eventsBesideWritesMax) : 0;
   return {
     work: partial.filter(({ items }) => items.length > 0),
     commands,

@@ -5,7 +5,7 @@ import { limitsDefault } from '../ports/limits.js';
 import type { Clock } from '../ports/clock.js';
 import { pendingRow } from '../ports/stores/pending-rows.js';
 import { ReorderBuffer } from '../replication/reorder-buffer.js';
-import { eventsBesideDelayedWritesMax, eventsBesideWritesMax } from './take-batch.js';
+import { eventsBesideDelayedWrites, eventsBesideWritesMax } from './take-batch.js';
 import { WorkQueue, type Worker } from './work-queue.js';
 import { prepareCommand } from '../shard/prepared-command.js';
 import { createShardState } from '../shard/shard-state.js';
@@ -129,7 +129,7 @@ it('gives a backlog a smaller share while commands wait long, although each reco
   const workQueue = new WorkQueue(limitsDefault, clock);
   const [worker] = workQueue.workers as [Worker];
   workQueue.acquired(createShardState(0, image));
-  const record = 2 * eventsBesideDelayedWritesMax;
+  const record = 2 * eventsBesideDelayedWrites;
   for (let seq = 1; seq <= 10 * record; seq += 1)
     workQueue.queueEvent(0, { ...stored(seq, 1), ...(seq % record === 0 && { proof: new Uint8Array() }) });
   const eventsOfBatches = [];

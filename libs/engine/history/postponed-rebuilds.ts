@@ -78,7 +78,7 @@ const runningMin = 2;
 const runningMax = 8;
 
 /**
- * Prepares the rebuilds that batches have postponed (PROTOCOL §4). Other entities do not wait. The commands of this entity wait only
+ * Prepares the rebuilds that batches have postponed (PROTOCOL §4). Commands of other entities do not wait. The commands of this entity wait only
  * for the end of a long replay.
  *
  *     postponed ──► waits until the backlog ──► queued ──► its pending events and ──► a batch applies them
@@ -91,6 +91,7 @@ export class PostponedRebuilds implements Rebuilds {
   private readonly queued = new Map<string, Postponed>();
   private readonly running = new Map<string, Running>();
   private backlogStored: Promise<void> | undefined;
+  private cancelStart: (() => void) | undefined;
   private isStopping = false;
 
   constructor(
@@ -100,6 +101,7 @@ export class PostponedRebuilds implements Rebuilds {
 
   async stop(): Promise<void> {
     this.isStopping = true;
+    this.cancelStart?.();
     await Promise.allSettled([...this.running.values()].map(({ reading }) => reading));
   }
 
@@ -168,6 +170,8 @@ export class PostponedRebuilds implements Rebuilds {
   private startQueued(): void {
     for (const [key, postponed] of this.queued) {
       if (this.running.has(key)) continue;
+      if (!this.isStopping && this.running.size > 0 && this.parts.workQueue.hasDelayedWriters)
+        return this.startQueuedLater();
       const pendingEvents = postponed.state.unapplied.byDot(key).size;
       if (!this.hasRoom(pendingEvents)) return;
       this.queued.delete(key);
@@ -185,9 +189,13 @@ export class PostponedRebuilds implements Rebuilds {
     }
   }
 
+  private startQueuedLater(): void {
+    this.cancelStart?.();
+    this.cancelStart = this.context.clock.after(retryMillis, () => this.startQueued());
+  }
+
   private hasRoom(pendingEvents: number): boolean {
     const { size } = this.running;
-    if (this.parts.workQueue.hasDelayedWriters) return size === 0;
     const together = [...this.running.values()].reduce((sum, one) => sum + one.pendingEvents, pendingEvents);
     return size < runningMin || (size < runningMax && together <= this.context.limits.batchItemsMax);
   }

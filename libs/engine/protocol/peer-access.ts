@@ -1,16 +1,11 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import { withholdsEvents } from '@atoll/core/lifecycle/removals.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
-import type { WorkQueue } from '../executor/work-queue.js';
 import { PeerUnavailable, type FetchedRange, type ProvenEvents } from '../ports/peers.js';
+import type { ShardOwner } from '../ports/stores/ownership-store.js';
 import { auditLog } from '../runtime/audited.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Request } from './messages.js';
-
-export interface PeerAccessParts {
-  readonly owners: Pick<ShardOwners, 'ownerOf'>;
-  readonly workQueue: Pick<WorkQueue, 'stateOf'>;
-}
 
 type PeerCall = Request['kind'] | 'fetch' | 'escrow';
 
@@ -34,7 +29,7 @@ export class PeerAccess {
 
   constructor(
     private readonly context: RegionContext,
-    private readonly parts: PeerAccessParts,
+    private readonly owners: Pick<ShardOwners, 'ownerOf'>,
   ) {}
 
   /**
@@ -60,30 +55,27 @@ export class PeerAccess {
    *
    * @throws OperatingError permission_denied; PeerUnavailable, because an empty response would pause its fetches for up to a minute
    */
-  async admitFetch(
+  async guardFetch(
     region: string,
     { shard, isComparison }: FetchedRange,
     read: () => Promise<ProvenEvents>,
   ): Promise<ProvenEvents> {
     this.admit(region, 'fetch');
+    if (isComparison === true) return read();
+    const rejectIfRemoved = (owner: ShardOwner | undefined): void => {
+      if (owner && withholdsEvents(owner.actors, region))
+        throw new PeerUnavailable(`region '${region}' was removed, and gets events when it joins`);
+    };
+    rejectIfRemoved(this.owners.ownerOf(shard));
     const events = await read();
-    // Afterwards, because a removal is stored before the events that rely on it.
-    if (isComparison !== true && (await this.withholdsEvents(shard, region)))
-      throw new PeerUnavailable(`region '${region}' was removed, and gets events when it joins`);
+    // `owners` can be outdated. The database stores a removal before the events that rely on it.
+    rejectIfRemoved((await this.context.log.ownership.owners()).find((owner) => owner.shard === shard));
     return events;
-  }
-
-  /** Does not use `owners`, which can be a second old. */
-  private async withholdsEvents(shard: number, region: string): Promise<boolean> {
-    const current =
-      this.parts.workQueue.stateOf(shard) ??
-      (await this.context.log.ownership.owners()).find((owner) => owner.shard === shard);
-    return current !== undefined && withholdsEvents(current.actors, region);
   }
 
   private isRemoved(region: string): boolean {
     for (let shard = 0; shard < this.context.identity.shards; shard += 1)
-      if (this.parts.owners.ownerOf(shard)?.actors.removed.has(region)) return true;
+      if (this.owners.ownerOf(shard)?.actors.removed.has(region)) return true;
     return false;
   }
 

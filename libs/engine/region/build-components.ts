@@ -197,7 +197,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     ...verification.handlers,
     ...outbox.handlers,
   };
-  const peerAccess = new PeerAccess(context, { owners, workQueue });
+  const peerAccess = new PeerAccess(context, owners);
   const router = new RequestRouter(context, {
     table,
     workQueue,

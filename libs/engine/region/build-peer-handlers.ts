@@ -31,7 +31,7 @@ export function buildPeerHandlers({ hashing }: RegionContext, parts: PeerHandler
     parts;
   return {
     fetch: (request) =>
-      parts.peerAccess.admitFetch(request.caller, request, () => antiEntropy.fetch(request)),
+      parts.peerAccess.guardFetch(request.caller, request, () => antiEntropy.fetch(request)),
     cursors: async (shard) => {
       // The database may be missing what this region had confirmed to store, and a majority of regions relies on that.
       lifecycle.requireServing();

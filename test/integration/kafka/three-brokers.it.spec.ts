@@ -5,6 +5,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { checkCluster } from '@atoll/adapters/kafka/checks/check-kafka.js';
 import { startStack, type DevStack, type StackOptions } from '@atoll/devstack/stack.js';
 import { freePort } from '../../api/free-port.js';
+import { limits } from '@atoll/adapters/kafka/settings.js';
 import { driverNames, HarnessBroker, pairIn, untilPublished } from '../kafka-harness.js';
 import { until } from '../until.js';
 import { connectAdmin } from './secured-broker.js';
@@ -56,7 +57,7 @@ it('both drivers publish, read and start while the first of three brokers hangs'
   const first = await startCluster();
   const running = await Promise.all(
     driverNames.map(async (driver) => {
-      const harness = first.open(driver);
+      const harness = first.open(driver, 4, limits.publishMillisMax);
       onTestFinished(() => harness.close());
       const { receiver, writer } = await pairIn(harness);
       const replicate = async (): Promise<void> => {
