@@ -72,14 +72,14 @@ const heldCommandsMax = 32;
 /** After so many further replays they do: the new removals of this entity never fit. */
 const refreshesMax = 2;
 
-/** Rebuilds that run together, so that a long one does not delay all others. While commands are delayed, only one runs. */
+/** Rebuilds that run together, so that a long one does not delay all others. While commands are delayed, no second one begins. */
 const runningMin = 2;
 /** Further ones run while all their pending events fit into a batch. */
 const runningMax = 8;
 
 /**
- * Prepares the rebuilds that batches have postponed (PROTOCOL §4). Commands of other entities do not wait. The commands of this entity wait only
- * for the end of a long replay.
+ * Prepares the rebuilds that batches have postponed (PROTOCOL §4). Commands of other entities do not wait. Those of this entity wait
+ * only for the end of a long replay.
  *
  *     postponed ──► waits until the backlog ──► queued ──► its pending events and ──► a batch applies them
  *                   of all shards is stored                its history are read       with one rebuild
