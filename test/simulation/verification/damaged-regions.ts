@@ -139,9 +139,13 @@ export class DamagedRegions {
 
   private plan(): readonly Planned[] {
     const { world, swarm, random } = this;
-    // Regions write to entities with leases by themselves, and a write that is decided on a wrong row stays.
+    // Regions renew leases, and request shares of a stock that a write has brought back. Such a write can replace the damage, or
+    // be decided on a wrong row.
+    const isWrittenByRegions = (entity: EntityRef): boolean =>
+      entity.type === 'ticket' ||
+      (entity.type === 'stock' && !world.databases[0]!.entities.get(entityKey(entity))?.value);
     const used = [...new Map(swarm.entities.map((entity) => [entityKey(entity), entity])).values()].filter(
-      ({ type }) => type !== 'ticket',
+      (entity) => !isWrittenByRegions(entity),
     );
     const withBaseSnapshot = used.find((entity) => {
       const key = entityKey(entity);
