@@ -388,8 +388,11 @@ describe('browsers in two regions', () => {
     await click(before, 'Move');
     await shows(before, { value: { city: 'Rome' }, state: 'fresh' }, 'account');
     await before.close();
-    await regions.restart('us', { schema: compiledModule('integration/live/next-schema.js') });
-    await regions.ready('us');
+    // The service can notice the restart of us, and then reads in eu.
+    for (const name of names) {
+      await regions.restart(name, { schema: compiledModule('integration/live/next-schema.js') });
+      await regions.ready(name);
+    }
     const after = await device.open('account=release');
     const firstFresh = `document.querySelector('#account').screens.find(({ state }) => state === 'fresh').value`;
     expect(await after.evaluate(firstFresh)).toMatchObject({ city: 'Rome', points: 0 });
