@@ -19,6 +19,18 @@ const suites = [
   { name: 'containers', projects: ['containers'], inNpmTest: /two-regions/, needsDocker: true },
 ];
 
+/** Scenarios that take too long for each commit, also in their short size. `rest` skips them, and `scenarios` runs them every night. */
+const nightlyFiles = new Set([
+  'test/integration/benchmarks.scenario.spec.ts',
+  'test/integration/cloned-database.scenario.spec.ts',
+  'test/integration/console-limits.scenario.spec.ts',
+  'test/integration/drills.scenario.spec.ts',
+  'test/integration/histories/program.scenario.spec.ts',
+  'test/integration/load-balancer.scenario.spec.ts',
+  'test/integration/new-region.scenario.spec.ts',
+  'test/packages/install.scenario.spec.ts',
+]);
+
 const isInNpmTest = (suite, path) => suite.inNpmTest?.test(path) ?? false;
 
 const selections = {
@@ -31,17 +43,24 @@ const selections = {
 export const selectionNames = Object.keys(selections);
 
 /**
- * The suites of a selection, each with its `files`. Suites without files are left out.
+ * The suites of a selection, each with the `files` to run and its `skippedFiles`. Suites without files are left out.
  *
  * @param {string} selection one of `selectionNames`
  * @param {readonly { projectName: string, file: string }[]} listed all test files, as `vitest list` prints them
  */
 export function selectSuites(selection, listed) {
-  const filesOf = (suite) =>
-    listed
+  const isSkipped = (file) => selection === 'rest' && nightlyFiles.has(file);
+  const withFiles = (suite) => {
+    const selected = listed
       .filter(
         ({ projectName, file }) => suite.projects.includes(projectName) && selections[selection](suite, file),
       )
       .map(({ file }) => file);
-  return suites.map((suite) => ({ ...suite, files: filesOf(suite) })).filter(({ files }) => files.length > 0);
+    return {
+      ...suite,
+      files: selected.filter((file) => !isSkipped(file)),
+      skippedFiles: selected.filter(isSkipped),
+    };
+  };
+  return suites.map(withFiles).filter(({ files }) => files.length > 0);
 }

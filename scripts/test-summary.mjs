@@ -1,7 +1,8 @@
 /** The last lines of a test run. */
 
 /** The reason that `skipInShortSize` of `test/scenario-size.ts` gives. No program can be installed to run such a test. */
-const isFullSizeOnly = ({ why }) => why.startsWith('only in the full size');
+export const fullSizeOnly = 'only in the full size: npm run test:scenarios';
+const isFullSizeOnly = ({ why }) => why === fullSizeOnly;
 
 /** Hundreds of files take less than this. They share one line. */
 const listedSecondsMin = 3;

@@ -3,7 +3,7 @@
  *
  * - `test`, the default: `npm test`, a part of each kind of test.
  * - `all`: `npm run test:all`, every test. Scenarios and property tests have their short size.
- * - `rest`: `npm run test:rest`, the tests that `npm test` leaves out.
+ * - `rest`: `npm run test:rest`, the tests that `npm test` leaves out. It skips the longest scenarios.
  * - `scenarios`: `npm run test:scenarios`, the scenarios and property tests in their full size. See `test/scenario-size.ts`.
  *
  * Tests that need a Docker engine, or a program that is missing, are skipped. With ATOLL_REQUIRE_ALL=1 they count as failed.
@@ -18,7 +18,7 @@ import { whyNoDocker } from './docker.mjs';
 import { root } from './node.mjs';
 import { hasPrograms } from './programs.mjs';
 import { selectionNames, selectSuites } from './test-suites.mjs';
-import { summarize } from './test-summary.mjs';
+import { fullSizeOnly, summarize } from './test-summary.mjs';
 
 const vitest = join(root, 'node_modules', 'vitest', 'vitest.mjs');
 
@@ -58,7 +58,8 @@ async function runSuite(suite) {
     why === undefined
       ? await runVitest(suite)
       : { passed: 0, failed: [], skipped: suite.files.map((file) => ({ file, why })) };
-  return { ...totals, name: suite.name, seconds: (performance.now() - startedAt) / 1000 };
+  const skipped = [...totals.skipped, ...suite.skippedFiles.map((file) => ({ file, why: fullSizeOnly }))];
+  return { ...totals, skipped, name: suite.name, seconds: (performance.now() - startedAt) / 1000 };
 }
 
 async function runSelection(selection) {

@@ -18,10 +18,16 @@ describe('the test commands', () => {
   const filesOf = (selection: string): string[] =>
     selectSuites(selection, listed).flatMap(({ files }) => files);
 
-  it('run each test file once: `npm test` and `test:rest` together, and `test:all`', () => {
+  const skippedFiles = selectSuites('rest', listed).flatMap(({ skippedFiles }) => skippedFiles);
+
+  it('run or skip each test file once in `npm test` and `test:rest`, and run it in `test:all`', () => {
     const all = filesOf('all').sort();
     expect(all).toEqual(expect.arrayContaining(trackedFiles().filter((path) => path.endsWith('.spec.ts'))));
-    expect([...filesOf('test'), ...filesOf('rest')].sort()).toEqual([...new Set(all)]);
+    expect([...filesOf('test'), ...filesOf('rest'), ...skippedFiles].sort()).toEqual([...new Set(all)]);
+  });
+
+  it('skip only files that `test:scenarios` runs', () => {
+    expect(filesOf('scenarios')).toEqual(expect.arrayContaining(skippedFiles));
   });
 
   it('keep real servers in `npm test`', () => {
