@@ -28,6 +28,7 @@ const nightlyFiles = new Set([
   'test/integration/histories/program.scenario.spec.ts',
   'test/integration/load-balancer.scenario.spec.ts',
   'test/integration/new-region.scenario.spec.ts',
+  'test/integration/retention/retention.scenario.spec.ts',
   'test/packages/install.scenario.spec.ts',
 ]);
 

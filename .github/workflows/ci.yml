@@ -68,6 +68,8 @@ jobs:
           # The time gives seeds that have never run. The output names each seed that fails.
           - name: new seeds
             command: npm run sim -- --seed "$(date +%s)" --seeds 500
+          - name: mutants
+            command: npm run mutants
           - name: drills
             command: npm run drills -- --reports /reports
           - name: full scenarios
