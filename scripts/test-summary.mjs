@@ -1,6 +1,6 @@
 /** The last lines of a test run. */
 
-/** The reason that `skipInShortSize` of `test/scenario-size.ts` gives. No program can be installed to run such a test. */
+/** The reason for the nightly files, and of `skipInShortSize` in `test/scenario-size.ts`. Such a skip is no failure in CI. */
 export const fullSizeOnly = 'only in the full size: npm run test:scenarios';
 const isFullSizeOnly = ({ why }) => why === fullSizeOnly;
 
