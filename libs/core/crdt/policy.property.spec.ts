@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { assertWithCoverage } from '@atoll/test/properties/assert-with-coverage.js';
 import { valueByDefinition } from '@atoll/test/properties/entity-definition.js';
 import {
   hasDuplicates,
@@ -46,7 +47,7 @@ describe.each(Object.entries(policyCases))('%s', (name, { policy, definition, op
 
   test('INV-4: any causal order leads to the value of the definition and to the same stored bytes', () => {
     const met = { attempts: 0, deletes: 0, rebuilds: 0 };
-    fc.assert(
+    assertWithCoverage(
       fc.property(histories, fc.nat(), (events, seed) => {
         deepFreeze(events);
         const replica = receiveAll(type, inRandomOrder(events, seed), seed);
@@ -62,11 +63,8 @@ describe.each(Object.entries(policyCases))('%s', (name, { policy, definition, op
         if (replica.state.deletes.length > 0) met.deletes += 1;
         if (replica.rebuilds > 0) met.rebuilds += 1;
       }),
-      { numRuns: runs },
+      { numRuns: runs, met, above: { attempts: runs / 10, deletes: runs / 10, rebuilds: runs / 20 } },
     );
-    expect(met.attempts, 'retries are common').toBeGreaterThan(runs / 10);
-    expect(met.deletes, 'deletes are common').toBeGreaterThan(runs / 10);
-    expect(met.rebuilds, 'some states need their log').toBeGreaterThan(runs / 20);
   });
 
   test('a change is marked as without effect if it leaves the value as it was', () => {

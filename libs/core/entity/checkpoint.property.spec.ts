@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { assertWithCoverage } from '@atoll/test/properties/assert-with-coverage.js';
 import {
   counterField,
   counterSteps,
@@ -72,13 +73,12 @@ function checkHistories(
   const counts = noCheckpointCounts();
   const expectSame = (fromCheckpoint: EntityState, fromLog: EntityState): void =>
     expect(shown(fromCheckpoint)).toBe(shown(fromLog));
-  fc.assert(
+  assertWithCoverage(
     fc.property(histories, fc.nat(), (events, seed) =>
       checkCheckpoints(type, events, { seed, counts, expectSame }),
     ),
-    { numRuns: runs },
+    { numRuns: runs, met: counts, above: 0 },
   );
-  expect(Math.min(...Object.values(counts)), JSON.stringify(counts)).toBeGreaterThan(0);
 }
 
 for (const onDelete of ['update-wins', 'delete-wins'] as const) {

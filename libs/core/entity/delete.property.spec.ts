@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { assertWithCoverage } from '@atoll/test/properties/assert-with-coverage.js';
 import { receive, storedBytes, emptyReplica, rebuild, restart } from '@atoll/test/properties/replica.js';
 import {
   randomBelow,
@@ -25,8 +26,8 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
     .map((steps) => playHistory(type, steps));
 
   test(`${onDelete}: concurrent deletes and re-created entities have the value of the definition`, () => {
-    let [existing, deleted] = [0, 0];
-    fc.assert(
+    const met = { existing: 0, deleted: 0 };
+    assertWithCoverage(
       fc.property(histories, fc.nat(), (events, seed) => {
         const random = randomBelow(seed);
         let replica = emptyReplica(type);
@@ -39,11 +40,10 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
         }
         expect(storedBytes(rebuild(replica))).toBe(storedBytes(replica));
         if (replica.state.deletes.length === 0) return;
-        if (replica.state.liveUpdates.size > 0) existing += 1;
-        else deleted += 1;
+        if (replica.state.liveUpdates.size > 0) met.existing += 1;
+        else met.deleted += 1;
       }),
-      { numRuns: runs },
+      { numRuns: runs, met, above: runs / 50 },
     );
-    expect(Math.min(existing, deleted), 'both outcomes are common').toBeGreaterThan(runs / 50);
   });
 }

@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { assertWithCoverage } from '@atoll/test/properties/assert-with-coverage.js';
 import { receive, storedBytes, emptyReplica, rebuild, restart } from '@atoll/test/properties/replica.js';
 import {
   randomBelow,
@@ -44,8 +45,8 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
     .map((steps) => playHistory(type, steps.map(withSharedId)));
 
   test(`${onDelete}: commands retried in several regions count once, in any order of arrival`, () => {
-    let [retried, reused, cycles] = [0, 0, 0];
-    fc.assert(
+    const met = { retries: 0, reusedKeys: 0, cycles: 0 };
+    assertWithCoverage(
       fc.property(histories, fc.nat(), (events, seed) => {
         const random = randomBelow(seed);
         let replica = emptyReplica(type);
@@ -57,15 +58,12 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
           );
         }
         expect(storedBytes(rebuild(replica))).toBe(storedBytes(replica));
-        if (hasDuplicates(events)) retried += 1;
-        if (hasReusedKeys(events)) reused += 1;
-        if (hasCycle(events)) cycles += 1;
+        if (hasDuplicates(events)) met.retries += 1;
+        if (hasReusedKeys(events)) met.reusedKeys += 1;
+        if (hasCycle(events)) met.cycles += 1;
       }),
-      { numRuns: runs },
+      { numRuns: runs, met, above: { retries: runs / 2, reusedKeys: runs / 50, cycles: runs / 20 } },
     );
-    expect(retried, 'retries are common').toBeGreaterThan(runs / 2);
-    expect(reused, 'idempotency keys are used again').toBeGreaterThan(runs / 50);
-    expect(cycles, 'commands are retried in different orders').toBeGreaterThan(runs / 20);
   });
 }
 

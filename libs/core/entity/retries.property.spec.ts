@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { assertWithCoverage } from '@atoll/test/properties/assert-with-coverage.js';
 import {
   attemptsAmong,
   historySteps,
@@ -86,21 +87,20 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
     (name, { policy, operation }) => {
       const type = typeWith(name, policy, onDelete);
       const histories = historiesOf(name, operation);
-      let found = 0;
-      fc.assert(
+      const met = { lateAttempts: 0 };
+      assertWithCoverage(
         fc.property(histories, (steps: readonly HistoryStep[]) => {
           const events = playHistory(type, steps);
           for (const attempt of events) {
             const known = withoutEarlierAttempt(events, attempt);
             if (known === undefined) continue;
-            found += 1;
+            met.lateAttempts += 1;
             const before = entityValue(type, rebuildFromLog(type, known));
             expect(entityValue(type, rebuildFromLog(type, [...known, attempt]))).toEqual(before);
           }
         }),
-        { numRuns: runs },
+        { numRuns: runs, met, above: runs / 10 },
       );
-      expect(found, 'retries are common').toBeGreaterThan(runs / 10);
     },
   );
 });

@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { assertWithCoverage } from '@atoll/test/properties/assert-with-coverage.js';
 import { counterByDefinition } from '@atoll/test/properties/bounded-counter-definition.js';
 import {
   counterField,
@@ -24,7 +25,7 @@ const kinds: readonly (readonly [string, CounterBounds, DeleteRule, number | und
   ['an overdraft (-5 to 3)', { min: -5, max: 3 }, 'delete-wins', undefined],
 ];
 
-/** Also in the short size: fewer runs can miss the rarest situation that the first test requires. */
+/** Also in the short size: the rarest situation of the first test occurs in 2% of the cases. */
 const runs = 1_000;
 
 /** INV-12: the value is within its bounds, and no balance is negative. */
@@ -73,7 +74,7 @@ describe.each(kinds)('%s', (_name, bounds, onDelete, leaseMillis) => {
 
   test('INV-12: the counter is within its bounds in every region after every event', () => {
     const met = { attempts: 0, rejected: 0, deletes: 0, stable: 0, unstable: 0, revoked: 0, discarded: 0 };
-    fc.assert(
+    assertWithCoverage(
       fc.property(counterSteps(), (steps) => {
         let hasDiscarded = false;
         const { events, rejected } = playCounterSteps(type, steps, (state) => {
@@ -90,9 +91,8 @@ describe.each(kinds)('%s', (_name, bounds, onDelete, leaseMillis) => {
         if (isLeased || texts.some((text) => text.includes('"mayBeDuplicate"'))) met.unstable += 1;
         if (texts.some((text) => text.includes('"revoke"'))) met.revoked += 1;
       }),
-      { numRuns: runs },
+      { numRuns: runs, met, above: runs / 100 },
     );
-    expect(Math.min(...Object.values(met)), JSON.stringify(met)).toBeGreaterThan(runs / 100);
   });
 
   test('INV-4: any causal order leads to the value of the definition, within the bounds after every event', () => {

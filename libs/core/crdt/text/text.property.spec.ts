@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { applyUpdate, Doc } from 'yjs';
+import { assertWithCoverage } from '@atoll/test/properties/assert-with-coverage.js';
 import {
   cameAfter,
   commandsByDefinition,
@@ -145,7 +146,7 @@ test('INV-4: an edit within a surrogate pair does not fork the document, in any 
 for (const rule of rules) {
   test(`${rule}: concurrent, retried, resent and deleted edits have the value of the definition`, () => {
     const met = { attempts: 0, beginnings: 0, deletes: 0 };
-    fc.assert(
+    assertWithCoverage(
       fc.property(textSteps({ delete: 1, retry: 3 }), fc.nat(), (steps, seed) => {
         const { scenario, events } = playTextSteps(rule, steps);
         const { type } = scenario;
@@ -166,10 +167,7 @@ for (const rule of rules) {
         if (events.some(({ kind }) => kind === 'delete')) met.deletes += 1;
         if (events.filter(({ context }) => context.size === 0).length > 1) met.beginnings += 1;
       }),
-      { numRuns: runs },
-    );
-    expect(Math.min(met.attempts, met.beginnings, met.deletes), JSON.stringify(met)).toBeGreaterThan(
-      runs / 10,
+      { numRuns: runs, met, above: runs / 10 },
     );
   });
 }
@@ -203,8 +201,8 @@ const forkedSurrogatePair: TextStep[] = [
 ];
 
 test('INV-4: documents converge when clients use the same id in several regions at once', () => {
-  let forked = 0;
-  fc.assert(
+  const met = { forks: 0 };
+  assertWithCoverage(
     fc.property(textSteps({ delete: 1, retry: 2 }), fc.nat(), (steps, seed) => {
       const { scenario, events } = playTextSteps('update-wins', [...sharedBeginning, ...steps], true);
       let replica = emptyReplica(scenario.type);
@@ -214,7 +212,7 @@ test('INV-4: documents converge when clients use the same id in several regions 
       expect(entityValue(scenario.type, restart(replica).state)).toEqual(shown);
       for (const region of ['eu', 'us', 'ap'] as const) expect(scenario.valueAt(region)).toEqual(shown?.it);
       expect(storedBytes(rebuild(replica))).toBe(storedBytes(replica));
-      if (storedBytes(replica).includes('isForked')) forked += 1;
+      if (storedBytes(replica).includes('isForked')) met.forks += 1;
     }),
     {
       numRuns: runs,
@@ -222,9 +220,10 @@ test('INV-4: documents converge when clients use the same id in several regions 
         [editBesideForkedItem, 0],
         [forkedSurrogatePair, 0],
       ],
+      met,
+      above: runs / 20,
     },
   );
-  expect(forked, 'forks are common').toBeGreaterThan(runs / 20);
 });
 
 test.each(rules)(

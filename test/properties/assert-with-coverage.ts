@@ -1,0 +1,30 @@
+import fc from 'fast-check';
+import { expect } from 'vitest';
+
+const roundsMax = 4;
+
+interface Coverage<Situation extends string> {
+  /** How often the cases have met each situation. The property updates these counts. */
+  readonly met: Readonly<Record<Situation, number>>;
+  /** Each count must exceed this number, or its own. */
+  readonly above: number | Readonly<Record<NoInfer<Situation>, number>>;
+}
+
+/**
+ * `fc.assert` for a property that proves something only if its cases meet rare situations. One round of `numRuns` cases can
+ * meet too few by chance, so further rounds add cases, as QuickCheck's `checkCoverage` does. A counterexample fails at once.
+ */
+export function assertWithCoverage<Values, Situation extends string>(
+  property: fc.IProperty<Values>,
+  { met, above, ...parameters }: fc.Parameters<Values> & Coverage<Situation>,
+): void {
+  const tooRare = (): Situation[] =>
+    (Object.keys(met) as Situation[]).filter(
+      (situation) => met[situation] <= (typeof above === 'number' ? above : above[situation]),
+    );
+  for (let round = 0; round < roundsMax; round += 1) {
+    fc.assert(property, parameters);
+    if (tooRare().length === 0) return;
+  }
+  expect.fail(`the generated cases rarely meet ${tooRare().join(', ')}: ${JSON.stringify(met)}`);
+}
