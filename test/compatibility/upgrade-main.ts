@@ -1,7 +1,11 @@
-/** `npm run test:upgrade -- [REF]`: starts regions of an earlier commit, and replaces each process by this build, under load. */
+/**
+ * `npm run test:upgrade -- [REF] [--rate N]`: starts regions of an earlier commit, and replaces each process by this build, under
+ * a load of N requests per second.
+ */
 import { existsSync, readFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { parseArgs } from 'node:util';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { loadSchema } from '@atoll/cli/dev/schema.js';
 import { awaitConvergence, createRegionClient, findProblems, type RegionClient } from '@atoll/client/admin';
@@ -46,7 +50,8 @@ async function untilHealthy(admins: readonly RegionClient[]): Promise<void> {
       .join('\n');
   await until(async () => (await problems()) === '', {
     millisMax: patienceMillis,
-    pollMillis: 500,
+    // A health request costs as much as several writes.
+    pollMillis: 2_000,
     diagnosis: problems,
   });
 }
@@ -79,7 +84,7 @@ function printLoggedErrors({ stack, processes }: RunningRegions): void {
 }
 
 /** @returns the failures */
-async function upgradeFrom(ref: string, directory: string): Promise<readonly string[]> {
+async function upgradeFrom(ref: string, perSecond: number, directory: string): Promise<readonly string[]> {
   const earlier = buildCommit(ref, directory);
   const { module, types } = await loadSchema(earlier.schema);
   const exits: string[] = [];
@@ -105,7 +110,7 @@ async function upgradeFrom(ref: string, directory: string): Promise<readonly str
     await untilHealthy(admins);
   };
   const plan = {
-    perSecond: 12,
+    perSecond,
     load: loadOf(types.find(({ name }) => name === 'item')!.fields),
     steps: {
       'us-1 migrates the database': replace('us-1', regionProgram),
@@ -149,10 +154,17 @@ async function upgradeFrom(ref: string, directory: string): Promise<readonly str
   }
 }
 
-const ref = process.argv[2] ?? defaultRef();
+const { positionals, values } = parseArgs({
+  allowPositionals: true,
+  options: { rate: { type: 'string', default: '12' } },
+});
+const perSecond = Number(values.rate);
+if (!(perSecond >= 1))
+  throw new TypeError(`--rate: expected at least 1 request per second, got "${values.rate}"`);
+const ref = positionals[0] ?? defaultRef();
 const directory = makeTemporaryDirectory('atoll-upgrade-');
 say(`building ${ref}`);
-const failures = await upgradeFrom(ref, directory).catch((error: unknown) => [messageOf(error)]);
+const failures = await upgradeFrom(ref, perSecond, directory).catch((error: unknown) => [messageOf(error)]);
 await rm(directory, { recursive: true });
 for (const failure of failures) say(failure);
 say(`the upgrade from ${ref} has ${failures.length === 0 ? 'passed' : 'failed'}`);
