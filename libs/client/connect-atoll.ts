@@ -20,7 +20,8 @@ export interface AtollOptions {
   readonly token?: string | (() => string | Promise<string>) | undefined;
   /**
    * A call that has no response after this time is followed by a health request. If that has no response within the same time,
-   * the region counts as down, and the call is sent to the next one. In milliseconds; default 300.
+   * the region counts as down, and the call is sent to the next one. The call waits twice as long each time it returns to a region
+   * that has recovered. In milliseconds; default 300.
    */
   readonly connectMillis?: number;
   /** A call is retried until this time, in milliseconds. Default 15,000: longer than a strong type needs to find a new leader. */

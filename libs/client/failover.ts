@@ -52,6 +52,28 @@ interface Target {
   check?: Promise<boolean> | undefined;
 }
 
+/**
+ * How long each attempt of one call waits before its first health request. Regions with full CPUs miss some health requests and
+ * pass others. With a fixed wait, a slow call would move between them until its deadline, and none would complete it.
+ */
+class AttemptWaits {
+  private readonly abandoned = new Set<Target>();
+  private returns = 0;
+
+  constructor(private readonly connectMillis: number) {}
+
+  abandon(target: Target): void {
+    this.abandoned.add(target);
+  }
+
+  /** Doubles for each return to a region that has recovered. A region that is still down must not delay a failover. */
+  nextMillis(target: Target): number {
+    if (!this.abandoned.has(target) || target.isDown) return this.connectMillis;
+    this.returns += 1;
+    return this.connectMillis * 2 ** this.returns;
+  }
+}
+
 export interface FailoverOptions {
   /** A call that has no response after this time is followed by a health request, which has the same time. */
   readonly connectMillis: number;
@@ -122,7 +144,8 @@ export class Failover {
    */
   call<T>(send: Send<T>, { onlyRegion, reservedIn, isFinal }: CallRules = {}): Promise<T> {
     if (reservedIn !== undefined) return this.settle(send, reservedIn, isFinal);
-    return retryCall(({ region, deadline }) => this.attempt(this.targetOf(region), send, deadline), {
+    const waits = new AttemptWaits(this.options.connectMillis);
+    return retryCall(({ region, deadline }) => this.attempt(this.targetOf(region), send, deadline, waits), {
       timeoutMillis: this.options.timeoutMillis,
       isFinal,
       choice: {
@@ -155,9 +178,9 @@ export class Failover {
     return this.call(send, { onlyRegion, isFinal });
   }
 
-  private async attempt<T>(target: Target, send: Send<T>, deadline: number): Promise<T> {
+  private async attempt<T>(target: Target, send: Send<T>, deadline: number, waits: AttemptWaits): Promise<T> {
     try {
-      const result = await this.watch(target, send, deadline);
+      const result = await this.watch(target, send, deadline, waits);
       target.respondedMillis = this.clock.monotonicMillis();
       this.retryBudget.succeeded();
       return result;
@@ -234,19 +257,23 @@ export class Failover {
    *
    * @throws NoResponse
    */
-  private async watch<T>({ client }: Target, send: Send<T>, deadline: number): Promise<T> {
+  private async watch<T>(target: Target, send: Send<T>, deadline: number, waits: AttemptWaits): Promise<T> {
+    const { client } = target;
+    let waitMillis = waits.nextMillis(target);
     const abort = new AbortController();
     const response = send(client, abort.signal);
     let wasDown = false;
-    while (!(await settlesWithin(this.clock, response, this.options.connectMillis))) {
+    while (!(await settlesWithin(this.clock, response, waitMillis))) {
+      waitMillis = this.options.connectMillis;
       if ((await this.check(client)) && !wasDown) continue;
       wasDown = true;
       if ((this.serving.length > 0 && !this.retryBudget.isSpent) || this.clock.monotonicMillis() > deadline) {
+        waits.abandon(target);
         abort.abort(new Error('no response, nor to a health request'));
         // The response may have arrived in the meantime.
         return response;
       }
-      for (const target of this.targets) this.probe(target);
+      for (const other of this.targets) this.probe(other);
     }
     return response;
   }

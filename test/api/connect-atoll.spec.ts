@@ -285,6 +285,24 @@ describe('a client of several regions', () => {
     expect(await Promise.all(reads)).toHaveLength(20);
   });
 
+  it('completes a slow call although each region misses its health requests while it works on that call', async () => {
+    const atoll = client('eu');
+    for (const name of ['us', 'eu'] as const) {
+      const region = regionOf(atoll, name);
+      const { read } = region;
+      let isBusy = false;
+      region.read = async (entity, options) => {
+        isBusy = true;
+        const isAborted = await sleep(1_500, false, { signal: options?.signal }).catch(() => true);
+        isBusy = false;
+        if (isAborted) throw new NoResponse('no response', true);
+        return read(entity, options);
+      };
+      region.isReady = () => Promise.resolve(isBusy ? undefined : true);
+    }
+    expect(await atoll.session().cart.read('x')).toMatchObject({ id: 'x' });
+  });
+
   it('sends one health request for all calls that are late', async () => {
     const atoll = client('eu');
     const region = regionOf(atoll, 'eu');
