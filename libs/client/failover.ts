@@ -66,11 +66,11 @@ class AttemptWaits {
     this.abandoned.add(target);
   }
 
-  /** Doubles for each return to a region that has recovered. A region that is still down must not delay a failover. */
-  nextMillis(target: Target): number {
+  /** Doubles for each return to a region that has recovered, up to the deadline. A region that is still down must not delay a failover. */
+  nextMillis(target: Target, leftMillis: number): number {
     if (!this.abandoned.has(target) || target.isDown) return this.connectMillis;
     this.returns += 1;
-    return this.connectMillis * 2 ** this.returns;
+    return Math.max(this.connectMillis, Math.min(this.connectMillis * 2 ** this.returns, leftMillis));
   }
 }
 
@@ -259,7 +259,7 @@ export class Failover {
    */
   private async watch<T>(target: Target, send: Send<T>, deadline: number, waits: AttemptWaits): Promise<T> {
     const { client } = target;
-    let waitMillis = waits.nextMillis(target);
+    let waitMillis = waits.nextMillis(target, deadline - this.clock.monotonicMillis());
     const abort = new AbortController();
     const response = send(client, abort.signal);
     let wasDown = false;

@@ -9,6 +9,7 @@ import {
   type RetryableRequest,
 } from '@atoll/client';
 import { createRegionClient, eraseEntity } from '@atoll/client/admin';
+import { systemClock } from '@atoll/client/internal';
 import { parseDot } from '@atoll/core/clocks/dot.js';
 import { apiSchema } from './schema.js';
 import { useTwoRegions } from './two-regions.js';
@@ -285,22 +286,48 @@ describe('a client of several regions', () => {
     expect(await Promise.all(reads)).toHaveLength(20);
   });
 
-  it('completes a slow call although each region misses its health requests while it works on that call', async () => {
-    const atoll = client('eu');
+  /** Each read takes so long, and its region misses all health requests meanwhile. */
+  function slowDownReads(atoll: AtollClient<Shop>, millis: number): void {
     for (const name of ['us', 'eu'] as const) {
       const region = regionOf(atoll, name);
       const { read } = region;
       let isBusy = false;
       region.read = async (entity, options) => {
         isBusy = true;
-        const isAborted = await sleep(1_500, false, { signal: options?.signal }).catch(() => true);
+        const isAborted = await sleep(millis, false, { signal: options?.signal }).catch(() => true);
         isBusy = false;
         if (isAborted) throw new NoResponse('no response', true);
         return read(entity, options);
       };
       region.isReady = () => Promise.resolve(isBusy ? undefined : true);
     }
+  }
+
+  it('completes a slow call although each region misses its health requests while it works on that call', async () => {
+    const atoll = client('eu');
+    slowDownReads(atoll, 1_500);
     expect(await atoll.session().cart.read('x')).toMatchObject({ id: 'x' });
+  });
+
+  it('does not lengthen the wait of a slow call beyond its deadline', async () => {
+    const [connectMillis, timeoutMillis] = [300, 15_000];
+    let nowMillis = 0;
+    const clock: typeof systemClock = {
+      ...systemClock,
+      monotonicMillis: () => nowMillis,
+      after(millis, action) {
+        const dueMillis = nowMillis + millis;
+        return systemClock.after(0, () => {
+          nowMillis = Math.max(nowMillis, dueMillis);
+          action();
+        });
+      },
+    };
+    const atoll = client('eu', { connectMillis, timeoutMillis, clock });
+    slowDownReads(atoll, 60_000);
+    await expect(atoll.session().cart.read('x')).rejects.toThrow(NoResponse);
+    const lastPauseMillis = 1_000;
+    expect(nowMillis).toBeLessThanOrEqual(timeoutMillis + lastPauseMillis + connectMillis);
   });
 
   it('sends one health request for all calls that are late', async () => {
