@@ -9,8 +9,8 @@ import {
   type RetryableRequest,
 } from '@atoll/client';
 import { createRegionClient, eraseEntity } from '@atoll/client/admin';
-import { systemClock } from '@atoll/client/internal';
 import { parseDot } from '@atoll/core/clocks/dot.js';
+import { ManualClock } from '@atoll/simulation/manual-clock.js';
 import { apiSchema } from './schema.js';
 import { useTwoRegions } from './two-regions.js';
 
@@ -311,23 +311,16 @@ describe('a client of several regions', () => {
 
   it('does not lengthen the wait of a slow call beyond its deadline', async () => {
     const [connectMillis, timeoutMillis] = [300, 15_000];
-    let nowMillis = 0;
-    const clock: typeof systemClock = {
-      ...systemClock,
-      monotonicMillis: () => nowMillis,
-      after(millis, action) {
-        const dueMillis = nowMillis + millis;
-        return systemClock.after(0, () => {
-          nowMillis = Math.max(nowMillis, dueMillis);
-          action();
-        });
-      },
-    };
+    const clock = Object.assign(new ManualClock(), { fraction: Math.random });
     const atoll = client('eu', { connectMillis, timeoutMillis, clock });
     slowDownReads(atoll, 60_000);
-    await expect(atoll.session().cart.read('x')).rejects.toThrow(NoResponse);
+    let failure: unknown;
+    const read = atoll.session().cart.read('x');
+    read.catch((error: unknown) => (failure = error));
+    await clock.until(() => failure !== undefined, 'the read fails');
+    expect(failure).toBeInstanceOf(NoResponse);
     const lastPauseMillis = 1_000;
-    expect(nowMillis).toBeLessThanOrEqual(timeoutMillis + lastPauseMillis + connectMillis);
+    expect(clock.monotonicMillis()).toBeLessThanOrEqual(timeoutMillis + lastPauseMillis + connectMillis);
   });
 
   it('sends one health request for all calls that are late', async () => {
