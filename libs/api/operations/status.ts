@@ -159,7 +159,7 @@ const topology = z
       )
       .meta({
         description:
-          'Streams of other regions of which this region stores nothing more: another event with the same number is stored already (`fork`), the event cannot be stored or applied (`rejected`), or nothing of it can be read (`unreadable`)',
+          'Streams of other regions of which this region stores nothing more: two different events have the same number (`fork`), the event cannot be stored or applied (`rejected`), or nothing of it can be read (`unreadable`)',
       }),
     problems: z
       .array(

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
+import { packEvents } from '@atoll/core/events/event-pack.js';
 import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { strongType } from '@atoll/simulation/strong-type.js';
 import { like, likesIn, removeIn, snapshotOf } from '@atoll/simulation/world-steps.js';
@@ -340,6 +341,62 @@ it('reports a fork if one branch ends within an atomic group of the other', asyn
   expect(await reportOf(world, 'ap')).toContain('fork');
   await followRunbook(world, 'us');
   await expectEqualRegions(world);
+});
+
+describe('events of one branch, while an event of the other branch is buffered', () => {
+  async function recordOfEu(world: MemoryWorld, from: number, to: number) {
+    const range = { shard: 0, actor: 'eu~1', from, limit: to - from + 1, bytesMax: 100_000 };
+    const { events, proof } = await world.run(world.region('eu').handlers.fetch({ caller: 'us', ...range }));
+    return { key: '0', value: packEvents(events), proof };
+  }
+
+  /** eu forks after event 1, while it is partitioned. us has buffered event 4 of the lost branch. The second one has 2 to 5. */
+  async function withBufferedEvent(): Promise<MemoryWorld> {
+    const world = await MemoryWorld.started({ regions, shards: 1, hasGuards: true });
+    await like(world, 'eu');
+    await world.converged();
+    await world.clock.advance(1_500);
+    world.links.isolate('eu', ['us', 'ap']);
+    const snapshot = snapshotOf(world, 'eu');
+    const restoreKafka = world.clusters.cluster('eu').snapshot();
+    await likeEach(world, 'eu', 'aaa');
+    world.clusters.cluster('us').inject('eu', 0, await recordOfEu(world, 4, 4));
+    await stop(world, 'eu');
+    restoreKafka();
+    world.clusters.cluster('eu').restart();
+    await world.restore('eu', snapshot.restartServer());
+    await reaches(world, 'eu', 'serving');
+    await likeEach(world, 'eu', 'bbbb');
+    return world;
+  }
+
+  async function publish(world: MemoryWorld, from: number, to: number): Promise<void> {
+    world.clusters.cluster('us').inject('eu', 0, await recordOfEu(world, from, to));
+  }
+
+  it.each<[string, (world: MemoryWorld) => Promise<void>]>([
+    ['continue the stream', (world) => publish(world, 2, 5)],
+    ['are early too', (world) => publish(world, 3, 5).then(() => publish(world, 2, 2))],
+    [
+      'are fetched',
+      async (world) => {
+        world.loseRecordsTo('us', true);
+        world.links.reconnect('eu', ['us']);
+        await world.clock.until(() => world.count('events_fetched_total') > 0, 'us fetches the events');
+        world.loseRecordsTo('us', false);
+      },
+    ],
+  ])('report a fork, and let the join of the runbook end, if they %s', async (_, deliver) => {
+    const world = await withBufferedEvent();
+    await deliver(world);
+    await stop(world, 'eu');
+    world.clusters.cluster('eu').recreate('eu');
+    world.links.healAll();
+    await world.clock.advance(1_000);
+    expect(await reportOf(world, 'us')).toEqual(['fork']);
+    await followRunbook(world, 'ap');
+    await expectEqualRegions(world);
+  });
 });
 
 it('reports nothing for a strong write that a new leader has discarded before any region applied it', async () => {

@@ -90,9 +90,12 @@ export class Receiver {
       const events = this.authenticate(record, state);
       if (this.isPaused(record.shard, events[0]?.event.dot.actor)) continue;
       if (events.length > 0) this.deliveredAt.set(record.origin, clock.monotonicMillis());
-      for (const event of events) {
-        const actors = this.actors.get(record.shard);
-        if (actors && !takesFromKafka(actors, identity.region, event.event.dot)) continue;
+      const actors = this.actors.get(record.shard);
+      const taken = events.filter(
+        ({ event }) => !actors || takesFromKafka(actors, identity.region, event.dot),
+      );
+      this.queueForkWithBuffered(taken);
+      for (const event of taken) {
         if (this.isRedelivered(event)) telemetry.count('events_redelivered_total');
         else this.queueInOrder(event);
       }
@@ -143,6 +146,7 @@ export class Receiver {
     };
     const proven = this.decodeProven(events, proof, regionOf(actor), reject);
     if (this.isReplaced(shard, actor) && proven.some(({ event }) => event.dot.seq > upTo)) return;
+    this.queueForkWithBuffered(proven);
     for (const stored of proven) {
       if (this.isLost(shard, stored.event.dot)) break;
       if (stored.event.shard !== shard) this.reject('malformed');
@@ -397,6 +401,18 @@ export class Receiver {
     const head = this.heads.get(shard)?.get(dot.actor);
     // Another event under the same dot may be a fork. The batch decides (INV-8).
     return head?.stored !== dot.seq || head.hash === hash;
+  }
+
+  /**
+   * A buffered event of another branch would take the place of one of these events. Those before it would be stored without their
+   * proof, and no join could fetch them. So the two events are queued first, as a broken chain: the batch reports the fork, and
+   * stops the stream (INV-8).
+   */
+  private queueForkWithBuffered(events: readonly StoredEvent[]): void {
+    for (const stored of events) {
+      const buffered = this.reorderBuffer.conflictWith(stored);
+      if (buffered) return this.parts.workQueue.queueEvent(stored.event.shard, buffered, [stored]);
+    }
   }
 
   /** Queues the event if it is the next one of its stream, with all that follows it. Buffers it otherwise. */

@@ -43,6 +43,13 @@ export class ReorderBuffer {
     return this.streams.get(streamKey(shard, actor))?.has(seq) === true;
   }
 
+  /** The buffered event with the same dot and another hash, if there is one. */
+  conflictWith({ event: { shard, dot }, hash }: StoredEvent): StoredEvent | undefined {
+    if (this.streams.size === 0) return undefined;
+    const buffered = this.streams.get(streamKey(shard, dot.actor))?.get(dot.seq);
+    return buffered?.hash === hash ? undefined : buffered;
+  }
+
   /** Streams with buffered events. */
   streamsHeld(): readonly { readonly shard: number; readonly actor: Actor }[] {
     return [...this.streams.keys()].map((key) => {
