@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { emptyCursor, checkSequence } from './sequence.js';
+import type { StoredEvent } from './event.js';
+import { emptyCursor, checkSequence, isChain } from './sequence.js';
 
 const event = (seq: number, hash = `h${seq}`, prev = seq === 1 ? '' : `h${seq - 1}`) => ({
   dot: { actor: 'us~1', seq },
@@ -29,4 +30,12 @@ describe('a received event', () => {
     expect(checkSequence({ stored: 4, hash: 'h4' }, event(4, 'other'))).toMatchObject({ kind: 'fork' });
     expect(checkSequence({ stored: 4, hash: 'h4' }, event(5, 'h5', 'other'))).toMatchObject({ kind: 'fork' });
   });
+});
+
+it('takes events for a chain only if both their hashes and their numbers follow each other', () => {
+  const chain = (...events: ReturnType<typeof event>[]): boolean =>
+    isChain(events.map(({ hash, ...header }) => ({ event: header, hash }) as StoredEvent));
+  expect(chain(event(4), event(5))).toBe(true);
+  expect(chain(event(4), event(5, 'h5', 'other'))).toBe(false);
+  expect(chain(event(4), event(4, 'other', 'h4'))).toBe(false);
 });

@@ -45,7 +45,10 @@ export function checkSequence(cursor: StoredCursor, event: EventHeader): Sequenc
   return event.prev === hash ? { kind: 'next' } : { kind: 'fork', at: event.dot };
 }
 
-/** Whether each event continues the hash chain of the previous one. */
+/** Whether each event has the next number, and continues the hash chain of the previous one. */
 export function isChain(events: readonly StoredEvent[]): boolean {
-  return events.every(({ event }, at) => at === 0 || event.prev === events[at - 1]?.hash);
+  return events.every(({ event }, at) => {
+    const before = at > 0 ? events[at - 1] : undefined;
+    return !before || (event.prev === before.hash && event.dot.seq === before.event.dot.seq + 1);
+  });
 }

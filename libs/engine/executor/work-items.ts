@@ -96,7 +96,7 @@ export function mayBeStored(last: OperatingError): OperatingError {
 export interface EventWork {
   readonly kind: 'event';
   readonly stored: StoredEvent;
-  /** The other events of an atomic group: all of them are stored, or none. */
+  /** The other events of an atomic group: all of them are stored, or none. If they do not continue `stored`, the batch reports a fork. */
   readonly rest?: readonly StoredEvent[];
 }
 

@@ -231,7 +231,7 @@ export class WorkQueue {
     );
   }
 
-  /** Queues the next event of a stream, with the others of its group. The caller awaits `untilRoom` between records. */
+  /** Queues a received event. `EventWork` describes `rest`. The caller awaits `untilRoom` between records. */
   queueEvent(shard: number, stored: StoredEvent, rest?: readonly StoredEvent[]): void {
     const worker = this.workerOf(shard);
     const queues = worker.shards.get(shard);

@@ -94,7 +94,7 @@ export class Receiver {
       const taken = events.filter(
         ({ event }) => !actors || takesFromKafka(actors, identity.region, event.dot),
       );
-      this.queueForkWithBuffered(taken);
+      if (this.reportForkWithBuffer(taken)) continue;
       for (const event of taken) {
         if (this.isRedelivered(event)) telemetry.count('events_redelivered_total');
         else this.queueInOrder(event);
@@ -146,7 +146,7 @@ export class Receiver {
     };
     const proven = this.decodeProven(events, proof, regionOf(actor), reject);
     if (this.isReplaced(shard, actor) && proven.some(({ event }) => event.dot.seq > upTo)) return;
-    this.queueForkWithBuffered(proven);
+    if (this.reportForkWithBuffer(proven)) return;
     for (const stored of proven) {
       if (this.isLost(shard, stored.event.dot)) break;
       if (stored.event.shard !== shard) this.reject('malformed');
@@ -404,15 +404,19 @@ export class Receiver {
   }
 
   /**
-   * A buffered event of another branch would take the place of one of these events. Those before it would be stored without their
-   * proof, and no join could fetch them. So the two events are queued first, as a broken chain: the batch reports the fork, and
-   * stops the stream (INV-8).
+   * Reports a fork if the reorder buffer has another event with the dot of one of these. The buffered event would split the record,
+   * and the first part would be stored without a proof. The batch sees both events as a broken chain, and stops the stream (INV-8).
+   *
+   * @returns whether there is a fork. The caller then drops the record
    */
-  private queueForkWithBuffered(events: readonly StoredEvent[]): void {
+  private reportForkWithBuffer(events: readonly StoredEvent[]): boolean {
     for (const stored of events) {
       const buffered = this.reorderBuffer.conflictWith(stored);
-      if (buffered) return this.parts.workQueue.queueEvent(stored.event.shard, buffered, [stored]);
+      if (!buffered) continue;
+      this.parts.workQueue.queueEvent(stored.event.shard, buffered, [stored]);
+      return true;
     }
+    return false;
   }
 
   /** Queues the event if it is the next one of its stream, with all that follows it. Buffers it otherwise. */
