@@ -17,6 +17,7 @@ import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
 import { encodeBaseSnapshot, keptEvents, type BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
 import { eventsWithin, firstPageEvents } from '@atoll/core/retention/replay.js';
+import type { ComparisonResults } from '../schemas/comparison-results.js';
 import type { KnownTypes } from '../schemas/known-types.js';
 import {
   entitiesAtOnce,
@@ -46,6 +47,7 @@ export interface BaseSnapshotsParts {
   readonly entityLog: EntityLog;
   readonly workQueue: Pick<WorkQueue, 'task'>;
   readonly knownTypes: Pick<KnownTypes, 'makeFinal' | 'isFinalIn'>;
+  readonly comparisonResults: Pick<ComparisonResults, 'of'>;
 }
 
 interface Move {
@@ -268,13 +270,17 @@ export class BaseSnapshots {
     fields: ReadonlySet<string>,
   ): Promise<Obstacle | undefined> {
     const { identity, peers } = this.context;
-    const regions = [
-      identity.region,
-      ...peers.regions.filter((region) => countsForStability(actors, region)),
-    ];
-    const open = [...fields].filter((field) => !this.parts.knownTypes.isFinalIn(regions, type, field));
+    const { comparisonResults, knownTypes } = this.parts;
+    const others = peers.regions.filter((region) => countsForStability(actors, region));
+    const regions = [identity.region, ...others];
+    // Two regions that take each other's policy at once give different policies the same revision.
+    const isAlike = (field: string): boolean =>
+      others.every((region) => comparisonResults.of(region)?.has(`${type.name}.${field}`) === false);
+    const open = [...fields].filter(
+      (field) => !isAlike(field) || !knownTypes.isFinalIn(regions, type, field),
+    );
     if (open.length === 0) return undefined;
-    await this.parts.knownTypes.makeFinal(type.name, open);
+    await knownTypes.makeFinal(type.name, open.filter(isAlike), others);
     return {
       cause: 'policies',
       detail: `not all regions have confirmed the policy of ${type.name}.${open[0]}`,

@@ -17,7 +17,7 @@ export function buildRetention(
   context: RegionContext,
   {
     owned: { workQueue },
-    schemas: { knownTypes },
+    schemas: { knownTypes, comparisonResults },
     replication: { peerTracker },
     antiEntropy: { staleness },
     ownCommands,
@@ -32,7 +32,7 @@ export function buildRetention(
   },
 ) {
   const watermarks = new Watermarks(context, peerTracker);
-  const baseSnapshots = new BaseSnapshots(context, { entityLog, workQueue, knownTypes });
+  const baseSnapshots = new BaseSnapshots(context, { entityLog, workQueue, knownTypes, comparisonResults });
   const erasures = new Erasures(context, { watermarks, baseSnapshots });
   const restartRecords = new RestartRecords(context, { workQueue, peerTracker });
   return {

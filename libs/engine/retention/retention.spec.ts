@@ -280,6 +280,33 @@ describe('the policy of a field', () => {
     expect([storedIn(world, 'eu'), (await valueIn(world, 'eu'))?.tags]).toEqual([0, ['rum', 'tea']]);
   });
 
+  it('does not become final while two regions apply different policies with the same revision', async () => {
+    const { world, deploy } = await startReleases();
+    world.links.isolate('us', ['eu']);
+    await deploy('us', adds);
+    await write(world, 'us', tag);
+    await deploy('eu', removes);
+    world.links.healAll();
+    await world.clock.advance(4_000);
+    // Each takes the policy of the other, and then removes the field.
+    world.links.isolate('us', ['eu']);
+    await deploy('us', removes);
+    await deploy('eu', adds);
+    for (const region of regions) await deploy(region, release());
+    // Until eu applies the change without a comparison. A quarantined event would hold the log anyway.
+    await world.clock.advance(15_000);
+    world.links.healAll();
+    await world.clock.advance(2 * historyMillis);
+    for (const region of regions) {
+      expect(storedIn(world, region)).toBe(1);
+      expect(world.databases.get(region)!.types.get('note')?.fields.tags?.isFinal).toBeUndefined();
+    }
+    for (const region of ['eu', 'us']) await deploy(region, adds);
+    await world.clock.advance(2 * historyMillis);
+    for (const region of regions)
+      expect([storedIn(world, region), (await valueIn(world, region))?.tags]).toEqual([0, ['tea']]);
+  });
+
   it('holds its events during a dispute, and a revision keeps what other fields have compacted', async () => {
     const { world, deploy } = await startReleases();
     await write(world, 'us', increment);

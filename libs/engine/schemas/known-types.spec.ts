@@ -50,7 +50,7 @@ it.each([
   [['count'], 'counter'],
 ])('takes the revision of two regions only if the policy is not final: %j', async (final, policy) => {
   const { known, types } = await started();
-  await known.makeFinal('likes', final);
+  await known.makeFinal('likes', final, []);
   const revised = described('likes', { count: { policy: lastWriterWins(), revision: 1 } });
   for (const region of ['eu', 'ap']) await known.learn(region, [revised]);
   expect(types.ofUsers.get('likes')?.fields.get('count')?.policy.name).toBe(policy);
@@ -84,13 +84,33 @@ it('does not make a policy final while two other regions dispute it', async () =
   const { known, types } = await started();
   const becomesFinal = async (declaredInAp: Field): Promise<boolean> => {
     await known.learn('ap', [described('likes', { views: declaredInAp })]);
-    await known.makeFinal('likes', ['views']);
+    await known.makeFinal('likes', ['views'], []);
     return known.isFinalIn(['us'], types.ofUsers.get('likes')!, 'views');
   };
   await known.learn('eu', [described('likes', { views })]);
   expect(await becomesFinal({ policy: lastWriterWins() })).toBe(false);
   expect(await becomesFinal(views)).toBe(true);
 });
+
+it.each([
+  { ofEu: 'the earlier policy', isDescribed: true },
+  { ofEu: 'no description', isDescribed: false },
+])(
+  'does not make the revision of one region final while it has $ofEu of the other',
+  async ({ isDescribed }) => {
+    const { known, types } = await started();
+    const becomesFinal = async (): Promise<boolean> => {
+      await known.makeFinal('likes', ['views'], ['eu', 'ap']);
+      return known.isFinalIn(['us'], types.ofUsers.get('likes')!, 'views');
+    };
+    const revised = described('likes', { views: { policy: lastWriterWins(), revision: 1 } });
+    if (isDescribed) await known.learn('eu', [described('likes', { views })]);
+    await known.learn('ap', [revised]);
+    expect(await becomesFinal()).toBe(false);
+    await known.learn('eu', [revised]);
+    expect(await becomesFinal()).toBe(true);
+  },
+);
 
 it('keeps a field that was learned while a slow read of the stored descriptions was in progress', async () => {
   const log = newLog();

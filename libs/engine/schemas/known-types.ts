@@ -31,6 +31,11 @@ export interface KnownTypesParts {
   readonly onLearned: () => void;
 }
 
+interface Revision {
+  readonly revision: number;
+  readonly isFinal: boolean;
+}
+
 /**
  * Adds to the declared types what other regions and other releases declare (PROTOCOL §12). Each description takes three steps:
  *
@@ -46,8 +51,8 @@ export class KnownTypes {
   private readonly declaredBy = new Map<string, Map<string, ReadonlySet<string>>>();
   /** By type and region: the fields that its code declares, with any policy. Set after its description is stored. */
   private readonly fieldsOfOthers = new Map<string, Map<string, ReadonlySet<string>>>();
-  /** By type and region: the revision of each field that is final there. */
-  private readonly finalIn = new Map<string, Map<string, ReadonlyMap<string, number>>>();
+  /** By type, region and field: the revision that the region applies, and whether it is final there. */
+  private readonly revisionsIn = new Map<string, Map<string, ReadonlyMap<string, Revision>>>();
   private readonly hashes = new WeakMap<EntityType, string>();
   private readonly knowledge: TypeKnowledge;
   private readonly usage: FieldUsage;
@@ -103,7 +108,7 @@ export class KnownTypes {
         () => new Map<string, ReadonlySet<string>>(),
       );
       ofType.set(region, fieldsInCode(description));
-      getOrPut(this.finalIn, description.name, () => new Map()).set(region, finalRevisions(description));
+      getOrPut(this.revisionsIn, description.name, () => new Map()).set(region, revisionsOf(description));
     }
     await this.revise(accepted.map(({ name }) => name));
   }
@@ -119,17 +124,26 @@ export class KnownTypes {
     await this.revise([description.name]);
   }
 
-  /** States that the policies of these fields are never replaced, except those that are disputed (PROTOCOL §16). @throws LogUnavailable */
-  async makeFinal(type: string, names: readonly string[]): Promise<void> {
+  /**
+   * States that the policies of these fields are never replaced, except those that are disputed (PROTOCOL §16).
+   *
+   * @param otherRegions each must have described the field with the same revision. The stored description does not show which
+   *   regions still apply an earlier revision
+   * @throws LogUnavailable
+   */
+  async makeFinal(type: string, names: readonly string[], otherRegions: readonly string[]): Promise<void> {
     const stored = this.stored.get(type);
     const applied = this.parts.types.ofUsers.get(type)?.fields;
     const fields = Object.entries(stored?.fields ?? {}).flatMap(([name, field]) => {
+      const isSameInAll = otherRegions.every(
+        (region) => this.revisionIn(region, type, name)?.revision === (field.revision ?? 0),
+      );
       const isDisputed =
         applied?.get(name)?.disputedWith !== undefined ||
         field.writers !== undefined ||
         // Other regions can dispute a field that this region does not declare.
         Object.keys(field.others ?? {}).some((region) => this.parts.allRegions.includes(region));
-      if (!names.includes(name) || field.isFinal === true || isDisputed) return [];
+      if (!names.includes(name) || field.isFinal === true || isDisputed || !isSameInAll) return [];
       return [[name, { ...field, others: {}, isFinal: true }] as const];
     });
     if (stored && fields.length > 0)
@@ -139,11 +153,16 @@ export class KnownTypes {
   /** Whether each of the regions has stored that the policy, which the type has for the field, is final. */
   isFinalIn(regions: readonly string[], type: EntityType, name: string): boolean {
     const { isFinal, revision = 0 } = type.fields.get(name) ?? {};
-    const isConfirmed = (region: string): boolean =>
-      region === this.parts.region
-        ? isFinal === true
-        : this.finalIn.get(type.name)?.get(region)?.get(name) === revision;
+    const isConfirmed = (region: string): boolean => {
+      if (region === this.parts.region) return isFinal === true;
+      const there = this.revisionIn(region, type.name, name);
+      return there?.isFinal === true && there.revision === revision;
+    };
     return regions.every(isConfirmed);
+  }
+
+  private revisionIn(region: string, type: string, name: string): Revision | undefined {
+    return this.revisionsIn.get(type)?.get(region)?.get(name);
   }
 
   /** SHA-256 of a type's description, base64url. Regions with equal hashes know the same of the type. */
@@ -234,9 +253,10 @@ export class KnownTypes {
   }
 }
 
-function finalRevisions({ fields }: TypeDescription): ReadonlyMap<string, number> {
-  const final = Object.entries(fields).filter(([, { isFinal }]) => isFinal === true);
-  return new Map(final.map(([name, { revision = 0 }]) => [name, revision]));
+function revisionsOf({ fields }: TypeDescription): ReadonlyMap<string, Revision> {
+  return new Map(
+    Object.entries(fields).map(([name, { revision = 0, isFinal = false }]) => [name, { revision, isFinal }]),
+  );
 }
 
 /** The fields that the code of the describing region declares, with any policy. */
