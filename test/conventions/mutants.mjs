@@ -2008,4 +2008,13 @@ export const mutants = [
     spec: 'libs/engine/lifecycle/removals.spec.ts',
     test: 'does not extend an old removal',
   },
+  {
+    rule: '§9',
+    name: 'a new database completes the removal of its own region',
+    file: 'libs/engine/lifecycle/removals.ts',
+    find: 'region === this.context.identity.region',
+    replace: 'false',
+    spec: 'libs/engine/lifecycle/bootstrap/database-bootstrap.spec.ts',
+    test: 'does not end its own stream',
+  },
 ];

@@ -54,6 +54,8 @@ export class Removals {
     if (open.length === 0 || (await this.hasOneReturned(open))) return;
     for (const state of open) {
       for (const [region, { isComplete }] of state.actors.removed) {
+        // A bootstrap or a clone can copy the removal of this region. Completing it would end the stream of this database.
+        if (region === this.context.identity.region) continue;
         if (isComplete || workQueue.stateOf(state.shard) !== state || this.interval.isStopping) continue;
         try {
           await this.complete(state, region);

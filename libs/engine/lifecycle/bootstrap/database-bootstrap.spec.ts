@@ -96,6 +96,22 @@ it('bootstraps at the first start of a new region, without a command', async () 
   await expectComplete(world, 'sa');
 });
 
+it('does not end its own stream if it copies an unfinished removal of its region', async () => {
+  const { world } = await afterCompaction();
+  await world.run(world.guarded('eu').stop());
+  // Neither region can complete the removal without the other.
+  world.links.isolate('us', ['ap']);
+  await world.clock.advance(4_000);
+  for (const region of ['us', 'ap'])
+    await world.run(world.region(region).removalAdmin.remove('eu', { apply: true, waitMillis: 1_000 }));
+  await loseDatabase(world);
+  await reaches(world, 'eu', 'serving');
+  const { identity, shards } = world.databases.get('eu')!;
+  expect(shards.map(({ actors }) => actors.lastSeqs.get(identity.actor))).toEqual([undefined, undefined]);
+  world.links.healAll();
+  await expectComplete(world);
+});
+
 it('keeps its events and takes another snapshot when the source restarts', async () => {
   const { world } = await afterCompaction();
   await loseDatabase(world);
