@@ -1,4 +1,5 @@
 import { execute } from '../own-database.js';
+import { untilNone } from './pass-days.js';
 
 interface TableSize {
   readonly name: string;
@@ -7,12 +8,22 @@ interface TableSize {
   readonly bytes: number;
 }
 
+/** A vacuum keeps the deleted rows that the snapshot of a running transaction can still see. */
+async function untilEarlierSnapshotsEnd(url: string): Promise<void> {
+  const [now] = (await execute(url, 'select pg_current_xact_id()::xid as id')) as readonly { id: string }[];
+  await untilNone(
+    [url],
+    `select from pg_stat_activity where datname = current_database() and age(backend_xmin) > age('${now!.id}'::xid)`,
+  );
+}
+
 /** Measures all tables of a region after a vacuum, which Postgres runs far more often than once a day. */
 export async function measureTables(url: string): Promise<readonly TableSize[]> {
   const tables = (await execute(
     url,
     "select oid::regclass::text as name from pg_class where relnamespace = 'atoll'::regnamespace and relkind = 'r'",
   )) as readonly Pick<TableSize, 'name'>[];
+  await untilEarlierSnapshotsEnd(url);
   await execute(url, `vacuum ${tables.map(({ name }) => name).join()}`);
   const queries = tables.map(
     ({ name }) =>
