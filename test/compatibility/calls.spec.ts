@@ -1,6 +1,8 @@
+import crypto from 'node:crypto';
 import { readFileSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
-import { Metadata } from '@grpc/grpc-js';
+import { Metadata, type MetadataValue } from '@grpc/grpc-js';
 import protobuf from 'protobufjs';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { CallAuthenticator, signCall, type CallKey } from '@atoll/adapters/grpc/peer-authentication.js';
@@ -10,7 +12,7 @@ import {
   escrowResponse,
   shardCursors,
 } from '@atoll/adapters/grpc/peer-codec.js';
-import { errorCodeKey, errorMacKey } from '@atoll/adapters/grpc/peer-definition.js';
+import { errorCodeKey, errorMacKey, nonceKey } from '@atoll/adapters/grpc/peer-definition.js';
 import { methodOf } from '@atoll/adapters/grpc/peer-endpoint.js';
 import { nodeHashing as hashing } from '@atoll/adapters/system/hashing.js';
 import { keyFingerprints } from '@atoll/adapters/system/key-fingerprints.js';
@@ -116,6 +118,12 @@ const processes = [Buffer.alloc(32, 'processes of eu')];
 const authenticator = () =>
   new CallAuthenticator('eu', () => ({ regions: sharedSecrets(keysOf('eu')), processes }));
 
+function authenticate(path: string, headers: Readonly<Record<string, MetadataValue>>) {
+  const metadata = new Metadata();
+  for (const [name, value] of Object.entries(headers)) metadata.set(name, value);
+  return authenticator().authenticate(path, metadata);
+}
+
 /** Everything that the two ends of a call sign with its key. */
 const signaturesOf = (key: CallKey) => ({
   messages: ([0, 1, 'response', 'response 0'] as const).map((at) =>
@@ -151,6 +159,24 @@ it('sends the messages of its protocol version', async () => {
   expect(await messages.produce(), advice.changed).toEqual(await messages.read());
 });
 
+it('signs as its protocol version does, given the same time and random bytes', async () => {
+  const recorded = await signed.read();
+  vi.spyOn(Date, 'now').mockReturnValue(recorded.atMillis);
+  const random = vi.spyOn(crypto, 'randomBytes');
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    vi.restoreAllMocks();
+    syncBuiltinESMExports();
+  });
+  for (const { path, headers } of recorded.calls) {
+    const call = authenticate(path, headers);
+    if (typeof call === 'string') expect.fail(advice.unreadable);
+    const nonce = Buffer.from(String(headers[nonceKey]), 'base64url');
+    random.mockImplementationOnce(() => Buffer.concat([call.key['key'].export(), nonce]));
+  }
+  expect(await signed.produce(), advice.changed).toEqual(recorded);
+});
+
 // An addition that no fixture records could be removed again without a failing test.
 it('has the API of its protocol version', async () => {
   expect(await api.produce(), advice.changed).toEqual(await api.read());
@@ -173,9 +199,7 @@ describe.for(compatibleVersions)('beside protocol version %i, this build', (vers
     const now = vi.spyOn(Date, 'now').mockReturnValue(atMillis);
     onTestFinished(() => now.mockRestore());
     for (const { caller, path, headers, signatures } of calls) {
-      const metadata = new Metadata();
-      for (const [name, value] of Object.entries(headers)) metadata.set(name, value);
-      const call = authenticator().authenticate(path, metadata);
+      const call = authenticate(path, headers);
       const outcome = typeof call === 'string' ? call : [call.caller, signaturesOf(call.key)];
       expect(outcome, advice.unreadable).toEqual([caller, signatures]);
     }

@@ -321,7 +321,7 @@ const fullField: Required<Omit<FieldDescription, 'others' | 'writers'>> = {
   declared: policy,
 };
 
-/** Has every key, also those that the example data does not produce. */
+/** Has the keys that the example data does not produce. The Kafka records have `erasure`. */
 export const fullEvent: Required<Omit<Event, 'erasure' | 'isUnreadable'>> = {
   shard: 0,
   dot: { actor: 'eu~1', seq: 2 },

@@ -10,6 +10,7 @@ import { shardsDefault } from '@atoll/core/events/sharding.js';
 import { publicTopicOf } from '@atoll/core/lifecycle/deployment-name.js';
 import { readHeartbeatRecord } from '@atoll/engine/anti-entropy/heartbeat-sender.js';
 import { eventTopicOf } from '@atoll/engine/ports/transport.js';
+import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
 import * as schemaExports from '@atoll/schema';
 import { testHashing } from '@atoll/simulation/memory-auth.js';
 import type { ClusterRecord } from '@atoll/simulation/memory-clusters.js';
@@ -114,6 +115,26 @@ describe('this build', () => {
       tokens.page,
     ];
     expect(formOf(await kafka.produce()), advice.changed).toEqual(formOf(await kafka.read()));
+  });
+
+  // A build that still reads the earlier form passes the other tests, but earlier builds reject what it signs.
+  it('signs tokens and Kafka records as its protocol version does', async () => {
+    const { records, tokens } = await kafka.read();
+    const { sessions } = (await startWithout('eu', 'ap')).region('us');
+    expect(sessions.signPosition(sessions.readPosition(tokens.position)), advice.changed).toBe(
+      tokens.position,
+    );
+    // The records of one request share a proof.
+    const { origin, proof } = records[0]!;
+    const hashes = records
+      .filter((record) => record.proof === proof)
+      .map((record) => testHashing.sha256Hex(unpackEvents(toBytes(record).value)!.at(-1)!));
+    const recorded = Buffer.from(proof, 'base64').toString('hex');
+    const inOrder = hashes.toSorted((a, b) => recorded.indexOf(a) - recorded.indexOf(b));
+    const [own] = new OriginProofs({ ...authOf(origin), region: origin, hashing: testHashing }).create(
+      inOrder,
+    );
+    expect(Buffer.from(own!).toString('hex'), advice.changed).toBe(recorded);
   });
 
   it('writes each key of an event as its protocol version does', async () => {
