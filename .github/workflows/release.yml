@@ -41,14 +41,11 @@ jobs:
           echo "VERSION=${GITHUB_REF_NAME#v}" >>"$GITHUB_ENV"
           echo "REGISTRY=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_ENV"
 
-      # First, so that nothing is published until the owner has given access to npm.
+      # First, so that nothing is published until the owner has made this workflow a trusted publisher at npm.
       - name: Publish the packages
         env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
           NPM_CONFIG_TAG: ${{ env.IS_PRERELEASE == 'true' && 'next' || 'latest' }}
         run: |
-          address=$(npm config get registry)
-          npm config set "${address#https:}:_authToken=\${NPM_TOKEN}"
           # Dependencies come first, so that each published package can be installed also if this job fails.
           edges='.name as $name | $name, (.dependencies // {} | keys[]) | "\(.) \($name)"'
           names=$(for file in ./*.tgz; do tar -xOf "$file" package/package.json; done | jq -r "$edges" | tsort)
