@@ -11,6 +11,7 @@ import {
   removeRegion,
   revokeEscrow,
 } from '@atoll/client/admin';
+import { unpackEvents } from '@atoll/core/events/event-pack.js';
 import { hashToShard } from '@atoll/core/events/sharding.js';
 import { startLoadBalancer } from '@atoll/devstack/regions/load-balancer.js';
 import type { StackDescriptor } from '@atoll/devstack/stack.js';
@@ -19,7 +20,7 @@ import { freePort } from '../api/free-port.js';
 import { readText } from '../conventions/repository.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness, type FaultHarnessOptions } from './faults/fault-harness.js';
-import { clusterOf } from './faults/topic-tools.js';
+import { clusterOf, readTopic } from './faults/topic-tools.js';
 import { execute, OwnDatabase } from './own-database.js';
 import { sharedStack } from './shared-stack.js';
 import { startSideStack, deployments } from './side-stack.js';
@@ -333,6 +334,41 @@ it.concurrent(
     await loseDatabase('us');
     await join('us');
     expect(await views('us')).toBe(6);
+  },
+  millisMax,
+);
+
+it(
+  'a removal keeps a backlog that only Kafka has, and that exceeds the reorder buffer',
+  async (context) => {
+    const [kept, lost] = ['es', 'pt'];
+    const stack = await startSideStack(context, [kept, lost]);
+    const { suite, at } = await startRegions(context, stack, [kept, lost], undefined, {
+      processes: { [kept]: 2 },
+    });
+    const record = { type: 'record', id: '1' };
+    const writes = 60;
+    const sinceMillis = Date.now();
+    await suite.shutDown(kept);
+    for (let number = 1; number <= writes; number += 1) {
+      const operations = [{ field: 'value', op: 'set', value: `${number}`.padEnd(300_000) }];
+      await at(lost).change(record, { operations }, { mutationId: newMutationId(lost) });
+    }
+    await until(async () => {
+      const records = await readTopic(clusterOf(suite, kept), eventTopicOf(lost), sinceMillis);
+      const events = records.flatMap(({ message }) => unpackEvents(message.value!) ?? []);
+      return new Set(events.map((bytes) => Buffer.from(bytes).toString())).size === writes;
+    }, patient);
+    await suite.kill(lost);
+
+    await suite.start(kept);
+    await vi.waitFor(async () => {
+      const removal = await removeRegion(at(kept), { region: lost, dryRun: false });
+      expect(removal.state).toBe('removed');
+    }, patient.millisMax);
+    expect(await suite.counter(kept, 'reorder_dropped_total')).toBeGreaterThan(0);
+    for (const client of suite.clientsOf(kept))
+      expect(Number((await client.read(record)).value?.['value'])).toBe(writes);
   },
   millisMax,
 );

@@ -120,6 +120,7 @@ const rareSituations = [
   'Kafka down for long',
   'escrow_revocations_total',
   'events_quarantined_total',
+  'kafka_rereads_total',
 ] as const;
 
 type Situation = (typeof commonSituations | typeof rareSituations)[number];
@@ -172,6 +173,7 @@ const featuresFor: Partial<Record<string, readonly Feature[]>> = {
   'verification under load': ['repair'],
   'base snapshot and row changed': ['repair', 'retention'],
   'position expired': ['feeds', 'retention'],
+  kafka_rereads_total: ['fullBuffers', 'restores'],
   escrow_revocations_total: ['escrow', 'leases', 'destruction'],
 } satisfies Partial<Record<Situation, readonly Feature[]>>;
 

@@ -67,6 +67,10 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     help: 'Ranges of missing events that were fetched from other regions',
     labels: [],
   },
+  kafka_rereads_total: {
+    help: 'Partitions that a join or a removal has read again, for events that were dropped',
+    labels: [],
+  },
   events_fetched_total: {
     help: 'Events received by fetching them from a region instead of from Kafka',
     labels: ['from'],

@@ -312,6 +312,8 @@ export class AntiEntropy {
         nowMillis: clock.monotonicMillis(),
         requested,
         delayMillis: (range, nextSeq) => {
+          // The response is dropped, and counted for the alert.
+          if (this.parts.receiver.isPaused(range.shard, range.actor)) return timing.gapFetchDelayMillisMax;
           if (isolated || requested.has(range.shard)) return 0;
           return this.isArriving(range, nextSeq) ? timing.gapFetchDelayMillisMax : timing.gapFetchDelayMillis;
         },
@@ -441,6 +443,8 @@ export class AntiEntropy {
           missing.delivered(range, region);
           return length;
         }
+        // The source is not at fault. Ignoring its reports would hide that it can close a gap.
+        if (receiver.isPaused(range.shard, range.actor)) return 0;
         missing.notDelivered(range, region, clock.monotonicMillis());
       } catch (error) {
         if (!(error instanceof PeerUnavailable)) throw error;

@@ -8,7 +8,9 @@ import {
   CommitUnknown,
   LogUnavailable,
 } from '@atoll/engine/ports/event-log.js';
+import { testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { likesIn, removeIn } from '@atoll/simulation/world-steps.js';
 
 const wait = { maxWaitMillis: 2_000 };
 
@@ -329,6 +331,27 @@ describe('a bug in a merge policy', () => {
     await write('us', other);
     await write('eu', 'a');
     await world.clock.until(() => world.storedOf('eu', 'us', 'likes', other) === 1, 'eu stores other shards');
+  });
+
+  it('loses no event if the stream is resumed before its lost region is removed', async () => {
+    const world = await started();
+    const release = world.pauseDeliveries('eu');
+    await world.run(world.region('us').commands.handle(world.incrementCommand('likes', 'a', 1), wait));
+    isBroken = true;
+    release();
+    await world.clock.advance(1_000);
+    isBroken = false;
+    world.links.isolate('us', ['eu']);
+    await world.clock.advance(5_000);
+    expect(await likesIn(world, 'eu')).toBeUndefined();
+    // The last step of a repair.
+    const { router } = world.region('eu').removalAdmin['parts'];
+    const row = { shard: world.shardOf('likes', 'a'), type: 'likes', id: 'a' };
+    await world.run(
+      router.sendToOwner({ kind: 'rebuild', ...row, baseSnapshotBefore: testHashing.sha256OfText('') }),
+    );
+    await removeIn(world, ['eu'], 'us');
+    expect(await likesIn(world, 'eu')).toBe(1);
   });
 });
 

@@ -24,7 +24,7 @@ export function buildLifecycle(
   context: RegionContext,
   {
     owned: { owners, workQueue },
-    replication: { acceptedActors, consumer, peerTracker, proofs, receiver },
+    replication: { acceptedActors, consumer, missing, peerTracker, proofs, receiver },
     antiEntropy: { antiEntropy, dependencies },
     escrow: { bookkeeping },
     consensus: { leaders, memberships },
@@ -43,7 +43,7 @@ export function buildLifecycle(
   },
 ) {
   const actorChanges = new ActorChanges(context, { receiver, dependencies });
-  const kafkaBacklog = new KafkaBacklog(context, { receiver });
+  const kafkaBacklog = new KafkaBacklog(context, { receiver, consumer, missing });
   const replacementRecords = new ReplacementRecords(context, { actorChanges, kafkaBacklog, peerTracker });
   const shardRemovals = new ShardRemovals(context, { actorChanges, kafkaBacklog, peerTracker });
   const joining = new Joining(context, {

@@ -187,6 +187,8 @@ export class Joining {
       case 'fetch':
         for (const [region, { stored }] of reports) antiEntropy.fetchUpTo(region, state.shard, stored);
         await this.untilCovered(state, storedVector, round);
+        // The fetched events can have closed a gap, behind which Kafka has more.
+        if (!kafkaBacklog.isReadForReplacement(state, claim)) return postponed;
         return { kind: 'fetched', claim, shard: state, stored: storedVector(state) };
       case 'end-streams': {
         const removed = removedByAll(reports);

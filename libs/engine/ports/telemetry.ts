@@ -45,6 +45,7 @@ export type CounterName =
   | 'reorder_buffered_total'
   | 'reorder_dropped_total'
   | 'missing_ranges_fetched_total'
+  | 'kafka_rereads_total'
   | 'events_fetched_total'
   | 'events_quarantined_total'
   | 'events_pending_total'

@@ -45,13 +45,21 @@ export class Consumer {
 
   /** This process has taken a shard over. */
   acquired(state: ShardState): void {
-    const { allRegions, identity, limits } = this.context;
-    const replaces = isReplacing(state, identity.region);
-    // The requests that a publisher has in flight can overtake each other. Other databases fetch what a short overlap misses.
-    const requestRecords = replaces ? Math.ceil(limits.publishRequestEventsMax / limits.recordEventsMax) : 1;
-    for (const origin of allRegions)
-      if (replaces || origin !== identity.region)
-        this.subscription?.add(origin, state.shard, limits.publishConnections * requestRecords);
+    const { allRegions, limits } = this.context;
+    // The requests that a publisher has in flight can overtake each other. A missed record is lost if its database is.
+    const requestRecords = Math.ceil(limits.publishRequestEventsMax / limits.recordEventsMax);
+    for (const origin of allRegions) this.read(state, origin, limits.publishConnections * requestRecords);
+  }
+
+  /** Reads a partition again. The search begins at its start, because any number of stored records can follow a dropped one. */
+  readAgain(state: ShardState, origin: string): void {
+    this.read(state, origin, Infinity);
+  }
+
+  private read(state: ShardState, origin: string, overlapRecords: number): void {
+    const { allRegions, identity } = this.context;
+    const isNeeded = origin === identity.region ? isReplacing(state, origin) : allRegions.includes(origin);
+    if (isNeeded) this.subscription?.add(origin, state.shard, overlapRecords);
   }
 
   joined(shard: number): void {

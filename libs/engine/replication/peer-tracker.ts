@@ -119,7 +119,7 @@ export class PeerTracker {
     this.stabilityOf(state.shard).report(region, { ...heartbeat, actor }, appliedVector(state));
   }
 
-  /** The same for a shard of another process. */
+  /** Notes what a region has applied in a shard of another process. */
   reportOfOther(region: string, { shard, applied, isJoining }: ShardHeartbeat): void {
     this.peer(region).appliedOfOthers.set(shard, isJoining === true ? emptyVector : applied);
   }

@@ -34,6 +34,27 @@ export interface ComparedPolicies {
   isCompared(actor: Actor): boolean;
 }
 
+/** A stream with events that have arrived, and were buffered or dropped. */
+export interface DeferredStream {
+  readonly actor: Actor;
+  /** Of its next event. */
+  readonly seq: number;
+  /**
+   * - `paused`: it has too many unapplied events.
+   * - `uncompared`: the policies of its region are not compared yet.
+   * - `gap`: its next event has not arrived.
+   * - `dropped`: its next event may have been dropped, and would be queued now.
+   */
+  readonly cause: 'paused' | 'uncompared' | 'gap' | 'dropped';
+}
+
+/** Of the events of a stream that were buffered or dropped. */
+interface DeferredSeqs {
+  readonly last: number;
+  /** `Infinity` if none was dropped. */
+  readonly firstDropped: number;
+}
+
 const askingPollMillis = 100;
 
 /** A stream with fewer unapplied events never pauses. */
@@ -47,6 +68,8 @@ export class Receiver {
   private readonly heads = new Map<number, Map<Actor, StoredCursor>>();
   /** By shard and actor: the next event of the stream, which has arrived and cannot be stored. */
   private readonly blocked = new Map<number, Map<Actor, number>>();
+  /** By shard and actor. */
+  private readonly deferred = new Map<number, Map<Actor, DeferredSeqs>>();
   /** By region: the actors that its events have named. */
   private readonly namedActors = new Map<string, Set<Actor>>();
   /** By region: its actors that have created events. */
@@ -88,7 +111,11 @@ export class Receiver {
       // Only a database that has not joined may be missing what this region had published.
       if (record.origin === identity.region && serves(state.joinState)) continue;
       const events = this.authenticate(record, state);
-      if (this.isPaused(record.shard, events[0]?.event.dot.actor)) continue;
+      if (this.isPaused(record.shard, events[0]?.event.dot.actor)) {
+        this.reject('too_many_unapplied');
+        for (const { event } of events) this.noteDeferred(record.shard, event.dot, 'dropped');
+        continue;
+      }
       if (events.length > 0) this.deliveredAt.set(record.origin, clock.monotonicMillis());
       const actors = this.actors.get(record.shard);
       const taken = events.filter(
@@ -138,7 +165,7 @@ export class Receiver {
   ): Promise<void> {
     const { telemetry } = this.context;
     const { workQueue } = this.parts;
-    if (this.isPaused(shard, actor)) return;
+    if (this.isPaused(shard, actor)) return void this.reject('too_many_unapplied');
     /** The region will send the same bytes again: the stream cannot go on if this is the next event of it. */
     const reject = (prev: string | undefined): void => {
       this.reject('malformed');
@@ -161,16 +188,14 @@ export class Receiver {
    * Whether the events of a stream are dropped, because it has helped to fill the index of unapplied events (INV-15). They are
    * fetched when there is room. Other streams continue, so the earliest event that pending ones wait for can always arrive.
    */
-  private isPaused(shard: number, actor: Actor | undefined): boolean {
+  isPaused(shard: number, actor: Actor | undefined): boolean {
     const { workQueue } = this.parts;
     const seqs = actor === undefined ? undefined : workQueue.stateOf(shard)?.unapplied.seqsOf(actor);
     if (!seqs || seqs.decidedCount < pausedEventsMin) return false;
     const bytes = workQueue
       .owned()
       .reduce((sum, one) => sum + (workQueue.stateOf(one)?.unapplied.bytes ?? 0), 0);
-    if (bytes < this.context.limits.unappliedBytesMax) return false;
-    this.reject('too_many_unapplied');
-    return true;
+    return bytes >= this.context.limits.unappliedBytesMax;
   }
 
   /** When Kafka last delivered events of a region, in monotonic milliseconds. */
@@ -198,8 +223,11 @@ export class Receiver {
     for (const [actor, { reason }] of stoppedStreams) {
       if (reason !== 'rejected') continue;
       stoppedStreams.delete(actor);
+      const lastArrived = this.nextSeq(shard, actor) - 1;
       this.heads.get(shard)?.set(actor, cursors.get(actor) ?? { stored: 0, hash: '' });
       this.groups.dropShard(shard);
+      for (const seq of [this.nextSeq(shard, actor), lastArrived])
+        this.noteDeferred(shard, { actor, seq }, 'dropped');
     }
   }
 
@@ -235,6 +263,36 @@ export class Receiver {
       );
   }
 
+  /** The streams of the shard that Kafka may be able to continue, although it has delivered their records already. */
+  deferredStreams({ shard, actors, stoppedStreams }: ShardState): readonly DeferredStream[] {
+    return [...(this.deferred.get(shard) ?? [])].flatMap(
+      ([actor, { last, firstDropped }]): DeferredStream | [] => {
+        const seq = this.nextSeq(shard, actor);
+        const isTaken = takesFromKafka(actors, this.context.identity.region, { actor, seq });
+        if (seq > last || !isTaken || stoppedStreams.has(actor)) return [];
+        if (this.isPaused(shard, actor)) return { actor, seq, cause: 'paused' };
+        if (!this.parts.policies.isCompared(actor)) return { actor, seq, cause: 'uncompared' };
+        return { actor, seq, cause: seq < firstDropped ? 'gap' : 'dropped' };
+      },
+    );
+  }
+
+  /** Call this when the stream's partition is read again. That shows which events Kafka still has. */
+  forgetDeferred(shard: number, actor: Actor): void {
+    this.deferred.get(shard)?.delete(actor);
+  }
+
+  private noteDeferred(shard: number, { actor, seq }: Dot, how: 'buffered' | 'dropped'): void {
+    const streams = getOrPut(this.deferred, shard, () => new Map<Actor, DeferredSeqs>());
+    const known = streams.get(actor);
+    const { last = seq, firstDropped = Infinity } =
+      known && known.last >= this.nextSeq(shard, actor) ? known : {};
+    streams.set(actor, {
+      last: Math.max(last, seq),
+      firstDropped: how === 'dropped' ? Math.min(firstDropped, seq) : firstDropped,
+    });
+  }
+
   /** Whether events of the stream are queued that are not stored yet. */
   hasQueued({ shard, cursors, stoppedStreams }: ShardState, actor: Actor): boolean {
     if (stoppedStreams.has(actor)) return false;
@@ -245,6 +303,7 @@ export class Receiver {
     this.heads.delete(shard);
     this.actors.delete(shard);
     this.blocked.delete(shard);
+    this.deferred.delete(shard);
     this.reorderBuffer.dropShard(shard);
     this.groups.dropShard(shard);
   }
@@ -429,6 +488,7 @@ export class Receiver {
     if (dot.seq > next || !isCompared) {
       const isBuffered = this.reorderBuffer.hold(shard, stored);
       this.context.telemetry.count(isBuffered ? 'reorder_buffered_total' : 'reorder_dropped_total');
+      this.noteDeferred(shard, dot, isBuffered ? 'buffered' : 'dropped');
       this.noteMissing(shard, dot.actor, isCompared ? dot.seq - 1 : dot.seq);
       return;
     }

@@ -33,6 +33,10 @@ describe('INV-15: unapplied events', () => {
     const { quarantined } = await world.run(world.region('eu').status.read());
     expect(quarantined).toBeGreaterThanOrEqual(100);
     expect(quarantined).toBeLessThan(written);
+    // Without new records, the alert relies on a fetch every 10 s.
+    const rejected = world.count('records_rejected_total');
+    await world.clock.advance(100_000);
+    expect(world.count('records_rejected_total') - rejected).toBe(10);
 
     releases.delete('eu');
     await world.restart('eu');

@@ -303,7 +303,7 @@ export class SimWorld {
       changeResponse: (payload) => this.changeResponse?.(region, payload) ?? payload,
       telemetry: this.telemetryOf(id),
       timing: this.shape.compactsEvents ? retentionTiming : simTiming,
-      largeEntityBytes: this.shape.largeEntityBytes,
+      limits: this.shape.limits,
       mutationId: (of) => this.mutationId(of),
       onAck: (ack) => this.observer.ackSent(region, ack),
       fraction: () => this.random.fraction(),

@@ -1,4 +1,5 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
+import type { Limits } from '@atoll/engine/ports/limits.js';
 import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
 import { accounts, mergedTypes } from './entity-types.js';
 
@@ -59,6 +60,8 @@ const featureShares = {
   patches: 0.6,
   // All types have public topics, and commands name events.
   publishing: 0.4,
+  // The reorder buffer has no room, so each early event is dropped.
+  fullBuffers: 0.2,
 } as const;
 
 /** Only runs with `retention` have watermarks. */
@@ -98,8 +101,8 @@ export interface Shape {
   readonly hasFaultyTypes?: boolean;
   /** All types have `publish`, and an event. */
   readonly publishes?: boolean;
-  /** Replaces the default of this limit. */
-  readonly largeEntityBytes?: number;
+  /** They replace the defaults. */
+  readonly limits?: Partial<Limits>;
 }
 
 /**
@@ -168,7 +171,10 @@ export function drawSwarm(random: SeededRandom): Swarm {
     ...(has('archives') && { archive: random.branch('archive').pick(regions) }),
     hasFaultyTypes: has('repair'),
     publishes: has('publishing'),
-    ...(has('patches') && { largeEntityBytes: 150 }),
+    limits: {
+      ...(has('patches') && { largeEntityBytes: 150 }),
+      ...(has('fullBuffers') && { reorderBufferBytesMax: 0 }),
+    },
     features: kept,
     has,
     entities: [...entities, ...entities.map(() => random.pick(busy))],
