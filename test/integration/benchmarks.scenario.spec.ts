@@ -14,21 +14,36 @@ interface BenchReport {
     readonly name: string;
     readonly rows: readonly unknown[];
     readonly targets: readonly { readonly what: string; readonly measured: string }[];
+    readonly notes?: readonly string[];
     readonly figures: Readonly<Record<string, unknown>>;
   }[];
 }
 
-/** The groups run at the same time. Benchmarks that use the links of the stack, or its third region, are in one group. */
-const allGroups = [
-  ['write', 'single-writes', 'requests', 'tokens', 'indexes', 'latency', 'neighbours', 'capacity', 'lag'],
-  ['unique', 'catch-up', 'sizing', 'overload', 'overload-batches', 'soak', 'publish'],
+/** In the order of a run. */
+const allNames = [
+  'write',
+  'single-writes',
+  'requests',
+  'tokens',
+  'indexes',
+  'unique',
+  'latency',
+  'neighbours',
+  'capacity',
+  'lag',
+  'catch-up',
+  'sizing',
+  'overload',
+  'overload-batches',
+  'soak',
+  'publish',
 ];
 /**
  * Both sizes run each benchmark with `--smoke`. The short size runs the three that use most of the shared code: `requests`
  * has closed loops over each interface, `lag` open loops and replication, and `soak` the bundle of a region and the links.
  */
-const groups = sized({ short: [['requests', 'lag'], ['soak']], full: allGroups });
-const countsLostWrites = ['latency', 'lag', 'catch-up'];
+const names = sized({ short: ['requests', 'lag', 'soak'], full: allNames });
+const countsRejectedWrites = ['latency', 'lag', 'catch-up'];
 const minute = 60_000;
 
 let directory: string;
@@ -53,8 +68,8 @@ async function bench(
   return { code, output };
 }
 
-async function reportOf(names: readonly string[]): Promise<BenchReport> {
-  const file = join(directory, `${names.join('-')}.json`);
+async function runBenchmarks(): Promise<BenchReport> {
+  const file = join(directory, 'report.json');
   const only = names.flatMap((name) => ['--only', name]);
   const { code, output } = await bench(['--smoke', ...only, '--stack', stack, '--json', file]);
   expect(code, output).toBe(0);
@@ -81,40 +96,36 @@ function expectNoLeak({ plan, changesBetween, totals, regions }: SoakFigures): v
 }
 
 describe('the benchmarks', () => {
-  it.concurrent.each(groups.map((names) => [names]))(
-    '%j run on real servers, and report their results and the machine',
-    async (names) => {
-      const { machine, benchmarks } = await reportOf(names);
+  // One at a time: a closed loop fills both cores, and a region of another benchmark then rejects writes.
+  it(
+    'run on real servers, and report their results and the machine',
+    async () => {
+      const { machine, benchmarks } = await runBenchmarks();
       expect(machine.cores).toBeGreaterThan(0);
       expect(machine.system).toMatch(/^\w+ \d+(\.\d+)*$/);
       expect(benchmarks.map(({ name }) => name)).toEqual(names);
-      for (const { name, rows, targets, figures } of benchmarks) {
+      for (const { name, rows, targets, notes = [], figures } of benchmarks) {
         expect(rows.length).toBeGreaterThan(1);
         expect(targets.length).toBeGreaterThan(0);
         expect(Object.keys(figures).length).toBeGreaterThan(0);
-        const lost = targets.filter(({ what }) => what.startsWith('writes rejected'));
+        const rejected = targets.filter(({ what }) => what.startsWith('writes rejected'));
         expect(
-          lost.map(({ measured }) => measured),
-          name,
-        ).toEqual(countsLostWrites.includes(name) ? ['0'] : []);
+          rejected.map(({ measured }) => measured),
+          [name, ...notes].join('\n'),
+        ).toEqual(countsRejectedWrites.includes(name) ? ['0'] : []);
         if (name === 'catch-up')
           expect(targets.find(({ what }) => what.startsWith('regions that differ'))?.measured).toBe('0');
         if (name === 'publish') expect(figures['outage']).toMatchObject({ missing: 0 });
         if (name === 'soak') expectNoLeak(figures as unknown as SoakFigures);
       }
     },
-    10 * minute,
+    20 * minute,
   );
 
   it('reject an unknown name, and list the known ones', async () => {
     const { code, output } = await bench(['--only', 'nothing']);
     expect(code).toBe(2);
     const known = /there is no benchmark "nothing"; use (.*)/.exec(output)?.[1]?.split(', ');
-    for (const group of allGroups)
-      expect(
-        known?.filter((name) => group.includes(name)),
-        'a group is in the order of a run',
-      ).toEqual(group);
-    expect(known?.sort(), 'each benchmark is in a group').toEqual(allGroups.flat().sort());
+    expect(known).toEqual(allNames);
   });
 });
