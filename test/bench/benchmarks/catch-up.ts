@@ -21,7 +21,7 @@ export const mixDefault: Mix = { carts: 39, removals: 10, deletes: 1, retries: 1
 const ratioMax = 1.5;
 const heapMebibytes = 1024;
 const unrelatedPerSecond = 50;
-const warmUpPartitionSeconds = { full: 5, smoke: 1 };
+const warmUpPartitionSeconds = 5;
 /** The load ends when the healing takes this much longer than the partition. */
 const extraSecondsMax = 60;
 /** The regions have caught up when each has applied all events of this age. Under load, some events are always in transit. */
@@ -76,7 +76,7 @@ export const catchUpBenchmark: Benchmark = {
     }
     async function measureRounds() {
       context.progress('warming up');
-      await partitionAndHeal('shared', warmUpPartitionSeconds[context.scale]);
+      if (context.scale === 'full') await partitionAndHeal('shared', warmUpPartitionSeconds);
       return alternate(context, plan.rounds, {
         shared: () => partitionAndHeal('shared', plan.partitionSeconds),
         disjoint: () => partitionAndHeal('disjoint', plan.partitionSeconds),
