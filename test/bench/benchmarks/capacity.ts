@@ -6,6 +6,7 @@ import { latencyRow } from '../report.js';
 
 /** The highest rate at which a region replicates without falling behind. */
 export interface Capacity {
+  /** If no confirmation was sustained, an estimate: 10% below the last one. */
   readonly perSecond: number;
   /** Short trials, which search the rate. */
   readonly trials: readonly Trial[];
@@ -66,8 +67,11 @@ export const capacityBenchmark: Benchmark = {
     const capacity = await (context.scale === 'smoke' ? measureCapacity(context) : capacityOf(context));
     const { perSecond, trials, confirmations } = capacity;
     const last = confirmations.at(-1);
+    const isConfirmed = last?.isSustained === true;
+    const rate = `${perSecond.toFixed(0)} writes/s`;
+    const result = isConfirmed ? rate : `not found; other benchmarks assume ${rate}`;
     return {
-      title: `the highest rate in one region, with three regions, at which the p99 of the lag stays below ${lagP99MillisMax} ms for ${seconds} s: ${perSecond.toFixed(0)} writes/s`,
+      title: `the highest rate in one region, with three regions, at which the p99 of the lag stays below ${lagP99MillisMax} ms for ${seconds} s: ${result}`,
       rows: [...trials, ...confirmations].map((trial) =>
         latencyRow(
           `${trial.perSecond.toFixed(0)}/s for ${trial.seconds} s`,
@@ -80,7 +84,7 @@ export const capacityBenchmark: Benchmark = {
           what: `a rate sustained for ${seconds} s`,
           target: `within ${tries} tries`,
           measured: `${last?.perSecond.toFixed(0)}/s: p99 ${last?.slice.lagMillis.p99.toFixed(0)} ms`,
-          reached: last?.isSustained === true,
+          reached: isConfirmed,
         },
       ],
       invalidBecause: lateGenerators({
