@@ -1,15 +1,15 @@
 import { writeFile } from 'node:fs/promises';
 import { usage } from '@atoll/cli/terminal/exit.js';
 import type { Output } from '@atoll/cli/terminal/output.js';
-import { toDbcop } from '@atoll/checkers/exporters/dbcop.js';
-import { toElle } from '@atoll/checkers/exporters/elle.js';
-import type { Exported } from '@atoll/checkers/exporters/exported.js';
-import { toPlume } from '@atoll/checkers/exporters/plume.js';
-import { toPorcupine } from '@atoll/checkers/exporters/porcupine.js';
-import type { SessionRule } from '@atoll/checkers/exporters/register-sessions.js';
-import type { OperationLine } from '@atoll/checkers/history/history-line.js';
-import { loadHistory } from '@atoll/checkers/history/history-recorder.js';
-import { InputError, whyUnreadable, whyUnwritable } from '@atoll/checkers/workload/input-file.js';
+import { toDbcop } from './exporters/dbcop.js';
+import { toElle } from './exporters/elle.js';
+import type { Exported } from './exporters/exported.js';
+import { toPlume } from './exporters/plume.js';
+import { toPorcupine } from './exporters/porcupine.js';
+import type { SessionRule } from './exporters/register-sessions.js';
+import type { OperationLine } from './history/history-line.js';
+import { loadHistory } from './history/history-recorder.js';
+import { InputError, whyUnreadable, whyUnwritable } from './workload/input-file.js';
 
 export interface ExportFlags {
   /** The external checker. */

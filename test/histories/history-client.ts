@@ -1,8 +1,8 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Json, JsonObject } from '@atoll/api/types.js';
-import type { SequentialClient, FieldRead } from '@atoll/checkers/workload/sequential-client.js';
-import { wasDenied } from '@atoll/checkers/workload/workload.js';
-import type { Outcome } from '@atoll/checkers/history/history-line.js';
+import type { SequentialClient, FieldRead } from '@atoll/demo/workload/sequential-client.js';
+import { wasDenied } from '@atoll/demo/workload/workload.js';
+import type { Outcome } from '@atoll/demo/history/history-line.js';
 import { seeded, type Draw } from './seeded.js';
 import type { EntityKind, EntityPool, PooledEntity } from './entity-pool.js';
 import type { HistoryPlan } from './level-plans.js';

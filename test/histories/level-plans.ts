@@ -1,12 +1,12 @@
-import type { Bounds } from '@atoll/checkers/consistency/bounds.js';
+import type { Bounds } from './consistency/bounds.js';
 import {
   checkConsistency,
   levels,
   type ConsistencyResult,
   type Level,
-} from '@atoll/checkers/consistency/check-consistency.js';
-import type { History } from '@atoll/checkers/history/history-line.js';
-import type { ClientOptions } from '@atoll/checkers/workload/sequential-client.js';
+} from './consistency/check-consistency.js';
+import type { History } from '@atoll/demo/history/history-line.js';
+import type { ClientOptions } from '@atoll/demo/workload/sequential-client.js';
 import type { EntityKind, PoolLimits } from './entity-pool.js';
 
 /** One kind of history: the consistency level, and the entities that its clients use. */

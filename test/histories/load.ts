@@ -1,15 +1,15 @@
 import type { Json, JsonObject } from '@atoll/api/types.js';
-import type { History, OperationLine } from '@atoll/checkers/history/history-line.js';
-import { openRecorder, type HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
-import { readConverged, recordFinalValues, touchedBy } from '@atoll/checkers/workload/evidence.js';
-import { paceOf } from '@atoll/checkers/workload/progress.js';
+import type { History, OperationLine } from '@atoll/demo/history/history-line.js';
+import { openRecorder, type HistoryRecorder } from '@atoll/demo/history/history-recorder.js';
+import { readConverged, recordFinalValues, touchedBy } from '@atoll/demo/workload/evidence.js';
+import { paceOf } from '@atoll/demo/workload/progress.js';
 import {
   startClient,
   type ClientOptions,
   type FieldRead,
   type SequentialClient,
-} from '@atoll/checkers/workload/sequential-client.js';
-import { createWorkload } from '@atoll/checkers/workload/workload.js';
+} from '@atoll/demo/workload/sequential-client.js';
+import { createWorkload } from '@atoll/demo/workload/workload.js';
 import { awaitConvergence, type RegionClient } from '@atoll/client/admin';
 import { until } from '../integration/until.js';
 

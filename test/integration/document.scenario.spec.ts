@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { awaitConvergence } from '@atoll/client/admin';
 import { documentFileDefault } from '@atoll/demo/tour/tour-files.js';
-import { openRecorder } from '@atoll/checkers/history/history-recorder.js';
-import { readDocumentFile } from '@atoll/checkers/workload/document-file.js';
-import { longestChain, replayBare, runsOf } from '@atoll/checkers/workload/document-plan.js';
-import { replayDocument } from '@atoll/checkers/workload/document-replay.js';
-import { createWorkload } from '@atoll/checkers/workload/workload.js';
+import { openRecorder } from '@atoll/demo/history/history-recorder.js';
+import { readDocumentFile } from '@atoll/demo/workload/document-file.js';
+import { longestChain, replayBare, runsOf } from '@atoll/demo/workload/document-plan.js';
+import { replayDocument } from '@atoll/demo/workload/document-replay.js';
+import { createWorkload } from '@atoll/demo/workload/workload.js';
 import { sized } from '../scenario-size.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { sharedStack } from './shared-stack.js';

@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { expect } from 'vitest';
 import type { RegionClient } from '@atoll/client/admin';
-import { checkConsistency } from '@atoll/checkers/consistency/check-consistency.js';
+import { checkConsistency } from '../histories/consistency/check-consistency.js';
 import { readAllConflicts } from '@atoll/client/internal';
 import { readField, type Load } from '../histories/load.js';
 import { sumOf } from './faults/fault-harness.js';

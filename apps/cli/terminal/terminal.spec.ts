@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { NoResponse, RequestRejected } from '@atoll/client';
 import { DevStackError } from '@atoll/devstack/errors.js';
-import { InputError } from '@atoll/checkers/workload/input-file.js';
+import { InputError } from '@atoll/demo/workload/input-file.js';
 import { CommandFailed, exitCodeOf } from './exit.js';
 import { createOutput, processStreams } from './output.js';
 import { formatTable } from './table.js';

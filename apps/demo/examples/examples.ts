@@ -1,5 +1,5 @@
 import type { JsonObject } from '@atoll/api/types.js';
-import { countOf } from '@atoll/checkers/consistency/bounds.js';
+import { countOf } from '../history/field-model.js';
 import {
   equalsEverywhere,
   showFields,

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { Workload } from '@atoll/checkers/workload/workload.js';
+import type { Workload } from '../workload/workload.js';
 import type { Example } from './example.js';
 import { runExamples } from './run-examples.js';
 

@@ -1,17 +1,11 @@
-import { sendWrite, type WriteEnd } from '@atoll/checkers/workload/send-write.js';
+import { sendWrite, type WriteEnd } from '../workload/send-write.js';
 import { newMutationId } from '@atoll/client';
 import { retryCall } from '@atoll/client/internal';
 import type { EntityRef, Json, JsonObject, WriteResult } from '@atoll/api/types.js';
 import { CommandFailed, exitCodes } from '@atoll/cli/terminal/exit.js';
 import type { Table } from '@atoll/cli/terminal/table.js';
-import { startClient } from '@atoll/checkers/workload/sequential-client.js';
-import {
-  clientOf,
-  recordWrite,
-  partOf,
-  wasDenied,
-  type Workload,
-} from '@atoll/checkers/workload/workload.js';
+import { startClient } from '../workload/sequential-client.js';
+import { clientOf, recordWrite, partOf, wasDenied, type Workload } from '../workload/workload.js';
 import type { ObservedValues, ThreeRegions, Example, Expectation, ExampleClient } from './example.js';
 
 /** The region may wait this long for other regions. While the links are cut, they do not respond. Enough for a busy machine. */

@@ -1,6 +1,6 @@
 import type { RegionClient } from '@atoll/client/admin';
-import type { HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
-import { totalsOf, totalsText } from '@atoll/checkers/workload/retail-plan.js';
+import type { HistoryRecorder } from '../history/history-recorder.js';
+import { totalsOf, totalsText } from '../workload/retail-plan.js';
 import type { ReplayedDocument } from './document-step.js';
 import type { ExampleResult } from '../examples/run-examples.js';
 import type { ReplayedLines } from './replay-step.js';

@@ -1,8 +1,8 @@
 import type { DevStack } from '@atoll/devstack/stack.js';
 import { rankedPairs } from '@atoll/devstack/links.js';
-import { longestChain, replayBare, runsOf } from '@atoll/checkers/workload/document-plan.js';
-import { replayDocument } from '@atoll/checkers/workload/document-replay.js';
-import type { Workload } from '@atoll/checkers/workload/workload.js';
+import { longestChain, replayBare, runsOf } from '../workload/document-plan.js';
+import { replayDocument } from '../workload/document-replay.js';
+import type { Workload } from '../workload/workload.js';
 import type { EntityRef } from '@atoll/api/types.js';
 import type { Output } from '@atoll/cli/terminal/output.js';
 import type { TourInput } from './tour-input.js';

@@ -1,6 +1,6 @@
 import type { DevStack } from '@atoll/devstack/stack.js';
 import { cutAll, healAll } from '@atoll/devstack/links.js';
-import type { Workload } from '@atoll/checkers/workload/workload.js';
+import type { Workload } from '../workload/workload.js';
 import type { Output } from '@atoll/cli/terminal/output.js';
 import { examples } from '../examples/examples.js';
 import { runExamples, type ExampleResult } from '../examples/run-examples.js';

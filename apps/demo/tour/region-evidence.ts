@@ -4,11 +4,11 @@ import { isDeepStrictEqual } from 'node:util';
 import type { RegionClient } from '@atoll/client/admin';
 import { readAllConflicts, shownEverywhere } from '@atoll/client/internal';
 import type { Conflict, ListedEntity } from '@atoll/api/types.js';
-import { concurrencyOf, type Concurrency } from '@atoll/checkers/history/concurrency.js';
-import { checkConflicts } from '@atoll/checkers/history/check-conflicts.js';
-import type { HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
-import { checkRun, valueKey } from '@atoll/checkers/history/check-run.js';
-import type { RunResult } from '@atoll/checkers/history/run-result.js';
+import { concurrencyOf, type Concurrency } from '../history/concurrency.js';
+import { checkConflicts } from '../history/check-conflicts.js';
+import type { HistoryRecorder } from '../history/history-recorder.js';
+import { checkRun, valueKey } from '../history/check-run.js';
+import type { RunResult } from '../history/run-result.js';
 import {
   recordFinalValues,
   historyEvents,
@@ -17,7 +17,7 @@ import {
   readHistories,
   touchedBy,
   type LoggedHistory,
-} from '@atoll/checkers/workload/evidence.js';
+} from '../workload/evidence.js';
 import atoll from './atoll.config.js';
 import type { TourReport } from './report.js';
 

@@ -1,23 +1,23 @@
 import type { RegionClient } from '@atoll/client/admin';
 import type { DevStack } from '@atoll/devstack/stack.js';
 import { cutAll, healAll, rankedPairs } from '@atoll/devstack/links.js';
-import type { HistoryRecorder } from '@atoll/checkers/history/history-recorder.js';
-import { valueKey } from '@atoll/checkers/history/check-run.js';
-import { changeInBatch, type BatchedChange } from '@atoll/checkers/workload/batch.js';
-import { readAll } from '@atoll/checkers/workload/evidence.js';
-import type { LagProbe } from '@atoll/checkers/workload/lag-probe.js';
-import { paceOf, trackProgress } from '@atoll/checkers/workload/progress.js';
-import { rateByLoad } from '@atoll/checkers/workload/rate-by-load.js';
-import type { RetailLine } from '@atoll/checkers/workload/retail-file.js';
-import { planRetail } from '@atoll/checkers/workload/retail-plan.js';
+import type { HistoryRecorder } from '../history/history-recorder.js';
+import { valueKey } from '../history/check-run.js';
+import { changeInBatch, type BatchedChange } from '../workload/batch.js';
+import { readAll } from '../workload/evidence.js';
+import type { LagProbe } from '../workload/lag-probe.js';
+import { paceOf, trackProgress } from '../workload/progress.js';
+import { rateByLoad } from '../workload/rate-by-load.js';
+import type { RetailLine } from '../workload/retail-file.js';
+import { planRetail } from '../workload/retail-plan.js';
 import {
   raceLines,
   replayRetail,
   startCounts,
   type ReplayCounts,
   type RetailReplay,
-} from '@atoll/checkers/workload/retail-replay.js';
-import type { Workload } from '@atoll/checkers/workload/workload.js';
+} from '../workload/retail-replay.js';
+import type { Workload } from '../workload/workload.js';
 import type { Output } from '@atoll/cli/terminal/output.js';
 import type { TourInput } from './tour-input.js';
 

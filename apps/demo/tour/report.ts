@@ -1,6 +1,6 @@
-import type { LagByLink } from '@atoll/checkers/workload/lag-probe.js';
-import type { ReplayCounts } from '@atoll/checkers/workload/retail-replay.js';
-import type { RunResult } from '@atoll/checkers/history/run-result.js';
+import type { LagByLink } from '../workload/lag-probe.js';
+import type { ReplayCounts } from '../workload/retail-replay.js';
+import type { RunResult } from '../history/run-result.js';
 import type { ExampleResult } from '../examples/run-examples.js';
 
 /** The circumstances of the run. */

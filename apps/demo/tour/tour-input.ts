@@ -1,6 +1,6 @@
-import { readDocumentFile, type DocumentTrace } from '@atoll/checkers/workload/document-file.js';
-import { InputError } from '@atoll/checkers/workload/input-file.js';
-import { readRetailFile, type RetailLine } from '@atoll/checkers/workload/retail-file.js';
+import { readDocumentFile, type DocumentTrace } from '../workload/document-file.js';
+import { InputError } from '../workload/input-file.js';
+import { readRetailFile, type RetailLine } from '../workload/retail-file.js';
 
 export interface TourInput {
   readonly lines: readonly RetailLine[];

@@ -1,9 +1,9 @@
 import { expect } from 'vitest';
-import { checkRun } from '@atoll/checkers/history/check-run.js';
-import type { RunResult } from '@atoll/checkers/history/run-result.js';
-import { loggedEvents, readHistories, touchedBy } from '@atoll/checkers/workload/evidence.js';
-import { readRetailFile } from '@atoll/checkers/workload/retail-file.js';
-import { commandsOf } from '@atoll/checkers/workload/retail-plan.js';
+import { checkRun } from '@atoll/demo/history/check-run.js';
+import type { RunResult } from '@atoll/demo/history/run-result.js';
+import { loggedEvents, readHistories, touchedBy } from '@atoll/demo/workload/evidence.js';
+import { readRetailFile } from '@atoll/demo/workload/retail-file.js';
+import { commandsOf } from '@atoll/demo/workload/retail-plan.js';
 import { retailFileDefault } from '@atoll/demo/tour/tour-files.js';
 import { Load } from '../../histories/load.js';
 import { sized } from '../../scenario-size.js';

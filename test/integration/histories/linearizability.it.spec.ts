@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { placeHistories } from '@atoll/checkers/consistency/single-place.js';
-import { checkPlace } from '@atoll/checkers/consistency/linearizability.js';
+import { placeHistories } from '@atoll/demo/history/single-place.js';
+import { checkPlace } from '../../histories/consistency/linearizability.js';
 import { seeded, type Draw } from '../../histories/seeded.js';
 import { buildPorcupine, type Porcupine } from '../../histories/porcupine-program.js';
 import { historyBuilder, type HistoryBuilder } from '../../histories/history-builder.js';

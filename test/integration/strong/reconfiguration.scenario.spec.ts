@@ -2,8 +2,8 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { checkLinearizability } from '@atoll/checkers/consistency/linearizability.js';
-import type { OperationLine } from '@atoll/checkers/history/history-line.js';
+import { checkLinearizability } from '../../histories/consistency/linearizability.js';
+import type { OperationLine } from '@atoll/demo/history/history-line.js';
 import { newMutationId, RequestRejected } from '@atoll/client';
 import {
   handOver,

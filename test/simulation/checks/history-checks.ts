@@ -1,5 +1,5 @@
-import { checkPlace } from '@atoll/checkers/consistency/linearizability.js';
-import type { PlaceOperation } from '@atoll/checkers/consistency/single-place.js';
+import { checkPlace } from '../../histories/consistency/linearizability.js';
+import type { PlaceOperation } from '@atoll/demo/history/single-place.js';
 import { dotKey, formatDot, sameDot } from '@atoll/core/clocks/dot.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import type { Escrow } from '@atoll/core/crdt/escrow/escrow.js';

@@ -1,7 +1,7 @@
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { partsOf, type OperationLine, type Part } from '../history/history-line.js';
-import { stableText } from '../history/stable-json.js';
+import { partsOf, type OperationLine, type Part } from './history-line.js';
+import { stableText } from './stable-json.js';
 import { fieldModels, namePlace, placeOf, type FieldModel } from './field-model.js';
 
 /** One operation on one field. */

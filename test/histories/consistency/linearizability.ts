@@ -1,6 +1,12 @@
-import type { OperationLine } from '../history/history-line.js';
+import type { OperationLine } from '@atoll/demo/history/history-line.js';
 import type { Anomaly } from './anomaly.js';
-import { initialState, placeHistories, step, type PlaceHistory, type State } from './single-place.js';
+import {
+  initialState,
+  placeHistories,
+  step,
+  type PlaceHistory,
+  type State,
+} from '@atoll/demo/history/single-place.js';
 
 export type LinearizabilityResult = 'linearizable' | 'not linearizable' | 'too hard';
 

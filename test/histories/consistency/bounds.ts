@@ -1,6 +1,6 @@
-import { partsOf, type FinalLine, type OperationLine, type Part } from '../history/history-line.js';
+import { partsOf, type FinalLine, type OperationLine, type Part } from '@atoll/demo/history/history-line.js';
 import type { Anomaly } from './anomaly.js';
-import { namePlace, placeOf, type FieldModel } from './field-model.js';
+import { countOf, namePlace, placeOf, type FieldModel } from '@atoll/demo/history/field-model.js';
 import { nameLine } from './timeline.js';
 
 /** Inclusive. */
@@ -52,12 +52,6 @@ export function checkBounds(
     }
   }
   return anomalies;
-}
-
-/** A bounded counter is read as a number, or as `{ value, escrowHere }`. */
-export function countOf(output: unknown): number {
-  if (typeof output === 'object' && output !== null) return countOf((output as { value?: unknown }).value);
-  return Number(output ?? 0);
 }
 
 function outOfBounds(output: unknown, { min, max }: Bounds, shown: string): readonly Anomaly[] {

@@ -1,6 +1,6 @@
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
-import { partsOf, type OperationLine, type Part } from '../history/history-line.js';
-import { stableText } from '../history/stable-json.js';
+import { partsOf, type OperationLine, type Part } from './history-line.js';
+import { stableText } from './stable-json.js';
 
 /** How a field behaves, derived from the history alone. */
 export type FieldModel =
@@ -70,4 +70,10 @@ function modelOf(kinds: ReadonlySet<string>): FieldModel {
 /** Elements of a set that was read. */
 export function elementsOf(output: Json): readonly Json[] {
   return Array.isArray(output) ? (output as readonly Json[]) : [];
+}
+
+/** A bounded counter is read as a number, or as `{ value, escrowHere }`. */
+export function countOf(output: unknown): number {
+  if (typeof output === 'object' && output !== null) return countOf((output as { value?: unknown }).value);
+  return Number(output ?? 0);
 }

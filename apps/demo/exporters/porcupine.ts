@@ -1,4 +1,4 @@
-import { placeHistories, type PlaceHistory, type PlaceOperation } from '../consistency/single-place.js';
+import { placeHistories, type PlaceHistory, type PlaceOperation } from '../history/single-place.js';
 import type { OperationLine } from '../history/history-line.js';
 import type { Exported } from './exported.js';
 

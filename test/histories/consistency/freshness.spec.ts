@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { historyBuilder, type OperationDetails } from '@atoll/test/histories/history-builder.js';
+import { historyBuilder, type OperationDetails } from '../history-builder.js';
 import { checkQuorum, checkStaleness } from './freshness.js';
 
 /** A write acknowledged at 10 ms, and a read that started 100 ms later and misses it. */

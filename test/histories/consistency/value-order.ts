@@ -1,8 +1,14 @@
 import type { Json } from '@atoll/core/encoding/json.js';
-import { partsOf, type OperationLine, type Part } from '../history/history-line.js';
-import { stableText } from '../history/stable-json.js';
+import { partsOf, type OperationLine, type Part } from '@atoll/demo/history/history-line.js';
+import { stableText } from '@atoll/demo/history/stable-json.js';
 import type { Anomaly, Rule } from './anomaly.js';
-import { elementsOf, namePlace, placeOf, writtenValue, type FieldModel } from './field-model.js';
+import {
+  elementsOf,
+  namePlace,
+  placeOf,
+  writtenValue,
+  type FieldModel,
+} from '@atoll/demo/history/field-model.js';
 import { isBeforeOrSame, combineInto, lastUpTo, SessionClocks, type Stamp } from './session-clocks.js';
 import { entityOf, nameLine } from './timeline.js';
 

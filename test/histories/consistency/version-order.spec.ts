@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { historyBuilder, type HistoryBuilder } from '@atoll/test/histories/history-builder.js';
+import { historyBuilder, type HistoryBuilder } from '../history-builder.js';
 import { checkCausalityByVersion, checkContexts, checkSessionsByVersion } from './version-order.js';
 
 const [a, b] = [{ session: 'a' }, { session: 'b' }];

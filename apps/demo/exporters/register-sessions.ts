@@ -1,5 +1,5 @@
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
-import { fieldModels, placeOf, writtenValue } from '../consistency/field-model.js';
+import { fieldModels, placeOf, writtenValue } from '../history/field-model.js';
 import { partsOf, type OperationLine, type Part } from '../history/history-line.js';
 import { stableText } from '../history/stable-json.js';
 
