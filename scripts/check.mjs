@@ -13,20 +13,24 @@ import { root } from './node.mjs';
 const tool = (...path) => join(root, 'node_modules', ...path);
 const cache = (...path) => tool('.cache', ...path);
 
-/** One process for all files would need more than the 4 GiB that Node allows its heap. */
-const lint = (files, ...ignored) => [
-  tool('eslint', 'bin', 'eslint.js'),
-  files,
-  '--max-warnings=0',
-  ...ignored.map((pattern) => `--ignore-pattern=${pattern}`),
-];
-const specs = '**/*.spec.ts';
-
 /** The longest first, which shortens the whole run. */
 const steps = [
-  { name: 'lint of specs', args: lint(specs) },
-  { name: 'lint of libs', args: lint('libs', specs) },
-  { name: 'lint of others', args: lint('.', specs, 'libs/**') },
+  {
+    name: 'format',
+    args: [
+      tool('prettier', 'bin', 'prettier.cjs'),
+      ...[
+        '--check',
+        '.',
+        '--log-level',
+        'warn',
+        '--cache',
+        '--cache-location',
+        cache('prettier', '.prettier-cache'),
+      ],
+    ],
+  },
+  { name: 'lint', args: [tool('oxlint', 'bin', 'oxlint'), '--disable-nested-config', '--deny-warnings'] },
   { name: 'types', args: [compiler, '-b', '--pretty', 'false'] },
   {
     // `nest build` compiles the libraries with the options of the region.
@@ -42,21 +46,6 @@ const steps = [
       'libs',
       'apps',
       'test',
-    ],
-  },
-  {
-    name: 'format',
-    args: [
-      tool('prettier', 'bin', 'prettier.cjs'),
-      ...[
-        '--check',
-        '.',
-        '--log-level',
-        'warn',
-        '--cache',
-        '--cache-location',
-        cache('prettier', '.prettier-cache'),
-      ],
     ],
   },
   { name: 'proto files', args: [tool('@bufbuild', 'buf', 'bin', 'buf'), 'lint', 'libs/api/proto'] },

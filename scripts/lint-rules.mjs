@@ -1,4 +1,4 @@
-/** Lint rules for this project's layers and names, used by eslint.config.js. */
+/** Lint rules for this project's layers and names, used by oxlint.config.ts. */
 
 const injected = 'Pass clocks, timers and random numbers in, as a port or a parameter.';
 const noAccess = 'Only libs/adapters and apps may use the process, the network or Node.js modules.';
@@ -9,9 +9,14 @@ const jsonParse = {
   property: 'parse',
   message: 'Use parseJson: JSON.parse gets some escaped keys wrong.',
 };
+/** @type {import('oxlint').DummyRuleMap} */
 export const noJsonParse = { 'no-restricted-properties': ['error', jsonParse] };
 
-/** For core and engine, which must be deterministic: no clocks, timers, random numbers or process access. */
+/**
+ * For core and engine, which must be deterministic: no clocks, timers, random numbers or process access.
+ *
+ * @type {import('oxlint').DummyRuleMap}
+ */
 export const deterministic = {
   'no-console': 'error',
   'no-restricted-globals': [
@@ -97,8 +102,7 @@ export const noSkippedTests = [
   },
   {
     selector: 'Property[key.name="short"] > ArrayExpression[elements.length=0]',
-    message:
-      'A table without rows hides its tests from the summary. Use skipInShortSize of test/scenario-size.ts.',
+    message: "A table without rows hides its tests from the summary. Give them `{ tags: 'long' }`.",
   },
   // The tests of the examples also run with Jest, which has these.
   { selector: 'CallExpression[callee.name=/^[xf](it|describe)$/]', message: 'Every test runs.' },

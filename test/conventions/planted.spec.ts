@@ -1,7 +1,6 @@
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { join, relative } from 'node:path';
-import { ESLint } from 'eslint';
+import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { repositoryRoot } from './repository.js';
 
@@ -31,11 +30,10 @@ async function cruise(): Promise<string[]> {
 }
 
 async function lint(): Promise<string[]> {
-  const eslint = new ESLint({ cwd: planted, overrideConfigFile: join(repositoryRoot, 'eslint.config.js') });
-  const results = await eslint.lintFiles(['libs']);
-  return results.flatMap(({ filePath, messages }) =>
-    messages.map(({ ruleId }) => `${relative(planted, filePath)}: ${ruleId}`),
-  );
+  const report = await output(tool('oxlint', 'bin', 'oxlint'), ['--format', 'json', 'libs']);
+  const { diagnostics } = JSON.parse(report) as { diagnostics: { filename: string; code?: string }[] };
+  // The code is `plugin(rule)`.
+  return diagnostics.map(({ filename, code }) => `${filename}: ${code?.replace(/^.*\((.*)\)$/, '$1')}`);
 }
 
 let violations: string[];
@@ -93,8 +91,8 @@ describe('lint', () => {
     ['libs/core/reads-the-clock.ts', 'no-restricted-globals'],
     ['libs/core/knows-the-browser.ts', 'no-console'],
     ['libs/engine/draws-a-number.ts', 'no-restricted-properties'],
-    ['libs/engine/forgets-a-promise.ts', '@typescript-eslint/no-floating-promises'],
-    ['libs/engine/forgets-a-case.ts', '@typescript-eslint/switch-exhaustiveness-check'],
+    ['libs/engine/forgets-a-promise.ts', 'no-floating-promises'],
+    ['libs/engine/forgets-a-case.ts', 'switch-exhaustiveness-check'],
     ['libs/engine/swallows.ts', 'no-empty'],
     ['libs/engine/ignores-a-rejection.ts', 'no-restricted-syntax'],
     ['libs/engine/skips-a-test.spec.ts', 'no-restricted-syntax'],

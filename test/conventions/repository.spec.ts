@@ -16,7 +16,7 @@ function linesWith(pattern: RegExp, among: readonly string[]): string[] {
   );
 }
 
-describe('a source file that ESLint does not read', () => {
+describe('a source file that the linter does not read', () => {
   it('has no comment about unfinished work', () => {
     const sources = files.filter((path) => /\.(css|sql|proto)$/.test(path));
     expect(linesWith(/\b(TODO|FIXME|XXX)\b/, sources)).toEqual([]);

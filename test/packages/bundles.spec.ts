@@ -82,7 +82,7 @@ it('the SBOM lists what the packages bundle and install, and no tool of this rep
   const names = components.map(({ name }) => name);
   const bundled = ['fastify', '@nestjs/core', 'pg', 'yjs', 'preact'];
   expect(names).toEqual(expect.arrayContaining([...bundled, '@atoll/region', 'kafkajs', 'long']));
-  expect(names.filter((name) => /^(vitest|eslint|testcontainers|express|@atoll\/demo)$/.test(name))).toEqual(
+  expect(names.filter((name) => /^(vitest|oxlint|testcontainers|express|@atoll\/demo)$/.test(name))).toEqual(
     [],
   );
   // Tools of this repository have further copies of it.

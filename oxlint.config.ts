@@ -1,0 +1,136 @@
+import { defineConfig, type DummyRuleMap, type OxlintConfig } from 'oxlint';
+import {
+  deterministic,
+  noAsync,
+  noCasts,
+  noEntityEventReads,
+  noHashMembers,
+  noIgnoredRejections,
+  noJsonParse,
+  noSkippedTests,
+  noSpreadLiterals,
+  noStreamReads,
+  noVagueNames,
+} from './scripts/lint-rules.mjs';
+
+const specs = ['**/*.spec.ts'];
+/** A later entry replaces the options of an earlier one, so each lists the forms that are forbidden everywhere. */
+const forbid = (...forms: readonly object[]): DummyRuleMap => ({
+  'eslint-js/no-restricted-syntax': [
+    'error',
+    ...noSpreadLiterals,
+    ...noVagueNames,
+    ...noHashMembers,
+    ...noIgnoredRejections,
+    ...forms,
+  ],
+});
+
+/** test/conventions/planted.spec.ts checks that these rules report the violations in test/conventions/planted. */
+export default defineConfig<OxlintConfig>({
+  ignorePatterns: ['**/dist/**', 'test/conventions/planted/**'],
+  options: { typeAware: true, reportUnusedDisableDirectives: 'error' },
+  plugins: ['typescript', 'unicorn'],
+  jsPlugins: [{ name: 'eslint-js', specifier: 'oxlint-plugin-eslint' }],
+  categories: { correctness: 'off' },
+  rules: {
+    'no-empty': ['error', { allowEmptyCatch: false }],
+    'no-var': 'error',
+    'prefer-const': 'error',
+    'no-warning-comments': ['error', { terms: ['todo', 'fixme', 'xxx'], location: 'anywhere' }],
+    eqeqeq: 'error',
+    // `process.exit` loses output that is not yet written.
+    'unicorn/no-process-exit': 'error',
+    ...forbid(),
+  },
+  overrides: [
+    {
+      files: ['**/*.{ts,tsx}'],
+      rules: {
+        'no-array-constructor': 'error',
+        'no-unused-expressions': 'error',
+        'no-unused-vars': [
+          'error',
+          { argsIgnorePattern: '^_', varsIgnorePattern: '^_', caughtErrorsIgnorePattern: '^_' },
+        ],
+        'prefer-rest-params': 'error',
+        'prefer-spread': 'error',
+        'typescript/await-thenable': 'error',
+        'typescript/ban-ts-comment': 'error',
+        'typescript/no-duplicate-enum-values': 'error',
+        'typescript/no-empty-object-type': 'error',
+        'typescript/no-explicit-any': 'error',
+        'typescript/no-extra-non-null-assertion': 'error',
+        'typescript/no-floating-promises': 'error',
+        'typescript/no-misused-new': 'error',
+        'typescript/no-misused-promises': 'error',
+        'typescript/no-namespace': 'error',
+        'typescript/no-non-null-asserted-optional-chain': 'error',
+        'typescript/no-require-imports': 'error',
+        'typescript/no-this-alias': 'error',
+        'typescript/no-unnecessary-type-constraint': 'error',
+        'typescript/no-unsafe-declaration-merging': 'error',
+        'typescript/no-unsafe-function-type': 'error',
+        'typescript/no-wrapper-object-types': 'error',
+        'typescript/prefer-as-const': 'error',
+        'typescript/prefer-namespace-keyword': 'error',
+        'typescript/triple-slash-reference': 'error',
+        'typescript/consistent-type-imports': ['error', { fixStyle: 'inline-type-imports' }],
+        'typescript/switch-exhaustiveness-check': [
+          'error',
+          { considerDefaultExhaustiveForUnions: true, requireDefaultForNonUnion: false },
+        ],
+      },
+    },
+    { files: specs, rules: forbid(...noSkippedTests) },
+    {
+      rules: { 'unicorn/no-process-exit': 'off' },
+      files: [
+        'apps/region/exit-when-written.ts',
+        // After an error, a deadline or a signal, a slow reader must not delay the exit.
+        'apps/region/main.ts',
+        'apps/cli/run-cli.ts',
+        'test/bench/contender.ts',
+        // They have written nothing, or one short message.
+        'apps/region/health-check.ts',
+        'libs/devstack/processes/cleanup-watcher-process.ts',
+        'scripts/node.mjs',
+        'vitest.config.ts',
+      ],
+    },
+    { files: ['libs/**/*.ts', 'apps/**/*.{ts,tsx}'], excludeFiles: specs, rules: noJsonParse },
+    { files: ['libs/core/**/*.ts', 'libs/engine/**/*.ts'], excludeFiles: specs, rules: deterministic },
+    { files: ['libs/core/encoding/parse-json.ts'], rules: { 'no-restricted-properties': 'off' } },
+    { files: ['libs/core/**/*.ts'], excludeFiles: specs, rules: forbid(...noAsync) },
+    {
+      files: ['libs/engine/**/*.ts'],
+      excludeFiles: [...specs, 'libs/engine/entity-log/entity-log.ts'],
+      rules: forbid(...noEntityEventReads, ...noStreamReads),
+    },
+    {
+      // They read the stream of an actor, and compute no state of an entity from it.
+      files: [
+        'libs/engine/anti-entropy/anti-entropy-handlers.ts',
+        'libs/engine/feed/change-feed.ts',
+        'libs/engine/lifecycle/forks.ts',
+        'libs/engine/lifecycle/lost-commits.ts',
+        'libs/engine/reads/time-cut.ts',
+        'libs/engine/replication/publisher.ts',
+        'libs/engine/shard/event-lookups.ts',
+        'libs/engine/verification/build-verification.ts',
+        'libs/engine/verification/check-chain.ts',
+      ],
+      rules: forbid(...noEntityEventReads),
+    },
+    {
+      files: ['libs/engine/protocol/**/*.ts'],
+      excludeFiles: specs,
+      rules: forbid(...noCasts, ...noEntityEventReads, ...noStreamReads),
+    },
+    {
+      // Nest needs the types of constructor parameters at run time, so they cannot be type-only imports.
+      files: ['apps/region/**/*.ts'],
+      rules: { 'typescript/consistent-type-imports': 'off' },
+    },
+  ],
+});
