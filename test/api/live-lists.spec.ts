@@ -420,6 +420,7 @@ describe('a live list', { timeout: 120_000 }, () => {
     await changeUpTo(600, 'us', 'eu');
     await doors.us.close();
     await changeUpTo(800, 'eu');
+    await expect.poll(() => seen.feeds, patience).toEqual(['us', 'eu']);
     servers.heal();
     await doors.us.open();
     await changeUpTo(1_000, 'us', 'eu');

@@ -102,7 +102,7 @@ const host: ProcessHost = {
   },
 };
 
-/** Two regions with HTTP and gRPC servers on in-memory adapters and real time. Tests need no Postgres or Kafka. */
+/** Two regions with HTTP and gRPC servers on in-memory adapters and the clock of the process. Tests need no Postgres or Kafka. */
 export class MemoryApiServers {
   readonly links = new FixedLinks(5);
   readonly clusters: MemoryClusters;

@@ -20,8 +20,11 @@ import {
   text,
   type Atoll,
 } from '@atoll/schema';
+import { useFastClock } from '../fast-clock.js';
 import { sendRequest } from './http-client.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
+
+useFastClock();
 
 /** Everything that must disappear contains this word. */
 const secret = 'secret';

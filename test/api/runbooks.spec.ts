@@ -4,7 +4,10 @@ import { buildCli } from '@atoll/cli/cli.js';
 import { createRegionClient, type Conflict } from '@atoll/client/admin';
 import tour from '../../apps/demo/tour/atoll.config.js';
 import { readText, trackedFiles } from '../conventions/repository.js';
+import { useFastClock } from '../fast-clock.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
+
+useFastClock();
 
 const token = 'a-token-of-an-operator';
 /** "Not complete yet: retry the command later". */

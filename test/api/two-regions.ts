@@ -5,6 +5,7 @@ import { combineRegions } from '@atoll/client/internal';
 import type { Writable } from '@atoll/core/encoding/collections.js';
 import type { StaticToken } from '@atoll/region/config/access-settings.js';
 import type { Atoll } from '@atoll/schema';
+import { useFastClock } from '../fast-clock.js';
 import { Door } from './door.js';
 import { MemoryApiServers, apiServerStartMillisMax } from './memory-api-servers.js';
 
@@ -13,6 +14,7 @@ type Region = (typeof names)[number];
 
 /** Regions in memory for the tests of one file, each behind a door. After each test, the doors are open and the link is healed. */
 export function useTwoRegions<S extends Atoll>(schema: S, tokens: readonly StaticToken[] = []) {
+  useFastClock();
   let servers: MemoryApiServers;
   const doors = {} as Record<Region, Door>;
   const clients = new Map<AtollClient<S>, readonly RegionClient[]>();

@@ -9,8 +9,11 @@ import {
   type Topology,
 } from '@atoll/client/admin';
 import { createRegionKeys } from '@atoll/devstack/regions/region-keys.js';
+import { useFastClock } from '../fast-clock.js';
 import { apiSchema } from './schema.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
+
+useFastClock();
 
 const regions = ['us', 'eu', 'ap'];
 

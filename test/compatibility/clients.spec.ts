@@ -12,9 +12,12 @@ import { liveText } from '@atoll/client/live-text';
 import { LiveService } from '@atoll/nestjs/internal';
 import { defineAtoll, type Atoll } from '@atoll/schema';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
+import { useFastClock } from '../fast-clock.js';
 import { like } from './example-data.js';
 import { advice, allVersions, expectReadable, Fixture, shapeOf } from './fixtures.js';
 import schema from './schema.js';
+
+useFastClock();
 
 /** Without elections, the same requests get the same dots in each run. */
 const onlyItems = defineAtoll({ entities: { item: schema.entities.item } });

@@ -9,9 +9,12 @@ import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
 import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
 import { MemoryCompactionStore } from '@atoll/simulation/stores/memory-compaction-store.js';
 import { MemoryOwnershipStore } from '@atoll/simulation/stores/memory-ownership-store.js';
+import { useFastClock } from '@atoll/test/fast-clock.js';
 import { buildCli } from '../cli.js';
 import { dryRunNote } from '../terminal/output.js';
 import { readEndpoints } from './endpoints.js';
+
+useFastClock();
 
 const types = defineAtoll({
   entities: {

@@ -12,11 +12,14 @@ import * as schema from '@atoll/schema';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
 import { compactAppliedEvents } from '@atoll/test/contracts/compact-applied-events.js';
+import { useFastClock } from '@atoll/test/fast-clock.js';
 import { buildCli } from '../cli.js';
 import type { Streams } from '../terminal/output.js';
 import { importEntities } from './import-entities.js';
 import { readJsonLines } from './input-lines.js';
 import { ValueWriter } from './value-writer.js';
+
+useFastClock();
 
 const { addWinsMap, addWinsSet, boundedCounter, counter, entity, flag, lastWriterWins, multiValue } = schema;
 const types = schema.defineAtoll({

@@ -7,9 +7,12 @@ import { retryCall } from '@atoll/client/internal';
 import { OperatingError } from '@atoll/core/errors.js';
 import * as schema from '@atoll/schema';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
+import { useFastClock } from '@atoll/test/fast-clock.js';
 import { buildCli } from '../cli.js';
 import type { UndoneEntity } from './undo-changes.js';
 import { ValueWriter } from './value-writer.js';
+
+useFastClock();
 
 const { addWinsSet, boundedCounter, counter, entity, lastWriterWins } = schema;
 const fields = { title: lastWriterWins(), tags: addWinsSet(), votes: counter(), body: schema.text() };

@@ -6,12 +6,15 @@ import { operations, type OperationName } from '@atoll/api/operations.js';
 import type { OperationDefinition } from '@atoll/api/operations/definition.js';
 import type { Grant } from '@atoll/region/config/access-settings.js';
 import { custom, defineAtoll, entity, lastWriterWins, multiValue } from '@atoll/schema';
+import { useFastClock } from '../../fast-clock.js';
 import { openFeed } from '../feed-client.js';
 import { GrpcTestClient, problemOfStatus } from '../grpc-client.js';
 import { grpcOperations } from '../grpc/atoll-proto.js';
 import { sendOverGrpc, sendOverHttp, type ApiRequest, type ApiResponse } from '../grpc/both-protocols.js';
 import { stateOf } from '../http-client.js';
 import { apiServerStartMillisMax, MemoryApiServers } from '../memory-api-servers.js';
+
+useFastClock();
 
 const marker = 'MARKER';
 /** A policy throws these changes, so a verification has them in its error. */

@@ -3,11 +3,14 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { limitsDefault } from '@atoll/engine/ports/limits.js';
 import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
 import { messageBytesMax } from '@atoll/api/limits.js';
+import { useFastClock } from '../../fast-clock.js';
 import { invalidRequests } from '../invalid-requests.js';
 import { GrpcTestClient } from '../grpc-client.js';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 import { asGrpcRequest } from '../as-grpc-request.js';
+
+useFastClock();
 
 let apiServers: MemoryApiServers;
 let base: string;

@@ -6,8 +6,11 @@ import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { atollLoaderOptions, atollProtoPaths } from '@atoll/region/grpc/grpc-server.js';
 import { addWinsMap, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { MemoryOwnershipStore } from '@atoll/simulation/stores/memory-ownership-store.js';
+import { useFastClock } from '../../fast-clock.js';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
+
+useFastClock();
 
 const types = defineAtoll({
   entities: { album: entity({ fields: { photos: addWinsMap(lastWriterWins()) } }) },

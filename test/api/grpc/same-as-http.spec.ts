@@ -6,11 +6,14 @@ import { errorCodes, type ErrorCode } from '@atoll/core/errors.js';
 import type { RegionFact } from '@atoll/core/lifecycle/region-state.js';
 import type { ReaderParts } from '@atoll/engine/reads/reader.js';
 import { boundedCounter, counter, custom, defineAtoll, entity, lastWriterWins, text } from '@atoll/schema';
+import { useFastClock } from '../../fast-clock.js';
 import { GrpcTestClient } from '../grpc-client.js';
 import { furtherPropertiesOf } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 import { grpcOperations } from './atoll-proto.js';
 import { asJson, sendOverGrpc, sendOverHttp, type ApiRequest, type ApiResponse } from './both-protocols.js';
+
+useFastClock();
 
 const entities = {
   cart: entity({

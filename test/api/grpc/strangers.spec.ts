@@ -9,9 +9,12 @@ import { limitsDefault } from '@atoll/engine/ports/limits.js';
 import { unidentifiedConnectionsMax } from '@atoll/adapters/grpc/unidentified-connections.js';
 import { publicCallsMax } from '@atoll/adapters/grpc/public-rules.js';
 import { MemoryOwnershipStore } from '@atoll/simulation/stores/memory-ownership-store.js';
+import { useFastClock } from '../../fast-clock.js';
 import { GrpcTestClient } from '../grpc-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 import { messageStart, RawGrpcClient } from '../raw-grpc-client.js';
+
+useFastClock();
 
 const roles = ['read', 'write'] as const;
 const headersOf = (role: (typeof roles)[number]) => ({
@@ -103,21 +106,16 @@ describe('a gRPC call with a token', () => {
   });
 
   it('ends when its message is not complete in time, and frees its place', async () => {
-    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
-    try {
-      const { stream, status } = raw.open(writePath, headersOf('write'));
-      stream.write(messageStart(1_000, 10));
-      await vi.waitUntil(() => inProgress().bytes > 0, { timeout: 20_000 });
-      vi.advanceTimersByTime(requestReceiveMillisMax);
-      const received = vi.fn();
-      void status.then(received);
-      await vi.waitFor(
-        () => expect(received).toHaveBeenCalledWith(grpcStatusNumbers.DEADLINE_EXCEEDED),
-        20_000,
-      );
-    } finally {
-      vi.useRealTimers();
-    }
+    const { stream, status } = raw.open(writePath, headersOf('write'));
+    stream.write(messageStart(1_000, 10));
+    await vi.waitUntil(() => inProgress().bytes > 0, { timeout: 20_000 });
+    vi.advanceTimersByTime(requestReceiveMillisMax);
+    const received = vi.fn();
+    void status.then(received);
+    await vi.waitFor(
+      () => expect(received).toHaveBeenCalledWith(grpcStatusNumbers.DEADLINE_EXCEEDED),
+      20_000,
+    );
   });
 });
 

@@ -1,5 +1,8 @@
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { useFastClock } from '../../fast-clock.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
+
+useFastClock();
 
 let apiServers: MemoryApiServers;
 beforeAll(async () => {

@@ -9,11 +9,14 @@ import { errorCatalogue } from '@atoll/api/error-catalogue.js';
 import type { ReaderParts } from '@atoll/engine/reads/reader.js';
 import { MemoryWorld } from '@atoll/simulation/memory-world.js';
 import { like } from '@atoll/simulation/world-steps.js';
+import { useFastClock } from '../../fast-clock.js';
 import { invalidRequests, type InvalidRequest } from '../invalid-requests.js';
 import { openFeed } from '../feed-client.js';
 import { furtherPropertiesOf, sendRequest, type TestResponse } from '../http-client.js';
 import apiSchema from '../schema.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
+
+useFastClock();
 
 const tokens = [{ role: 'read', name: 'reader', token: 'the-token-of-a-reader-only' }] as const;
 const payment = entity({ fields: { state: counter() }, consistency: 'strong' });
@@ -236,7 +239,7 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
         expect(response.status).toBe(503);
         return response;
       },
-      { timeout: apiServerStartMillisMax, interval: 10 },
+      { timeout: apiServerStartMillisMax, interval: 1 },
     );
     apiServers.links.delay('eu', 'us', 0);
     await moved;

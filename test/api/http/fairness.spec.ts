@@ -113,10 +113,10 @@ describe('a request whose body has not arrived', () => {
     const { headersTimeout, requestTimeout } = server;
     // Node exchanges the two if the first is longer.
     expect(headersTimeout).toBeLessThanOrEqual(requestTimeout);
-    Object.assign(server, { headersTimeout: 500, requestTimeout: 500 });
     try {
       const requests = Array.from({ length: 20 }, () => begin('busy', '/v1/batch', bodyBytesMax, '{'));
       await vi.waitFor(() => expect(inProgress().requests).toBe(20), waitMillisMax);
+      Object.assign(server, { headersTimeout: 500, requestTimeout: 500 });
       await vi.waitFor(() => expect(requests.every(({ socket }) => socket.closed)).toBe(true), waitMillisMax);
       expect(new Set(statusesOf(requests))).toEqual(new Set(['504']));
       expect(inProgress().requests).toBe(0);
@@ -228,7 +228,7 @@ describe('a client that uses up its share', () => {
     const waiting = sendRequest(base, {
       url: '/v1/batch',
       body: JSON.stringify({ changes: Array.from({ length: 2 * commandsMax }, () => change) }),
-      headers: { ...headersOf('busy'), 'atoll-acks': 'all', 'atoll-max-wait': '5000' },
+      headers: { ...headersOf('busy'), 'atoll-acks': 'all', 'atoll-max-wait': '30000' },
     });
     await vi.waitFor(() => expect(inProgress().commands).toBe(commandsMax), waitMillisMax);
     expect((await write('busy')).body.code).toBe('overloaded');

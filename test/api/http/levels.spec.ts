@@ -1,9 +1,12 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { incompleteWrite } from '@atoll/client';
 import { createRegionClient, type RegionClient } from '@atoll/client/admin';
+import { useFastClock } from '../../fast-clock.js';
 import { GrpcTestClient } from '../grpc-client.js';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
+
+useFastClock();
 
 let apiServers: MemoryApiServers;
 let base: string;
