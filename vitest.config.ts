@@ -19,13 +19,7 @@ const shared = {
 };
 
 const never = ['**/node_modules/**', '**/dist/**', 'test/conventions/planted/**'];
-/** Integration tests that mostly wait. Two of them run at once, each worker with its own stack. Heavier files gain nothing from that, and time out. */
-const lightFiles = [
-  'test/integration/{causal-chain,deployment,doctor,index-build,invalid-requests,malformed-messages,start-region,surface}.it.spec.ts',
-  'test/integration/histories/linearizability.it.spec.ts',
-  'test/integration/retention/*.spec.ts',
-];
-/** The tests of the API often wait for timers, so two workers leave a third of two cores idle. */
+/** Tests also wait for timers, files and child processes, so two workers would leave two cores partly idle. */
 const unitWorkers = 3;
 const isFullSize = process.env.ATOLL_SCENARIOS === 'full';
 const seconds = (count: number): number => count * 1000;
@@ -66,11 +60,13 @@ function project(
       exclude: [...never, ...exclude],
       environment: 'node',
       globals,
+      tags: [{ name: 'long', description: 'The gate leaves this test out. `npm run test:long` runs it.' }],
+      setupFiles: ['./test/fixed-seed.ts'],
       pool: 'forks',
       execArgv: [...nodeOptions],
       testTimeout: timeoutMillis,
       hookTimeout: timeoutMillis,
-      expect: { poll: { timeout: timeoutMillis } },
+      expect: { poll: { timeout: timeoutMillis, interval: globalSetup === undefined ? 10 : 50 } },
       fileParallelism: workers > 1,
       maxWorkers: workers,
       // A filter can match files of several projects. Only those with the same number of workers can run together.
@@ -121,6 +117,7 @@ export default defineConfig({
         include: ['test/{simulation,model}/**/*.spec.ts'],
         // In the full size, one test runs hundreds of seeds.
         timeoutMillis: seconds(isFullSize ? 7_200 : 1_800),
+        workers: unitWorkers,
       }),
       // Each file uses servers or databases of its own, and mostly waits for them.
       project('adapters', {
@@ -132,16 +129,8 @@ export default defineConfig({
       // These files need both cores.
       project('integration', {
         include: ['test/integration/**/*.spec.ts'],
-        exclude: lightFiles,
         timeoutMillis: seconds(120),
         workers: 1,
-        globalSetup: './test/integration/global-setup.ts',
-      }),
-      project('integration-light', {
-        include: lightFiles,
-        timeoutMillis: seconds(120),
-        // The full size limits durations.
-        workers: isFullSize ? 1 : 2,
         globalSetup: './test/integration/global-setup.ts',
       }),
       project('examples', {

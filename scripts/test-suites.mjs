@@ -1,67 +1,117 @@
-/** Which test files each command runs. */
-
 /**
- * The suites run one after another: tests with real servers need the machine for themselves.
+ * Which tests each command runs.
  *
- * `projects` are those of vitest.config.ts. `inNpmTest` matches the paths that `npm test` runs; without it, it runs none.
+ * `npm test` and the gate run their files in the short size, and no file twice. `npm run test:long` runs every file once, in the
+ * full size. See `test/scenario-size.ts`.
  */
+import { globSync } from 'node:fs';
+import { matchesGlob } from 'node:path';
+import { root } from './node.mjs';
+
+/** Projects of vitest.config.ts. The suites run one after another: tests with real servers need the machine for themselves. */
 const suites = [
-  { name: 'unit', projects: ['unit', 'properties', 'memory', 'conventions'], inNpmTest: /./ },
-  { name: 'simulation', projects: ['simulation'], inNpmTest: /(?<!\.scenario)\.spec\.ts$/ },
-  { name: 'adapters', projects: ['adapters'], inNpmTest: /^(libs\/adapters|apps\/region\/grpc)\// },
-  { name: 'integration-light', projects: ['integration-light'] },
-  {
-    name: 'integration',
-    projects: ['integration'],
-    inNpmTest: /\/(region-faults\.it|drill\.scenario)\.spec\.ts$/,
-  },
-  { name: 'packages', projects: ['packages', 'examples'] },
-  { name: 'containers', projects: ['containers'], inNpmTest: /two-regions/, needsDocker: true },
+  { name: 'in-memory', projects: ['unit', 'properties', 'memory', 'conventions', 'simulation'] },
+  { name: 'adapters', projects: ['adapters'], hasServers: true },
+  { name: 'integration', projects: ['integration'], hasServers: true },
+  { name: 'packages', projects: ['packages', 'examples'], hasServers: true },
+  { name: 'containers', projects: ['containers'], hasServers: true, needsDocker: true },
 ];
 
-/** Scenarios that take too long for each commit, also in their short size. `rest` skips them, and `scenarios` runs them every night. */
-const nightlyFiles = new Set([
-  'test/integration/benchmarks.scenario.spec.ts',
-  'test/integration/cloned-database.scenario.spec.ts',
-  'test/integration/console-limits.scenario.spec.ts',
-  'test/integration/drills.scenario.spec.ts',
-  'test/integration/histories/program.scenario.spec.ts',
-  'test/integration/load-balancer.scenario.spec.ts',
-  'test/integration/new-region.scenario.spec.ts',
-  'test/integration/retention/retention.scenario.spec.ts',
-  'test/packages/install.scenario.spec.ts',
-]);
+/** Tests in memory that take about 10 s or more per file. The gate runs them, and `npm test` runs all others. */
+const slowInMemory = [
+  '**/*.scenario.spec.ts',
+  'libs/core/**/*.property.spec.ts',
+  'libs/core/{crdt/text/text-bounds,encoding/parse-json}.*',
+  'libs/engine/{batch/large-row,executor/healing,executor/history-loader}.*',
+  'libs/engine/{lifecycle/forks,region/rolling-deploy,verification/verification}.*',
+  'libs/client/restore/restore.*',
+  'apps/cli/{commands/commands.*,init/*,transfer/*}',
+  'test/api/{access/jwt,connect-atoll,drill,follow,live-lists,queries,session}.*',
+  'test/api/{grpc/strangers.*,http/fairness.*,http/large-responses.*,live/*}',
+  'test/simulation/{malformed-messages,services/sign-ups}.*',
+  'test/{conventions/planted.*,docs/snippets.*,memory/*}',
+];
 
-const isInNpmTest = (suite, path) => suite.inNpmTest?.test(path) ?? false;
+/** Tests with real servers in `npm test`. They need only Postgres, Java and Maven. */
+const serversInNpmTest = ['test/integration/region-faults.it.spec.ts'];
 
-const selections = {
-  test: isInNpmTest,
-  rest: (suite, path) => !isInNpmTest(suite, path),
-  all: () => true,
-  scenarios: (_suite, path) => /\.(scenario|property)\.spec\.ts$/.test(path),
-};
+/** Tests with real servers that the gate adds: at least one for each boundary. */
+const serversInGate = [
+  'libs/adapters/{postgres,grpc}/**',
+  'libs/adapters/kafka/{kafkajs,platformatic}/*',
+  'apps/region/grpc/*',
+  'test/compatibility/*',
+  'test/integration/{drill.scenario,new-database.it,live/browsers.scenario}.*',
+  'test/packages/install.*',
+  'test/containers/*',
+];
 
-export const selectionNames = Object.keys(selections);
+/** The drills in two halves. */
+function drills(half) {
+  const files = globSync('drills/*.ts', { cwd: root }).sort();
+  const chosen = files.filter((_file, index) => index % 2 === half);
+  return ['node', 'bin/atoll.js', 'drill', 'run', ...chosen, '--reports', '.atoll/reports/drills'];
+}
 
 /**
- * The suites of a selection, each with the `files` to run and its `skippedFiles`. Suites without files are left out.
+ * The parts of `npm run test:long`, each planned for at most 30 minutes on two cores. A part has `files` or a `command`. A test file belongs
+ * to the first part that matches it. The nightly job and CONTRIBUTING list the parts.
  *
- * @param {string} selection one of `selectionNames`
- * @param {readonly { projectName: string, file: string }[]} listed all test files, as `vitest list` prints them
+ * @type {Record<string, { files?: readonly string[], command?: readonly string[] }>}
  */
-export function selectSuites(selection, listed) {
-  const isSkipped = (file) => selection === 'rest' && nightlyFiles.has(file);
-  const withFiles = (suite) => {
-    const selected = listed
-      .filter(
-        ({ projectName, file }) => suite.projects.includes(projectName) && selections[selection](suite, file),
-      )
-      .map(({ file }) => file);
-    return {
-      ...suite,
-      files: selected.filter((file) => !isSkipped(file)),
-      skippedFiles: selected.filter(isSkipped),
-    };
+export const longParts = {
+  seeds: { files: ['test/simulation/seeds.scenario.spec.ts'] },
+  mutants: { command: ['npm', 'run', 'mutants'] },
+  adapters: { files: ['{libs,apps,test/compatibility}/**/*.it.spec.ts'] },
+  browsers: { files: ['test/integration/{console*,live/**}', 'test/packages/board.*'] },
+  faults: { files: ['test/integration/{faults,strong}/**'] },
+  histories: { files: ['test/integration/{histories/**,benchmarks.*,document.*}'] },
+  lifecycle: { files: ['test/integration/{cloned-database,new-database,new-region,drill,drills}.*'] },
+  retention: { files: ['test/integration/retention/retention.*'] },
+  service: { files: ['test/integration/**'] },
+  packages: { files: ['{test/packages,test/containers,examples}/**'] },
+  'in-memory': { files: ['{libs,apps,test}/**'] },
+  'drills-1': { command: drills(0) },
+  'drills-2': { command: drills(1) },
+  upgrade: { command: ['npm', 'run', 'test:upgrade'] },
+  // The default of 2,000,000 changes takes up to 34 minutes.
+  soak: { command: ['npm', 'run', 'bench', '--', '--only', 'soak', '--check', '--changes', '1500000'] },
+};
+
+/** All patterns above, for the check that none is outdated. */
+export const patterns = [
+  ...slowInMemory,
+  ...serversInNpmTest,
+  ...serversInGate,
+  ...Object.values(longParts).flatMap(({ files = [] }) => files),
+];
+
+const matches = (file, globs = []) => globs.some((glob) => matchesGlob(file, glob));
+
+/** The command that runs a file in the short size, if any. */
+function shortCommandOf(file, { hasServers }) {
+  if (!hasServers) return matches(file, slowInMemory) ? 'gate' : 'test';
+  if (matches(file, serversInNpmTest)) return 'test';
+  return matches(file, serversInGate) ? 'gate' : undefined;
+}
+
+const longPartOf = (file) => Object.keys(longParts).find((part) => matches(file, longParts[part].files));
+
+/**
+ * The suites of each selection, with the `files` to run. Suites without files are left out.
+ *
+ * @param {readonly { projectName: string, file: string }[]} listed all test files, as `vitest list` prints them
+ * @returns {(selection: string) => { name: string, files: string[] }[]} takes `test`, `gate` for what `.ci/run` adds, or a key of `longParts`
+ */
+export function assignTests(listed) {
+  const assigned = suites.flatMap((suite) =>
+    listed
+      .filter(({ projectName }) => suite.projects.includes(projectName))
+      .map(({ file }) => ({ file, suite, selections: [shortCommandOf(file, suite), longPartOf(file)] })),
+  );
+  return (selection) => {
+    const selected = assigned.filter(({ selections }) => selections.includes(selection));
+    const bySuite = Map.groupBy(selected, ({ suite }) => suite);
+    return [...bySuite].map(([suite, tests]) => ({ ...suite, files: tests.map(({ file }) => file) }));
   };
-  return suites.map(withFiles).filter(({ files }) => files.length > 0);
 }

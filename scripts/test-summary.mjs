@@ -1,9 +1,5 @@
 /** The last lines of a test run. */
 
-/** The reason for the nightly files, and of `skipInShortSize` in `test/scenario-size.ts`. Such a skip is no failure in CI. */
-export const fullSizeOnly = 'only in the full size: npm run test:scenarios';
-const isFullSizeOnly = ({ why }) => why === fullSizeOnly;
-
 /** Hundreds of files take less than this. They share one line. */
 const listedSecondsMin = 3;
 
@@ -11,15 +7,16 @@ const countsOf = ({ passed, failed, skipped }) =>
   `${passed} passed, ${failed.length} failed, ${skipped.length} skipped`;
 
 /** Names each reason once, and below it the files with the tests that it concerns. */
-function describeSkipped(skipped, label) {
+function describeSkipped(skipped) {
   return [...Map.groupBy(skipped, ({ why }) => why)].flatMap(([why, tests]) => [
-    `${label}: ${why.replaceAll('\n', '\n  ')}`,
+    `skipped: ${why.replaceAll('\n', '\n  ')}`,
     ...[...Map.groupBy(tests, ({ file }) => file)].map(([file, { length }]) => `  - ${file} (${length})`),
   ]);
 }
 
 /** The files, the slowest first. */
 function describeTimes(times) {
+  if (times.length === 0) return [];
   const line = (seconds, label) => `${seconds.toFixed(0).padStart(5)} s  ${label}`;
   const slow = times.filter(({ seconds }) => seconds >= listedSecondsMin);
   const fast = times.filter(({ seconds }) => seconds < listedSecondsMin);
@@ -36,17 +33,9 @@ function describeTimes(times) {
  *
  * @param results by suite: `name`, `seconds`, the number `passed`, and lists of `failed` ({ test, why }), `skipped` ({ file, why })
  *   and `times` ({ file, seconds })
- * @param {{ areAllRequired: boolean }} options with `areAllRequired`, a skipped test counts as failed, unless it
- *   has only the full size
- * @returns {{ text: string, hasPassed: boolean }}
+ * @returns {{ text: string, hasPassed: boolean }} A run with a skipped test has not passed.
  */
-export function summarize(results, { areAllRequired }) {
-  const isRequired = (test) => areAllRequired && !isFullSizeOnly(test);
-  const counted = ({ passed, failed, skipped }) => ({
-    passed,
-    failed: [...failed, ...skipped.filter(isRequired)],
-    skipped: skipped.filter((test) => !isRequired(test)),
-  });
+export function summarize(results) {
   const all = {
     passed: results.reduce((total, { passed }) => total + passed, 0),
     failed: results.flatMap(({ failed }) => failed),
@@ -54,13 +43,10 @@ export function summarize(results, { areAllRequired }) {
   };
   const lines = [
     ...describeTimes(results.flatMap(({ times = [] }) => times)),
-    ...results.map(
-      (result) => `${result.name}: ${countsOf(counted(result))}, ${result.seconds.toFixed(0)} s`,
-    ),
-    ...describeSkipped(counted(all).skipped, 'skipped'),
-    ...describeSkipped(all.skipped.filter(isRequired), 'required, but skipped'),
+    ...results.map((result) => `${result.name}: ${countsOf(result)}, ${result.seconds.toFixed(0)} s`),
+    ...describeSkipped(all.skipped),
     ...all.failed.map(({ test, why }) => `failed: ${test} (${why})`),
-    countsOf(counted(all)),
+    countsOf(all),
   ];
-  return { text: `${lines.join('\n')}\n`, hasPassed: counted(all).failed.length === 0 };
+  return { text: `${lines.join('\n')}\n`, hasPassed: all.failed.length + all.skipped.length === 0 };
 }

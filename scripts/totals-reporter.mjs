@@ -17,13 +17,16 @@ function timeOf(module) {
   return { file: module.relativeModuleId, seconds: (prepareDuration + collectDuration + duration) / 1000 };
 }
 
+/** Vitest reports the tests that the filter of tags leaves out as skipped. */
+const isSelected = ({ tags }) => process.env.ATOLL_SCENARIOS === 'full' || !tags.includes('long');
+
 export default class TotalsReporter {
   onTestRunEnd(modules, unhandledErrors) {
     const failed = unhandledErrors.map((error) => ({ test: 'outside any test', why: reasonOf([error]) }));
     const skipped = [];
     let passed = 0;
     for (const module of modules) {
-      const tests = [...module.children.allTests()];
+      const tests = [...module.children.allTests()].filter(isSelected);
       const nameOf = (test) => `${module.relativeModuleId} > ${test.fullName}`;
       for (const test of tests) {
         const { state, note, errors } = test.result();

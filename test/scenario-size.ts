@@ -1,9 +1,8 @@
-import type { TestContext } from 'vitest';
-
 /**
- * Scenarios (`*.scenario.spec.ts`) and property tests (`*.property.spec.ts`) have two sizes. The full size, which
- * `npm run test:scenarios` runs, has larger numbers: more entities, more faults, more runs. Only the full size limits durations:
- * run it on an idle machine.
+ * Tests have two sizes. `npm test` and `.ci/run` run the short size, which has fixed seeds and asserts only what holds on any
+ * machine. `npm run test:long` runs the full size, which has new seeds, larger numbers and limits on durations. It needs an idle machine.
+ *
+ * The gate leaves out a test with `{ tags: 'long' }`.
  */
 const isFullSize = process.env.ATOLL_SCENARIOS === 'full';
 
@@ -12,12 +11,12 @@ export function sized<T>(values: { readonly short: T; readonly full: T }): T {
   return isFullSize ? values.full : values.short;
 }
 
-/** The runs of a slow property test. Each test run draws new cases, so the short size finds the same faults over time. */
-export function propertyRuns(full: number): number {
-  return sized({ short: full / 4, full });
+/** Runs assertions that chance or a busy machine can fail: limits on durations and on retries, and the need for a rare situation. */
+export function inFullSize(assertions: () => void): void {
+  if (isFullSize) assertions();
 }
 
-/** For a test that has no short size. The summary counts it as skipped. */
-export function skipInShortSize(context: Pick<TestContext, 'skip'>): void {
-  if (!isFullSize) context.skip('only in the full size: npm run test:scenarios');
+/** The runs of a slow property test. */
+export function propertyRuns(full: number): number {
+  return sized({ short: full / 4, full });
 }

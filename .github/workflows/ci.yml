@@ -19,7 +19,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with:
@@ -55,39 +55,41 @@ jobs:
           path: dist/release
           if-no-files-found: error
 
-  # Each has a machine of its own, because drills and full scenarios limit durations.
+  # Each has a machine of its own, because the long tests limit durations.
   nightly:
-    name: nightly (${{ matrix.name }})
+    name: nightly (${{ matrix.part }})
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
-        include:
-          # The time gives seeds that have never run. The output names each seed that fails.
-          - name: new seeds
-            command: npm run sim -- --seed "$(date +%s)" --seeds 500
-          - name: mutants
-            command: npm run mutants
-          - name: drills
-            command: npm run drills -- --reports /reports
-          - name: full scenarios
-            command: npm run test:scenarios
-          - name: soak
-            command: npm run bench -- --only soak --check
-          - name: upgrade
-            command: npm run test:upgrade
+        part:
+          - seeds
+          - mutants
+          - adapters
+          - browsers
+          - faults
+          - histories
+          - lifecycle
+          - retention
+          - service
+          - packages
+          - in-memory
+          - drills-1
+          - drills-2
+          - upgrade
+          - soak
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
           # The upgrade builds an earlier commit.
           fetch-depth: 0
-      - run: .ci/in-container ${{ matrix.command }}
-      - if: failure() && matrix.name == 'drills'
+      - run: .ci/in-container npm run test:long -- ${{ matrix.part }}
+      - if: failure() && startsWith(matrix.part, 'drills')
         uses: actions/upload-artifact@v6
         with:
-          name: drill-reports
+          name: reports-${{ matrix.part }}
           path: .atoll/reports
           include-hidden-files: true

@@ -29,7 +29,14 @@ async function query<T>(url: string, sql: string): Promise<T[]> {
 }
 
 function kafkaAt(brokers: readonly string[]): Kafka {
-  return new Kafka({ clientId: 'stack-spec', brokers: [...brokers], logLevel: logLevel.NOTHING });
+  // The default limits are too short for a broker that has just started on a busy machine, and for the partition of a test.
+  return new Kafka({
+    clientId: 'stack-spec',
+    brokers: [...brokers],
+    logLevel: logLevel.NOTHING,
+    connectionTimeout: 30_000,
+    retry: { retries: 20, maxRetryTime: 2_000 },
+  });
 }
 
 async function produce(brokers: readonly string[], topic: string, value: string): Promise<void> {
@@ -41,7 +48,8 @@ async function produce(brokers: readonly string[], topic: string, value: string)
 
 /** Waits for `count` records in a topic, and returns their values from the start. */
 async function consume(brokers: readonly string[], topic: string, count: number): Promise<string[]> {
-  const consumer = kafkaAt(brokers).consumer({ groupId: `spec-${Math.random()}` });
+  // `disconnect` waits for the last fetch, which the broker delays by 5 s by default.
+  const consumer = kafkaAt(brokers).consumer({ groupId: `spec-${Math.random()}`, maxWaitTimeInMs: 100 });
   const values: string[] = [];
   await consumer.connect();
   await consumer.subscribe({ topic, fromBeginning: true });
@@ -67,7 +75,11 @@ describe('a stack of two regions', () => {
     for (const { kafkaBrokers } of stack.regions) {
       const admin = kafkaAt(kafkaBrokers).admin();
       await admin.connect();
-      await admin.createTopics({ topics: [{ topic: 'spec', numPartitions: 1 }], waitForLeaders: true });
+      await admin.createTopics({
+        topics: [{ topic: 'spec', numPartitions: 1 }],
+        waitForLeaders: true,
+        timeout: 60_000,
+      });
       await admin.disconnect();
     }
   });

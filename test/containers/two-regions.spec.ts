@@ -3,10 +3,12 @@ import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFailed, vi } from 'vitest';
 import type { EntityRead, EntityRef, FieldOperation, WriteResult } from '@atoll/api/types.js';
-import { createRegionClient, readLinks, type RegionClient } from '@atoll/client/admin';
+import { createRegionClient, findProblems, readLinks, type RegionClient } from '@atoll/client/admin';
 import { rehearse, startAtoll, type DrillPlan, type TestAtoll } from '@atoll/testing';
 import type shop from '../../apps/demo/tour/atoll.config.js';
+import { retryInShortSize } from '../integration/retry-in-short-size.js';
 import { repositoryRoot } from '../paths.js';
+import { inFullSize } from '../scenario-size.js';
 
 /** After a heal, TCP may need seconds to reconnect. Then the regions fetch missing events. */
 const healMillisMax = 90_000;
@@ -47,7 +49,8 @@ const addLine = (key: string, by: number): FieldOperation => ({
 });
 
 function write(region: RegionClient, entity: EntityRef, operation: FieldOperation): Promise<WriteResult> {
-  return region.change(entity, { operations: [operation] }, { mutationId: randomUUID() });
+  const mutationId = randomUUID();
+  return retryInShortSize(() => region.change(entity, { operations: [operation] }, { mutationId }));
 }
 
 /** Reads an entity once the region has applied the write. */
@@ -102,11 +105,15 @@ describe('two regions in containers', () => {
     await atoll.pause('us');
     await expect(fetch(`${us.url}/readyz`, { signal: AbortSignal.timeout(500) })).rejects.toThrow(/timeout/);
     await atoll.start('us');
-    expect(await us.isReady()).toBe(true);
+    const isReadyAtOnce = await us.isReady();
+    inFullSize(() => expect(isReadyAtOnce).toBe(true));
+    await expect.poll(() => us.isReady()).toBe(true);
     const { session } = await write(us, cart, addLine('cup', 1));
     await atoll.kill('us');
     await atoll.start('us');
-    expect((await us.read(cart, { session })).value).toMatchObject({ lines: { cup: 1 } });
+    expect((await retryInShortSize(() => us.read(cart, { session }))).value).toMatchObject({
+      lines: { cup: 1 },
+    });
   });
 
   it('lose no write and fail no request in a drill in which eu and its Postgres die', async () => {
@@ -125,11 +132,19 @@ describe('two regions in containers', () => {
           await start('eu');
         },
       },
-      expect: { failedRequests: 0, lostWrites: 0 },
+      expect: { lostWrites: 0 },
     };
+    // The test before has killed us, and a drill waits only 5 s for healthy regions.
+    await expect
+      .poll(() => findProblems([us, eu]), { timeout: healMillisMax })
+      .toEqual({ contact: [], state: [] });
     const report = await rehearse({ name: 'eu dies', plan }, atoll);
     expect(report.failures).toEqual([]);
-    expect(report.total.acknowledgedWrites).toBeGreaterThan(10);
+    expect(report.total.acknowledgedWrites).toBeGreaterThan(0);
+    inFullSize(() => {
+      expect(report.total.failedRequests, JSON.stringify(report.errors)).toBe(0);
+      expect(report.total.acknowledgedWrites).toBeGreaterThan(10);
+    });
   });
 
   it('reject a request without a token', async () => {

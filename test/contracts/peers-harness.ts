@@ -10,6 +10,8 @@ export interface PeersHarness {
   join(region: string, index: 0 | 1, handlers: PeerHandlers): Promise<JoinedProcess>;
   /** The address of that process, whether or not it runs. */
   address(region: string, index: 0 | 1): string;
+  /** For a harness on the real clock: processes that start from now on wait only briefly for events and for escrow. */
+  shortenTimeLimits?(): void;
   /** Awaits the work while time passes. */
   run<T>(work: Promise<T>): Promise<T>;
   /** Lets time pass until the condition is true. Calls `meanwhile` repeatedly. */

@@ -9,6 +9,7 @@ import {
   type ShardCursors,
 } from '@atoll/engine/ports/peers.js';
 import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
+import { sized } from '../scenario-size.js';
 import { PeersTest, type PeersHarness } from './peers-harness.js';
 
 /** The tests that every implementation of `Peers` and `LocalProcesses` must pass. */
@@ -115,6 +116,7 @@ function fetchesEvents(test: PeersTest): void {
   });
 
   it('fails after the time limit if there is no response', async () => {
+    test.harness.shortenTimeLimits?.();
     const eu = await test.join('eu', 0);
     await test.join('us', 0, { fetch: () => never });
     expect(await test.failureOf(eu.peers.fetch('us', request))).toBeInstanceOf(PeerUnavailable);
@@ -159,6 +161,7 @@ function transfersEscrow(test: PeersTest): void {
   });
 
   it('fails if an escrow request gets no response, with unknown outcome', async () => {
+    test.harness.shortenTimeLimits?.();
     const eu = await test.join('eu', 0);
     expect(await test.failureOf(eu.peers.requestEscrow('us', escrowRequest))).toBeInstanceOf(PeerUnavailable);
     await test.join('us', 0, { grantEscrow: () => never });
@@ -255,7 +258,8 @@ function returnsCursors(test: PeersTest): void {
     };
     const eu = await test.join('eu', 0);
     const first = await test.join('us', 0, { cursors });
-    expect(await test.harness.run(eu.peers.cursors('us', 15, 1000))).toEqual(usCursors);
+    const millisMax = sized({ short: 50_000, full: 1000 });
+    expect(await test.harness.run(eu.peers.cursors('us', 15, millisMax))).toEqual(usCursors);
     await test.harness.run(first.crash());
     const empty = { ...usCursors, lastSeq: 0, stored: new Map(), applied: new Map(), stalenessMillis: null };
     await test.join('us', 1, { cursors: () => Promise.resolve(empty) });

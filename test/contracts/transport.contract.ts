@@ -5,6 +5,7 @@ import {
   type Subscription,
   type Transport,
 } from '@atoll/engine/ports/transport.js';
+import { inFullSize } from '../scenario-size.js';
 import { overlapRecords, Receiver, subscribeTo, Writer, type TransportHarness } from './transport-harness.js';
 
 export type { TransportHarness } from './transport-harness.js';
@@ -356,7 +357,9 @@ function survivesClusterCrashes(test: TransportTest): void {
     while ((await writeControlRecord(local)) !== 'written') await harness.run(harness.retryPause());
     await harness.run(publishUntilAcknowledged(harness, one, one.createRecords(3), 0));
     await test.untilAllOf(receiver, one);
-    expect(reading.isConnected()).toBe(true);
+    // A cluster that has just started can respond too late, and the reader then opens again.
+    inFullSize(() => expect(reading.isConnected()).toBe(true));
+    await harness.until(() => reading.isConnected(), 'the reader is open again');
   });
 
   it('writes control records, which subscriptions do not deliver', async () => {

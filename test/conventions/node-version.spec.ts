@@ -25,7 +25,7 @@ function runScript(name: string, version: string, env: NodeJS.ProcessEnv = {}) {
 }
 
 describe('on a Node that is too old', () => {
-  it.each(['start', 'test', 'build', 'test:all'])(
+  it.each(['start', 'test', 'build', 'test:long'])(
     '`npm run %s` first names the version that is needed',
     (name) => {
       const { status, stderr } = runScript(name, '18.20.5');

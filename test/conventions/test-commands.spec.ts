@@ -1,10 +1,10 @@
 import { execFileSync } from 'node:child_process';
-import { join, relative } from 'node:path';
+import { join, matchesGlob, relative } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { selectSuites } from '../../scripts/test-suites.mjs';
+import { parse } from 'yaml';
+import { assignTests, longParts, patterns } from '../../scripts/test-suites.mjs';
 import { summarize } from '../../scripts/test-summary.mjs';
-import { skipInShortSize } from '../scenario-size.js';
-import { repositoryRoot, trackedFiles } from './repository.js';
+import { readText, repositoryRoot, trackedFiles } from './repository.js';
 
 describe('the test commands', () => {
   const args = [join('node_modules', 'vitest', 'vitest.mjs'), 'list', '--filesOnly', '--json'];
@@ -15,25 +15,61 @@ describe('the test commands', () => {
       file: relative(repositoryRoot, file),
     }),
   );
-  const filesOf = (selection: string): string[] =>
-    selectSuites(selection, listed).flatMap(({ files }) => files);
+  const suitesOf = assignTests(listed);
+  const filesOf = (selection: string): string[] => suitesOf(selection).flatMap(({ files }) => files);
+  const parts = Object.keys(longParts);
+  const [inNpmTest, inGate] = [filesOf('test'), filesOf('gate')];
 
-  const skippedFiles = selectSuites('rest', listed).flatMap(({ skippedFiles }) => skippedFiles);
-
-  it('run or skip each test file once in `npm test` and `test:rest`, and run it in `test:all`', () => {
-    const all = filesOf('all').sort();
-    expect(all).toEqual(expect.arrayContaining(trackedFiles().filter((path) => path.endsWith('.spec.ts'))));
-    expect([...filesOf('test'), ...filesOf('rest'), ...skippedFiles].sort()).toEqual([...new Set(all)]);
+  it('run each test file in exactly one part of `test:long`', () => {
+    const tracked = trackedFiles().filter((path) => /\.(spec|test)\.[cm]?[jt]sx?$/.test(path));
+    const inLong = parts.flatMap(filesOf);
+    expect(tracked.filter((path) => !inLong.includes(path))).toEqual([]);
+    expect(inLong).toHaveLength(new Set(inLong).size);
   });
 
-  it('skip only files that `test:scenarios` runs', () => {
-    expect(filesOf('scenarios')).toEqual(expect.arrayContaining(skippedFiles));
+  it('have no pattern that matches no file', () => {
+    expect(patterns.filter((glob) => !listed.some(({ file }) => matchesGlob(file, glob)))).toEqual([]);
   });
 
-  it('keep real servers in `npm test`', () => {
-    expect(selectSuites('test', listed).map(({ name }) => name)).toEqual(
-      expect.arrayContaining(['adapters', 'integration', 'containers']),
-    );
+  it('run each drill in one part of `test:long`', () => {
+    const isDrill = (path: string): boolean => /^drills\/[^/]+\.ts$/.test(path);
+    const named = Object.values(longParts).flatMap(({ command = [] }) => command.filter(isDrill));
+    expect(named.sort()).toEqual(trackedFiles().filter(isDrill).sort());
+  });
+
+  it('have no test in `npm test` that can be skipped', () => {
+    // A trust store needs Java, which the README names.
+    const canSkip = /\b(requiredProgram\((?!context, 'java')|launchChromium\(|startPgBouncer\(|tags: 'long')/;
+    const others = inNpmTest.filter((file) => file !== 'test/conventions/test-commands.spec.ts');
+    expect(others.filter((file) => canSkip.test(readText(file)))).toEqual([]);
+  });
+
+  it('keep regions on real servers in `npm test`', () => {
+    expect(inNpmTest).toContain('test/integration/region-faults.it.spec.ts');
+  });
+
+  it.each([
+    ['Postgres', 'libs/adapters/postgres/postgres-event-log.it.spec.ts'],
+    ['the default Kafka driver', 'libs/adapters/kafka/platformatic/platformatic-transport.it.spec.ts'],
+    ['kafkajs', 'libs/adapters/kafka/kafkajs/kafkajs-transport.it.spec.ts'],
+    ['a kill', 'test/integration/region-faults.it.spec.ts'],
+    ['a restore', 'test/integration/new-database.it.spec.ts'],
+    ['a browser', 'test/integration/live/browsers.scenario.spec.ts'],
+    ['Testcontainers', 'test/containers/two-regions.spec.ts'],
+    ['the packed packages', 'test/packages/install.scenario.spec.ts'],
+    ['a drill', 'test/integration/drill.scenario.spec.ts'],
+  ])('test %s in the gate', (_boundary, file) => {
+    expect([...inNpmTest, ...inGate]).toContain(file);
+  });
+
+  it('have the same parts as the nightly job', () => {
+    const { jobs } = parse(readText('.github/workflows/ci.yml'));
+    expect(jobs.nightly.strategy.matrix.part).toEqual(parts);
+  });
+
+  it('have each part in CONTRIBUTING', () => {
+    const text = readText('CONTRIBUTING.md');
+    expect(parts.filter((part) => !text.includes(`\`${part}\``))).toEqual([]);
   });
 });
 
@@ -56,32 +92,23 @@ describe('the summary', () => {
   ];
 
   it('lists the slowest files first, and names a missing program once', () => {
-    expect(summarize(results, { areAllRequired: false })).toEqual({
-      hasPassed: true,
-      text: [
-        'time per file:',
-        '   11 s  integration/slow.spec.ts',
-        '    8 s  adapters/slow.spec.ts',
-        '    2 s  2 files below 3 s each',
-        'adapters: 5 passed, 0 failed, 1 skipped, 1 s',
-        'integration: 5 passed, 0 failed, 2 skipped, 1 s',
-        'skipped: Chromium is missing',
-        '  - browser.spec.ts (1)',
-        '  - console.spec.ts (2)',
-        '10 passed, 0 failed, 3 skipped\n',
-      ].join('\n'),
-    });
+    expect(summarize(results).text.split('\n')).toEqual([
+      'time per file:',
+      '   11 s  integration/slow.spec.ts',
+      '    8 s  adapters/slow.spec.ts',
+      '    2 s  2 files below 3 s each',
+      'adapters: 5 passed, 0 failed, 1 skipped, 1 s',
+      'integration: 5 passed, 0 failed, 2 skipped, 1 s',
+      'skipped: Chromium is missing',
+      '  - browser.spec.ts (1)',
+      '  - console.spec.ts (2)',
+      '10 passed, 0 failed, 3 skipped',
+      '',
+    ]);
   });
 
-  it('counts skipped tests as failed if all are required', () => {
-    const { hasPassed, text } = summarize(results, { areAllRequired: true });
-    expect([hasPassed, text.split('\n').at(-2)]).toEqual([false, '10 passed, 3 failed, 0 skipped']);
-  });
-
-  it('counts a test that has only the full size as skipped, also if all are required', () => {
-    const skipped: { file: string; why: unknown }[] = [];
-    skipInShortSize({ skip: (why) => skipped.push({ file: 'long.spec.ts', why }) as never });
-    const { hasPassed, text } = summarize([{ ...suite('integration'), skipped }], { areAllRequired: true });
-    expect([hasPassed, text.split('\n').at(-2)]).toEqual([true, '5 passed, 0 failed, 1 skipped']);
+  it('passes a run only if no test was skipped', () => {
+    expect(summarize([suite('adapters')]).hasPassed).toBe(true);
+    expect(summarize(results).hasPassed).toBe(false);
   });
 });

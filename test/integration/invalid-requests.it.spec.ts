@@ -34,9 +34,9 @@ beforeAll(async () => {
   us = regions.url('us');
   eu = regions.url('eu');
   grpc = new GrpcTestClient(regions.service('us').grpcAddress);
-  const { body } = await patch(us, '/v1/entities/cart/bad', { coupon: 'START' });
-  const headers = { 'atoll-session': body.session };
-  await sendRequest(eu, { method: 'GET', url: '/v1/entities/cart/bad', headers });
+  await patch(us, '/v1/entities/cart/bad', { coupon: 'START' });
+  // The write would change the state of eu if it arrived during a test.
+  await awaitConvergence(regions.clients, 60_000);
 });
 afterAll(async () => {
   grpc?.close();

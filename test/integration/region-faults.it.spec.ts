@@ -19,6 +19,7 @@ import { clusterOf } from './faults/topic-tools.js';
 import { execute } from './own-database.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { sharedStack } from './shared-stack.js';
+import { retryInShortSize } from './retry-in-short-size.js';
 
 const regions = ['us', 'eu', 'ap'];
 const patient = { timeout: 60_000 };
@@ -47,6 +48,14 @@ const change = (region: string, type: string, operation: FieldOperation, maxWait
     { mutationId: `faults-${(changes += 1)}`, maxWaitMillis },
   );
 
+/** For a write that must succeed, also in a region that has just become ready. */
+function store(region: string, type: string, operation: FieldOperation, maxWaitMillis = 5_000) {
+  const options = { mutationId: `faults-${(changes += 1)}`, maxWaitMillis };
+  return retryInShortSize(() =>
+    at(region).change({ type, id: 'faults' }, { operations: [operation] }, options),
+  );
+}
+
 /** Asks the broker: only kafkajs reads as a member of a consumer group. */
 async function readsWithKafkajs(region: string): Promise<boolean> {
   const admin = clusterOf(suite, region).admin();
@@ -64,7 +73,7 @@ it('two regions on kafkajs and one on the default driver lose no write through a
   let sold = 0;
   const sellIn = async (...sellers: readonly string[]): Promise<void> => {
     await Promise.all(
-      sellers.map((region) => change(region, 'product', { field: 'sold', op: 'increment', by: 1 })),
+      sellers.map((region) => store(region, 'product', { field: 'sold', op: 'increment', by: 1 })),
     );
     sold += sellers.length;
   };
@@ -108,7 +117,7 @@ it('replicates a write while an older transaction is open in both databases', as
       await session.connect();
       await session.query('begin; select pg_current_xact_id()');
     }
-    await change('us', 'cart', { field: 'coupon', op: 'set', value: 'during a transaction' });
+    await store('us', 'cart', { field: 'coupon', op: 'set', value: 'during a transaction' });
     await expect
       .poll(async () => (await at('ap').read({ type: 'cart', id: 'faults' })).value, patient)
       .toMatchObject({ coupon: 'during a transaction' });
@@ -118,7 +127,7 @@ it('replicates a write while an older transaction is open in both databases', as
 });
 
 it('is not ready while its database stores nothing, and names the error of Postgres', async () => {
-  await change('ap', 'cart', { field: 'coupon', op: 'set', value: 'before' });
+  await store('ap', 'cart', { field: 'coupon', op: 'set', value: 'before' });
   const url = suite.databaseUrl('ap');
   await execute(
     url,
@@ -137,14 +146,14 @@ it('is not ready while its database stores nothing, and names the error of Postg
   await expect.poll(readiness).toEqual([503, expect.stringContaining('No space left on device')]);
   expect((await readTopology(at('ap'))).problem).toContain('No space left on device');
   await vi.waitFor(() => expect(write()).rejects.toMatchObject({ code: 'unavailable' }), patient);
-  await change('us', 'cart', { field: 'coupon', op: 'set', value: 'not stored in ap' });
+  await store('us', 'cart', { field: 'coupon', op: 'set', value: 'not stored in ap' });
   await vi.waitFor(async () => {
     const link = (await readLinks(at('ap'))).find(({ region }) => region === 'us');
     expect(link?.behindHere).toBeGreaterThan(0);
   }, patient);
   await execute(url, 'drop trigger full_disk on atoll.event');
   await suite.ready('ap');
-  await change('ap', 'cart', { field: 'coupon', op: 'set', value: 'after' });
+  await store('ap', 'cart', { field: 'coupon', op: 'set', value: 'after' });
 });
 
 it('moves no units if the CLI has the addresses of two regions swapped', async () => {
@@ -169,8 +178,8 @@ it('moves no units if the CLI has the addresses of two regions swapped', async (
 
 // The last test, because eu does not return.
 it('serves without a region that led strong shards and had units, when the settings do not name it any more', async () => {
-  await change('eu', 'stock', { field: 'units', op: 'increment', by: 30 });
-  const paid = await change('eu', 'payment', { field: 'capturedBy', op: 'set', value: 'till' }, 20_000);
+  await store('eu', 'stock', { field: 'units', op: 'increment', by: 30 });
+  const paid = await store('eu', 'payment', { field: 'capturedBy', op: 'set', value: 'till' }, 20_000);
   const shard = Number(paid.dot.split(':')[1]);
   await vi.waitFor(() => handOver(at('eu'), { shard, to: 'eu', force: false }), patient);
   const isThere = async (): Promise<void> =>
@@ -180,9 +189,8 @@ it('serves without a region that led strong shards and had units, when the setti
   await vi.waitFor(isThere, patient);
 
   await suite.takeOut('eu');
-  const strong = await at('us').read(
-    { type: 'payment', id: 'faults' },
-    { consistency: 'strong', maxWaitMillis: 20_000 },
+  const strong = await retryInShortSize(() =>
+    at('us').read({ type: 'payment', id: 'faults' }, { consistency: 'strong', maxWaitMillis: 20_000 }),
   );
   expect(strong.value).toMatchObject({ capturedBy: 'till' });
   const spend = (): Promise<unknown> => change('us', 'stock', { field: 'units', op: 'spend', by: 30 });
@@ -194,5 +202,5 @@ it('serves without a region that led strong shards and had units, when the setti
     expect(await Promise.all(removals)).toMatchObject([{ state: 'removed' }, { state: 'removed' }]);
   }, patient);
   await vi.waitFor(async () => expect((await revoke()).found).toBe(0), patient);
-  await spend();
+  await store('us', 'stock', { field: 'units', op: 'spend', by: 30 });
 });

@@ -7,7 +7,6 @@ import {
 } from '@atoll/core/lifecycle/join-state.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import { judgeReplacement } from '@atoll/core/lifecycle/replacement-records.js';
-import { skipInShortSize } from '../scenario-size.js';
 import { explore, follow } from './explore.js';
 import { JoinModel, joinRules, type JoinBounds, type JoinRules } from './join-model.js';
 
@@ -109,16 +108,16 @@ const leftOutRules: readonly LeftOutRule[] = [
 ];
 
 describe('joining', () => {
-  it.for([once, twice, twiceWithWrites, twoRegions, twoRegionsWithWrites])(
-    'keeps what had reached Kafka, and no lost event returns: restores of $restores, events of $writers',
-    (bounds, context) => {
-      if (bounds === twoRegionsWithWrites) skipInShortSize(context);
-      const model = new JoinModel(joinRules, bounds);
-      const { counterexample, states } = explore(model, model.initialState(), statesMax);
-      expect(counterexample).toBeUndefined();
-      process.stdout.write(`explored ${states} states with restores of ${bounds.restores.join(', ')}\n`);
-    },
-  );
+  function expectNoCounterexample(bounds: JoinBounds): void {
+    const model = new JoinModel(joinRules, bounds);
+    const { counterexample, states } = explore(model, model.initialState(), statesMax);
+    expect(counterexample).toBeUndefined();
+    process.stdout.write(`explored ${states} states with restores of ${bounds.restores.join(', ')}\n`);
+  }
+  const name =
+    'keeps what had reached Kafka, and no lost event returns: restores of $restores, events of $writers';
+  it.for([once, twice, twiceWithWrites, twoRegions])(name, expectNoCounterexample);
+  it.for([twoRegionsWithWrites])(name, { tags: 'long' }, expectNoCounterexample);
 
   it('ends although two regions join at once', () => {
     const model = new JoinModel(joinRules, twoRegions);

@@ -9,6 +9,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { readText } from '../conventions/repository.js';
 import { launchChromium } from '../integration/console-browser.js';
 import { repositoryRoot } from '../paths.js';
+import { sized } from '../scenario-size.js';
 import { TutorialReader } from './tutorial-reader.js';
 
 /** Installs run on a busy machine and may fetch packages. */
@@ -59,6 +60,14 @@ async function project(
   return folder;
 }
 
+/** The short size has the version of this repository: a new release of another package must not fail the gate. */
+function withVersion(name: string): string {
+  const { devDependencies } = JSON.parse(readText('package.json')) as {
+    devDependencies: Record<string, string>;
+  };
+  return `${name}@${sized({ short: devDependencies[name], full: 'latest' })}`;
+}
+
 const schema = `
 import { defineAtoll } from '@atoll/schema';
 import { cart } from './cart.js';
@@ -106,6 +115,23 @@ export const cartIn = (atoll: TestAtoll<typeof schema>) => atoll.in.us.cart.read
 export const partsOf = (report: DrillReport, { tokens }: StartOptions) => ({ ...report, tokens });
 `;
 
+const partitionedWrites = `
+import { startAtoll } from '@atoll/testing';
+
+const atoll = await startAtoll({ config: 'atoll.config.ts', regions: ['us', 'eu'] });
+try {
+  await atoll.cut('eu');
+  await atoll.in.us.cart.change('42', { field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: 1 } });
+  await atoll.in.eu.cart.change('42', { field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: 2 } });
+  await atoll.heal();
+  await atoll.converged();
+  const teas = await atoll.everywhere(async (region) => (await region.cart.read('42')).value.lines.tea);
+  console.log('teas: ' + teas.join());
+} finally {
+  await atoll.stop();
+}
+`;
+
 const compilerOptions = {
   target: 'es2023',
   module: 'nodenext',
@@ -125,7 +151,7 @@ beforeAll(async () => {
   scratch = await mkdtemp(join(tmpdir(), 'atoll-packages-'));
   tarballs = await packAll();
   const ours = ['schema', 'client', 'api', 'core'].map((name) => tarballs.get(`@atoll/${name}`) ?? name);
-  service = await project('service', ours, ['zod', 'typescript', '@types/node']);
+  service = await project('service', ours, ['zod', 'typescript', '@types/node'].map(withVersion));
   await writeFile(join(service, 'atoll.config.ts'), schema);
   await writeFile(join(service, 'cart.ts'), cart);
 }, installMillisMax);
@@ -198,46 +224,62 @@ describe.concurrent(
       expect(JSON.parse(map).sourcesContent).toEqual([readText('libs/client/errors.ts')]);
     });
 
-    it('take a reader through the tutorial, from an empty folder to a board in two regions', async (context) => {
-      const browser = await launchChromium(context);
-      context.onTestFinished(() => browser.close());
-      const board = join(scratch, 'tutorial');
-      await mkdir(board);
-      await mkdir(join(scratch, 'atoll', 'dist'), { recursive: true });
-      await symlink(packages, join(scratch, 'atoll', 'dist', 'packages'));
-      const reader = new TutorialReader({
-        tutorial: readText('docs/start.md'),
-        folder: board,
-        expect: context.expect,
-      });
-      context.onTestFinished(() => reader.interrupt());
-
-      await reader.followUpTo('atoll dev');
-      await withRegions(async () => {
-        await reader.followUpTo('link heal');
-        await reader.followUpTo('link cut');
-        await useBoardDuringPartition(reader, browser);
-        await Promise.all([browser.close(), reader.interrupt('service.js')]);
-        await reader.followToEnd();
-      });
-
-      // A schema in another folder has another copy of the schema package.
-      const other = join(service, 'atoll.config.ts');
-      await run(programOf(board, 'atoll'), ['build', other, '--out', 'other.js'], board);
-      await writeFile(join(board, 'other-client.ts'), clientOfOtherFolder);
-      const strict = { compilerOptions, files: ['other-client.ts'] };
-      await writeFile(join(board, 'strict.json'), JSON.stringify(strict));
-      await run(programOf(board, 'tsc'), ['-p', 'strict.json'], board);
+    it('start regions, which merge the writes of a network partition', async () => {
+      const kit = await project('kit', [...tarballs.values()], [withVersion('zod')]);
+      await writeFile(join(kit, 'atoll.config.ts'), schema);
+      await writeFile(join(kit, 'cart.ts'), cart);
+      await writeFile(join(kit, 'writes.js'), partitionedWrites);
+      expect(await withRegions(() => run(process.execPath, ['writes.js'], kit))).toContain('teas: 3,3\n');
+      await run(programOf(kit, 'atoll'), ['build', 'atoll.config.ts', '--out', 'built.js'], kit);
     });
 
-    it('run the example shop with Nest 11 and Jest in CommonJS', async () => {
+    // The tutorial installs the latest releases of other packages.
+    it(
+      'take a reader through the tutorial, from an empty folder to a board in two regions',
+      { tags: 'long' },
+      async (context) => {
+        const browser = await launchChromium(context);
+        context.onTestFinished(() => browser.close());
+        const board = join(scratch, 'tutorial');
+        await mkdir(board);
+        await mkdir(join(scratch, 'atoll', 'dist'), { recursive: true });
+        await symlink(packages, join(scratch, 'atoll', 'dist', 'packages'));
+        const reader = new TutorialReader({
+          tutorial: readText('docs/start.md'),
+          folder: board,
+          expect: context.expect,
+        });
+        context.onTestFinished(() => reader.interrupt());
+
+        await reader.followUpTo('atoll dev');
+        await withRegions(async () => {
+          await reader.followUpTo('link heal');
+          await reader.followUpTo('link cut');
+          await useBoardDuringPartition(reader, browser);
+          await Promise.all([browser.close(), reader.interrupt('service.js')]);
+          await reader.followToEnd();
+        });
+
+        // A schema in another folder has another copy of the schema package.
+        const other = join(service, 'atoll.config.ts');
+        await run(programOf(board, 'atoll'), ['build', other, '--out', 'other.js'], board);
+        await writeFile(join(board, 'other-client.ts'), clientOfOtherFolder);
+        const strict = { compilerOptions, files: ['other-client.ts'] };
+        await writeFile(join(board, 'strict.json'), JSON.stringify(strict));
+        await run(programOf(board, 'tsc'), ['-p', 'strict.json'], board);
+      },
+    );
+
+    // The tests of the shop draw a new seed in each run.
+    it('run the example shop with Nest 11 and Jest in CommonJS', { tags: 'long' }, async () => {
       const shop = await copyShop('shop');
       await run('npm', ['install', ...installOptions, '--prefer-offline', ...tarballs.values()], shop);
       await run(programOf(shop, 'tsc'), ['--noEmit', '--declaration', '-p', '.'], shop);
       await withRegions(() => run(programOf(shop, 'jest'), ['shop.spec'], shop));
     });
 
-    it('run the example shop with the current Nest', async () => {
+    // A new release of Nest can fail this test without any change here.
+    it('run the example shop with the current Nest', { tags: 'long' }, async () => {
       const shop = await copyShop('current-shop');
       await run('npm', ['pkg', 'delete', 'devDependencies'], shop);
       const current = ['common', 'core', 'microservices', 'platform-express'].map(
@@ -248,7 +290,8 @@ describe.concurrent(
       await withRegions(() => run(programOf(shop, 'vitest'), args, shop));
     });
 
-    it('build the example board', async () => {
+    // It also installs the latest releases.
+    it('build the example board', { tags: 'long' }, async () => {
       const board = join(scratch, 'board');
       const filter = (path: string): boolean => basename(path) !== 'dist';
       await cp(join(repositoryRoot, 'examples', 'board'), board, { recursive: true, filter });

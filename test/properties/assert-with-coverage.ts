@@ -1,7 +1,9 @@
 import fc from 'fast-check';
 import { expect } from 'vitest';
+import { inFullSize, sized } from '../scenario-size.js';
 
-const roundsMax = 4;
+/** With a fixed seed, each round would have the same cases. */
+const roundsMax = sized({ short: 1, full: 4 });
 
 interface Coverage<Situation extends string> {
   /** How often the cases have met each situation. The property updates these counts. */
@@ -13,6 +15,7 @@ interface Coverage<Situation extends string> {
 /**
  * `fc.assert` for a property that proves something only if its cases meet rare situations. One round of `numRuns` cases can
  * meet too few by chance, so further rounds add cases, as QuickCheck's `checkCoverage` does. A counterexample fails at once.
+ * Only the full size requires the situations.
  */
 export function assertWithCoverage<Values, Situation extends string>(
   property: fc.IProperty<Values>,
@@ -26,5 +29,7 @@ export function assertWithCoverage<Values, Situation extends string>(
     fc.assert(property, parameters);
     if (tooRare().length === 0) return;
   }
-  expect.fail(`the generated cases rarely meet ${tooRare().join(', ')}: ${JSON.stringify(met)}`);
+  inFullSize(() =>
+    expect.fail(`the generated cases rarely meet ${tooRare().join(', ')}: ${JSON.stringify(met)}`),
+  );
 }

@@ -1,11 +1,12 @@
 import { expect } from 'vitest';
-import { sized } from '../scenario-size.js';
-import { runSeeds, seedsFrom } from './seeds.js';
+import { inFullSize, sized } from '../scenario-size.js';
+import { startSeedsWorker } from './seeds-worker.js';
+import { seedsFrom } from './seeds.js';
 import { faultKinds } from './world/faults.js';
 import type { Feature } from './world/swarm.js';
 
-/** Each of these must occur in some run. Otherwise the simulation does not test it. */
-const commonSituations = [
+/** In the full size, each of these must occur in some run, as must each kind of fault. Otherwise the simulation does not test it. */
+const situations = [
   'strong write',
   'atomic group',
   'write with acks',
@@ -66,10 +67,6 @@ const commonSituations = [
   'damage repaired',
   'patch checked',
   'database bootstrapped',
-] as const;
-
-/** Only the full size requires these, and each kind of fault. */
-const rareSituations = [
   'query with in',
   'unique update',
   'unique: value_taken',
@@ -123,7 +120,7 @@ const rareSituations = [
   'kafka_rereads_total',
 ] as const;
 
-type Situation = (typeof commonSituations | typeof rareSituations)[number];
+type Situation = (typeof situations)[number];
 
 /** The features that make a situation likely. A situation that most runs can reach needs no entry. */
 const featuresFor: Partial<Record<string, readonly Feature[]>> = {
@@ -177,36 +174,48 @@ const featuresFor: Partial<Record<string, readonly Feature[]>> = {
   escrow_revocations_total: ['escrow', 'leases', 'destruction'],
 } satisfies Partial<Record<Situation, readonly Feature[]>>;
 
-/**
- * For all missing situations together. 40 runs miss a situation that one in four reaches with a probability of 0.001%. About one
- * run in 100 reaches the rarest.
- */
-const extraRunsMax = sized({ short: 40, full: 400 });
+/** For all missing situations together. About one run in 100 reaches the rarest. */
+const extraRunsMax = sized({ short: 0, full: 400 });
+
+/** One per core of a small machine. */
+const workersCount = 2;
 
 /**
- * Fails if a run has violated an invariant, or a required situation never occurred.
+ * Fails if a run has violated an invariant. The full size also fails if a required situation never occurred.
  *
  * Each change of the engine changes what a seed reaches. So while a situation is missing, the test runs further seeds
  * that have the features for it.
  */
 export async function expectSeedsToHold(first: number, count: number): Promise<void> {
-  const required = [...commonSituations, ...sized({ short: [], full: [...faultKinds, ...rareSituations] })];
-  const reached = new Set<string>();
+  const missing = new Set<string>([...faultKinds, ...situations]);
+  const failures: string[] = [];
   let patches = 0;
-  const run = async (seeds: readonly number[]): Promise<void> => {
-    const { failures, runsWith, checkedPatches } = await runSeeds(seeds);
-    patches += checkedPatches;
-    expect(failures).toEqual([]);
-    for (const name of runsWith.keys()) reached.add(name);
-  };
-  await run(seedsFrom(first, count));
-  for (let extraRuns = 0, next = first + count; extraRuns < extraRunsMax; extraRuns += 1) {
-    const missing = required.filter((name) => !reached.has(name));
-    if (missing.length === 0) break;
-    const seeds = seedsFrom(next, 1, featuresFor[missing[extraRuns % missing.length]!]);
-    await run(seeds);
-    next = seeds[0]! + 1;
+
+  function* seedsToRun(): Generator<number> {
+    yield* seedsFrom(first, count);
+    for (let runs = 0, next = first + count; runs < extraRunsMax && missing.size > 0; runs += 1) {
+      if (failures.length > 0) return;
+      const seed = seedsFrom(next, 1, featuresFor[[...missing][runs % missing.size]!])[0]!;
+      next = seed + 1;
+      yield seed;
+    }
   }
-  expect(patches).toBeGreaterThanOrEqual(sized({ short: 1, full: 10_000 }));
-  expect(required.filter((name) => !reached.has(name))).toEqual([]);
+  const seeds = seedsToRun();
+
+  async function work(): Promise<void> {
+    await using worker = startSeedsWorker();
+    for (const seed of seeds) {
+      const report = await worker.run(seed);
+      failures.push(...report.failures);
+      patches += report.checkedPatches;
+      for (const name of report.runsWith.keys()) missing.delete(name);
+    }
+  }
+  await Promise.all(Array.from({ length: workersCount }, work));
+
+  expect(failures).toEqual([]);
+  inFullSize(() => {
+    expect(patches).toBeGreaterThanOrEqual(10_000);
+    expect([...missing]).toEqual([]);
+  });
 }

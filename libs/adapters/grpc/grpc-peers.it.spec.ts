@@ -20,6 +20,7 @@ import { freePort } from '@atoll/test/api/free-port.js';
 import type { JoinedProcess, PeersHarness } from '@atoll/test/contracts/peers-harness.js';
 import { requiredProgram } from '@atoll/test/required-program.js';
 import { peersContract } from '@atoll/test/contracts/peers.contract.js';
+import { inFullSize, sized } from '@atoll/test/scenario-size.js';
 import { createRegionKeys } from '@atoll/devstack/regions/region-keys.js';
 import { startRegionLink, type RegionLink } from '@atoll/devstack/faults/region-link.js';
 import { sharedSecrets } from '../system/shared-secrets.js';
@@ -40,7 +41,8 @@ function secretsOf(region: string): CallSecrets {
     processes: [Buffer.from(`secret of the processes of ${region}`)],
   };
 }
-const fetchMillisMax = 1500;
+/** The time limit of a call that must get a response. Only the full size limits its duration. */
+const responseWithin = (millis: number): number => sized({ short: 60_000, full: millis });
 /** Longer than a test: a call that fails has another reason. */
 const forwardMillisMax = 600_000;
 
@@ -69,12 +71,20 @@ async function openHarness(): Promise<GrpcHarness> {
   const closers: (() => void)[] = [];
   const rejections: string[] = [];
   const failures: unknown[] = [];
+  let callMillisMax = responseWithin(1500);
   const joinAs: GrpcHarness['joinAs'] = async (region, place, handlers, changes) => {
     const endpoints = new Map(changes.endpoints ?? all);
     endpoints.delete(region);
     const ownSecrets = secretsOf(region);
     const secrets = changes.secrets ?? (() => ownSecrets);
-    const peers = new GrpcPeers({ region, endpoints, secrets, fetchMillisMax, forwardMillisMax });
+    const peers = new GrpcPeers({
+      region,
+      endpoints,
+      secrets,
+      fetchMillisMax: callMillisMax,
+      escrowMillisMax: callMillisMax,
+      forwardMillisMax,
+    });
     const server = await startPeerServer(address(region, place), {
       region,
       calls: new CallAuthenticator(region, secrets),
@@ -99,6 +109,7 @@ async function openHarness(): Promise<GrpcHarness> {
     joinAs,
     join: (region, place, handlers) => joinAs(region, place, handlers, {}),
     address,
+    shortenTimeLimits: () => void (callMillisMax = 300),
     run: (work) => work,
     async until(condition, _what, meanwhile) {
       while (!condition()) {
@@ -254,7 +265,9 @@ describe('peers over gRPC', () => {
     const endpoints = new Map([['us', [harness.address('us', 1)]]]);
     const eu = await harness.joinAs('eu', 0, handlers, { endpoints });
 
-    await expect(eu.peers.request('us', Buffer.of(1), 2000)).rejects.toThrow(/not from region us/);
+    await expect(eu.peers.request('us', Buffer.of(1), responseWithin(2000))).rejects.toThrow(
+      /not from region us/,
+    );
     await expect(eu.peers.fetch('us', request)).rejects.toThrow(/not from region us/);
     const [call] = wrong.calls;
     const command = peerMethods()['Request']!.requestSerialize({ payload: Buffer.of(2) });
@@ -273,7 +286,7 @@ describe('peers over gRPC', () => {
     const eu = await harness.joinAs('eu', 0, handlers, {
       endpoints: new Map([['us', [harness.address('us', 0)]]]),
     });
-    expect(await eu.peers.request('us', Buffer.of(1), 2000)).toEqual(Uint8Array.of(1));
+    expect(await eu.peers.request('us', Buffer.of(1), responseWithin(2000))).toEqual(Uint8Array.of(1));
     await first.crash();
     await harness.join('us', 0, handlers);
     // The first attempts can fail while the connection is lost; a rejection would last.
@@ -288,7 +301,7 @@ describe('peers over gRPC', () => {
     await harness.join('us', 1, handlers);
     const { peers } = await harness.join('eu', 0, handlers);
     await peers.request('us', Uint8Array.of(7), 100).catch(() => undefined);
-    expect(await peers.request('us', Uint8Array.of(7), 4_000)).toEqual(Uint8Array.of(7));
+    expect(await peers.request('us', Uint8Array.of(7), responseWithin(4_000))).toEqual(Uint8Array.of(7));
   });
 
   it('connects again after a handshake that hangs', async (context) => {
@@ -466,7 +479,8 @@ describe('two processes behind nginx, which balances each call', () => {
     us.peers.onHeartbeat(() => (received += 1));
     const send = (): void => eu.sendHeartbeat('us', heartbeatOf('eu', 1));
     await harness.until(() => received > 0, 'a heartbeat arrives', send);
-    expect(hangingCalls).toBe(1);
+    expect(hangingCalls).toBeGreaterThan(0);
+    inFullSize(() => expect(hangingCalls).toBe(1));
   });
 });
 
@@ -496,7 +510,7 @@ describe('peers behind a slow link', () => {
   it('fetches events over a separate connection', async () => {
     const eu = await harness.joinAs('eu', 0, handlers, { endpoints });
     await harness.join('us', 0, handlers);
-    expect(await eu.peers.request('us', Uint8Array.of(7), 2000)).toEqual(Uint8Array.of(7));
+    expect(await eu.peers.request('us', Uint8Array.of(7), responseWithin(2000))).toEqual(Uint8Array.of(7));
     expect((await link.status()).connections).toBe(1);
     expect((await eu.peers.fetch('us', request)).events).toEqual([Buffer.of(1)]);
     expect((await link.status()).connections).toBe(2);

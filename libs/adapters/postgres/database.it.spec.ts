@@ -674,7 +674,8 @@ test('a renewal of the lease writes no row of a shard', async () => {
 });
 
 test('reports a backlog while many reads wait for a connection', async () => {
-  const log = await open();
+  // On a busy machine, the last read can wait longer than the default limit.
+  const log = await open({ acquireMillisMax: 60_000 });
   const reads = Array.from({ length: 100 }, () => log.entities.listEntities('cart', undefined, 1));
   await Promise.race(reads);
   expect(log.hasReadBacklog?.()).toBe(true);

@@ -22,10 +22,11 @@ import {
 import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
 import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
+import { inFullSize, propertyRuns } from '@atoll/test/scenario-size.js';
 import { openPostgresEventLog } from './postgres-event-log.js';
 
 const shards = 2;
-const runs = 40;
+const runs = propertyRuns(40);
 
 let database: ScratchDatabase;
 
@@ -284,5 +285,5 @@ test('Postgres and the in-memory event log return the same results', async () =>
   });
   // A run takes a fraction of a second, so shrinking would exceed the time limit. The seed reproduces the failure.
   await fc.assert(property, { numRuns: runs, endOnFailure: true });
-  expect(Math.min(committed, rejected)).toBeGreaterThan(0);
+  inFullSize(() => expect(Math.min(committed, rejected)).toBeGreaterThan(0));
 });

@@ -34,6 +34,7 @@ import {
 import { indexedCart } from '@atoll/test/contracts/event-log/index-fixtures.js';
 import { lastWriterWins } from '@atoll/schema';
 import { startPgBouncer } from '@atoll/test/integration/pg-bouncer.js';
+import { inFullSize } from '@atoll/test/scenario-size.js';
 import { superuserUrl } from '@atoll/devstack/servers/postgres.js';
 import { startStack, type OwnedDevStack } from '@atoll/devstack/stack.js';
 import {
@@ -335,7 +336,8 @@ describe('a full disk', () => {
 
 describe('long reads', () => {
   test('delay neither leases nor commits', async () => {
-    const log = await open({ readConnections: 2 });
+    // Two of the reads wait for a connection until the test releases its lock.
+    const log = await open({ readConnections: 2, acquireMillisMax: patient.timeout });
     const fence = await owned(log);
     const holder = await administer();
     await holder.query('begin; lock table atoll.watermark');
@@ -351,14 +353,19 @@ describe('long reads', () => {
 
 describe('a statement over the time limit', () => {
   test('is cancelled by Postgres without a commit', async () => {
+    const fence = await owned(await open());
     const log = await open({ statementMillisMax: 1_000 });
-    const fence = await owned(log);
     const holder = await administer();
     await holder.query('begin; select from atoll.shard_owner where shard = 0 for update');
     await expect(log.shards.commit([part(fence)])).rejects.toBeInstanceOf(CommitTimedOut);
     await holder.query('rollback');
     await holder.end();
-    expect(await log.shards.commit([part(fence)])).toEqual({ fenced: [] });
+    // On a busy machine, a commit that waits for no lock can also exceed the limit.
+    const commit = () => log.shards.commit([part(fence)]).catch((error: unknown) => error);
+    let outcome = await commit();
+    inFullSize(() => expect(outcome).toEqual({ fenced: [] }));
+    while (outcome instanceof CommitTimedOut) outcome = await commit();
+    expect(outcome).toEqual({ fenced: [] });
   });
 });
 

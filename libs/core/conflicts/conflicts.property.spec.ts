@@ -4,7 +4,7 @@ import { judgeConflicts } from '@atoll/test/properties/conflict-promise.js';
 import { historySteps, inRandomOrder, playHistory } from '@atoll/test/properties/entity-histories.js';
 import { allPoliciesType, operationsOnFewFields } from '@atoll/test/properties/policy-definitions.js';
 import { emptyReplica, rebuild, receive, restart } from '@atoll/test/properties/replica.js';
-import { propertyRuns } from '@atoll/test/scenario-size.js';
+import { inFullSize, propertyRuns } from '@atoll/test/scenario-size.js';
 import type { Dot } from '../clocks/dot.js';
 import { canonicalDotOf, type AttemptsByDot } from '../crdt/duplicates.js';
 import type { EntityType } from '../entity/entity-type.js';
@@ -48,7 +48,9 @@ test.each(['update-wins', 'delete-wins'] as const)(
       }),
       { numRuns: runs },
     );
-    expect(counts.open, 'open conflicts are common').toBeGreaterThan(runs / 5);
-    expect(counts.past, 'past conflicts occur').toBeGreaterThan(runs / 50);
+    inFullSize(() => {
+      expect(counts.open, 'open conflicts are common').toBeGreaterThan(runs / 5);
+      expect(counts.past, 'past conflicts occur').toBeGreaterThan(runs / 50);
+    });
   },
 );

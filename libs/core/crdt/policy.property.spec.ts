@@ -18,7 +18,7 @@ import {
   storedBytes,
   type Replica,
 } from '@atoll/test/properties/replica.js';
-import { propertyRuns } from '@atoll/test/scenario-size.js';
+import { inFullSize, propertyRuns } from '@atoll/test/scenario-size.js';
 import { includes } from '../clocks/version-vector.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import { entityValue } from '../entity/entity-state.js';
@@ -90,7 +90,7 @@ describe.each(Object.entries(policyCases))('%s', (name, { policy, definition, op
       }),
       { numRuns: 300 },
     );
-    expect(noops).toBeGreaterThan(0);
+    inFullSize(() => expect(noops).toBeGreaterThan(0));
   });
 });
 

@@ -9,6 +9,7 @@ import {
   policyDefinitions,
 } from '@atoll/test/properties/policy-definitions.js';
 import { emptyReplica, rebuild, receive, restart, storedBytes } from '@atoll/test/properties/replica.js';
+import { inFullSize } from '@atoll/test/scenario-size.js';
 import { includes } from '../clocks/version-vector.js';
 import { entityValue } from './entity-state.js';
 
@@ -43,6 +44,6 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
       }),
       { numRuns: 600 },
     );
-    expect(recreated).toBeGreaterThan(0);
+    inFullSize(() => expect(recreated).toBeGreaterThan(0));
   });
 }

@@ -13,6 +13,7 @@ import {
 } from '@atoll/test/properties/entity-histories.js';
 import { entityTypeOf } from '@atoll/test/properties/make-event.js';
 import { policyCases } from '@atoll/test/properties/policy-definitions.js';
+import { inFullSize } from '@atoll/test/scenario-size.js';
 import { counter } from '../crdt/policies.js';
 import type { Operation } from '../crdt/policy.js';
 import { canonicalText } from '../encoding/canonical-json.js';
@@ -101,7 +102,7 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
       }),
       { numRuns: runs },
     );
-    expect(agreed, 'regions often agree').toBeGreaterThan(runs / 4);
+    inFullSize(() => expect(agreed, 'regions often agree').toBeGreaterThan(runs / 4));
   });
 
   test('healing shows no element, key, enabled flag, value of a register or entity that no region showed', () => {
@@ -146,6 +147,6 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
       }),
       { numRuns: runs },
     );
-    expect(compared, 'likes are common').toBeGreaterThan(runs / 5);
+    inFullSize(() => expect(compared, 'likes are common').toBeGreaterThan(runs / 5));
   });
 });

@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { inFullSize } from '@atoll/test/scenario-size.js';
 import { KnownMutations, noKnownMutations } from './known-mutations.js';
 
 const generation = 8;
@@ -69,5 +70,5 @@ test('never calls an id new that has a record', () => {
     }),
     { numRuns: 1_000 },
   );
-  expect(sure).toBeGreaterThan(200);
+  inFullSize(() => expect(sure).toBeGreaterThan(200));
 });

@@ -10,7 +10,7 @@ import replaceRegion from '../../../drills/replace-region.js';
 import volumeRestored from '../../../drills/volume-restored.js';
 import { build } from '../../build.js';
 import { compiledModule } from '../../paths.js';
-import { sized, skipInShortSize } from '../../scenario-size.js';
+import { sized } from '../../scenario-size.js';
 import { openFaultHarness } from '../faults/fault-harness.js';
 import { execute } from '../own-database.js';
 import { sharedStack } from '../shared-stack.js';
@@ -167,9 +167,8 @@ it(
 // `new-region.scenario.spec.ts` bootstraps a database also in the short size.
 it.for([volumeRestored, replaceRegion, databaseLost])(
   'the drill $name passes after a compaction',
-  { timeout: millisMax },
-  async ({ name, plan }, context) => {
-    skipInShortSize(context);
+  { timeout: millisMax, tags: 'long' },
+  async ({ name, plan }) => {
     await build();
     const progress: string[] = [];
     await using atoll = await startAtoll<typeof shop>({

@@ -34,8 +34,13 @@ let writer: Writer;
 
 beforeAll(async () => {
   const external = { us: { kafkaBrokers: ['127.0.0.1:1'] } };
-  // The default of Postgres. The stack has `logical`, which also logs the unchanged bytes of a row.
-  const postgresSettings = { wal_level: 'replica' };
+  // `replica` is the default of Postgres. The stack has `logical`, which also logs the unchanged bytes of a row.
+  const walSettings = { wal_level: 'replica', fsync: 'off' };
+  // A vacuum and a checkpoint start by the clock, and add to the log. The short size has too few writes to absorb that.
+  const postgresSettings = sized<Record<string, string>>({
+    short: { ...walSettings, autovacuum: 'off', checkpoint_timeout: '1d' },
+    full: walSettings,
+  });
   stack = await startStack({ regions: ['us'], portBase: 0, latency: 'none', external, postgresSettings });
   sql = new pg.Client({ connectionString: stack.region('us').postgresUrl });
   await sql.connect();

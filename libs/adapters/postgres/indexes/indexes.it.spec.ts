@@ -17,6 +17,7 @@ import {
 import { execute, OwnDatabase } from '@atoll/test/integration/own-database.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { sharedStack } from '@atoll/test/integration/shared-stack.js';
+import { sized } from '@atoll/test/scenario-size.js';
 import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
 import type { ParameterWriter } from '../protocol/binary-query.js';
 import { ByteWriter } from '../protocol/byte-writer.js';
@@ -271,9 +272,9 @@ test('a database that is restored from a dump has its indexes, and maintains the
   }
 });
 
-test('with 100,000 entities, a page reads at most 160 pages of Postgres, and writes of other fields change no entry', async () => {
+test('with many entities, a page reads at most 160 pages of Postgres, and writes of other fields change no entry', async () => {
   const log = await open();
-  const count = 100_000;
+  const count = sized({ short: 20_000, full: 100_000 });
   await build(log, byBoard);
   await insertCarts(count, `'board', 'a', 'rank', n % 2`);
   const writers = await Promise.all(Array.from({ length: shards }, (_, shard) => Writer.of(log, shard)));
@@ -319,7 +320,8 @@ test('with 100,000 entities, a page reads at most 160 pages of Postgres, and wri
     expect(await pagesRead(merged, idOf(firstEnd)), 'with in and counts').toBeLessThanOrEqual(240);
   }
 
-  for (let batch = 0; batch < 20; batch += 1) {
+  const updated = count / 100;
+  for (let batch = 0; batch < updated / 50; batch += 1) {
     const numbers = Array.from({ length: 50 }, (_, at) => (batch * 50 + at) * 97);
     const entities = numbers.map((n) => ({
       ...row(n, { board: 'a', rank: n % 2, note: 'new' }),
@@ -335,8 +337,8 @@ test('with 100,000 entities, a page reads at most 160 pages of Postgres, and wri
         `select n_tup_upd::int, n_tup_hot_upd::int from pg_stat_user_tables where relname = 'entity'`,
       )
     )[0];
-  await expect.poll(async () => (await updates())?.[0]).toBe(1_000);
-  expect((await updates())?.[1]).toBeGreaterThanOrEqual(950);
+  await expect.poll(async () => (await updates())?.[0]).toBe(updated);
+  expect((await updates())?.[1]).toBeGreaterThanOrEqual((updated * 95) / 100);
   const byTransaction = await query('select count(*)::int from atoll.index_entry group by xmin::text');
   expect(byTransaction, 'all entries are those of the insert').toEqual([[count]]);
 });

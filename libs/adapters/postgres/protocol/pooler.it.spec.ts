@@ -39,7 +39,8 @@ beforeAll(async () => {
 });
 afterAll(() => database?.drop());
 
-describe('with one pooler', () => {
+// The gate runs this contract in memory and on Postgres.
+describe('with one pooler', { tags: 'long' }, () => {
   let pooler: PgBouncer | undefined;
   beforeEach(async (context) => {
     pooler ??= await startPgBouncer(context, database.url);
@@ -82,8 +83,8 @@ describe('behind PgBouncer', () => {
     const writer = await Writer.of(log);
     await execute(url, 'discard all');
     await execute(url, `set statement_timeout = '1h'`);
-    // PgBouncer itself sets the name of the application.
-    const settings = `select name, setting from pg_settings where name <> 'application_name'`;
+    // PgBouncer itself sets the name of the application. `tls.it.spec.ts` changes `ssl` of the shared server at any time.
+    const settings = `select name, setting from pg_settings where name not in ('application_name', 'ssl')`;
     const before = await execute(url, settings);
     await writer.write(eventOf(log, 1));
     await log.health.checkWritable();

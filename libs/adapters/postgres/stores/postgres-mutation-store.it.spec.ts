@@ -17,6 +17,9 @@ async function withLog<T>(work: (log: PostgresEventLog) => Promise<T>): Promise<
     return await work(log);
   } finally {
     await log.close();
+    // A session ends a moment after its client has closed the connection.
+    const sessions = `select from pg_stat_activity where datname = current_database() and application_name = 'atoll'`;
+    await expect.poll(async () => (await database.sql.query(sessions)).rowCount).toBe(0);
   }
 }
 

@@ -10,6 +10,7 @@ import {
 } from '@atoll/test/properties/entity-histories.js';
 import { emptyReplica, rebuild, receive, restart } from '@atoll/test/properties/replica.js';
 import { insertedWords, wordsIn } from '@atoll/test/properties/text-definition.js';
+import { inFullSize } from '@atoll/test/scenario-size.js';
 import type { FieldOperation } from '../../entity/decide-change.js';
 import { entityValue } from '../../entity/entity-state.js';
 import type { EntityType } from '../../entity/entity-type.js';
@@ -58,7 +59,7 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
       }),
       { numRuns: 1_000 },
     );
-    expect(retried, 'retries are common').toBeGreaterThan(50);
+    inFullSize(() => expect(retried, 'retries are common').toBeGreaterThan(50));
   });
 
   test(`${onDelete}: edits, deletes and retries converge in any order`, () => {

@@ -4,7 +4,7 @@ import { inRandomOrder } from '@atoll/test/properties/entity-histories.js';
 import { emptyReplica, rebuild, receive, restart, storedBytes } from '@atoll/test/properties/replica.js';
 import { scenario } from '@atoll/test/properties/scenario.js';
 import { many, runsOf, scattered, typed, type Id } from '@atoll/test/properties/text-updates.js';
-import { propertyRuns } from '@atoll/test/scenario-size.js';
+import { inFullSize, propertyRuns } from '@atoll/test/scenario-size.js';
 import type { TextState } from './text-state.js';
 import { text } from './text.js';
 
@@ -68,5 +68,5 @@ test('INV-4: a text whose client ids write in all regions at once has one state 
     }),
     { numRuns: runs },
   );
-  expect(forked).toBeGreaterThan(runs / 4);
+  inFullSize(() => expect(forked).toBeGreaterThan(runs / 4));
 });

@@ -11,7 +11,7 @@ import {
   storedBytes,
   type Replica,
 } from '@atoll/test/properties/replica.js';
-import { propertyRuns } from '@atoll/test/scenario-size.js';
+import { inFullSize, propertyRuns } from '@atoll/test/scenario-size.js';
 import { decodeBase64, encodeBase64 } from '../../encoding/base64.js';
 import type { Json } from '../../encoding/json.js';
 import { decideChange } from '../../entity/decide-change.js';
@@ -258,7 +258,9 @@ test('INV-4: exactly the updates with misplaced items are rejected, and accepted
     }),
     { numRuns: runs },
   );
-  expect(Math.min(met.accepted, met.rejected), JSON.stringify(met)).toBeGreaterThan(2 * runs);
+  inFullSize(() =>
+    expect(Math.min(met.accepted, met.rejected), JSON.stringify(met)).toBeGreaterThan(2 * runs),
+  );
 });
 
 test('INV-4: updates that a faulty region accepted converge in any order', () => {
@@ -271,7 +273,7 @@ test('INV-4: updates that a faulty region accepted converge in any order', () =>
     }),
     { numRuns: 400 },
   );
-  expect(forged).toBeGreaterThan(400);
+  inFullSize(() => expect(forged).toBeGreaterThan(400));
 });
 
 const pair = { client: fc.nat(2), other: fc.nat(2) };
@@ -321,7 +323,7 @@ test('updates of honest yjs clients are always accepted, however stale their doc
     }),
     { numRuns: runs },
   );
-  expect(sent).toBeGreaterThan(5 * runs);
+  inFullSize(() => expect(sent).toBeGreaterThan(5 * runs));
 });
 
 function openedBy(clientID: number): Doc {
