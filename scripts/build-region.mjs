@@ -32,6 +32,7 @@ export async function buildRegion() {
     cwd: root,
     input: {
       main: join(folder, 'main.ts'),
+      memory: join(folder, 'memory', 'main.ts'),
       doctor: join(folder, 'doctor.ts'),
       'health-check': join(folder, 'health-check.ts'),
       schema: join(root, 'libs', 'schema', 'index.ts'),

@@ -25,7 +25,7 @@ const settings = [
   ...['build', 'build-console', 'build-region', 'licences'].map((name) => join('scripts', `${name}.mjs`)),
 ];
 /** `npm start` and `bin/atoll.js` run nothing from these. */
-const notPrograms = [join('libs', 'nestjs'), join('libs', 'simulation'), 'test'];
+const notPrograms = [join('libs', 'nestjs'), 'test'];
 /** Seven times as fast as TypeScript 6, with the same output. The linter needs the interface of TypeScript 6. */
 export const compiler = join(root, 'node_modules', 'typescript-7', 'bin', 'tsc');
 

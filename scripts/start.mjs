@@ -1,5 +1,7 @@
-/** `npm start` and `npm run start:dev`: provides the programs that regions need, and then runs a command of the CLI. */
+/** `npm start` and `npm run start:dev`: runs a command of the CLI. */
 import { hasPrograms } from './programs.mjs';
 import { run } from './run.mjs';
 
-if (await hasPrograms()) await run('apps/demo/dist/main.js', process.argv.slice(2));
+const args = process.argv.slice(2);
+// The tour also runs without servers. For other commands, missing programs are reported before the build.
+if (args[0] === 'tour' || (await hasPrograms())) await run('apps/demo/dist/main.js', args);

@@ -62,12 +62,12 @@ describe('a wrong argument', () => {
     ],
     [['build', schema, '--out', schema], /--out must name another file/],
     [
-      ['dev', '--persist', '/proc/atoll/data'],
+      ['dev', '--servers', '--persist', '/proc/atoll/data'],
       /--persist: cannot create the directory \/proc\/atoll\/data: /,
     ],
-    [['dev', '--persist', '/proc'], /--persist: cannot write to the directory \/proc \(/],
-    [['dev', '--persist', join(file, 'x')], /notes\.txt\/x is not a directory/],
-    [['dev', '--persist', file], /notes\.txt is not a directory/],
+    [['dev', '--servers', '--persist', '/proc'], /--persist: cannot write to the directory \/proc \(/],
+    [['dev', '--servers', '--persist', join(file, 'x')], /notes\.txt\/x is not a directory/],
+    [['dev', '--servers', '--persist', file], /notes\.txt is not a directory/],
   ])('is reported in one sentence: %j', async (args, sentence) => {
     const { code, err } = await atoll(args);
     expect([code, err]).toEqual([2, expect.stringMatching(sentence)]);

@@ -8,19 +8,24 @@ import { projectRoot, tourSchemaSource } from './programs.js';
 /** `npm run start:dev`. */
 export function addNestCommand(cli: Command, invocation: Invocation): void {
   addDevOptions(
-    cli.command('nest').description('like `dev`, but the first region runs under `nest start --watch`'),
+    cli
+      .command('nest')
+      .description('like `dev --servers`, but the first region runs under `nest start --watch`'),
   ).action((flags: DevFlags) =>
     invocation.run(async (output) => {
       const { runDev } = await import('@atoll/cli/dev/dev.js');
-      return runDev(flags, {
-        output,
-        cliName: invocation.cliName,
-        defaultSchema: tourSchemaSource,
-        supervisor: {
-          program: join(projectRoot(), 'scripts', 'nest-watch.mjs'),
-          hint: 'runs under `nest start --watch`, and logs here. Save a file in apps/region or libs/engine to restart it.',
+      return runDev(
+        { ...flags, servers: true },
+        {
+          output,
+          cliName: invocation.cliName,
+          defaultSchema: tourSchemaSource,
+          supervisor: {
+            program: join(projectRoot(), 'scripts', 'nest-watch.mjs'),
+            hint: 'runs under `nest start --watch`, and logs here. Save a file in apps/region or libs/engine to restart it.',
+          },
         },
-      });
+      );
     }),
   );
 }

@@ -1,4 +1,4 @@
-import { createRequire, enableCompileCache, flushCompileCache } from 'node:module';
+import { enableCompileCache, flushCompileCache } from 'node:module';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
@@ -8,6 +8,7 @@ import { readSettings } from './config/read-settings.js';
 import { SettingsError, type Settings } from './config/settings.js';
 import { exitWhenWritten } from './exit-when-written.js';
 import { nameSourcesInStacks } from './name-sources-in-stacks.js';
+import { exitOnUnexpectedError, packageVersion } from './program.js';
 import type { RunningRegion } from './start-region.js';
 
 /** With the default delay before it, a stop ends within the 10 s after which Docker kills a process. */
@@ -109,17 +110,6 @@ function keepSecretsCurrent(starting: Promise<RunningRegion>): void {
   const timer = setTimeout(() => void reload(false).then(() => timer.refresh()), reloadMillis).unref();
 }
 
-/** After an uncaught error the state in memory may be inconsistent. A restart recovers it from the event log. */
-function exitOnUnexpectedError(log: Log): void {
-  for (const event of ['uncaughtException', 'unhandledRejection'] as const) {
-    process.on(event, (error) => {
-      log('error', 'the process exits because of an uncaught error', { event, error });
-      // At once, even if the reader of the log is slow: the state in memory must not be used any more.
-      process.exit(70);
-    });
-  }
-}
-
 async function announceWhenReady(region: RunningRegion, settings: Settings, log: Log): Promise<void> {
   while (!(await region.api.isReady())) await pause(readyPollMillis);
   process.stdout.write(`${JSON.stringify({ ready: true, http: region.http, grpc: region.grpc })}\n`);
@@ -135,11 +125,6 @@ async function stopInTime(region: RunningRegion, log: Log): Promise<void> {
   }, stopMillisMax);
   await region.stop();
   await exitWhenWritten(0);
-}
-
-function packageVersion(): string {
-  const require = createRequire(import.meta.url);
-  return (require('@atoll/region/package.json') as { readonly version: string }).version;
 }
 
 nameSourcesInStacks(import.meta.dirname);

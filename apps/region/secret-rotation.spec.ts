@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
 import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
-import { MemoryTelemetry } from '@atoll/simulation/memory-telemetry.js';
+import { MemoryTelemetry } from '@atoll/test/simulation/harness/memory-telemetry.js';
 import { BearerTokens } from './access/bearer-tokens.js';
 import { readSettings } from './config/read-settings.js';
 import { LatestSettings } from './config/settings.module.js';

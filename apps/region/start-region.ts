@@ -1,23 +1,19 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import type { NestFastifyApplication } from '@nestjs/platform-fastify';
 import type { Log } from '@atoll/adapters/metrics/json-log.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import type { Region } from '@atoll/engine/region/build-region.js';
 import { AppModule } from './app.module.js';
 import { formatEndpoint } from './config/read-settings.js';
-import { SettingsError, type Settings } from './config/settings.js';
+import type { Settings } from './config/settings.js';
 import { createApplication } from './create-application.js';
 import { ReplicatorStrategy } from './engine/replicator.strategy.js';
-import { GrpcServer } from './grpc/grpc-server.js';
 import { ENGINE, REGION_API } from './injection-tokens.js';
+import { listen } from './listen.js';
 import type { RegionApi } from './operations/region-api.js';
 import { SecretRotation } from './secret-rotation.js';
 
 /** Enough for a database that responds. */
 const leaveMillisMax = 1_000;
-
-/** Connections that the kernel keeps until they are accepted. It drops further ones, and their clients wait a second or more. */
-const connectionBacklog = 4_096;
 
 export interface RunningRegion {
   /** Base URL. */
@@ -52,7 +48,7 @@ export async function startRegion(
   const usesTls = settings.certificates !== undefined;
   const app = await createApplication(root, { region: settings.region, usesTls, log });
   try {
-    await listen(app, settings);
+    await listen(app, settings, app.get(ReplicatorStrategy));
   } catch (error) {
     // The database has just responded. Processes that start together can be too busy to open a further connection in time.
     if (!(error instanceof LogUnavailable) || attemptsLeft === 1) throw error;
@@ -74,25 +70,4 @@ export async function startRegion(
       await app.close();
     },
   };
-}
-
-/** Initializes the modules, and starts the engine and both servers. If a step fails, it closes the application. */
-export async function listen(app: NestFastifyApplication, { http, grpc }: Settings): Promise<void> {
-  try {
-    app.connectMicroservice(app.get(GrpcServer).options(formatEndpoint(grpc)));
-    app.connectMicroservice({ strategy: app.get(ReplicatorStrategy) });
-    await app.init();
-    await app.startAllMicroservices();
-    await app.listen({ port: http.port, host: http.host, backlog: connectionBacklog });
-  } catch (error) {
-    await app.close();
-    throw addressErrorIn(error) ?? error;
-  }
-}
-
-/** By the text, because grpc-js passes on only the message of Node's error. */
-function addressErrorIn(error: unknown): SettingsError | undefined {
-  const [reason] = /\blisten E[A-Z]+: .*:\d+/.exec(String(error)) ?? [];
-  if (reason === undefined) return undefined;
-  return new SettingsError(`${reason}; set ATOLL_HTTP and ATOLL_GRPC to free addresses of this machine`);
 }

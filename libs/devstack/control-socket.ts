@@ -13,11 +13,11 @@ export interface Call {
 
 const requestBytesMax = 64 * 1024;
 
-async function bodyOf(message: IncomingMessage): Promise<string> {
+async function bodyOf(message: IncomingMessage, bytesMax = Infinity): Promise<string> {
   let text = '';
   for await (const chunk of message.setEncoding('utf8')) {
     text += chunk as string;
-    if (text.length > requestBytesMax) throw new DevStackError('bad_option', 'the request is too long');
+    if (text.length > bytesMax) throw new DevStackError('bad_option', 'the request is too long');
   }
   return text;
 }
@@ -31,7 +31,7 @@ export async function serveCalls(
     const respond = (status: number, body: unknown): void => {
       response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body));
     };
-    bodyOf(message)
+    bodyOf(message, requestBytesMax)
       .then((text) => execute(parseJson(text) as Call))
       .then((result) => respond(200, { result }))
       .catch((error: unknown) => {

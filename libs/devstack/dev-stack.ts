@@ -5,9 +5,13 @@ import type { RegionPorts } from './ports.js';
 /** A server of a region that can be killed and started again. */
 export type StackPart = 'postgres' | 'kafka';
 
-/** The addresses of a region, as plain data. */
-interface RegionDescriptor {
+interface RegionWithPorts {
   readonly region: string;
+  readonly ports: RegionPorts;
+}
+
+/** The addresses of a region with servers, as plain data. */
+interface RegionDescriptor extends RegionWithPorts {
   readonly postgresUrl: string;
   /** `host:port` of the brokers, for clients in the same region. */
   readonly kafkaBrokers: readonly string[];
@@ -15,30 +19,33 @@ interface RegionDescriptor {
   readonly kafkaBrokersFrom: Readonly<Record<string, readonly string[]>>;
   /** By other region: `host:port` of the gRPC server for clients there. They lead through the link. */
   readonly grpcFrom: Readonly<Record<string, string>>;
-  readonly ports: RegionPorts;
 }
 
-/** Everything another process needs to use a running stack, as plain data for JSON. */
-export interface StackDescriptor {
+/** Everything another process needs to use a running stack, with servers or in memory, as plain data for JSON. */
+export interface StackAddresses {
+  readonly hasServers: boolean;
   /** The process that started the stack. SIGTERM stops both. */
   readonly pid: number;
   readonly portBase: number;
   /** Path of a Unix socket that only the user of the stack can open. */
   readonly controlSocket: string;
   readonly logDirectory: string;
+  readonly regions: readonly RegionWithPorts[];
+}
+
+/** The addresses of a stack with servers. */
+export interface StackDescriptor extends StackAddresses {
   readonly regions: readonly RegionDescriptor[];
 }
 
 /** The addresses of one region. */
-export interface StackRegion {
-  readonly region: string;
+export interface StackRegion extends RegionWithPorts {
   readonly postgresUrl: string;
   readonly kafkaBrokers: readonly string[];
   /** The brokers for clients in another region, through the link. For the region itself: without a link. */
   kafkaBrokersFrom(otherRegion: string): readonly string[];
   /** The gRPC server for clients in another region, through the link. For the region itself: without a link. */
   grpcFrom(otherRegion: string): string;
-  readonly ports: RegionPorts;
 }
 
 /** Faults by which the Postgres of a region loses commits, or is replaced. */
@@ -77,13 +84,19 @@ export function databaseFaultsBy(
   return Object.fromEntries(databaseFaults.map((name) => [name, faultOf(name)])) as unknown as DatabaseFaults;
 }
 
-/** A running development stack: its addresses, and operations for fault tests. */
-export interface DevStack extends DatabaseFaults {
+/** What every running development stack has, with servers or in memory. */
+export interface RunningStack {
+  readonly descriptor: StackAddresses;
+  readonly regions: readonly RegionWithPorts[];
+  /** The link over which `from` sends requests to `to`. The clients of a region are `fromClients`. */
+  link(from: string, to: string): LinkControls;
+}
+
+/** A running development stack with servers: its addresses, and operations for fault tests. */
+export interface DevStack extends RunningStack, DatabaseFaults {
   readonly descriptor: StackDescriptor;
   readonly regions: readonly StackRegion[];
   region(name: string): StackRegion;
-  /** The link over which `from` sends requests to `to`. The clients of a region are `fromClients`. */
-  link(from: string, to: string): LinkControls;
   /** Kills all processes of a server at once with SIGKILL, and waits until they are gone. */
   kill(region: string, part: StackPart): Promise<void>;
   /** Starts a killed server again with the same data and port, and waits until it is ready. Ignored if it runs. */
@@ -102,6 +115,8 @@ export interface OwnedDevStack extends DevStack {
   addClientAddress(region: string, port: number): Promise<string>;
   /** To be called when the service of a region has started or ended. Until it runs again, its clients are refused. */
   serviceRuns(region: string, isRunning: boolean): Promise<void>;
+  /** Replaces all servers by empty ones with the same addresses. @throws DevStackError `bad_option` if one is outside the stack */
+  resetServers(): Promise<void>;
   /** Ends all processes of the stack, and removes its locks and temporary data. May be called more than once. */
   stop(): Promise<void>;
 }

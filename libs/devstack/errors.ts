@@ -1,6 +1,7 @@
 /** Why a development stack does not start, or why an operation on a running one fails. */
 export type DevStackErrorCode =
   | 'bad_option'
+  | 'needs_servers'
   | 'program_missing'
   | 'download_failed'
   | 'port_in_use'
@@ -11,6 +12,7 @@ export type DevStackErrorCode =
 /** 2: wrong arguments. 3: not running. 4: something is missing or in use on this machine. 1: anything else. */
 const exitCodes: Readonly<Record<DevStackErrorCode, number>> = {
   bad_option: 2,
+  needs_servers: 2,
   not_found: 3,
   port_in_use: 4,
   directory_unusable: 4,
@@ -34,4 +36,12 @@ export class DevStackError extends Error {
   get exitCode(): number {
     return exitCodes[this.code];
   }
+}
+
+/** The error for something that regions in memory do not have. @param subject such as `--persist` */
+export function needsServers(subject: string): DevStackError {
+  return new DevStackError(
+    'needs_servers',
+    `${subject} needs real servers, but the regions run in memory: start them with --servers, or with \`servers: true\` in a test`,
+  );
 }

@@ -1,4 +1,4 @@
-import type { DevStack } from './dev-stack.js';
+import type { RunningStack } from './dev-stack.js';
 import { DevStackError } from './errors.js';
 import type { LinkControls } from './faults/region-link.js';
 
@@ -9,7 +9,7 @@ export interface LinkSide {
 }
 
 /** @throws DevStackError `bad_option` unless these are regions of the stack */
-export function requireRegions(stack: DevStack, ...regions: readonly string[]): void {
+export function requireRegions(stack: RunningStack, ...regions: readonly string[]): void {
   const known = stack.regions.map(({ region }) => region);
   const unknown = regions.find((region) => !known.includes(region));
   if (unknown === undefined) return;
@@ -25,7 +25,7 @@ export function requireRegions(stack: DevStack, ...regions: readonly string[]): 
  * @throws DevStackError `bad_option` unless these are two different regions of the stack
  */
 export function linksBetween(
-  stack: DevStack,
+  stack: RunningStack,
   from: string,
   to: string | undefined,
   { oneWay = false }: { readonly oneWay?: boolean } = {},
@@ -46,13 +46,13 @@ export function linksBetween(
 }
 
 /** Every ordered pair of regions: one for each link. */
-export function pairsOf({ regions }: DevStack): readonly (readonly [string, string])[] {
+export function pairsOf({ regions }: Pick<RunningStack, 'regions'>): readonly (readonly [string, string])[] {
   const names = regions.map(({ region }) => region);
   return names.flatMap((from) => names.filter((to) => to !== from).map((to) => [from, to] as const));
 }
 
 export async function cutBetween(
-  stack: DevStack,
+  stack: RunningStack,
   from: string,
   to: string | undefined,
   oneWay = false,
@@ -60,21 +60,21 @@ export async function cutBetween(
   for (const { link, direction } of linksBetween(stack, from, to, { oneWay })) await link.cut(direction);
 }
 
-export async function healBetween(stack: DevStack, from: string, to: string | undefined): Promise<void> {
+export async function healBetween(stack: RunningStack, from: string, to: string | undefined): Promise<void> {
   for (const { link } of linksBetween(stack, from, to)) await link.heal();
 }
 
-export async function cutAll(stack: DevStack): Promise<void> {
+export async function cutAll(stack: RunningStack): Promise<void> {
   for (const [from, to] of pairsOf(stack)) await stack.link(from, to).cut();
 }
 
-export async function healAll(stack: DevStack): Promise<void> {
+export async function healAll(stack: RunningStack): Promise<void> {
   for (const [from, to] of pairsOf(stack)) await stack.link(from, to).heal();
 }
 
 /** The pairs of regions with the longest and with the shortest round trip. */
 export async function rankedPairs(
-  stack: DevStack,
+  stack: RunningStack,
 ): Promise<{ readonly longest: readonly [string, string]; readonly shortest: readonly [string, string] }> {
   const ranked = await Promise.all(
     pairsOf(stack)

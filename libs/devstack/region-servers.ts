@@ -24,6 +24,8 @@ export interface Server {
   pid(): number | undefined;
   start(): Promise<void>;
   kill(): Promise<void>;
+  /** Also kills its standby. */
+  killAll(): Promise<void>;
   readonly faults: FaultsOfServer;
 }
 
@@ -44,7 +46,7 @@ export function externalServer(region: string, part: StackPart): Server {
     );
   };
   const faults = rejected(`the ${part} server of ${region} is not part of the stack: it has no faults`);
-  return { pid: () => undefined, start: reject, kill: reject, faults };
+  return { pid: () => undefined, start: reject, kill: reject, killAll: reject, faults };
 }
 
 interface ServerContext {
@@ -105,6 +107,7 @@ function singlePostgres(options: PostgresServerOptions): Server {
     pid: () => running()?.identity.pid,
     start,
     kill,
+    killAll: kill,
     faults: {
       ...rejected(`Postgres of ${region} has no standby`),
       async takeSnapshot() {
@@ -164,6 +167,7 @@ function postgresPair(
       if (serving === primary && !isStandbyLost) await follower.start();
     },
     kill: () => serving.kill(),
+    killAll: async () => void (await Promise.all([primary, follower, promoted].map((one) => one.kill()))),
     faults: {
       ...rejected(`Postgres of ${region} has a standby, so its data cannot be replaced`),
       async failOver() {
@@ -211,5 +215,5 @@ export async function kafkaServer(
   await prepareKafkaData(options);
   const { running, start, kill } = restartable(() => startKafka(options));
   const faults = rejected(`Kafka of ${region} is no database`);
-  return { pid: () => running()?.identity.pid, start, kill, faults };
+  return { pid: () => running()?.identity.pid, start, kill, killAll: kill, faults };
 }

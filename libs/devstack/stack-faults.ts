@@ -1,5 +1,6 @@
+import { serversOf } from './control.js';
 import { delayBetween, type DelayMatrix } from './delay-matrix.js';
-import type { DevStack, StackPart } from './dev-stack.js';
+import type { RunningStack, StackPart } from './dev-stack.js';
 import { fromClients } from './faults/region-link.js';
 import { cutBetween, linksBetween, requireRegions } from './links.js';
 import type { RegionControls } from './regions/region-controls.js';
@@ -20,8 +21,8 @@ export interface StackFaults {
 
 /** @param delays the delays of healthy links */
 export function stackFaults(
-  stack: DevStack,
-  services: RegionControls,
+  stack: RunningStack,
+  services: Omit<RegionControls, 'reset'>,
   delays: () => DelayMatrix,
 ): StackFaults {
   const healRegion = async (region: string): Promise<void> => {
@@ -49,8 +50,14 @@ export function stackFaults(
       const regions = region === undefined ? stack.regions.map((one) => one.region) : [region];
       for (const one of regions) await healRegion(one);
     },
-    kill: (region, server) => (server === undefined ? services.kill(region) : stack.kill(region, server)),
+    kill: async (region, server) =>
+      server === undefined
+        ? services.kill(region)
+        : serversOf(stack, `killing ${server}`).kill(region, server),
     pause: (region) => services.pause(region),
-    start: (region, server) => (server === undefined ? services.start(region) : stack.start(region, server)),
+    start: async (region, server) =>
+      server === undefined
+        ? services.start(region)
+        : serversOf(stack, `starting ${server}`).start(region, server),
   };
 }

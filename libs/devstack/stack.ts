@@ -1,7 +1,13 @@
-import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { fromClients, startClientLink, startRegionLink, type RegionLink } from './faults/region-link.js';
-import { descriptorFile, serveControls } from './control.js';
+import {
+  findLink,
+  fromClients,
+  startClientLink,
+  startRegionLink,
+  type RegionLink,
+} from './faults/region-link.js';
+import { serveControls, writeDescriptor } from './control.js';
 import { delayBetween } from './delay-matrix.js';
 import {
   databaseFaultsBy,
@@ -11,8 +17,8 @@ import {
   type StackDescriptor,
   type StackPart,
 } from './dev-stack.js';
-import { makeOpenDirectory, makeTemporaryDirectory } from './processes/directories.js';
-import { otherUser, reachableTmpdir } from './programs/cache-directory.js';
+import { makeOpenDirectory } from './processes/directories.js';
+import { makeRunDirectory, runOnce, stopAtSignals } from './processes/stack-run.js';
 import type { FoundProgram } from './programs/find-programs.js';
 import { providePrograms, ProgramsMissing } from './programs/provide-programs.js';
 import { stackPrograms } from './programs/stack-programs.js';
@@ -56,7 +62,7 @@ interface StartContext {
 export async function startStack(given: StackOptions = {}): Promise<OwnedDevStack> {
   const options = resolveStackOptions(given);
   const programs = await findStackPrograms(options);
-  const runDirectory = makeRunDirectory();
+  const { runDirectory, logDirectory } = makeRunDirectory();
   const resources = new StackResources(runDirectory, options.persist !== undefined);
   const watcher = await startCleanupWatcher(runDirectory);
   const closers: (() => Promise<void>)[] = [];
@@ -71,8 +77,6 @@ export async function startStack(given: StackOptions = {}): Promise<OwnedDevStac
     resources.setHolders(me === undefined ? [watcher.identity] : [me, watcher.identity]);
     const ports = await reservePorts({ ...options, resources });
     const dataDirectory = await chooseDataDirectory(options, resources);
-    const logDirectory = join(runDirectory, 'logs');
-    mkdirSync(logDirectory, { mode: 0o700 });
     const context = {
       options,
       programs,
@@ -87,7 +91,7 @@ export async function startStack(given: StackOptions = {}): Promise<OwnedDevStac
     const servers = await startServers(context);
     const stack = assemble({ context, links, servers, stop: () => stop().finally(removeHandlers) });
     closers.push(await serveControls(stack));
-    writeFileSync(join(runDirectory, descriptorFile), JSON.stringify(stack.descriptor), { mode: 0o600 });
+    writeDescriptor(stack.descriptor);
     return stack;
   } catch (error) {
     await stop().finally(removeHandlers);
@@ -110,32 +114,6 @@ async function findStackPrograms({ external, progress }: ResolvedStackOptions): 
       'Or use your own servers: set ATOLL_DEV_POSTGRES_<REGION> and ATOLL_DEV_KAFKA_<REGION> for every region.';
     throw new DevStackError('program_missing', `${cause.message}\n${instead}`, { cause });
   }
-}
-
-/** Runs a function once. Later calls return the same promise. */
-function runOnce(work: () => Promise<void>): () => Promise<void> {
-  let running: Promise<void> | undefined;
-  return () => (running ??= work());
-}
-
-function makeRunDirectory(): string {
-  const directory = makeTemporaryDirectory('atoll-', reachableTmpdir(otherUser));
-  chmodSync(directory, 0o711); // the user of Postgres may pass through, only the owner may read
-  return directory;
-}
-
-/** On a signal, stops the stack and then sends the signal to this process again, without a handler. */
-function stopAtSignals(stop: () => Promise<void>): () => void {
-  const names = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
-  const removeHandlers = (): void => names.forEach((name) => process.off(name, onSignal));
-  const onSignal = (name: NodeJS.Signals): void => {
-    void stop().finally(() => {
-      removeHandlers();
-      process.kill(process.pid, name);
-    });
-  };
-  for (const name of names) process.on(name, onSignal);
-  return removeHandlers;
 }
 
 async function chooseDataDirectory(
@@ -285,7 +263,7 @@ function describe(context: StartContext): StackDescriptor {
     };
   });
   const controlSocket = join(resources.runDirectory, 'control');
-  return { pid: process.pid, portBase: ports.base, controlSocket, logDirectory, regions };
+  return { hasServers: true, pid: process.pid, portBase: ports.base, controlSocket, logDirectory, regions };
 }
 
 function assemble(parts: {
@@ -294,7 +272,8 @@ function assemble(parts: {
   readonly servers: Readonly<Record<string, ServersByPart>>;
   readonly stop: () => Promise<void>;
 }): OwnedDevStack {
-  const { context, links, servers, stop } = parts;
+  const { context, links, stop } = parts;
+  let { servers } = parts;
   const descriptor = describe(context);
   const regions = regionsOf(descriptor);
   const server = (region: string, part: StackPart): Server => {
@@ -304,11 +283,7 @@ function assemble(parts: {
       throw new DevStackError('not_found', `a region has the servers postgres and kafka, not ${part}`);
     return found;
   };
-  const link = (from: string, to: string): RegionLink => {
-    const found = links.find((one) => one.from === from && one.to === to);
-    if (found === undefined) throw new DevStackError('not_found', `there is no link ${from}->${to}`);
-    return found;
-  };
+  const link = (from: string, to: string): RegionLink => findLink(links, from, to);
   return {
     descriptor,
     regions,
@@ -327,6 +302,17 @@ function assemble(parts: {
     addClientAddress: async (region, port) =>
       `127.0.0.1:${await link(fromClients, region).addPort({ host: '127.0.0.1', port })}`,
     serviceRuns: (region, isRunning) => link(fromClients, region).listen(isRunning),
+    async resetServers() {
+      const outside = Object.values(context.options.external).flatMap((given) => Object.values(given));
+      if (outside.some((address) => address !== undefined))
+        throw new DevStackError('bad_option', 'servers outside the stack cannot be emptied');
+      await Promise.all(
+        Object.values(servers).flatMap(({ postgres, kafka }) => [postgres.killAll(), kafka.killAll()]),
+      );
+      for (const { region } of regions)
+        await rm(serverContext(context, region).directory, { recursive: true, force: true });
+      servers = await startServers(context);
+    },
     stop,
   };
 }

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { AtollError, findProblems, readLinks, type RegionClient } from '@atoll/client/admin';
 
-const pollMillis = 250;
+const pollMillis = 50;
 /** Well below the silence after which a region rejects strong requests. */
 const heartbeatAgeMillisMax = 1_000;
 /** Other faults can keep two regions apart. */

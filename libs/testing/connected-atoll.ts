@@ -63,6 +63,8 @@ export function connectRegions<S, Region extends string>(
   readonly regionClients: readonly RegionClient[];
   /** @throws RequestRejected `wrong_region` if an address leads to another region or deployment */
   readonly checkAddresses: () => Promise<unknown>;
+  /** Replaces the sessions in `atoll.in` by new ones. */
+  readonly renewSessions: () => void;
   readonly close: () => void;
 } {
   const regions = Object.keys(urls) as Region[];
@@ -78,9 +80,12 @@ export function connectRegions<S, Region extends string>(
     );
   const [regionClients, servingClients] = [connect(adminRegions), connect(urls)];
   const clients = servingClients.map((client) => combineRegions<S>([client], { nearest: client.region }));
-  const sessions = Object.fromEntries(
-    regions.map((region, index) => [region, clients[index]?.session()]),
-  ) as Record<Region, Session<S>>;
+  const newSessions = () =>
+    Object.fromEntries(regions.map((region, index) => [region, clients[index]?.session()])) as Record<
+      Region,
+      Session<S>
+    >;
+  const sessions = newSessions();
   const clientOf = (name: Region, among = regionClients): RegionClient => {
     const found = among.find(({ region }) => region === name);
     if (found === undefined)
@@ -122,6 +127,7 @@ export function connectRegions<S, Region extends string>(
     regionClients,
     checkAddresses: () =>
       Promise.all([...regionClients, ...servingClients].map((client) => client.isReady())),
+    renewSessions: () => void Object.assign(sessions, newSessions()),
     close: () => {
       for (const client of [...clients, ...regionClients]) client.close();
     },

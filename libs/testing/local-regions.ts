@@ -4,18 +4,20 @@ import type { Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { findStack } from '@atoll/devstack/control.js';
+import { findStack, serversOf } from '@atoll/devstack/control.js';
 import { loadDelayMatrix } from '@atoll/devstack/delay-matrix.js';
-import { databaseFaultsBy } from '@atoll/devstack/dev-stack.js';
+import { databaseFaultsBy, type StackRegion } from '@atoll/devstack/dev-stack.js';
 import { stackFaults } from '@atoll/devstack/stack-faults.js';
 import type { Standbys } from '@atoll/devstack/stack-options.js';
-import { attachRegions } from '@atoll/devstack/regions/region-controls.js';
-import { atollCli } from './atoll-cli.js';
+import { attachMemoryRegions, attachRegions } from '@atoll/devstack/regions/region-controls.js';
+import { atollCli } from './programs.js';
+import { readPublicTopic } from './read-public-topic.js';
 import { RecentLines, StartFailed, type StartedRegions } from './regions.js';
 
 export interface LocalSettings {
-  /** Absolute path of the schema. */
-  readonly config: string;
+  /** Absolute path of the schema. Absent: the CLI looks for it. */
+  readonly config: string | undefined;
+  readonly servers: boolean;
   readonly regions: readonly string[];
   /** The value of `ATOLL_TOKENS`. Empty if the regions require no token. */
   readonly tokens: string;
@@ -28,7 +30,7 @@ export interface LocalSettings {
 }
 
 /**
- * Starts regions as processes on this machine, with `atoll dev`.
+ * Starts regions on this machine, in memory or with servers, with `atoll dev`.
  *
  * The CLI runs in a process of its own. It stops everything when this process ends, even by SIGKILL.
  *
@@ -44,14 +46,27 @@ export async function startLocalRegions(settings: LocalSettings): Promise<Starte
   const delays = loadDelayMatrix(settings.latency);
   const urlsAt = (port: 'http' | 'readyHttp' | 'clients'): Readonly<Record<string, string>> =>
     Object.fromEntries(stack.regions.map(({ region, ports }) => [region, `http://127.0.0.1:${ports[port]}`]));
+  const ofServers = <T>(subject: string, read: (region: StackRegion) => T): Readonly<Record<string, T>> =>
+    lazyRecord(settings.regions, (region) => read(serversOf(stack, subject).region(region)));
+  const brokers = ofServers('`brokers`', ({ kafkaBrokers }) => [...kafkaBrokers]);
+  const regions = attachRegions(stack);
+  const faults = stackFaults(stack, regions, () => delays);
   return {
     urls: urlsAt(settings.loadBalancer ? 'readyHttp' : 'http'),
     adminUrls: urlsAt('http'),
     clientUrls: urlsAt('clients'),
-    brokers: Object.fromEntries(stack.regions.map(({ region, kafkaBrokers }) => [region, [...kafkaBrokers]])),
+    brokers,
+    postgresUrls: ofServers('`postgresUrls`', ({ postgresUrl }) => postgresUrl),
+    async reset() {
+      await faults.heal();
+      await regions.reset();
+    },
+    readTopic: stack.descriptor.hasServers
+      ? (region, type) => readPublicTopic(brokers[region] ?? [], type)
+      : attachMemoryRegions(stack).published,
     controls: {
-      ...stackFaults(stack, attachRegions(stack), () => delays),
-      ...databaseFaultsBy((fault, region) => stack[fault](region)),
+      ...faults,
+      ...databaseFaultsBy(async (fault, region) => serversOf(stack, fault)[fault](region)),
       async stop() {
         cli.ref();
         cli.stdin.end();
@@ -61,27 +76,31 @@ export async function startLocalRegions(settings: LocalSettings): Promise<Starte
   };
 }
 
+/** A record whose values are made when they are read. So only a test that reads one gets its error. */
+function lazyRecord<T>(keys: readonly string[], valueOf: (key: string) => T): Readonly<Record<string, T>> {
+  const properties = keys.map((key) => [key, { enumerable: true, get: () => valueOf(key) }] as const);
+  return Object.defineProperties({}, Object.fromEntries(properties));
+}
+
 type CliProcess = ChildProcessByStdio<Writable, Readable, Readable>;
 
-function startCli({
-  config,
-  regions,
-  tokens,
-  latency,
-  standbys,
-  processes,
-  loadBalancer,
-}: LocalSettings): CliProcess {
+function startCli(settings: LocalSettings): CliProcess {
+  const { config, servers, regions, tokens, latency, standbys, processes, loadBalancer } = settings;
   const { file, args, env } = atollCli([
-    ...['--output', 'json', 'dev', '--until-stdin-ends', '--no-watch'],
-    ...['--config', config, '--regions', regions.join(), '--latency', latency, '--port-base', '0'],
+    ...['--output', 'json', 'dev', '--until-stdin-ends', '--no-watch', '--port-base', '0'],
     ...[
+      '--regions',
+      regions.join(),
+      '--latency',
+      latency,
       '--standbys',
       standbys,
       '--processes',
       String(processes),
-      ...(loadBalancer ? ['--load-balancer'] : []),
     ],
+    ...(config === undefined ? [] : ['--config', config]),
+    ...(servers ? ['--servers'] : []),
+    ...(loadBalancer ? ['--load-balancer'] : []),
   ]);
   return spawn(file, args, { env: { ...env, ATOLL_DEV_TOKENS: tokens }, stdio: ['pipe', 'pipe', 'pipe'] });
 }

@@ -13,7 +13,8 @@ import type { GenericContainer, StartedTestContainer } from 'testcontainers';
 import { messageOf } from '@atoll/core/errors.js';
 import { databaseFaultsBy } from '@atoll/devstack/dev-stack.js';
 import { createRegionKeys, keyEnvironment, type RegionKeys } from '@atoll/devstack/regions/region-keys.js';
-import { atollCli } from './atoll-cli.js';
+import { atollCli } from './programs.js';
+import { readPublicTopic } from './read-public-topic.js';
 import { RecentLines, StartFailed, type Regions, type Server, type StartedRegions } from './regions.js';
 
 /** The images of a region's containers. */
@@ -25,8 +26,8 @@ interface Images {
 
 export interface ContainerSettings {
   readonly images: Images;
-  /** Absolute path of the schema. */
-  readonly config: string;
+  /** Absolute path of the schema. Absent: the CLI looks for it. */
+  readonly config: string | undefined;
   readonly regions: readonly string[];
   /** The value of `ATOLL_TOKENS`. */
   readonly tokens: string;
@@ -37,6 +38,7 @@ export interface ContainerSettings {
 const startMillisMax = 120_000;
 const pollMillis = 100;
 const httpPort = 7410;
+const postgresPort = 5432;
 const consumerPort = 9095;
 const configPath = '/etc/atoll/atoll.config.js';
 
@@ -53,38 +55,93 @@ export async function startRegionContainers(settings: ContainerSettings): Promis
     settings.onProgress(line);
   };
   const containers = new Containers(await loadDocker());
-  try {
-    const schema = await buildSchema(settings.config);
+  const orFail = <T>(work: Promise<T>): Promise<T> =>
+    work.catch(async (error: unknown) => {
+      await containers.remove();
+      throw new StartFailed(`${messageOf(error)}\n${log}`, { cause: error });
+    });
+  const schema = await orFail(buildSchema(settings.config));
+  const places = await orFail(planPlaces(regions, containers));
+  const start = async (): Promise<Regions> => {
     const links = await RegionLinks.create(containers, regions);
-    const keys = createRegionKeys(regions);
-    const shared = { ...settings, onProgress, schema, containers, links, keys };
-    const results = await Promise.allSettled(regions.map((region) => startRegion(region, shared)));
+    const shared = { ...settings, onProgress, schema, containers, links, keys: createRegionKeys(regions) };
+    const results = await Promise.allSettled(places.map((place) => startRegion(place, shared)));
     const started = results.map((result) => {
       if (result.status === 'rejected') throw result.reason;
       return result.value;
     });
-    const urls = Object.fromEntries(started.map(({ region, url }) => [region, url]));
-    return {
-      urls,
-      adminUrls: urls,
-      clientUrls: urls,
-      brokers: Object.fromEntries(started.map(({ region, broker }) => [region, [broker]])),
-      controls: await controlsOf(started, links, containers),
-    };
-  } catch (error) {
-    await containers.remove();
-    throw new StartFailed(`${messageOf(error)}\n${log}`, {
-      cause: error,
-    });
-  }
+    return controlsOf(started, links, containers);
+  };
+  let controls = await orFail(start());
+  const byRegion = <T>(read: (place: Place) => T): Readonly<Record<string, T>> =>
+    Object.fromEntries(places.map((place) => [place.region, read(place)]));
+  const urls = byRegion(urlOf);
+  const brokers = byRegion((place) => [brokerOf(place)]);
+  return {
+    urls,
+    adminUrls: urls,
+    clientUrls: urls,
+    brokers,
+    postgresUrls: byRegion(({ host, ports, password }) =>
+      postgresUrlAt(`${host}:${ports.postgres}`, password),
+    ),
+    async reset() {
+      await containers.remove();
+      controls = await orFail(start());
+    },
+    readTopic: (region, type) => readPublicTopic(brokers[region] ?? [], type),
+    controls: {
+      ...controls,
+      // A reset replaces the containers and networks that these use.
+      cut: (region, from) => controls.cut(region, from),
+      heal: (region) => controls.heal(region),
+      kill: (region, server) => controls.kill(region, server),
+      pause: (region) => controls.pause(region),
+      start: (region, server) => controls.start(region, server),
+    },
+  };
 }
 
+/** How a test reaches a region. It is chosen before the start, because Docker would choose other ports for each new container. */
+interface Place {
+  readonly region: string;
+  readonly host: string;
+  readonly ports: Readonly<Record<'http' | Server, number>>;
+  /** Of Postgres. */
+  readonly password: string;
+}
+
+async function planPlaces(regions: readonly string[], { docker }: Containers): Promise<readonly Place[]> {
+  const { host } = (await docker.getContainerRuntimeClient()).info.containerRuntime;
+  return Promise.all(
+    regions.map(async (region) => {
+      const [http, postgres, kafka] = await Promise.all([freePort(), freePort(), freePort()]);
+      return {
+        region,
+        host,
+        ports: { http, postgres, kafka },
+        password: randomBytes(18).toString('base64url'),
+      };
+    }),
+  );
+}
+
+const urlOf = ({ host, ports }: Place): string => `http://${host}:${ports.http}`;
+const brokerOf = ({ host, ports }: Place): string => `${host}:${ports.kafka}`;
+const postgresUrlAt = (address: string, password: string): string =>
+  `postgres://atoll:${password}@${address}/atoll`;
+
 /** The text of one module, with everything that the schema imports. */
-async function buildSchema(config: string): Promise<string> {
+async function buildSchema(config: string | undefined): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'atoll-testing-'));
   try {
     const built = join(directory, 'atoll.config.js');
-    const { file, args, env } = atollCli(['build', config, '--out', built]);
+    const { file, args, env } = atollCli([
+      'build',
+      ...(config === undefined ? [] : [config]),
+      '--out',
+      built,
+    ]);
     await promisify(execFile)(file, args, { env });
     return await readFile(built, 'utf8');
   } finally {
@@ -210,7 +267,6 @@ interface Shared extends ContainerSettings {
 interface StartedRegion {
   readonly region: string;
   readonly url: string;
-  readonly broker: string;
   readonly service: StartedTestContainer;
   readonly servers: Readonly<Record<Server, StartedTestContainer>>;
 }
@@ -239,41 +295,36 @@ const readyCommands: Readonly<Record<Server, string>> = {
   kafka: "bash -c 'exec 3<>/dev/tcp/127.0.0.1/9092'",
 };
 
-async function startRegion(region: string, shared: Shared): Promise<StartedRegion> {
+async function startRegion(place: Place, shared: Shared): Promise<StartedRegion> {
+  const { region, ports, password } = place;
   const { containers, links, images, onProgress } = shared;
   const { GenericContainer, Wait } = containers.docker;
   const network = await containers.createNetwork();
   const start = (image: string, name: string, adapt: (container: GenericContainer) => GenericContainer) =>
     containers.start(adapt(new GenericContainer(image).withNetwork(network).withNetworkAliases(name)));
 
-  const password = randomBytes(18).toString('base64url');
-  // The broker advertises this address, so it must be known before the start.
-  const { info } = await containers.docker.getContainerRuntimeClient();
-  const brokerPort = await freePort();
-  const broker = `${info.containerRuntime.host}:${brokerPort}`;
   const [postgres, kafka] = await Promise.all([
     start(images.postgres, 'postgres', (postgres) =>
       postgres
         .withEnvironment({ POSTGRES_PASSWORD: password })
         .withCopyContentToContainer([{ content: createRole, target: createRolePath, mode: 0o444 }])
+        .withExposedPorts({ container: postgresPort, host: ports.postgres })
         .withWaitStrategy(Wait.forLogMessage(startedLines.postgres)),
     ),
     start(images.kafka, 'kafka.local', (kafka) =>
       kafka
-        .withEnvironment(kafkaEnvironment(region, broker))
-        .withExposedPorts({ container: consumerPort, host: brokerPort })
+        .withEnvironment(kafkaEnvironment(region, brokerOf(place)))
+        .withExposedPorts({ container: consumerPort, host: ports.kafka })
         .withWaitStrategy(Wait.forLogMessage(startedLines.kafka)),
     ),
   ]);
   await links.join(region, `kafka-${region}`, kafka);
 
-  // Docker would choose another port when a killed container starts again.
-  const port = await freePort();
   const service = await start(images.region, 'region.local', (container) =>
     container
       .withCopyContentToContainer([{ content: shared.schema, target: configPath, mode: 0o444 }])
       .withEnvironment(regionEnvironment(region, { ...shared, password }))
-      .withExposedPorts({ container: httpPort, host: port })
+      .withExposedPorts({ container: httpPort, host: ports.http })
       .withLogConsumer((log) =>
         createInterface({ input: log }).on('line', (line) => onProgress(`${region}: ${line}`)),
       )
@@ -281,9 +332,9 @@ async function startRegion(region: string, shared: Shared): Promise<StartedRegio
       .withWaitStrategy(Wait.forHttp('/livez', httpPort).forStatusCode(200)),
   );
   await links.join(region, `region-${region}`, service);
-  const url = `http://${service.getHost()}:${port}`;
+  const url = urlOf(place);
   await untilReady(() => respondsOk(`${url}/readyz`));
-  return { region, service, servers: { postgres, kafka }, url, broker };
+  return { region, service, servers: { postgres, kafka }, url };
 }
 
 /** For the image apache/kafka. */
@@ -317,7 +368,7 @@ function regionEnvironment(
   return {
     ATOLL_REGION: region,
     ATOLL_CONFIG: configPath,
-    ATOLL_POSTGRES_URL: `postgres://atoll:${password}@postgres:5432/atoll`,
+    ATOLL_POSTGRES_URL: postgresUrlAt(`postgres:${postgresPort}`, password),
     ATOLL_KAFKA: kafka.join(';'),
     ATOLL_PEERS: others.map((other) => `${other}=region-${other}:7420`).join(';'),
     ATOLL_ADVERTISE: 'region.local:7420',

@@ -19,9 +19,9 @@ export interface Regions<Region extends string = string> {
   slow(region: Region, link: SlowLink): Promise<void>;
   /** Ends the network partitions and slow links of a region, or all of them. Waits up to 5 s until heartbeats arrive again. */
   heal(region?: Region): Promise<void>;
-  /** Kills the service of a region at once, or one of its servers. What it has acknowledged is kept. */
+  /** Kills the service of a region at once, or one of its servers if it has them. What it has acknowledged is kept. */
   kill(region: Region, server?: Server): Promise<void>;
-  /** Suspends the service of a region: connections stay open, and nothing responds. */
+  /** Suspends the service of a region: connections stay open, and nothing responds. Needs servers. */
   pause(region: Region): Promise<void>;
   /** Starts a killed service or server again, or continues a paused service. Resolves when it is ready. */
   start(region: Region, server?: Server): Promise<void>;
@@ -51,7 +51,12 @@ export interface StartedRegions {
   readonly clientUrls: Readonly<Record<string, string>>;
   /** `host:port` of the Kafka brokers of each region. */
   readonly brokers: Readonly<Record<string, string[]>>;
+  readonly postgresUrls: Readonly<Record<string, string>>;
   readonly controls: Regions;
+  /** Ends all faults, and starts the regions again with the same addresses, new keys and no data. */
+  readonly reset: () => Promise<void>;
+  /** The records that the public topic of a type has now. */
+  readonly readTopic: (region: string, type: string) => Promise<readonly unknown[]>;
 }
 
 /** The regions did not start. The message says why, and what to install or to change. */

@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { connectAtoll } from '@atoll/client';
-import { findStack } from '@atoll/devstack/control.js';
+import { findStack, serversOf } from '@atoll/devstack/control.js';
 import type { DevStack } from '@atoll/devstack/dev-stack.js';
 import { findLeftovers, processesOf } from '@atoll/devstack/processes/leftovers.js';
 import type schema from '@atoll/test/api/schema.js';
@@ -18,7 +18,7 @@ const startMillisMax = 300_000;
 beforeAll(build, startMillisMax);
 
 /** The development stack of region us, by the address for its clients. */
-const stackOf = (url: string): DevStack => findStack(Number(new URL(url).port) - 30);
+const stackOf = (url: string): DevStack => serversOf(findStack(Number(new URL(url).port) - 30));
 
 describe('regions of a test', () => {
   let atoll: TestAtoll<typeof schema, 'us' | 'eu'>;
@@ -131,7 +131,7 @@ it(
   async () => {
     const script = `
     const { startAtoll } = await import('@atoll/testing');
-    const { regions } = await startAtoll({ config: ${JSON.stringify(config)}, regions: ['us'] });
+    const { regions } = await startAtoll({ config: ${JSON.stringify(config)}, regions: ['us'], servers: true });
     console.log(regions.us);
     setInterval(() => undefined, 1000);`;
     const child = spawn(process.execPath, ['--input-type=module', '-e', script], {
@@ -156,7 +156,7 @@ describe('a start that fails', () => {
 
   it('names the Java package to install', async () => {
     vi.stubEnv('ATOLL_JAVA', '/nowhere');
-    await expect(startAtoll({ config })).rejects.toThrow(
+    await expect(startAtoll({ config, servers: true })).rejects.toThrow(
       /^the regions did not start: Missing programs:\n.*Java 17.*apt-get install default-jre-headless/s,
     );
   });

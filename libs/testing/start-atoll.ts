@@ -2,7 +2,9 @@ import { randomBytes } from 'node:crypto';
 import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Permission, Role } from '@atoll/api/operations/definition.js';
+import type { PublishedEvent } from '@atoll/client';
 import { awaitHealth, awaitHeartbeats } from './await-health.js';
+import { awaitOutbox } from './await-outbox.js';
 import { connectRegions, type ConnectedAtoll } from './connected-atoll.js';
 import type { Standbys } from '@atoll/devstack/stack-options.js';
 import { startLocalRegions } from './local-regions.js';
@@ -10,6 +12,8 @@ import { startRegionContainers } from './region-containers.js';
 import { StartFailed, type Regions } from './regions.js';
 
 type DefaultRegion = 'us' | 'eu' | 'ap';
+
+type EntitiesOf<S> = S extends { readonly entities: infer Entities } ? Entities : Record<string, unknown>;
 
 const healthyMillisMax = 120_000;
 
@@ -23,8 +27,16 @@ export interface TokenEntry {
 }
 
 export interface StartOptions<Region extends string = DefaultRegion> {
-  /** The module whose default export is `defineAtoll(…)`: `new URL('../atoll.config.ts', import.meta.url)`, or a path. */
-  readonly config: URL | string;
+  /**
+   * The module whose default export is `defineAtoll(…)`: `new URL('../atoll.config.ts', import.meta.url)`, or a path. Default:
+   * `atoll.config.ts` in the working directory, or in its `src`.
+   */
+  readonly config?: URL | string;
+  /**
+   * Starts a Postgres and a Kafka for each region, which needs Java, Maven and Postgres. `standbys` and `image` imply it. Default:
+   * whether `ATOLL_TEST_SERVERS` of the environment is `true`; otherwise the regions run in memory.
+   */
+  readonly servers?: boolean;
   /** Default: us, eu and ap. */
   readonly regions?: readonly Region[];
   /** The access tokens of your services. The regions then require a token, and `token` of the result has the role `admin`. */
@@ -36,11 +48,11 @@ export interface StartOptions<Region extends string = DefaultRegion> {
    * that run as processes.
    */
   readonly standbys?: Standbys;
-  /** Service processes per region. Default 1. Only for regions that run as processes. */
+  /** Service processes per region. Default 1. More need `servers`, and no `image`. */
   readonly processes?: number;
   /**
    * Puts a load balancer before the processes of each region, with the two addresses of the Helm chart. Without it, all requests go to
-   * the first process. Only for regions that run as processes.
+   * the first process. Needs `servers`, and no `image`.
    */
   readonly loadBalancer?: boolean;
   /**
@@ -53,25 +65,43 @@ export interface StartOptions<Region extends string = DefaultRegion> {
    * `postgres:18` and `apache/kafka:4.4.0`.
    */
   readonly serverImages?: { readonly postgres?: string; readonly kafka?: string };
-  /** Called with each step of the start. The first start on a machine downloads Kafka, which can take minutes. */
+  /** Called with each step of the start. The first start with servers on a machine downloads Kafka, which can take minutes. */
   readonly onProgress?: (line: string) => void;
 }
 
 /** Running regions, for a test. `S` is the type of the schema. */
 export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
   extends Regions<Region>, ConnectedAtoll<S, Region>, AsyncDisposable {
-  /** `host:port` of the Kafka brokers of each region, for consumers of its public topics. Partitions do not affect them. */
+  /** `host:port` of the Kafka brokers of each region, for consumers of its public topics. Partitions do not affect them. Needs servers. */
   readonly brokers: Readonly<Record<Region, string[]>>;
+  /** The URL of each region's Postgres, for its SQL views. Needs servers. */
+  readonly postgresUrls: Readonly<Record<Region, string>>;
+  /**
+   * The records of a type with `publish`, as a consumer reads them from the public topic of a region. It first waits until the region has
+   * published all changes that it has applied. The records of one entity are in order. After a fault, a record can be there twice.
+   *
+   * @throws RequestRejected if the type has no `publish`
+   */
+  published<Type extends keyof EntitiesOf<S> & string>(
+    region: Region,
+    type: Type,
+  ): Promise<PublishedEvent<EntitiesOf<S>[Type]>[]>;
+  /**
+   * Removes all data and published records, ends all faults, and replaces the sessions of `in`. Addresses and access tokens stay. The
+   * regions then reject earlier session tokens and feed positions. With servers, it takes as long as a start.
+   */
+  reset(): Promise<void>;
 }
 
 /**
- * Starts regions, each with its own Postgres and Kafka, on free ports. Resolves when they are in contact with each other.
+ * Starts regions on free ports: in memory, or each with its own Postgres and Kafka. Resolves when they are in contact with each other.
  * They end with this process, however it ends.
  *
  * @throws StartFailed with what to install or to change
  */
 export async function startAtoll<S = unknown, Region extends string = DefaultRegion>({
   config,
+  servers = process.env['ATOLL_TEST_SERVERS'] === 'true',
   regions = ['us', 'eu', 'ap'] as string[] as Region[],
   tokens = [],
   latency = 'none',
@@ -81,18 +111,18 @@ export async function startAtoll<S = unknown, Region extends string = DefaultReg
   image = process.env['ATOLL_REGION_IMAGE'],
   serverImages,
   onProgress = () => undefined,
-}: StartOptions<Region>): Promise<TestAtoll<S, Region>> {
+}: StartOptions<Region> = {}): Promise<TestAtoll<S, Region>> {
   const needsToken = tokens.length > 0 || image !== undefined;
   const token = needsToken ? randomBytes(24).toString('hex') : undefined;
   const settings = {
-    config: config instanceof URL ? fileURLToPath(config) : resolve(config),
+    config: config instanceof URL ? fileURLToPath(config) : config && resolve(config),
     regions,
     tokens: needsToken ? JSON.stringify([...tokens, { name: 'tests', token, role: 'admin' }]) : '',
     onProgress,
   };
-  const { urls, adminUrls, clientUrls, brokers, controls } =
+  const started =
     image === undefined
-      ? await startLocalRegions({ ...settings, latency, standbys, processes, loadBalancer })
+      ? await startLocalRegions({ ...settings, servers, latency, standbys, processes, loadBalancer })
       : await startRegionContainers({
           ...settings,
           images: {
@@ -102,7 +132,8 @@ export async function startAtoll<S = unknown, Region extends string = DefaultReg
             ...serverImages,
           },
         });
-  const { atoll, regionClients, close } = connectRegions<S, Region>({
+  const { urls, adminUrls, clientUrls, brokers, postgresUrls, controls } = started;
+  const { atoll, regionClients, renewSessions, close } = connectRegions<S, Region>({
     regions: urls as Readonly<Record<Region, string>>,
     adminRegions: adminUrls as Readonly<Record<Region, string>>,
     token,
@@ -111,13 +142,15 @@ export async function startAtoll<S = unknown, Region extends string = DefaultReg
     close();
     await controls.stop();
   };
-  const problems = await awaitHealth(regionClients, healthyMillisMax).catch((error: unknown) => [
-    String(error),
-  ]);
-  if (problems.length > 0) {
+  const requireHealth = async (): Promise<void> => {
+    const problems = await awaitHealth(regionClients, healthyMillisMax).catch((error: unknown) => [
+      String(error),
+    ]);
+    if (problems.length === 0) return;
     await stop();
     throw new StartFailed(problems.join('; '));
-  }
+  };
+  await requireHealth();
   return {
     ...controls,
     ...atoll,
@@ -125,9 +158,22 @@ export async function startAtoll<S = unknown, Region extends string = DefaultReg
       await controls.heal(region);
       await awaitHeartbeats(regionClients, region);
     },
+    async published(region, type) {
+      const client = regionClients.find((one) => one.region === region);
+      if (client === undefined)
+        throw new Error(`there is no region ${region}; the regions are ${regions.join(', ')}`);
+      await awaitOutbox(client, type);
+      return (await started.readTopic(region, type)) as never;
+    },
+    async reset() {
+      await started.reset();
+      renewSessions();
+      await requireHealth();
+    },
     stop,
     [Symbol.asyncDispose]: stop,
     regions: clientUrls as Readonly<Record<Region, string>>,
     brokers: brokers as Readonly<Record<Region, string[]>>,
+    postgresUrls: postgresUrls as Readonly<Record<Region, string>>,
   };
 }

@@ -10,7 +10,7 @@ import {
 } from '@atoll/client';
 import { createRegionClient, eraseEntity } from '@atoll/client/admin';
 import { parseDot } from '@atoll/core/clocks/dot.js';
-import { ManualClock } from '@atoll/simulation/manual-clock.js';
+import { ManualClock } from '../simulation/harness/manual-clock.js';
 import { apiSchema } from './schema.js';
 import { useTwoRegions } from './two-regions.js';
 

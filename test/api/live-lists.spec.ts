@@ -3,7 +3,7 @@ import { z } from 'zod';
 import type { ChangeNotification, QueryPage } from '@atoll/api/types.js';
 import type { ListSnapshot, LiveList, Session } from '@atoll/client';
 import { addWinsSet, counter, defineAtoll, entity, lastWriterWins, multiValue } from '@atoll/schema';
-import { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { SeededRandom } from '../simulation/harness/seeded-random.js';
 import { useTwoRegions } from './two-regions.js';
 
 const schema = defineAtoll({

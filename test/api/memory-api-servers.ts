@@ -18,14 +18,14 @@ import type {
 } from '@atoll/adapters/postgres/postgres-event-log.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 import { systemRandom } from '@atoll/adapters/system/system-random.js';
-import { FixedLinks } from '@atoll/simulation/links.js';
-import { testAuth, testHashing, testTokenAuth } from '@atoll/simulation/memory-auth.js';
-import { MemoryClusters } from '@atoll/simulation/memory-clusters.js';
-import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { MemoryNetwork } from '@atoll/simulation/memory-peers.js';
-import { MemoryRegionDatabase } from '@atoll/simulation/memory-region-database.js';
-import { MemoryTransport } from '@atoll/simulation/memory-transport.js';
+import { FixedLinks } from '../simulation/harness/fixed-links.js';
+import { testAuth, testHashing, testTokenAuth } from '../simulation/harness/memory-auth.js';
+import { MemoryClusters } from '@atoll/adapters/memory/memory-clusters.js';
+import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
+import { lateHandlers, MemoryNetwork } from '@atoll/adapters/memory/memory-peers.js';
+import { MemoryRegionDatabase } from '@atoll/adapters/memory/memory-region-database.js';
+import { MemoryTransport } from '@atoll/adapters/memory/memory-transport.js';
 import type { AuditLine } from '@atoll/engine/runtime/audited.js';
 import type { RegionApi } from '@atoll/region/operations/region-api.js';
 import { SettingsModule, type ProcessHost } from '@atoll/region/config/settings.module.js';
@@ -304,19 +304,8 @@ export class MemoryApiServers {
         nowMillis: () => Date.now(),
       });
     this.databases.set(region, database);
-    const handlers = () => this.at(name).process.handlers;
-    const peers = this.network.join({
-      region,
-      address,
-      handlers: {
-        fetch: (request) => handlers().fetch(request),
-        cursors: (shard) => handlers().cursors(shard),
-        grantEscrow: (request) => handlers().grantEscrow(request),
-        forward: (payload) => handlers().forward(payload),
-        request: (from, payload) => handlers().request(from, payload),
-        relayHeartbeat: (heartbeat) => handlers().relayHeartbeat(heartbeat),
-      },
-    });
+    const handlers = lateHandlers(() => this.at(name).process.handlers);
+    const peers = this.network.join({ region, address, handlers });
     return {
       log: new MemoryEventLog(database),
       database: new MemoryRegionDatabase(database, () => `${region}~2`),

@@ -3,7 +3,7 @@ import { eventual } from '@atoll/core/sessions/level.js';
 import type { RequestContext } from '@atoll/region/operations/request-context.js';
 import { readCall } from '@atoll/region/operations/call.js';
 import { createRegionApi } from '@atoll/region/operations/region-api.js';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { likes, MemoryWorld } from '../simulation/harness/memory-world.js';
 
 const request: RequestContext = { requestId: '1', level: eventual, acks: undefined, maxWaitMillis: 1_000 };
 const ids = Array.from({ length: 20 }, (_, index) => String(index));

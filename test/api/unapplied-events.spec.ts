@@ -4,7 +4,7 @@ import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { readCall } from '@atoll/region/operations/call.js';
 import { createRegionApi } from '@atoll/region/operations/region-api.js';
 import type { RequestContext } from '@atoll/region/operations/request-context.js';
-import { appliedOtherwise, MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { appliedOtherwise, MemoryWorld } from '../simulation/harness/memory-world.js';
 
 const likes: EntityType = {
   name: 'likes',

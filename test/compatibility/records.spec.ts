@@ -12,9 +12,10 @@ import { readHeartbeatRecord } from '@atoll/engine/anti-entropy/heartbeat-sender
 import { eventTopicOf } from '@atoll/engine/ports/transport.js';
 import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
 import * as schemaExports from '@atoll/schema';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import type { ClusterRecord } from '@atoll/simulation/memory-clusters.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { injectRecord } from '../simulation/harness/cluster-faults.js';
+import { testHashing } from '../simulation/harness/memory-auth.js';
+import type { ClusterRecord } from '@atoll/adapters/memory/memory-clusters.js';
+import { MemoryWorld } from '../simulation/harness/memory-world.js';
 import { annotatedCommand, byTag, readEntities, wait, writeExampleData } from './example-data.js';
 import { fullEvent } from './example-messages.js';
 import { advice, allVersions, expectReadable, Fixture, shapeOf } from './fixtures.js';
@@ -175,7 +176,7 @@ describe.for(allVersions)('of protocol version %i, this build', (version) => {
     const world = await startWithout('us', 'eu');
     await world.clock.advance(recorded.atMillis - settleMillis);
     for (const { origin, shard, ...record } of records)
-      world.clusters.cluster('ap').inject(origin, shard, toBytes(record));
+      injectRecord(world.clusters.cluster('ap'), origin, shard, toBytes(record));
     await world.clock.advance(1_000);
     const ap = world.region('ap');
     await expectReadable(async () => {

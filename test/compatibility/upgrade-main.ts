@@ -11,7 +11,7 @@ import { loadSchema } from '@atoll/cli/dev/schema.js';
 import { awaitConvergence, createRegionClient, findProblems, type RegionClient } from '@atoll/client/admin';
 import { messageOf } from '@atoll/core/errors.js';
 import { makeTemporaryDirectory } from '@atoll/devstack/processes/directories.js';
-import { startRegions, type RunningRegions } from '@atoll/devstack/regions/start-regions.js';
+import { startRegions, type ServerRegions } from '@atoll/devstack/regions/start-regions.js';
 import { exitWhenWritten } from '@atoll/region/exit-when-written.js';
 import { rehearse, type DrillReport, type Operation } from '@atoll/testing';
 import { until } from '../integration/until.js';
@@ -74,7 +74,7 @@ async function findWrongSums(
   return failures;
 }
 
-function printLoggedErrors({ stack, processes }: RunningRegions): void {
+function printLoggedErrors({ stack, processes }: ServerRegions): void {
   for (const { name } of processes) {
     const path = join(stack.descriptor.logDirectory, `${name}.log`);
     const lines = existsSync(path) ? readFileSync(path, 'utf8').split('\n') : [];

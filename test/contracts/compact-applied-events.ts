@@ -3,7 +3,7 @@ import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { EventLog } from '@atoll/engine/ports/event-log.js';
-import { storedEventsOf } from '@atoll/simulation/stored-events.js';
+import { storedEventsOf } from '../simulation/harness/stored-events.js';
 
 /**
  * Makes the state of each entity of a type its first base snapshot, without the days that retention waits. All events of the type must be stable.

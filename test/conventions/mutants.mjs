@@ -554,7 +554,7 @@ export const mutants = [
   {
     rule: '§9',
     name: 'a query reads a database whose start is not checked',
-    file: 'libs/simulation/stores/memory-index-store.ts',
+    file: 'libs/adapters/memory/stores/memory-index-store.ts',
     find: "ReturnType<IndexStore['queryIndex']> {\n    requireCheckedServer(this.database);",
     replace: "ReturnType<IndexStore['queryIndex']> {",
     spec: 'libs/engine/lifecycle/restore-while-running.spec.ts',

@@ -59,8 +59,8 @@ describe('folder rules', () => {
     ['libs/schema/imports-adapter.ts', 'schema-imports-only-core'],
     ['libs/client/imports-adapter.ts', 'client-keeps-to-its-layer'],
     ['libs/api/imports-adapter.ts', 'api-keeps-to-its-layer'],
-    ['libs/simulation/imports-adapter.ts', 'simulation-keeps-to-its-layer'],
-    ['apps/region/imports-simulation.ts', 'region-keeps-to-its-layer'],
+    ['apps/region/imports-memory.ts', 'production-stores-its-data'],
+    ['apps/region/imports-devstack.ts', 'region-keeps-to-its-layer'],
     ['apps/cli/imports-test.ts', 'nothing-imports-tests'],
     ['apps/cli/imports-devstack.ts', 'cli-loads-devstack-on-demand'],
     ['apps/console/imports-devstack.ts', 'console-keeps-to-its-layer'],
@@ -111,7 +111,7 @@ describe('lint', () => {
   });
 
   it('reports nothing in files without violations', () => {
-    const clean = ['libs/engine/moves.ts', 'libs/adapters/postgres/opens.ts', 'libs/simulation/simulates.ts'];
+    const clean = ['libs/engine/moves.ts', 'libs/adapters/postgres/opens.ts'];
     expect(clean.filter((file) => !existsSync(join(planted, file)))).toEqual([]);
     expect(reported.filter((line) => clean.some((file) => line.startsWith(file)))).toEqual([]);
   });

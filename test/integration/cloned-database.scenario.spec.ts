@@ -10,7 +10,7 @@ import { createRegionClient, handOverAll, type RegionClient } from '@atoll/clien
 import { retryCall } from '@atoll/client/internal';
 import { providePrograms } from '@atoll/devstack/programs/provide-programs.js';
 import { paceOf } from '@atoll/demo/workload/progress.js';
-import { atollCli } from '../../libs/testing/atoll-cli.js';
+import { atollCli } from '../../libs/testing/programs.js';
 import { freePort } from '../api/free-port.js';
 import { Load } from '../histories/load.js';
 import { compiledModule } from '../paths.js';

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { findStack } from '@atoll/devstack/control.js';
+import { findStack, serversOf } from '@atoll/devstack/control.js';
 import { fromClients } from '@atoll/devstack/faults/region-link.js';
 import { findLeftovers, processesOf } from '@atoll/devstack/processes/leftovers.js';
 import { rehearse, startAtoll, type TestAtoll } from '@atoll/testing';
@@ -43,7 +43,7 @@ describe('drills on three regions', () => {
   let atoll: TestAtoll<typeof shop>;
   const progress: string[] = [];
   beforeAll(async () => {
-    atoll = await startAtoll({ ...shopUnderLoad, onProgress: (line) => progress.push(line) });
+    atoll = await startAtoll({ ...shopUnderLoad, servers: true, onProgress: (line) => progress.push(line) });
   }, millisMax);
   afterAll(() => atoll?.stop());
 
@@ -83,7 +83,7 @@ describe('with two regions', group, () => {
     const missed = 1_000;
     const { config } = shopUnderLoad;
     // Not on the shared clusters: records of other tests count as missing, and the search would pass this short log.
-    await using atoll = await startAtoll<typeof shop>({ config, regions: ['us', 'eu'] });
+    await using atoll = await startAtoll<typeof shop>({ config, servers: true, regions: ['us', 'eu'] });
     const writeInBoth = async (events: number): Promise<void> => {
       for (const region of ['us', 'eu']) await fill(atoll, region, events / 2);
     };
@@ -130,7 +130,7 @@ it.concurrent(
       firstPort = Number(/^regions: us=.*?:(\d+)$/.exec(line)?.[1] ?? firstPort);
       if (line.endsWith('us is unreachable')) break;
     }
-    const stack = findStack(firstPort - 10);
+    const stack = serversOf(findStack(firstPort - 10));
     await vi.waitFor(
       async () => expect((await stack.link(fromClients, 'us').status()).cut).toBeDefined(),
       millisMax,

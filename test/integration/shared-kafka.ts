@@ -10,7 +10,7 @@ export function startAtollOnSharedKafka<D>(options: StartOptions): Promise<TestA
   for (const { region, kafkaBrokers } of sharedStack().regions)
     vi.stubEnv(`ATOLL_DEV_KAFKA_${region.toUpperCase()}`, kafkaBrokers.join());
   // The kit reads the environment before it returns. Other tests of the file must not see these variables.
-  const starting = startAtoll<D>(options);
+  const starting = startAtoll<D>({ ...options, servers: true });
   vi.unstubAllEnvs();
   return starting;
 }

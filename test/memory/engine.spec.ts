@@ -28,7 +28,7 @@ import { UnappliedIndex } from '@atoll/engine/shard/unapplied-index.js';
 import { toStored } from '@atoll/engine/batch/create-events.js';
 import { messageBytesMax } from '@atoll/api/limits.js';
 import type { UnappliedRow } from '@atoll/engine/ports/stores/shard-store.js';
-import { ManualClock } from '@atoll/simulation/manual-clock.js';
+import { ManualClock } from '../simulation/harness/manual-clock.js';
 import {
   contents,
   largeContents,

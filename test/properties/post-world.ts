@@ -1,6 +1,6 @@
 import type { Command, FieldOperation } from '@atoll/engine/ports/commands.js';
 import { defineAtoll, entity, type Fields } from '@atoll/schema';
-import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld, type MemoryWorldOptions } from '../simulation/harness/memory-world.js';
 import { postFields, type LargePost } from './large-posts.js';
 
 /** Regions in memory with one shard and the type `post`. The commands go to us. */

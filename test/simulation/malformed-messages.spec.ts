@@ -23,9 +23,10 @@ import {
   encodeResponse,
 } from '@atoll/engine/protocol/messages.js';
 import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
-import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
+import { injectRecord } from './harness/cluster-faults.js';
+import { testAuth, testHashing } from './harness/memory-auth.js';
+import { MemoryWorld } from './harness/memory-world.js';
+import { strongType } from './harness/strong-type.js';
 import {
   dot,
   notifications,
@@ -204,7 +205,7 @@ it('conflicts that events name', async () => {
     });
     const value = Buffer.from(canonicalText({ ...(parseJson(text) as JsonObject), ...parts }));
     prev = testHashing.sha256Hex(value);
-    world.clusters.cluster('us').inject('eu', 0, { key: '0', value, proof: proofs.create([prev])[0] });
+    injectRecord(world.clusters.cluster('us'), 'eu', 0, { key: '0', value, proof: proofs.create([prev])[0] });
   };
   /** The kept side is the previous event. The lost side is in the context, and belongs to another entity. */
   const conflict = (field: string, path: readonly string[] = []): Json => [

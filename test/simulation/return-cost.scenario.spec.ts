@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import type { CounterName } from '@atoll/engine/ports/telemetry.js';
-import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { MemoryWorld, type MemoryWorldOptions } from './harness/memory-world.js';
+import { returnTo, snapshotOf } from './harness/world-steps.js';
 import { sized } from '../scenario-size.js';
 
 const regions = ['us', 'eu'];

@@ -23,7 +23,7 @@ import {
   type Request,
   type Response,
 } from '@atoll/engine/protocol/messages.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
+import { testHashing } from '../simulation/harness/memory-auth.js';
 
 /** Writes one line about what a region did. */
 export type Tell = (region: string, what: string) => void;

@@ -8,10 +8,10 @@ import type { RegionStanding } from '@atoll/core/lifecycle/region-state.js';
 import type { ListedConflict } from '@atoll/engine/ports/conflicts.js';
 import type { Region } from '@atoll/engine/region/build-region.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
-import { snapshotOf } from '@atoll/simulation/world-steps.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { MemoryWorld } from '../simulation/harness/memory-world.js';
+import { strongType } from '../simulation/harness/strong-type.js';
+import { snapshotOf } from '../simulation/harness/world-steps.js';
 import { name, observeRegion, type Tell } from './observe-region.js';
 
 const regions = ['us', 'eu', 'ap'];

@@ -15,7 +15,7 @@ export function addBuildCommand(cli: Command, invocation: Invocation): void {
     .description(
       'check a schema and write it, with everything that it imports, to one file for `ATOLL_CONFIG` of deployed regions',
     )
-    .argument('[schema]', 'TypeScript or JavaScript; default: atoll.config.ts in this directory')
+    .argument('[schema]', 'TypeScript or JavaScript; default: atoll.config.ts in this directory or in src')
     .requiredOption('-o, --out <file>', 'the JavaScript file to write')
     .action((given: string | undefined, { out }: BuildFlags) =>
       invocation.run(async (output) => {

@@ -6,10 +6,11 @@ import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memor
 import { OperatingError } from '@atoll/core/errors.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
-import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
-import { MemoryCompactionStore } from '@atoll/simulation/stores/memory-compaction-store.js';
-import { MemoryOwnershipStore } from '@atoll/simulation/stores/memory-ownership-store.js';
+import { testAuth, testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { MemoryCompactionStore } from '@atoll/adapters/memory/stores/memory-compaction-store.js';
+import { MemoryOwnershipStore } from '@atoll/adapters/memory/stores/memory-ownership-store.js';
 import { useFastClock } from '@atoll/test/fast-clock.js';
+import { injectRecord } from '@atoll/test/simulation/harness/cluster-faults.js';
 import { buildCli } from '../cli.js';
 import { dryRunNote } from '../terminal/output.js';
 import { readEndpoints } from './endpoints.js';
@@ -635,7 +636,7 @@ it('atoll status names a stopped stream, and what to do about it', async () => {
   const other = Buffer.from(Buffer.from(value).toString().replace('"one"', '"two"'));
   const proofs = new OriginProofs({ region: 'eu', auth: testAuth('eu'), hashing: testHashing });
   const [proof] = proofs.create([testHashing.sha256Hex(other)]);
-  apiServers.clusters.cluster('us').inject('eu', shard, { key: 'cart/forked', value: other, proof });
+  injectRecord(apiServers.clusters.cluster('us'), 'eu', shard, { key: 'cart/forked', value: other, proof });
   await vi.waitFor(
     async () =>
       expect((await atoll(['status'])).out).toMatch(

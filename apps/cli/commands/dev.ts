@@ -14,7 +14,9 @@ export function addDevCommands(
   const dev = addDevOptions(
     cli
       .command('dev')
-      .description('start regions on this machine, with Postgres, Kafka and real delay between them'),
+      .description(
+        'start regions on this machine, with real delay between them; in memory, or with --servers on Postgres and Kafka',
+      ),
   ).action((flags: DevFlags) =>
     invocation.run(async (output) => {
       const { runDev } = await import('../dev/dev.js');
@@ -55,14 +57,23 @@ export function addDevCommands(
 /** The options of every command that starts regions on this machine. Its flags extend `DevFlags`. */
 export function addDevOptions(command: Command): Command {
   return addStackOptions(command)
+    .option('--servers', 'start a Postgres and a Kafka for each region; needs Java, Maven and Postgres')
     .option('--latency <delays>', 'delay between regions: global, none, or a JSON file', 'global')
-    .option('--persist <directory>', 'keep the data in this directory; default: remove it at the end')
-    .addOption(
-      new Option('--processes <count>', 'service processes per region').default(1).argParser(readCount),
+    .option(
+      '--persist <directory>',
+      'with --servers: keep the data in this directory; default: remove it at the end',
     )
-    .option('--load-balancer', 'put a load balancer that obeys /readyz before the processes of each region')
     .addOption(
-      new Option('--standbys <kind>', 'standby of each Postgres')
+      new Option('--processes <count>', 'with --servers: service processes per region')
+        .default(1)
+        .argParser(readCount),
+    )
+    .option(
+      '--load-balancer',
+      'with --servers: put a load balancer that obeys /readyz before the processes of each region',
+    )
+    .addOption(
+      new Option('--standbys <kind>', 'standby of each Postgres; implies --servers')
         .default('none')
         .choices(['none', 'synchronous', 'asynchronous']),
     )
@@ -76,7 +87,7 @@ function addStackOptions(command: Command): Command {
   return command
     .option(
       '--config <file>',
-      'module that declares the entity types, TypeScript or JavaScript; default: atoll.config.ts in this directory',
+      'module that declares the entity types, TypeScript or JavaScript; default: atoll.config.ts in this directory or in src',
     )
     .option('--regions <names>', 'names of the regions, separated by commas', 'us,eu,ap')
     .addOption(

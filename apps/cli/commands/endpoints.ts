@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { DevStack } from '@atoll/devstack/stack.js';
+import type { RunningStack } from '@atoll/devstack/dev-stack.js';
 import { createRegionClient, type RegionClient, type RegionClientOptions } from '@atoll/client/admin';
 import { usage } from '../terminal/exit.js';
 import { readCount } from './invocation.js';
@@ -57,7 +57,7 @@ function deployedOf(flags: EndpointFlags): {
 }
 
 /** The stack for a command that has no effect on deployed regions. @throws CommandFailed if such regions are named */
-export function requireStack(flags: EndpointFlags): Promise<DevStack> {
+export function requireStack(flags: EndpointFlags): Promise<RunningStack> {
   if (!Object.values(deployedOf(flags)).some(Boolean)) return findRunningStack(flags.portBase);
   throw usage(
     'this command works only on the development stack, but an option or a variable names deployed regions. For the stack, give only --port-base',

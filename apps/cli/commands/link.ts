@@ -1,7 +1,7 @@
 import { Argument, type Command } from 'commander';
 import type { LinkStatus } from '@atoll/devstack/faults/region-link.js';
 import type * as devstackLinks from '@atoll/devstack/links.js';
-import type { DevStack } from '@atoll/devstack/stack.js';
+import type { RunningStack } from '@atoll/devstack/dev-stack.js';
 import { exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 import type { Table } from '../terminal/table.js';
@@ -70,7 +70,7 @@ export function addLinkCommands(cli: Command, invocation: Invocation): void {
     invocation.run(async (output) => {
       const { stack, links } = await openLinks(flags);
       const statuses = await Promise.all(links.pairsOf(stack).map((pair) => stack.link(...pair).status()));
-      output.answer(statuses, () => output.table(linkTable(statuses)));
+      output.answer(statuses, () => output.table(linkTable(statuses, stack.descriptor.hasServers)));
       return exitCodes.ok;
     }),
   );
@@ -79,7 +79,7 @@ export function addLinkCommands(cli: Command, invocation: Invocation): void {
 const allOthers = 'all others';
 
 interface OpenLinks {
-  readonly stack: DevStack;
+  readonly stack: RunningStack;
   readonly links: typeof devstackLinks;
 }
 
@@ -96,17 +96,16 @@ function report(output: Output, done: string): number {
   return exitCodes.ok;
 }
 
-function linkTable(links: readonly LinkStatus[]): Table {
+/** @param hasTraffic false for regions in memory, which have no connections to count */
+function linkTable(links: readonly LinkStatus[], hasTraffic: boolean): Table {
+  const traffic = hasTraffic ? ['connections', 'queued bytes', 'bytes sent', 'bytes received'] : [];
   return {
-    columns: ['link', 'state', 'delay ms', 'connections', 'queued bytes', 'bytes sent', 'bytes received'],
+    columns: ['link', 'state', 'delay ms', ...traffic],
     rows: links.map(({ from, to, cut, delayMillis, connections, queuedBytes, bytes }) => [
       `${from}->${to}`,
       cut === undefined ? 'up' : `cut (${cut.direction}, ${cut.mode})`,
       `${delayMillis['from-to'].oneWayMillis}`,
-      String(connections),
-      String(queuedBytes),
-      String(bytes.forward),
-      String(bytes.back),
+      ...(hasTraffic ? [connections, queuedBytes, bytes.forward, bytes.back].map(String) : []),
     ]),
   };
 }

@@ -36,7 +36,7 @@ export function addRegionCommands(cli: Command, invocation: Invocation): void {
     'kill all service processes of a region of the development stack; its Postgres and Kafka go on',
   );
   addControl(region, invocation, 'pause', 'paused').description(
-    'suspend the service processes of a region: connections stay open, and nothing responds',
+    'suspend the service processes of a region: connections stay open, and nothing responds; needs `dev --servers`',
   );
   addControl(region, invocation, 'start', 'started').description(
     'start the service processes of a region that was killed, or continue those of a paused one',

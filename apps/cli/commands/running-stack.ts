@@ -1,4 +1,4 @@
-import type { DevStack } from '@atoll/devstack/stack.js';
+import type { RunningStack } from '@atoll/devstack/dev-stack.js';
 import { CommandFailed, exitCodes } from '../terminal/exit.js';
 
 /** The first port of a development stack where none is given. The package devstack has the same default. */
@@ -9,7 +9,7 @@ export const portBaseDefault = 7400;
  *
  * @throws CommandFailed `unreachable` if there is none
  */
-export async function findRunningStack(portBase = portBaseDefault): Promise<DevStack> {
+export async function findRunningStack(portBase = portBaseDefault): Promise<RunningStack> {
   // Loaded on demand: commands for deployed regions do not need it.
   const [{ findStack }, { DevStackError }] = await Promise.all([
     import('@atoll/devstack/control.js'),

@@ -26,8 +26,8 @@ export interface ProcessAddresses {
   readonly httpUrl: string;
   readonly grpcAddress: string;
   /** `host:port`, without the password. */
-  readonly postgres: string;
-  readonly kafka: string;
+  readonly postgres?: string;
+  readonly kafka?: string;
 }
 
 /** Whether the changes of a region arrive. After each gap the entities are to be read again. */

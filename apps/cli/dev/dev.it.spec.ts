@@ -82,7 +82,7 @@ beforeAll(async () => {
   await build();
   save(config, configText());
   save(fieldsFile, fieldsText('size: lastWriterWins()'));
-  const args = ['dev', '--regions', 'us', '--port-base', '0', '--inspect', 'us'];
+  const args = ['dev', '--servers', '--regions', 'us', '--port-base', '0', '--inspect', 'us'];
   cli = spawn(process.execPath, [join(repositoryRoot, 'apps/cli/bin/atoll.js'), ...args], {
     cwd: directory,
     stdio: ['ignore', 'pipe', 'pipe'],

@@ -1,34 +1,27 @@
 import { once } from 'node:events';
-import { resolve } from 'node:path';
 import { createRegionClient, type RegionClient } from '@atoll/client/admin';
-import { checkWritable, makeOpenDirectory } from '@atoll/devstack/processes/directories.js';
-import { DevStackError } from '@atoll/devstack/errors.js';
 import type { RegionAddress } from '@atoll/devstack/regions/region-process.js';
-import { startRegions, type RunningRegions } from '@atoll/devstack/regions/start-regions.js';
-import type { Standbys } from '@atoll/devstack/stack-options.js';
+import type { RunningRegions } from '@atoll/devstack/regions/running-regions.js';
 import { portBaseDefault } from '../commands/running-stack.js';
-import { readNames } from '../commands/invocation.js';
 import { serveConsole } from '../console/console-server.js';
-import { exitCodes, usage } from '../terminal/exit.js';
+import { exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
-import { loadSchema, requireSchema } from './schema.js';
-import { regionProgram } from './programs.js';
+import { loadSchema, requireSchema, type Schema } from './schema.js';
 import { SourceFiles } from './source-files.js';
+import {
+  checkStackFlags,
+  startDevStack,
+  type DevStack,
+  type ServerAddresses,
+  type StackFlags,
+} from './start-dev-stack.js';
 import { suggestChange } from './suggestions.js';
 import { StackLinks } from './visitor-links.js';
 import { watchSchema } from './watch-schema.js';
 
 /** The flags of `addDevOptions`. */
-export interface DevFlags {
-  readonly regions: string;
-  readonly latency: string;
-  readonly persist?: string;
-  readonly portBase: number;
-  readonly processes: number;
-  readonly loadBalancer?: boolean;
-  readonly standbys: Standbys;
+export interface DevFlags extends StackFlags {
   readonly config?: string;
-  readonly inspect?: string;
   readonly watch: boolean;
   readonly untilStdinEnds?: boolean;
   readonly once?: boolean;
@@ -44,30 +37,28 @@ export interface DevContext {
   readonly cliName: string;
   /** Path of the schema that is used without `--config`. */
   readonly defaultSchema?: string | undefined;
+  /** Without `--servers` and `--no-servers`: starts servers if this machine has them or can install them. */
+  readonly prefersServers?: boolean;
   /** Runs when all regions are ready. Returns whether it succeeded. */
   readonly onReady?: (regions: DevRegions, startSeconds: number) => Promise<boolean>;
   /** Asks for Enter before `onReady`, if there is a terminal and the CLI goes on afterwards. The text says what will happen. */
   readonly askBefore?: string | undefined;
   /** Commands that show something in the data, without the CLI's name. Default: a change of a declared type, and its read. */
   readonly examples?: readonly string[] | undefined;
-  /** See `RegionsOptions`. The hint is printed last, after the name of the supervised process. */
+  /** See `ServerRegionsOptions`. The hint is printed last, after the name of the supervised process. */
   readonly supervisor?: { readonly program: string; readonly hint: string };
 }
-
-const processesMax = 8;
 
 /** Starts regions on this machine, prints their addresses, and runs until Ctrl-C or, with `--once`, until `onReady` has finished. */
 export async function runDev(flags: DevFlags, context: DevContext): Promise<number> {
   const { output, onReady } = context;
-  if (flags.processes < 1 || flags.processes > processesMax) {
-    throw usage(`--processes takes 1 to ${processesMax}, not ${flags.processes}`);
-  }
   // Wrong arguments are reported before anything is started.
-  const persist = flags.persist === undefined ? {} : { persist: persistDirectory(flags.persist) };
+  const stackFlags = checkStackFlags(flags, context);
   const path = requireSchema(flags.config ?? context.defaultSchema);
   const files = new SourceFiles();
   const forDebugger = flags.inspect !== undefined;
-  const schema = await loadSchema(path, { files, forDebugger });
+  let loading: Promise<Schema> | undefined;
+  const load = (): Promise<Schema> => (loading ??= loadSchema(path, { files, forDebugger }));
 
   if (flags.untilStdinEnds === true) stopWhenInputEnds();
   // With free ports, the command is known only after the start.
@@ -75,23 +66,10 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
   output.say(`Process ${process.pid}. To stop everything, press Ctrl-C${orCommand}.`);
   const startedAt = performance.now();
   const print = (step: string, millis: number): void => output.say(stepLine(startedAt, step, millis));
-  // Set by the test kit. It is no option, because every user of the machine can read the arguments of a process.
-  const tokens = process.env['ATOLL_DEV_TOKENS'];
-  const running = await startRegions({
-    regions: readNames(flags.regions),
-    latency: flags.latency,
-    portBase: flags.portBase,
-    ...persist,
-    processesPerRegion: flags.processes,
-    hasLoadBalancers: flags.loadBalancer === true,
-    standbys: flags.standbys,
-    program: regionProgram,
-    supervisor: context.supervisor?.program,
-    schema: schema.module,
-    inspect: flags.inspect,
-    environment: tokens ? { ATOLL_TOKENS: tokens } : {},
-    onStep: print,
-  });
+  const supervisor = context.supervisor?.program;
+  const dev = await startDevStack(stackFlags, { schema: load, supervisor, output, onStep: print });
+  const { running } = dev;
+  const schema = await load();
   const regions: DevRegions = { ...running, clients: connect(running) };
   try {
     const startSeconds = (performance.now() - startedAt) / 1000;
@@ -101,14 +79,15 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
       regions: regions.clients,
       links,
       processes: running.processes.map(({ region, name, httpUrl, grpcAddress }) => {
-        const { postgresUrl, kafkaBrokers } = running.stack.region(region);
+        const servers = dev.serversOf(region);
+        if (servers === undefined) return { name, httpUrl, grpcAddress };
         // Without user and password: every user of this machine can open the console.
-        const { host, pathname } = new URL(postgresUrl);
-        return { name, httpUrl, grpcAddress, postgres: `${host}${pathname}`, kafka: kafkaBrokers.join() };
+        const { host, pathname } = new URL(servers.postgresUrl);
+        return { name, httpUrl, grpcAddress, postgres: `${host}${pathname}`, kafka: servers.kafkaBrokers };
       }),
     });
     print('all regions are ready', 0);
-    const addresses = addressesOf(regions, consoleServer.url, flags);
+    const addresses = addressesOf(dev, consoleServer.url, flags);
     const show = (): void => showAddresses(addresses, output);
     if (onReady === undefined) output.answer(addresses, show);
     else show();
@@ -117,8 +96,8 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
         path,
         forDebugger,
         first: { schema, files },
-        regions,
-        persist: persist.persist,
+        dev,
+        persist: stackFlags.persist,
         output,
         onRestarted: consoleServer.typesChanged,
       });
@@ -138,8 +117,9 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
       showSuggestions(regions, context, context.examples ?? (await suggestChange(schema.types, names)));
       if (context.supervisor) output.say(`${running.processes[0]?.name} ${context.supervisor.hint}`);
       // A signal stops the stack and ends this process.
-      await new Promise(() => undefined);
+      throw await dev.failed;
     }
+    if (addresses.inMemory) output.say('The regions ran in memory, without Postgres and Kafka.');
     await consoleServer.close();
     return passed === false ? exitCodes.failedCheck : exitCodes.ok;
   } finally {
@@ -152,18 +132,6 @@ function connect({ stack }: RunningRegions): readonly RegionClient[] {
   return stack.regions.map(({ region, ports }) =>
     createRegionClient({ region, url: `http://127.0.0.1:${ports.http}` }),
   );
-}
-
-/** Creates the directory if it does not exist. */
-function persistDirectory(given: string): string {
-  const path = resolve(given);
-  try {
-    makeOpenDirectory(path);
-    checkWritable(path);
-  } catch (error) {
-    throw error instanceof DevStackError ? usage(`--persist: ${error.message}`) : error;
-  }
-  return path;
 }
 
 function stepLine(startedAt: number, step: string, millis: number): string {
@@ -186,11 +154,9 @@ async function askForEnter(what: string, output: Output): Promise<void> {
 
 interface Addresses {
   readonly portBase: number;
+  readonly inMemory: boolean;
   /** One entry per process. */
-  readonly regions: readonly (RegionAddress & {
-    readonly postgresUrl: string;
-    readonly kafkaBrokers: string;
-  })[];
+  readonly regions: readonly (RegionAddress & Partial<ServerAddresses>)[];
   /** With `--load-balancer`: the two base URLs of each region. */
   readonly loadBalancers: readonly {
     readonly region: string;
@@ -201,28 +167,38 @@ interface Addresses {
   readonly logDirectory: string;
 }
 
-function addressesOf({ stack, processes }: DevRegions, console: string, flags: DevFlags): Addresses {
-  const { portBase, logDirectory } = stack.descriptor;
-  const regions = processes.map(({ region, name, httpUrl, grpcAddress, inspector }) => {
-    const { postgresUrl, kafkaBrokers } = stack.region(region);
-    return { region, name, httpUrl, grpcAddress, inspector, postgresUrl, kafkaBrokers: kafkaBrokers.join() };
-  });
+function addressesOf({ running, serversOf }: DevStack, console: string, flags: DevFlags): Addresses {
+  const { stack, processes } = running;
+  const { portBase, logDirectory, hasServers } = stack.descriptor;
+  const regions = processes.map(({ region, name, httpUrl, grpcAddress, inspector }) => ({
+    region,
+    name,
+    httpUrl,
+    grpcAddress,
+    inspector,
+    ...serversOf(region),
+  }));
   const loadBalancers = (flags.loadBalancer === true ? stack.regions : []).map(({ region, ports }) => ({
     region,
     clientUrl: `http://127.0.0.1:${ports.readyHttp}`,
     adminUrl: `http://127.0.0.1:${ports.http}`,
   }));
-  return { portBase, regions, loadBalancers, console, logDirectory };
+  return { portBase, inMemory: !hasServers, regions, loadBalancers, console, logDirectory };
 }
 
-function showAddresses({ regions, loadBalancers, console, logDirectory }: Addresses, output: Output): void {
+function showAddresses(addresses: Addresses, output: Output): void {
+  const { inMemory, regions, loadBalancers, console, logDirectory } = addresses;
   output.say();
   output.table({
-    columns: ['region', 'HTTP', 'gRPC', 'Postgres', 'Kafka'],
-    rows: regions.map(({ name, httpUrl, grpcAddress, postgresUrl, kafkaBrokers }) => [
-      ...[name, httpUrl, grpcAddress, postgresUrl, kafkaBrokers],
-    ]),
+    columns: ['region', 'HTTP', 'gRPC', ...(inMemory ? [] : ['Postgres', 'Kafka'])],
+    rows: regions.map(({ name, httpUrl, grpcAddress, postgresUrl, kafkaBrokers }) =>
+      [name, httpUrl, grpcAddress, postgresUrl, kafkaBrokers].filter((cell) => cell !== undefined),
+    ),
   });
+  if (inMemory)
+    output.say(
+      '\nThe data is in memory, and is lost when the regions stop. --servers starts Postgres and Kafka.',
+    );
   if (loadBalancers.length > 0) {
     output.say();
     output.table({
@@ -230,11 +206,11 @@ function showAddresses({ regions, loadBalancers, console, logDirectory }: Addres
       rows: loadBalancers.map(({ region, clientUrl, adminUrl }) => [region, clientUrl, adminUrl]),
     });
   }
-  output.say(`\nPlay  ${console}  cut the links between the regions, and see what becomes of the data`);
-  output.say(`API   ${regions[0]?.httpUrl ?? ''}/docs`);
-  output.say(`logs  ${logDirectory}`);
+  output.say(`\nconsole  ${console}  look at the data, and cut the links between the regions`);
+  output.say(`API      ${regions[0]?.httpUrl ?? ''}/docs`);
+  output.say(`logs     ${logDirectory}`);
   for (const { name, inspector } of regions) {
-    if (inspector !== undefined) output.say(`debug ${inspector}  attach a debugger for Node to ${name}`);
+    if (inspector !== undefined) output.say(`debug    ${inspector}  attach a debugger for Node to ${name}`);
   }
 }
 

@@ -7,7 +7,7 @@ import { findCondaTool } from '@atoll/devstack/programs/conda-forge.js';
 import { findProgram } from '@atoll/devstack/programs/find-programs.js';
 import { programs } from '@atoll/devstack/programs/programs.js';
 import { resolveStackOptions } from '@atoll/devstack/stack-options.js';
-import { findStack } from '@atoll/devstack/stack.js';
+import { findStack } from '@atoll/devstack/control.js';
 import { readNames } from '../commands/invocation.js';
 import { CommandFailed, exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
@@ -69,7 +69,7 @@ function checkNode(): Check {
   return { name: 'Node', result: 'ok', found: `${version} in ${process.execPath}` };
 }
 
-/** Programs that are missing are no problem if a start can install them. */
+/** Only `--servers` needs them. */
 async function checkPrograms(): Promise<readonly Check[]> {
   const tool = findCondaTool();
   return Promise.all(
@@ -80,9 +80,8 @@ async function checkPrograms(): Promise<readonly Check[]> {
         return { name: title, result: 'ok', found: `${program.version} in ${dirname(program.path)}`.trim() };
       }
       const found = `${program.reason}${oldest === undefined ? '' : `; needs ${oldest} or newer`}`;
-      return tool === undefined
-        ? { name: title, result: 'failed', found }
-        : { name: title, result: 'warning', found: `${found}, which the first start installs with ${tool}` };
+      const remedy = tool === undefined ? 'only --servers needs it' : `--servers installs it with ${tool}`;
+      return { name: title, result: 'warning', found: `${found}; ${remedy}` };
     }),
   );
 }
@@ -90,7 +89,11 @@ async function checkPrograms(): Promise<readonly Check[]> {
 function checkMemory(): Check {
   const free = freemem();
   const result = free >= memoryBytesMin ? 'ok' : 'warning';
-  return { name: 'memory', result, found: `${gibibytes(free)} GiB free; three regions use about 1.7 GiB` };
+  return {
+    name: 'memory',
+    result,
+    found: `${gibibytes(free)} GiB free; three regions with servers use about 1.7 GiB`,
+  };
 }
 
 async function checkDisk(name: string, directory: string): Promise<Check> {

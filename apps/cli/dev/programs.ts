@@ -8,5 +8,8 @@ const bundle = join(dirname(require.resolve('@atoll/region/package.json')), 'dis
 /** The bundle of the region service. Child processes run it also when this process runs from source. */
 export const regionProgram = join(bundle, 'main.js');
 
+/** The program that runs all regions in its memory. */
+export const memoryProgram = join(bundle, 'memory.js');
+
 /** The program that checks the setup of a region. */
 export const doctorProgram = join(bundle, 'doctor.js');

@@ -28,8 +28,10 @@ export function namesOf({ types }: Schema): string {
   return types.map(({ name }) => name).join(', ');
 }
 
-/** Tried in the working directory, in this order. */
-const defaultNames = ['atoll.config.ts', 'atoll.config.mts', 'atoll.config.js', 'atoll.config.mjs'];
+/** Tried in the working directory, in this order. With a schema outside `src`, `nest build` would not write `dist/main.js`. */
+const defaultNames = ['.', 'src'].flatMap((folder) =>
+  ['ts', 'mts', 'js', 'mjs'].map((extension) => join(folder, `atoll.config.${extension}`)),
+);
 
 /**
  * The path of the schema, absolute.
@@ -40,7 +42,7 @@ export function requireSchema(given: string | undefined): string {
   const found = findSchema(given);
   if (found !== undefined) return found;
   throw usage(
-    `there is no schema of entity types: create atoll.config.ts in ${process.cwd()}, or name a file`,
+    `there is no schema of entity types: create atoll.config.ts or src/atoll.config.ts in ${process.cwd()}, or name a file`,
   );
 }
 

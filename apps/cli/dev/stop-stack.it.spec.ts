@@ -38,7 +38,7 @@ it(
   '`atoll dev stop` ends the regions, and waits for it',
   async () => {
     await build();
-    const stack = start(process.execPath, ['bin/atoll.js', 'dev', ...oneRegion]);
+    const stack = start(process.execPath, ['bin/atoll.js', 'dev', '--servers', ...oneRegion]);
     const pid = Number(await found(stack, /^Process (\d+)\./m));
     const port = await found(stack, /^Play +http:\/\/127\.0\.0\.1:(\d+)/m);
     // The screen Regions shows it.

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { linksBetween } from '@atoll/devstack/links.js';
 import type { Delay } from '@atoll/devstack/delay-matrix.js';
-import type { DevStack } from '@atoll/devstack/stack.js';
+import type { RunningStack } from '@atoll/devstack/dev-stack.js';
 import type { LinksChange, LinksState, LinkState, RegionPair } from '../console/console-api.js';
 import type { VisitorLinks } from '../console/console-server.js';
 
@@ -37,7 +37,7 @@ export class StackLinks implements VisitorLinks {
   private readonly slow: Delay;
 
   constructor(
-    private readonly stack: DevStack,
+    private readonly stack: RunningStack,
     { leaseMillis = leaseMillisDefault, slowMillis = slowMillisDefault }: StackLinksOptions = {},
   ) {
     this.leaseMillis = leaseMillis;

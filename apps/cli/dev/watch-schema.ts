@@ -1,16 +1,16 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '@atoll/core/errors.js';
-import type { RunningRegions } from '@atoll/devstack/regions/start-regions.js';
 import type { Output } from '../terminal/output.js';
 import { loadSchema, namesOf, type Schema } from './schema.js';
 import { SourceFiles } from './source-files.js';
+import type { DevStack } from './start-dev-stack.js';
 
 export interface WatchOptions {
   readonly path: string;
   readonly forDebugger: boolean;
   /** The schema with which the regions have started. */
   readonly first: { readonly schema: Schema; readonly files: SourceFiles };
-  readonly regions: RunningRegions;
+  readonly dev: DevStack;
   /** The directory of `--persist`. */
   readonly persist: string | undefined;
   readonly output: Output;
@@ -28,7 +28,8 @@ const settleMillis = 100;
  * One loop does everything, so restarts cannot overlap. Saves during a restart cause one further restart.
  */
 export async function watchSchema(options: WatchOptions): Promise<void> {
-  const { path, forDebugger, regions, output } = options;
+  const { path, forDebugger, output } = options;
+  const regions = options.dev.running;
   let { schema: inUse, files } = options.first;
   let reported: string | undefined;
   output.say(`\nWatching ${path}: a change restarts the regions, and keeps the data.`);
@@ -54,7 +55,8 @@ export async function watchSchema(options: WatchOptions): Promise<void> {
 }
 
 async function replace(earlier: Schema, changed: Schema, options: WatchOptions): Promise<void> {
-  const { regions, output } = options;
+  const { output } = options;
+  const regions = options.dev.running;
   await requireCompatible(changed, options);
   output.say('\nThe schema has changed. Restarting the regions.');
   try {
@@ -71,20 +73,8 @@ async function replace(earlier: Schema, changed: Schema, options: WatchOptions):
 }
 
 /** Checks all databases first. Otherwise a partitioned region would accept a schema that the others reject. */
-async function requireCompatible({ types }: Schema, { path, regions, persist }: WatchOptions): Promise<void> {
-  // Loaded on demand: a start does not need the driver of Postgres.
-  const { checkTypes } = await import('@atoll/adapters/postgres/declared-types.js');
-  const byName = new Map(types.map((type) => [type.name, type]));
-  const found = await Promise.all(
-    regions.stack.regions.map(({ region, postgresUrl }) =>
-      checkTypes(postgresUrl, byName).catch((cause: unknown) => {
-        throw new Error(`cannot check the schema against Postgres of ${region}: ${messageOf(cause)}`, {
-          cause,
-        });
-      }),
-    ),
-  );
-  const details = [...new Set(found.flat())];
+async function requireCompatible(schema: Schema, { path, dev, persist }: WatchOptions): Promise<void> {
+  const details = [...new Set(await dev.findUnreadable(schema))];
   if (details.length === 0) return;
   const remove = persist === undefined ? '' : `, remove ${persist},`;
   throw new Error(

@@ -9,7 +9,7 @@ import { newMutationId, NoResponse } from '@atoll/client';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { retryCall } from '@atoll/client/internal';
 import * as schema from '@atoll/schema';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
 import { compactAppliedEvents } from '@atoll/test/contracts/compact-applied-events.js';
 import { useFastClock } from '@atoll/test/fast-clock.js';

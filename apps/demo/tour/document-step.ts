@@ -1,4 +1,4 @@
-import type { DevStack } from '@atoll/devstack/stack.js';
+import type { RunningStack } from '@atoll/devstack/dev-stack.js';
 import { rankedPairs } from '@atoll/devstack/links.js';
 import { longestChain, replayBare, runsOf } from '../workload/document-plan.js';
 import { replayDocument } from '../workload/document-replay.js';
@@ -9,7 +9,7 @@ import type { TourInput } from './tour-input.js';
 
 export interface DocumentStep {
   readonly workload: Workload;
-  readonly stack: DevStack;
+  readonly stack: RunningStack;
   readonly input: TourInput;
   readonly output: Output;
   readonly run: string;

@@ -1,4 +1,4 @@
-import type { DevStack } from '@atoll/devstack/stack.js';
+import type { RunningStack } from '@atoll/devstack/dev-stack.js';
 import { cutAll, healAll } from '@atoll/devstack/links.js';
 import type { Workload } from '../workload/workload.js';
 import type { Output } from '@atoll/cli/terminal/output.js';
@@ -7,7 +7,7 @@ import { runExamples, type ExampleResult } from '../examples/run-examples.js';
 
 export interface ExamplesStep {
   readonly workload: Workload;
-  readonly stack: DevStack;
+  readonly stack: RunningStack;
   readonly run: string;
   readonly output: Output;
   readonly converge: () => Promise<void>;

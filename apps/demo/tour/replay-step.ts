@@ -1,5 +1,5 @@
 import type { RegionClient } from '@atoll/client/admin';
-import type { DevStack } from '@atoll/devstack/stack.js';
+import type { RunningStack } from '@atoll/devstack/dev-stack.js';
 import { cutAll, healAll, rankedPairs } from '@atoll/devstack/links.js';
 import type { HistoryRecorder } from '../history/history-recorder.js';
 import { valueKey } from '../history/check-run.js';
@@ -23,7 +23,7 @@ import type { TourInput } from './tour-input.js';
 
 export interface ReplayStep {
   readonly workload: Workload;
-  readonly stack: DevStack;
+  readonly stack: RunningStack;
   readonly input: TourInput;
   readonly output: Output;
   readonly recorder: HistoryRecorder;

@@ -25,6 +25,7 @@ export function addTourCommand(cli: Command, invocation: Invocation): void {
         'start regions on this machine, replay real data while the links are cut, and check the result in every region',
       ),
   )
+    .option('--no-servers', 'run in memory; default: only if Postgres and Kafka cannot be installed')
     .option(
       '--report <file>',
       'write the result to this file as JSON, and the history of the clients beside it',
@@ -60,6 +61,7 @@ export function addTourCommand(cli: Command, invocation: Invocation): void {
           output,
           cliName: invocation.cliName,
           defaultSchema: tourSchemaSource,
+          prefersServers: true,
           askBefore:
             flags.report === undefined
               ? 'Press Enter for a tour in the terminal: real data, cut links, and a check of every region.'

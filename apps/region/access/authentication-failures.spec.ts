@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { MemoryTelemetry } from '@atoll/simulation/memory-telemetry.js';
+import { MemoryTelemetry } from '@atoll/test/simulation/harness/memory-telemetry.js';
 import { addressOfPeer, AuthenticationFailures } from './authentication-failures.js';
 
 function createFailures() {

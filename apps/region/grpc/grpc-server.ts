@@ -47,6 +47,21 @@ export function atollProtoPaths(): string[] {
   return ['atoll/v1/atoll.proto', 'grpc/health/v1/health.proto'].map((path) => join(protoRoot(), path));
 }
 
+function loadDefinitions(): {
+  readonly packageDefinition: PackageDefinition;
+  readonly reflection: ReflectionService;
+} {
+  // The schemas of requests take numbers, and reject those that are not safe integers.
+  const definition = loadSync(atollProtoPaths(), { ...atollLoaderOptions, longs: Number });
+  return {
+    packageDefinition: limitRequestFields(definition, jsonValuesMax),
+    reflection: new ReflectionService(reflectedDefinition(atollProtoPaths(), atollLoaderOptions)),
+  };
+}
+
+/** Regions in memory share them, and start often. */
+let loaded: ReturnType<typeof loadDefinitions> | undefined;
+
 const drainPollMillis = 10;
 
 const healthServiceName = 'grpc.health.v1.Health';
@@ -59,6 +74,7 @@ const reflectionServices = [
 @Injectable()
 export class GrpcServer implements OnModuleDestroy {
   private server: Server | undefined;
+  private connections: UnidentifiedConnections | undefined;
   private readonly clientCalls = new Set<CallTicket>();
 
   constructor(
@@ -88,17 +104,14 @@ export class GrpcServer implements OnModuleDestroy {
       ...[healthServiceName, ...reflectionServices].map((service) => [service, withoutToken] as const),
     ]);
     const connections = new UnidentifiedConnections(Number(address.slice(address.lastIndexOf(':') + 1)));
+    this.connections = connections;
     // Nest passes these to grpc-js. The rejection interceptor must be the first.
     const interceptors = [
       createRejectionInterceptor(region),
       createCallGuard(rules, (peer) => connections.identified(peer)),
     ];
     const serverOptions: ServerOptions = { ...peerServerOptions, interceptors };
-    const packageDefinition = limitRequestFields(
-      // The schemas of requests take numbers, and reject those that are not safe integers.
-      loadSync(atollProtoPaths(), { ...atollLoaderOptions, longs: Number }),
-      jsonValuesMax,
-    );
+    const { packageDefinition, reflection } = (loaded ??= loadDefinitions());
     return {
       transport: Transport.GRPC,
       options: {
@@ -110,8 +123,7 @@ export class GrpcServer implements OnModuleDestroy {
         channelOptions: serverOptions as ChannelOptions,
         onLoadPackageDefinition: (definition: PackageDefinition, server: Server) => {
           this.server = server;
-          const reflected = reflectedDefinition(atollProtoPaths(), atollLoaderOptions);
-          new ReflectionService(reflected).addToServer(server);
+          reflection.addToServer(server);
           server.addService(
             definition[healthServiceName] as ServiceDefinition,
             healthService([atollServiceName], () => api.isReady()),
@@ -129,8 +141,14 @@ export class GrpcServer implements OnModuleDestroy {
   async onModuleDestroy(): Promise<void> {
     this.api.stopFeeds();
     this.server?.tryShutdown(() => undefined);
+    this.connections?.close();
     const untilMillis = performance.now() + drainMillisMax;
     while (this.clientCalls.size > 0 && performance.now() < untilMillis) await pause(drainPollMillis);
+  }
+
+  /** Closes the port and all connections at once. */
+  abort(): void {
+    this.server?.forceShutdown();
   }
 
   private peerOptions(): PeerServiceOptions {

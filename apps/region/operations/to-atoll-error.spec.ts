@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { CommitUnknown, LogUnavailable, ServerUnchecked } from '@atoll/engine/ports/event-log.js';
 import { audited, type AuditLine } from '@atoll/engine/runtime/audited.js';
-import { ManualClock } from '@atoll/simulation/manual-clock.js';
+import { ManualClock } from '@atoll/test/simulation/harness/manual-clock.js';
 import { toAtollError } from './to-atoll-error.js';
 
 const storageErrors = [

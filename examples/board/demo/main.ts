@@ -19,7 +19,11 @@ await once(server, 'listening');
 
 console.log('Starting the regions us and eu, each with its own Postgres and Kafka …');
 const regions = ['us', 'eu'] as const;
-const atoll = await startAtoll<Boards, 'us' | 'eu'>({ config: source('atoll.config.ts'), regions });
+const atoll = await startAtoll<Boards, 'us' | 'eu'>({
+  config: source('atoll.config.ts'),
+  regions,
+  servers: true,
+});
 const { token } = atoll;
 
 for (const type of ['board', 'card']) {

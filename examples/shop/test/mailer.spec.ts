@@ -39,7 +39,7 @@ async function addMailer(region: (typeof names)[number], origin = region): Promi
 }
 
 beforeAll(async () => {
-  atoll = await startAtoll({ config: join(__dirname, '..', 'atoll.config.ts'), processes: 2 });
+  atoll = await startAtoll({ config: join(__dirname, '..', 'atoll.config.ts'), servers: true, processes: 2 });
   const { regions, token } = atoll;
   for (const nearest of names) {
     const shop = await NestFactory.create(ShopModule.with({ nearest, regions, token }), { logger: false });

@@ -36,10 +36,19 @@ const prefix = 'atoll_';
 /** Each sample wakes the process. The default of 10 ms causes most of the wake-ups of an idle region. */
 const eventLoopSampleMillis = 100;
 
-/** Telemetry with `prom-client`, including the default metrics of the Node process. Names and labels are in the catalogue. */
-export function createPrometheusTelemetry(log: Log): PrometheusTelemetry {
+/**
+ * Telemetry with `prom-client`. Names and labels are in the catalogue.
+ *
+ * @param hasProcessMetrics adds the default metrics of the Node process. Their observers run until the process ends
+ */
+export function createPrometheusTelemetry(log: Log, { hasProcessMetrics = true } = {}): PrometheusTelemetry {
   const registry = new Registry();
-  collectDefaultMetrics({ register: registry, prefix, eventLoopMonitoringPrecision: eventLoopSampleMillis });
+  if (hasProcessMetrics)
+    collectDefaultMetrics({
+      register: registry,
+      prefix,
+      eventLoopMonitoringPrecision: eventLoopSampleMillis,
+    });
   const counterSums = mapEntries(counters, (name, entry) => registerCounter(registry, name, entry));
   const gaugesByName = mapEntries(gauges, (name, entry) => new Gauge(config(registry, name, entry)));
   const histogramsByName = mapEntries(

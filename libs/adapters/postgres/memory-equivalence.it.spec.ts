@@ -19,8 +19,8 @@ import {
   processB,
   storedEvent,
 } from '@atoll/test/contracts/event-log/fixtures.js';
-import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
+import { MemoryDatabase } from '../memory/memory-database.js';
+import { MemoryEventLog } from '../memory/memory-event-log.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { inFullSize, propertyRuns } from '@atoll/test/scenario-size.js';
 import { openPostgresEventLog } from './postgres-event-log.js';

@@ -1,10 +1,10 @@
-import { randomBytes } from 'node:crypto';
 import pg, { type ClientBase } from 'pg';
 import { assert } from '@atoll/core/encoding/assert.js';
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { firstActors, type ReplacementRecord } from '@atoll/core/lifecycle/shard-actors.js';
 import type { RegionIdentity } from '@atoll/engine/ports/event-log.js';
 import type { BootstrapTarget, DatabaseState, RegionDatabase } from '@atoll/engine/ports/region-database.js';
+import { newActor } from '../system/new-actor.js';
 import { DatabaseRejected } from './failures.js';
 import {
   isPromoted,
@@ -290,17 +290,6 @@ async function readActor(client: ClientBase): Promise<string> {
 function difference(before: ServerIdentity, now: ServerIdentity): string {
   return `system ${before.systemIdentifier} timeline ${before.timeline}, now system ${now.systemIdentifier} timeline ${now.timeline}`;
 }
-
-/**
- * A new name for a database in version vectors. The part after `~` is the current day in base 36 and 64 random bits, in the
- * characters `[0-9A-Za-z_-]` (PROTOCOL §9). Short, because every event and entity contains it once per region that wrote the entity.
- */
-function newActor(region: string): Actor {
-  const day = Math.floor(Date.now() / dayMillis).toString(36);
-  return `${region}~${day}${randomBytes(8).toString('base64url')}`;
-}
-
-const dayMillis = 24 * 3_600_000;
 
 /** The same database as another actor, see `RegionDatabase`. */
 export class PostgresRegionDatabase implements RegionDatabase {

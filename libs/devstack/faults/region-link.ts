@@ -1,3 +1,4 @@
+import { DevStackError } from '../errors.js';
 import { OneWayPath, type Direction, type PathDelay } from './one-way-path.js';
 import type { Address, LinkPaths } from './link-connection.js';
 import { startLinkProxy, type CutMode, type LinkProxy } from './link-proxy.js';
@@ -41,6 +42,8 @@ export const fromClients = '(clients)';
 
 /** A link between two regions that runs in this process. */
 export interface RegionLink extends LinkControls {
+  /** Sends bytes from `from` to `to` without a port. Returns the time until they arrive; `undefined` while that direction is cut. */
+  travelMillis(bytes: number): number | undefined;
   /** Sets where the port for gRPC leads, or in the link of clients that for HTTP. */
   setTarget(target: Address): void;
   /** Opens a further port with the same delay and cuts, and returns it. `listen` does not affect it. */
@@ -69,9 +72,21 @@ export function startRegionLink({ kafka, grpc, ...link }: RegionLinkOptions): Pr
   return startLink(link, [kafka, grpc]);
 }
 
+/** A link without ports, between regions in one process. */
+export function startMemoryLink(link: Omit<RegionLinkOptions, 'kafka' | 'grpc'>): Promise<RegionLink> {
+  return startLink(link, []);
+}
+
 /** Starts the link over which clients reach the HTTP server of a region. */
 export function startClientLink(to: string, http: LinkPort): Promise<RegionLink> {
   return startLink({ from: fromClients, to, delay: { oneWayMillis: 0 } }, [http]);
+}
+
+/** @throws DevStackError `not_found` */
+export function findLink(links: readonly RegionLink[], from: string, to: string): RegionLink {
+  const found = links.find((one) => one.from === from && one.to === to);
+  if (found === undefined) throw new DevStackError('not_found', `there is no link ${from}->${to}`);
+  return found;
 }
 
 async function startLink(
@@ -110,6 +125,10 @@ async function startLink(
   return {
     from,
     to,
+    travelMillis(bytes) {
+      const now = performance.now();
+      return refuses() || paths.forward.cut ? undefined : paths.forward.arrival(now, bytes) - now;
+    },
     async setDelay({ direction, ...delay }) {
       if (direction !== 'to-from') paths.forward.setDelay(delay);
       if (direction !== 'from-to') paths.back.setDelay(delay);

@@ -19,7 +19,10 @@ export interface RegionAddress {
 }
 
 /** A running region process, a child of this process. */
-export interface RegionProcess extends RegionAddress {
+export interface RegionProcess extends RegionAddress, ServiceProcess {}
+
+/** A child of this process that runs the region service. */
+export interface ServiceProcess {
   readonly pid: number;
   readonly logFile: string;
   isRunning(): boolean;
@@ -39,7 +42,17 @@ export function regionAddress(region: string, name: string, ports: ProcessPorts)
   return { region, name, httpUrl: `http://${host}:${ports.http}`, grpcAddress: `${host}:${ports.grpc}` };
 }
 
-export interface RegionProcessOptions extends RegionProcessSettings {
+export interface RegionProcessOptions extends RegionProcessSettings, ProgramOptions {}
+
+interface ServiceProcessOptions extends ProgramOptions {
+  /** The run directory of the stack. By that, the clean-up finds the process if this process is killed. */
+  readonly cwd: string;
+  readonly environment: Readonly<Record<string, string>>;
+  /** Gives the process a standard input, which ends with this process. */
+  readonly hasInput?: boolean;
+}
+
+interface ProgramOptions {
   readonly name: string;
   /** Path of the compiled region service. */
   readonly program: string;
@@ -57,24 +70,28 @@ export interface RegionProcessOptions extends RegionProcessSettings {
   readonly returnsAtOnce?: boolean;
 }
 
+/** Starts a region process and waits until it reports that it is ready. @throws DevStackError `start_failed` */
+export async function startRegionProcess(options: RegionProcessOptions): Promise<RegionProcess> {
+  const cwd = dirname(options.stack.descriptor.controlSocket);
+  const started = await startServiceProcess({ ...options, cwd, environment: regionEnvironment(options) });
+  return { ...regionAddress(options.region, options.name, options.ports), ...started };
+}
+
 /**
- * Starts a region process and waits until it reports that it is ready.
- *
- * Its working directory is the run directory of the stack. By that, the stack's cleanup watcher finds it if this process
- * is killed.
+ * Starts a program of the region service, and waits until it reports that it is ready.
  *
  * @throws DevStackError `start_failed` with the end of the process's log
  */
-export async function startRegionProcess(options: RegionProcessOptions): Promise<RegionProcess> {
+export async function startServiceProcess(options: ServiceProcessOptions): Promise<ServiceProcess> {
   const nodeOptions = options.inspector === undefined ? [] : [`--inspect=${options.inspector}`];
   const log = openSync(options.logFile, 'a', 0o600);
   const { program, isSupervisor = false } = options;
   const args = isSupervisor ? [program, ...nodeOptions] : [...nodeOptions, program];
   const child = spawn(process.execPath, args, {
-    cwd: dirname(options.stack.descriptor.controlSocket),
+    cwd: options.cwd,
     detached: true, // Ctrl-C in the terminal reaches only the parent, which stops its children in order
-    stdio: ['ignore', 'pipe', isSupervisor ? 'pipe' : log],
-    env: { ...inheritedEnvironment(), ...regionEnvironment(options) },
+    stdio: [options.hasInput === true ? 'pipe' : 'ignore', 'pipe', isSupervisor ? 'pipe' : log],
+    env: { ...inheritedEnvironment(), ...options.environment },
   });
   closeSync(log);
   child.stderr?.pipe(createWriteStream(options.logFile, { flags: 'a' }));
@@ -88,7 +105,6 @@ export async function startRegionProcess(options: RegionProcessOptions): Promise
   if (options.returnsAtOnce !== true) await waitUntilReady(child, ended, options);
   const isRunning = (): boolean => child.exitCode === null && child.signalCode === null;
   return {
-    ...regionAddress(options.region, options.name, options.ports),
     pid: child.pid ?? 0,
     logFile: options.logFile,
     isRunning,
@@ -142,7 +158,7 @@ function inheritedEnvironment(): NodeJS.ProcessEnv {
 async function waitUntilReady(
   child: ChildProcess,
   ended: Promise<void>,
-  options: RegionProcessOptions,
+  options: ProgramOptions,
 ): Promise<void> {
   const { promise: ready, resolve } = Promise.withResolvers<'ready'>();
   if (child.stdout) {

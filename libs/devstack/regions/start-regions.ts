@@ -1,65 +1,46 @@
 import { renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import type { Latency } from '../delay-matrix.js';
 import { DevStackError } from '../errors.js';
-import { inspectorPort, isFree } from '../ports.js';
+import { inspectorPort } from '../ports.js';
 import { restartable, type Restartable } from '../processes/restartable.js';
 import type { Standbys } from '../stack-options.js';
 import { startStack, type OwnedDevStack } from '../stack.js';
 import { startLoadBalancer, type LoadBalancer } from './load-balancer.js';
 import { serveRegionControls, type RegionControls } from './region-controls.js';
 import { processPorts, type ProcessPorts } from './region-environment.js';
-import { regionKeysFor } from './region-keys.js';
+import { createRegionKeys, regionKeysFor, type RegionKeys } from './region-keys.js';
 import {
   regionAddress,
   startRegionProcess,
   type RegionAddress,
   type RegionProcess,
 } from './region-process.js';
+import {
+  requireInspected,
+  requireInspectorPort,
+  type RegionsOptions,
+  type RunningRegions,
+} from './running-regions.js';
 
-export interface RegionsOptions {
-  readonly regions: readonly string[];
-  readonly latency: Latency;
-  readonly portBase?: number;
+export interface ServerRegionsOptions extends RegionsOptions {
   /** Directory where the data is kept. Without it, the data is removed when the stack stops. */
-  readonly persist?: string;
+  readonly persist?: string | undefined;
   /** Gives each Postgres a standby. */
   readonly standbys?: Standbys;
   readonly processesPerRegion: number;
   /** Puts a load balancer before the processes of each region. Operators and other regions then reach them only through it. */
   readonly hasLoadBalancers?: boolean;
-  /** Path of the compiled region service. */
-  readonly program: string;
   /** Path of a program that compiles, starts and restarts the first process of the first region. See `isSupervisor`. */
   readonly supervisor?: string | undefined;
   /** The text of the JavaScript module that declares the entity types. */
   readonly schema: string;
-  /** The region whose processes listen for a debugger, on the loopback address. */
-  readonly inspect?: string | undefined;
-  /** Further environment variables of the region processes. */
-  readonly environment?: Readonly<Record<string, string>>;
-  /** Called after each step with its duration; 0 for a note, also when a region process exits by itself. */
-  readonly onStep: (step: string, millis: number) => void;
 }
 
-/** A development stack with its region processes. */
-export interface RunningRegions {
+/** A development stack with servers, and its region processes. */
+export interface ServerRegions extends RunningRegions {
   readonly stack: OwnedDevStack;
-  /** In the order of the regions. */
-  readonly processes: readonly RegionAddress[];
-  /** Aborted when a signal or `stop` begins to stop the regions. */
-  readonly stopping: AbortSignal;
-  /**
-   * Stops the region processes, and starts them with this schema. Servers, data and links stay as they are. A killed region
-   * gets the schema when it is started.
-   *
-   * @throws DevStackError `start_failed`, after all processes have started or failed
-   */
-  restartWith(schema: string): Promise<void>;
   /** Stops one process in order, such as `us-2`, and starts it with another build of the service. @throws DevStackError */
   replace(name: string, program: string): Promise<void>;
-  /** Stops all processes and removes their temporary data. May be called more than once. */
-  stop(): Promise<void>;
 }
 
 const readyMillisMax = 60_000;
@@ -72,8 +53,8 @@ const replaceGraceMillis = 6_000;
 interface Service extends RegionAddress {
   readonly ports: ProcessPorts;
   readonly process: Restartable<RegionProcess>;
-  /** Stops the process in order. Its exit is not reported. */
-  stop(): Promise<void>;
+  /** Stops the process in order, and kills it after `millisMax`. Its exit is not reported. */
+  stop(millisMax?: number): Promise<void>;
   replace(program: string): Promise<void>;
 }
 
@@ -84,14 +65,9 @@ interface Service extends RegionAddress {
  *
  * @throws DevStackError
  */
-export async function startRegions(options: RegionsOptions): Promise<RunningRegions> {
-  const { regions, latency, portBase, persist, standbys = 'none', inspect, onStep } = options;
-  if (inspect !== undefined && !regions.includes(inspect)) {
-    throw new DevStackError(
-      'bad_option',
-      `there is no region ${inspect} to inspect; the regions are ${regions.join(', ')}`,
-    );
-  }
+export async function startRegions(options: ServerRegionsOptions): Promise<ServerRegions> {
+  const { regions, latency, portBase, persist, standbys = 'none', onStep } = options;
+  requireInspected(options);
   const stack = await startStack({
     regions,
     latency,
@@ -109,10 +85,11 @@ export async function startRegions(options: RegionsOptions): Promise<RunningRegi
   }
 }
 
-async function startServices(stack: OwnedDevStack, options: RegionsOptions): Promise<RunningRegions> {
+async function startServices(stack: OwnedDevStack, options: ServerRegionsOptions): Promise<ServerRegions> {
   const stopping = new AbortController();
   const loadBalancers = new Map<string, LoadBalancer>();
-  const services = planServices(stack, options, { stopping: stopping.signal, loadBalancers });
+  const keys = { current: regionKeysFor(options.regions, options.persist) };
+  const services = planServices(stack, options, { stopping: stopping.signal, loadBalancers, keys });
   const processes = services.map(({ process }) => process);
   for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.once(name, () => {
@@ -135,13 +112,21 @@ async function startServices(stack: OwnedDevStack, options: RegionsOptions): Pro
     stopping.signal.throwIfAborted();
     await startAll(services.filter(({ region }) => !killedRegions.has(region)));
   };
+  const reset = async (): Promise<void> => {
+    await Promise.all(services.map((one) => one.stop(0)));
+    await stack.resetServers();
+    // Regions then reject the session tokens and feed positions of the earlier data.
+    keys.current = createRegionKeys(options.regions);
+    killedRegions.clear();
+    await startAll(services);
+  };
   try {
-    await requireInspectorPorts(services);
+    for (const service of services) await requireInspectorPort(service);
     if (options.hasLoadBalancers === true)
       for (const region of options.regions) loadBalancers.set(region, await balance(stack, region, services));
     writeSchema(stack, options.schema);
     await startAll(services);
-    const closeControls = await serveRegionControls(stack, controlsOf(services, killedRegions));
+    const closeControls = await serveRegionControls(stack, { ...controlsOf(services, killedRegions), reset });
     let stopped: Promise<void> | undefined;
     const stop = async (): Promise<void> => {
       await Promise.all([closeControls(), stopServices()]);
@@ -180,18 +165,6 @@ async function startAll(services: readonly Service[]): Promise<void> {
   for (const result of results) if (result.status === 'rejected') throw result.reason;
 }
 
-/** With a port that is in use, Node would run the region without an inspector. */
-async function requireInspectorPorts(services: readonly Service[]): Promise<void> {
-  for (const { name, inspector } of services) {
-    const port = inspector?.split(':')[1];
-    if (port === undefined || (await isFree(Number(port)))) continue;
-    throw new DevStackError(
-      'port_in_use',
-      `port ${port} (the debugger of ${name}) is used by another program: stop it, or choose other ports with --port-base`,
-    );
-  }
-}
-
 function schemaPath({ descriptor }: OwnedDevStack): string {
   return join(dirname(descriptor.logDirectory), 'atoll.config.mjs');
 }
@@ -203,21 +176,24 @@ function writeSchema(stack: OwnedDevStack, text: string): void {
   renameSync(`${path}.new`, path);
 }
 
+interface SharedByServices {
+  readonly stopping: AbortSignal;
+  readonly loadBalancers: ReadonlyMap<string, LoadBalancer>;
+  /** Read at each start of a process. */
+  readonly keys: { readonly current: RegionKeys };
+}
+
 /** @throws DevStackError `bad_option` if there are not enough ports */
 function planServices(
   stack: OwnedDevStack,
-  options: RegionsOptions,
-  {
-    stopping,
-    loadBalancers,
-  }: { readonly stopping: AbortSignal; readonly loadBalancers: ReadonlyMap<string, LoadBalancer> },
+  options: ServerRegionsOptions,
+  { stopping, loadBalancers, keys }: SharedByServices,
 ): readonly Service[] {
-  const { regions, persist, processesPerRegion, hasLoadBalancers = false, inspect, onStep } = options;
+  const { regions, processesPerRegion, hasLoadBalancers = false, inspect, onStep } = options;
   const environment = {
     ...(options.standbys === 'synchronous' && { ATOLL_STANDBY: 'synchronous' }),
     ...options.environment,
   };
-  const keys = regionKeysFor(regions, persist);
   const plan = (region: string, index: number): Service => {
     // The admin address of a load balancer has the ports of the first process.
     const ports = processPorts(stack, region, hasLoadBalancers ? index + 1 : index);
@@ -244,7 +220,7 @@ function planServices(
         stack,
         region,
         ports,
-        keys,
+        keys: keys.current,
         schema: schemaPath(stack),
         name,
         program: supervisor ?? program,
@@ -284,7 +260,7 @@ function planServices(
   );
 }
 
-function controlsOf(services: readonly Service[], killedRegions: Set<string>): RegionControls {
+function controlsOf(services: readonly Service[], killedRegions: Set<string>): Omit<RegionControls, 'reset'> {
   const processesOf = (region: string): readonly Restartable<RegionProcess>[] =>
     services.filter((one) => one.region === region).map(({ process }) => process);
   return {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { timingDefault } from '@atoll/engine/ports/limits.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 
 const wait = { maxWaitMillis: 5_000 };
 

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { Level } from '@atoll/core/sessions/level.js';
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import type { Event } from '@atoll/core/events/event.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 
 const wait = { maxWaitMillis: 5_000 };
 const causal = { consistency: 'causal' } as const;

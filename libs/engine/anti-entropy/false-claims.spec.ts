@@ -1,9 +1,10 @@
 import { describe, expect, it } from 'vitest';
 import { decodeEvent, encodeEvent } from '@atoll/core/events/event-codec.js';
 import type { Event } from '@atoll/core/events/event.js';
-import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
-import type { ShardTable } from '@atoll/simulation/memory-database.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { testAuth, testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import type { ShardTable } from '@atoll/adapters/memory/memory-database.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { injectRecord } from '@atoll/test/simulation/harness/cluster-faults.js';
 import type { PeerHandlers } from '../ports/peer-handlers.js';
 import { OriginProofs } from '../replication/origin-proofs.js';
 
@@ -110,7 +111,7 @@ describe('the events of a region', () => {
       if (!event) throw new Error('the record is an event');
       bytes = Buffer.from(encodeEvent(change({ ...event, prev: testHashing.sha256Hex(bytes) }, number)));
       const [proof] = proofs.create([testHashing.sha256Hex(bytes)]);
-      cluster.inject('eu', shard, { key: 'likes/a', value: bytes, proof });
+      injectRecord(cluster, 'eu', shard, { key: 'likes/a', value: bytes, proof });
     }
     await world.clock.advance(2_000);
     const table = world.databases.get('us')?.shard(shard);

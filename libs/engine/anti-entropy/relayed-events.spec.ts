@@ -1,7 +1,8 @@
 import { describe, expect, it, vi } from 'vitest';
 import { decodeEvent, encodeEvent } from '@atoll/core/events/event-codec.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { like, likesIn } from '@atoll/simulation/world-steps.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, likesIn } from '@atoll/test/simulation/harness/world-steps.js';
+import { emptyCluster } from '@atoll/test/simulation/harness/cluster-faults.js';
 import type { ProvenEvents } from '../ports/peers.js';
 import type { PeerHandlers } from '../ports/peer-handlers.js';
 
@@ -43,7 +44,7 @@ describe('events that a third region passes on', () => {
     const rebuild = async (region: string): Promise<void> => {
       const reaches = (state: string) =>
         world.clock.until(() => world.region(region).lifecycle.standing.state === state, state);
-      world.clusters.cluster(region).empty();
+      emptyCluster(world.clusters.cluster(region));
       await world.restore(region, world.emptyDatabase(region));
       await reaches('stopped');
       await world.run(world.guarded(region).join(true));

@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter } from '@atoll/core/crdt/policies.js';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { ReadOptions } from '../reads/reader.js';
 
 const stock: EntityType = {

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
 import { lastWriterWins } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { storedEventsOf } from '@atoll/simulation/stored-events.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { storedEventsOf } from '@atoll/test/simulation/harness/stored-events.js';
 import { memoryOfEvents } from '../runtime/memory-size.js';
 
 const fallback = 'x'.repeat(2_000);

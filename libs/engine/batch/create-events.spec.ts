@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { addWinsMap, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import type { StoredEvent } from '@atoll/core/events/event.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { entityTypeOf } from '@atoll/test/properties/make-event.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
 

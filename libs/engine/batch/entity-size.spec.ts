@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import { addWinsMap, flag, removeWinsSet } from '@atoll/schema';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { MemoryShardStore } from '@atoll/simulation/stores/memory-shard-store.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { MemoryShardStore } from '@atoll/adapters/memory/stores/memory-shard-store.js';
 import { like, likedPost, postOf, userId, view } from '@atoll/test/properties/large-posts.js';
 import { startPostWorld } from '@atoll/test/properties/post-world.js';
 import type { FieldOperation } from '../ports/commands.js';

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
-import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
-import { like, likesIn, returnTo } from '@atoll/simulation/world-steps.js';
+import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
+import { like, likesIn, returnTo } from '@atoll/test/simulation/harness/world-steps.js';
 import type { ChangeNotification } from '../feed/change-feed.js';
 import type { Command } from '../ports/commands.js';
 import { PeerUnavailable } from '../ports/peers.js';

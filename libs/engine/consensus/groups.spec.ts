@@ -3,7 +3,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { Command, CommandPart, WriteOutcome } from '../ports/commands.js';
 
 const account: EntityType = {

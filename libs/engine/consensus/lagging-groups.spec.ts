@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { sleep } from '../ports/clock.js';
 import type { Command } from '../ports/commands.js';
 import { PeerUnavailable } from '../ports/peers.js';

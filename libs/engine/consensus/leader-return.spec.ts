@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { counter } from '@atoll/core/crdt/policies.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
 
 const types: EntityTypes = new Map([
   ['likes', strongType('likes', { fields: { count: { policy: counter() } } })],

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { like, likesIn, returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, likesIn, returnTo, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 import { PeerUnavailable, type ProvenEvents } from '../ports/peers.js';
 
 const regions = ['us', 'eu', 'ap'];

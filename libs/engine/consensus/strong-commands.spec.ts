@@ -1,8 +1,8 @@
 import { expect, it, vi } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { regionContext } from '@atoll/simulation/region-context.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { regionContext } from '@atoll/test/simulation/harness/region-context.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
 import type { Clock } from '../ports/clock.js';
 import type { Command } from '../ports/commands.js';
 import type { ProgressSignal } from '../runtime/signal.js';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
 import type { Command } from '../ports/commands.js';
 
 const types = new Map([['payment', strongType('payment')]]);

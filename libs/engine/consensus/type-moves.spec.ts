@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter, counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { Command, WriteOptions, WriteOutcome } from '../ports/commands.js';
 import type { TypeMove, TypeMoveResult } from './type-admin.js';
 

@@ -3,9 +3,9 @@ import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import { firstMembership } from '@atoll/core/consensus/membership.js';
 import { membershipEntity, writeMemberships } from '@atoll/core/consensus/records.js';
 import { entityKey } from '@atoll/core/events/event.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
 import {
   decodeResponse,
   encodeNotification,

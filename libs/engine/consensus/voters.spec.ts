@@ -2,9 +2,9 @@ import { describe, expect, it } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
 import { firstMembership, type VoterChange } from '@atoll/core/consensus/membership.js';
 import { membershipEntity } from '@atoll/core/consensus/records.js';
-import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
-import { returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
+import { returnTo, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 import type { WriteOutcome } from '../ports/commands.js';
 import type { MembershipChangeResult, VoterStatus } from './membership-admin.js';
 

@@ -2,9 +2,9 @@ import { expect, it, vi } from 'vitest';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { emptyCheckpoint } from '@atoll/core/entity/checkpoint.js';
 import { encodeBaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { regionContext } from '@atoll/simulation/region-context.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
+import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { regionContext } from '@atoll/test/simulation/harness/region-context.js';
 import { EntityLog, type LoggedEntity } from './entity-log.js';
 
 const type = likes.get('likes')!;

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { formatDot } from '@atoll/core/clocks/dot.js';
 import { boundedCounter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
-import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
 
 const name = lastWriterWins();

@@ -4,8 +4,8 @@ import { boundedCounter } from '@atoll/core/crdt/policies.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { removeIn, returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { removeIn, returnTo, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 import type { WriteOutcome } from '../ports/commands.js';
 import { silenceMillisMax } from '../replication/peer-tracker.js';
 

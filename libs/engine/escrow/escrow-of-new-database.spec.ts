@@ -3,7 +3,7 @@ import { formatDot } from '@atoll/core/clocks/dot.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter } from '@atoll/core/crdt/policies.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { WriteOutcome } from '../ports/commands.js';
 
 const stock: EntityType = {

@@ -2,9 +2,9 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
-import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { MemoryEntityStore } from '@atoll/simulation/stores/memory-entity-store.js';
-import { removeIn } from '@atoll/simulation/world-steps.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { MemoryEntityStore } from '@atoll/adapters/memory/stores/memory-entity-store.js';
+import { removeIn } from '@atoll/test/simulation/harness/world-steps.js';
 import type { FieldOperation, WriteOutcome } from '../ports/commands.js';
 import { silenceMillisMax } from '../replication/peer-tracker.js';
 

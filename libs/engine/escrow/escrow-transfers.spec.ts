@@ -3,8 +3,8 @@ import { formatDot } from '@atoll/core/clocks/dot.js';
 import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
-import { MemoryPeers } from '@atoll/simulation/memory-peers.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryPeers } from '@atoll/adapters/memory/memory-peers.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { WriteOutcome } from '../ports/commands.js';
 import { PeerUnavailable } from '../ports/peers.js';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { dotKey, formatDot, type Dot } from '@atoll/core/clocks/dot.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { CommitRejected } from '../ports/event-log.js';
 import type { ShardCommit } from '../ports/stores/shard-store.js';
 

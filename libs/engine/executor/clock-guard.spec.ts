@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import { ManualClock } from '@atoll/simulation/manual-clock.js';
-import { MemoryTelemetry } from '@atoll/simulation/memory-telemetry.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { regionContext } from '@atoll/simulation/region-context.js';
+import { ManualClock } from '@atoll/test/simulation/harness/manual-clock.js';
+import { MemoryTelemetry } from '@atoll/test/simulation/harness/memory-telemetry.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { regionContext } from '@atoll/test/simulation/harness/region-context.js';
 import { LogUnavailable, type EventLog } from '../ports/event-log.js';
 import { ClockGuard } from './clock-guard.js';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { lastWriterWins } from '@atoll/core/crdt/policies.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
 import { sleep } from '../ports/clock.js';
 import type { WriteOutcome } from '../ports/commands.js';
 import { LogUnavailable } from '../ports/event-log.js';

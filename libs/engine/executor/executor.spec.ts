@@ -8,9 +8,9 @@ import {
   CommitUnknown,
   LogUnavailable,
 } from '@atoll/engine/ports/event-log.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { likesIn, removeIn } from '@atoll/simulation/world-steps.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { likesIn, removeIn } from '@atoll/test/simulation/harness/world-steps.js';
 
 const wait = { maxWaitMillis: 2_000 };
 

@@ -1,7 +1,7 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { addWinsMap, counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { SeededRandom } from '@atoll/test/simulation/harness/seeded-random.js';
 import { entityTypeOf } from '@atoll/test/properties/make-event.js';
 import { WorkingEntity } from '../batch/working-entity.js';
 import { sleep } from '../ports/clock.js';

@@ -4,8 +4,8 @@ import { openConflicts } from '@atoll/core/conflicts/conflicts.js';
 import type { Conflict } from '@atoll/core/events/event.js';
 import { counter, lastWriterWins, multiValue } from '@atoll/core/crdt/policies.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { MemoryEventStore } from '@atoll/simulation/stores/memory-event-store.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { MemoryEventStore } from '@atoll/adapters/memory/stores/memory-event-store.js';
 import type { Command } from '../ports/commands.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { driftMillisMax } from '@atoll/core/clocks/hybrid-timestamp.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { like, likesIn } from '@atoll/simulation/world-steps.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, likesIn } from '@atoll/test/simulation/harness/world-steps.js';
 import type { Command } from '../ports/commands.js';
 
 const wait = { maxWaitMillis: 60_000 };

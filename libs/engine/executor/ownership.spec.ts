@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { sleep } from '../ports/clock.js';
 import { timingDefault } from '../ports/limits.js';
 

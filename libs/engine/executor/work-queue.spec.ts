@@ -1,6 +1,6 @@
 import { assert, describe, expect, it } from 'vitest';
 import type { OperatingError } from '@atoll/core/errors.js';
-import { ManualClock } from '@atoll/simulation/manual-clock.js';
+import { ManualClock } from '@atoll/test/simulation/harness/manual-clock.js';
 import { limitsDefault } from '../ports/limits.js';
 import type { Clock } from '../ports/clock.js';
 import { pendingRow } from '../ports/stores/pending-rows.js';
@@ -9,7 +9,7 @@ import { eventsBesideDelayedWrites, eventsBesideWritesMax } from './take-batch.j
 import { WorkQueue, type Worker } from './work-queue.js';
 import { prepareCommand } from '../shard/prepared-command.js';
 import { createShardState } from '../shard/shard-state.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { StoredEvent } from '@atoll/core/events/event.js';
 import { firstActors } from '@atoll/core/lifecycle/shard-actors.js';

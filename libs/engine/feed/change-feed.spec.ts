@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { like, returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, returnTo, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 import type { ChangeNotification } from './change-feed.js';
 
 it('delivers a change of a type that only another process knows, when this process has learned it', async () => {

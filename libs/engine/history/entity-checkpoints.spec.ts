@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { like, likesIn, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, likesIn, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
+import { snapshotCluster } from '@atoll/test/simulation/harness/cluster-faults.js';
 import { sleep } from '../ports/clock.js';
 
 const entity = { type: 'likes', id: 'a' };
@@ -60,7 +61,7 @@ describe('a command in a checkpoint, whose other attempt returns after an unnoti
     const world = await started(['us', 'eu']);
     await world.clock.advance(1_000);
     const snapshot = snapshotOf(world, 'eu');
-    const restoreKafka = world.clusters.cluster('eu').snapshot();
+    const restoreKafka = snapshotCluster(world.clusters.cluster('eu'));
     const mutationId = world.newMutationId('eu');
     // Only the Kafka cluster of us keeps this attempt, and no heartbeat reports it.
     const deliver = world.pauseDeliveries('us');

@@ -1,6 +1,6 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { like, likesIn } from '@atoll/simulation/world-steps.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, likesIn } from '@atoll/test/simulation/harness/world-steps.js';
 import { EntityLog } from '../entity-log/entity-log.js';
 
 const entity = { type: 'likes', id: 'a' };

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
-import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { removeEvents } from '@atoll/simulation/stores/table-rows.js';
-import { like, likesIn } from '@atoll/simulation/world-steps.js';
+import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
+import { like, likesIn } from '@atoll/test/simulation/harness/world-steps.js';
 
 const entity = { type: 'likes', id: 'a' };
 

@@ -1,9 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
 import { packEvents } from '@atoll/core/events/event-pack.js';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
-import { like, likesIn, removeIn, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
+import { like, likesIn, removeIn, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
+import {
+  injectRecord,
+  recreateTopic,
+  snapshotCluster,
+} from '@atoll/test/simulation/harness/cluster-faults.js';
 
 const regions = ['us', 'eu', 'ap'];
 const seats = strongType('seats', { fields: { count: { policy: counter() } } });
@@ -41,7 +46,7 @@ async function fork(
   world.clusters.cluster('ap').crash();
   await world.clock.advance(1_500);
   const snapshot = snapshotOf(world, 'eu');
-  const restoreKafka = world.clusters.cluster('eu').snapshot();
+  const restoreKafka = snapshotCluster(world.clusters.cluster('eu'));
   await branches.lost();
   await world.clock.advance(1_000);
   world.links.isolate('us', ['eu', 'ap']);
@@ -77,7 +82,7 @@ const join = (world: MemoryWorld, region: string) => world.run(world.guarded(reg
 async function followRunbook(world: MemoryWorld, givenUp: string): Promise<readonly string[]> {
   const rebuilt = ['eu'];
   await stop(world, 'eu');
-  for (const region of regions) world.clusters.cluster(region).recreate('eu');
+  for (const region of regions) recreateTopic(world.clusters.cluster(region), 'eu');
   for (const region of ['us', 'ap']) await world.restart(region);
   await empty(world, 'eu');
   await join(world, 'eu').catch(async (error: unknown) => {
@@ -193,7 +198,7 @@ it('reports branches of the same length after their region was removed, also aft
   const world = await started();
   await fork(world, { lost: () => likeEach(world, 'eu', 'aa'), second: () => likeEach(world, 'eu', 'bb') });
   await stop(world, 'eu');
-  for (const region of regions) world.clusters.cluster(region).recreate('eu');
+  for (const region of regions) recreateTopic(world.clusters.cluster(region), 'eu');
   for (const region of ['us', 'ap']) await world.restart(region);
   await world.clock.advance(4_000);
   await removeIn(world, ['us', 'ap'], 'eu');
@@ -358,9 +363,9 @@ describe('events of one branch, while an event of the other branch is buffered',
     await world.clock.advance(1_500);
     world.links.isolate('eu', ['us', 'ap']);
     const snapshot = snapshotOf(world, 'eu');
-    const restoreKafka = world.clusters.cluster('eu').snapshot();
+    const restoreKafka = snapshotCluster(world.clusters.cluster('eu'));
     await likeEach(world, 'eu', 'aaa');
-    world.clusters.cluster('us').inject('eu', 0, await recordOfEu(world, 4, 4));
+    injectRecord(world.clusters.cluster('us'), 'eu', 0, await recordOfEu(world, 4, 4));
     await stop(world, 'eu');
     restoreKafka();
     world.clusters.cluster('eu').restart();
@@ -371,7 +376,7 @@ describe('events of one branch, while an event of the other branch is buffered',
   }
 
   async function publish(world: MemoryWorld, from: number, to: number): Promise<void> {
-    world.clusters.cluster('us').inject('eu', 0, await recordOfEu(world, from, to));
+    injectRecord(world.clusters.cluster('us'), 'eu', 0, await recordOfEu(world, from, to));
   }
 
   it.each<[string, (world: MemoryWorld) => Promise<void>]>([
@@ -390,7 +395,7 @@ describe('events of one branch, while an event of the other branch is buffered',
     const world = await withBufferedEvent();
     await deliver(world);
     await stop(world, 'eu');
-    world.clusters.cluster('eu').recreate('eu');
+    recreateTopic(world.clusters.cluster('eu'), 'eu');
     world.links.healAll();
     await world.clock.advance(1_000);
     expect(await reportOf(world, 'us')).toEqual(['fork']);
@@ -452,9 +457,9 @@ it('ends the join after two forks, if each kept branch had seen the lost one of 
   // Only Kafka is left, with the first branch of eu and the second one of ap.
   for (const region of regions) {
     const cluster = second.clusters.cluster(region);
-    cluster.recreate('eu');
+    recreateTopic(cluster, 'eu');
     for (const { shard, records } of first.clusters.cluster(region).partitionsOf('eu'))
-      for (const record of records) cluster.inject('eu', shard, record);
+      for (const record of records) injectRecord(cluster, 'eu', shard, record);
   }
   await Promise.all(
     regions.map((one) => second.restore(one, second.emptyDatabase(one).withActor(`${one}~3`, [`${one}~1`]))),

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { initialRegionState, whyNotServing, type RegionState } from '@atoll/core/lifecycle/region-state.js';
-import { ManualClock } from '@atoll/simulation/manual-clock.js';
-import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
+import { ManualClock } from '@atoll/test/simulation/harness/manual-clock.js';
+import { testAuth, testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { DatabaseState } from '../ports/region-database.js';
 import type { DatabaseResponse } from '../protocol/messages.js';

@@ -1,10 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { like, likesIn, returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, likesIn, returnTo, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
 import type { OperatingError } from '@atoll/core/errors.js';
+import { emptyCluster, recreateTopic } from '@atoll/test/simulation/harness/cluster-faults.js';
 import type { WriteOutcome } from '../ports/commands.js';
 import { LogUnavailable } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
@@ -164,7 +165,7 @@ describe('all databases are lost, and nothing is left of the database of ap', ()
   async function loseAll(world: MemoryWorld): Promise<void> {
     await world.converged();
     await world.run(Promise.all(regions.map((region) => world.region(region).stop())));
-    for (const region of regions) world.clusters.cluster(region).recreate('ap');
+    for (const region of regions) recreateTopic(world.clusters.cluster(region), 'ap');
     const nowMillis = (): number => world.clock.wallMillis();
     await Promise.all(
       regions.map((region) => {
@@ -310,7 +311,7 @@ describe('an earlier database that still responds', () => {
     const current = world.databases.get('eu')!;
     world.links.isolate('ap', ['eu']);
     // The earlier database would otherwise read the sale there.
-    world.clusters.cluster('eu').empty();
+    emptyCluster(world.clusters.cluster('eu'));
     await world.restore('eu', old);
     world.links.reconnect('us', ['eu']);
     return { world, current };

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { like, likesIn, removeIn, returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, likesIn, removeIn, returnTo, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
+import { injectRecord } from '@atoll/test/simulation/harness/cluster-faults.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { RegionPorts } from '../ports/region-ports.js';
 
@@ -79,7 +80,7 @@ describe.for([
     expireRecordsOfEu(world, 'eu');
     const cluster = world.clusters.cluster('us');
     for (let count = 0; count < 200; count += 1)
-      cluster.inject('eu', 0, cluster.partition('eu', 0).records[0]!);
+      injectRecord(cluster, 'eu', 0, cluster.partition('eu', 0).records[0]!);
     await endStreams(world);
     expect(await likesIn(world, 'us')).toBe(5);
   });

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { like, likesIn, returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, likesIn, returnTo, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 import { decodeRequest } from '../protocol/messages.js';
 import type { RemovalReport } from './removal-admin.js';
 

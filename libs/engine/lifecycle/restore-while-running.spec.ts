@@ -1,8 +1,8 @@
 import { describe, expect, it, vi } from 'vitest';
 import { counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
-import { MemoryPeers } from '@atoll/simulation/memory-peers.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { like, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { MemoryPeers } from '@atoll/adapters/memory/memory-peers.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 import { ServerUnchecked } from '../ports/event-log.js';
 
 const { entityTypes: types } = defineAtoll({

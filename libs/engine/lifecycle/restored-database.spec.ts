@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
-import { like, likesIn, removeIn, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
+import { like, likesIn, removeIn, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 
 const regions = ['us', 'eu', 'ap'];
 const types = new Map([

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { like } from '@atoll/simulation/world-steps.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { like } from '@atoll/test/simulation/harness/world-steps.js';
 import { sleep } from '../ports/clock.js';
 import { decodeResponse, encodeResponse } from '../protocol/messages.js';
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 import {
   decodeLocalMessage,
   decodeNotification,

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest';
 import type { OperatingError } from '@atoll/core/errors.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { like, removeIn, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, removeIn, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 import { decodeResponse, encodeRequest, type Request } from './messages.js';
 
 async function started() {

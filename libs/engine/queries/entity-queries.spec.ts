@@ -14,7 +14,7 @@ import {
   multiValue,
   text,
 } from '@atoll/schema';
-import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
 import type { ReadOutcome } from '../reads/read-result.js';
 import type { EntityQuery } from './check-query.js';
 import type { QueryOutcome } from './entity-queries.js';

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { appliedOtherwise, likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { appliedOtherwise, likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { Command } from '../ports/commands.js';
 
 const account: EntityType = {

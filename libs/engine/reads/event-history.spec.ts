@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { appliedOtherwise, likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { appliedOtherwise, likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 
 it('shows none of more than 1,000 unapplied events as applied, in any process', async () => {
   const other = appliedOtherwise(likes, 'likes');

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Level } from '@atoll/core/sessions/level.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { AcksIncomplete } from '../ports/commands.js';
 import type { TooStale } from './fresh-reads.js';
 import type { ReadOutcome } from './read-result.js';

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { hashToShard } from '@atoll/core/events/sharding.js';
-import { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { SeededRandom } from '@atoll/test/simulation/harness/seeded-random.js';
 import { SimWorld } from '@atoll/test/simulation/world/sim-world.js';
 import type { Command } from '../ports/commands.js';
 

@@ -4,11 +4,11 @@ import { entityValue } from '@atoll/core/entity/entity-state.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { addWinsMap, counter, defineAtoll, entity as entityOf, lastWriterWins, text } from '@atoll/schema';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { SeededRandom } from '@atoll/simulation/seeded-random.js';
-import { storedEventsOf } from '@atoll/simulation/stored-events.js';
-import { MemoryEventStore } from '@atoll/simulation/stores/memory-event-store.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { SeededRandom } from '@atoll/test/simulation/harness/seeded-random.js';
+import { storedEventsOf } from '@atoll/test/simulation/harness/stored-events.js';
+import { MemoryEventStore } from '@atoll/adapters/memory/stores/memory-event-store.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
 import type { Moment } from '../ports/point-in-time.js';
 

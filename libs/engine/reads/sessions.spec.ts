@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { vectorOf } from '@atoll/test/properties/make-event.js';
-import { testHashing, testTokenAuth } from '@atoll/simulation/memory-auth.js';
+import { testHashing, testTokenAuth } from '@atoll/test/simulation/harness/memory-auth.js';
 import type { OperatingError } from '@atoll/core/errors.js';
 import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';

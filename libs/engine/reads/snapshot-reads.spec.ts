@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { boundedCounter, counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { Level } from '@atoll/core/sessions/level.js';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { EntityStore } from '../ports/stores/entity-store.js';
 
 const typeOf = (name: string, more: Partial<EntityType>): [string, EntityType] => [

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
-import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { ReadOutcome } from './read-result.js';
 

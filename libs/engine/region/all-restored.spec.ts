@@ -4,10 +4,10 @@ import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 import { descriptionIn } from '@atoll/core/entity/description-codec.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
-import { storedEventsOf } from '@atoll/simulation/stored-events.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { returnTo, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
+import { storedEventsOf } from '@atoll/test/simulation/harness/stored-events.js';
 import type { Command } from '../ports/commands.js';
 
 const regions = ['us', 'eu', 'ap'];

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 
 const regions = ['us', 'eu', 'ap'];
 const options = { maxWaitMillis: 1_000 };

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { wrapStores } from '@atoll/simulation/stores/wrap-stores.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { wrapStores } from '@atoll/test/simulation/harness/wrap-stores.js';
 import type { RegionPorts } from '../ports/region-ports.js';
 
 const regions = ['us', 'eu', 'ap'];

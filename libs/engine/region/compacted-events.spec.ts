@@ -5,10 +5,10 @@ import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import { encodeBaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
 import { counter, defineAtoll, entity as entityOf } from '@atoll/schema';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { storedEventsOf } from '@atoll/simulation/stored-events.js';
-import { removeEvents } from '@atoll/simulation/stores/table-rows.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { storedEventsOf } from '@atoll/test/simulation/harness/stored-events.js';
+import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
 import type { Command } from '../ports/commands.js';
 import type { Limits } from '../ports/limits.js';
 

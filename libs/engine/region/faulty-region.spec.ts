@@ -1,8 +1,9 @@
 import { beforeEach, expect, it } from 'vitest';
 import { describeType } from '@atoll/core/entity/type-compatibility.js';
 import { decodeEvent, encodeEvent } from '@atoll/core/events/event-codec.js';
-import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { testAuth, testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { injectRecord } from '@atoll/test/simulation/harness/cluster-faults.js';
 import { decodeRequest, encodeResponse } from '../protocol/messages.js';
 import { PeerRequests } from '../protocol/peer-requests.js';
 import { signReplacementRecord } from '../protocol/replacement-record.js';
@@ -72,7 +73,7 @@ it('events under ever new actors do not make the other regions reject each other
       const value = Buffer.from(encodeEvent({ ...first, dot: { actor, seq: 1 }, mutation }));
       const [proof] = proofs.create([testHashing.sha256Hex(value)]);
       for (const region of ['us', 'ap'])
-        world.clusters.cluster(region).inject('eu', 0, { key: 'likes/a', value, proof });
+        injectRecord(world.clusters.cluster(region), 'eu', 0, { key: 'likes/a', value, proof });
     }
     await world.clock.advance(1_000);
     for (const region of ['us', 'ap']) await world.restart(region);

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Level } from '@atoll/core/sessions/level.js';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
+import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
 import { sleep } from '../ports/clock.js';
 import type { WriteOptions } from '../ports/commands.js';
 import type { ReadOptions } from '../reads/reader.js';

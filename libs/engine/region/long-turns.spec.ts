@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { RegionProcess } from './region-process.js';
 
 const wait = { maxWaitMillis: 60_000 };

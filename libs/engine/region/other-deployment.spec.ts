@@ -1,8 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { encodeEvent } from '@atoll/core/events/event-codec.js';
-import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { like, likesIn, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { testAuth, testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, likesIn, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
+import { injectRecord } from '@atoll/test/simulation/harness/cluster-faults.js';
 import { OriginProofs } from '../replication/origin-proofs.js';
 
 const regions = ['us', 'eu'];
@@ -47,7 +48,7 @@ function writeInOtherDeployment(
   const proofs = new OriginProofs({ deployment, region, auth: testAuth(region), hashing: testHashing });
   const [proof] = proofs.create([testHashing.sha256Hex(value)]);
   for (const cluster of clusters)
-    world.clusters.cluster(cluster).inject(region, 0, { key: '', value, proof });
+    injectRecord(world.clusters.cluster(cluster), region, 0, { key: '', value, proof });
 }
 
 const actorsIn = (world: MemoryWorld, region: string): readonly string[] =>

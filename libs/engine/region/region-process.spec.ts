@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { LogUnavailable } from '../ports/event-log.js';
 import { sleep } from '../ports/clock.js';
 import { CommitHealth } from '../executor/commit-health.js';

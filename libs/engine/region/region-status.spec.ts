@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { MemoryOwnershipStore } from '@atoll/simulation/stores/memory-ownership-store.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { MemoryOwnershipStore } from '@atoll/adapters/memory/stores/memory-ownership-store.js';
 import type { RegionStatus } from './region-status.js';
 
 const wait = { maxWaitMillis: 5_000 };

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter, lastWriterWins } from '@atoll/core/crdt/policies.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
-import { removeIn } from '@atoll/simulation/world-steps.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
+import { removeIn } from '@atoll/test/simulation/harness/world-steps.js';
 import type { MembershipChangeResult } from '../consensus/membership-admin.js';
 import type { FieldOperation, WriteOutcome } from '../ports/commands.js';
 import { silenceMillisMax } from '../replication/peer-tracker.js';

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { addWinsSet, counter, lastWriterWins, removeWinsSet, text } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { Json } from '@atoll/core/encoding/json.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { FieldOperation } from '../ports/commands.js';
 
 const type: EntityType = {

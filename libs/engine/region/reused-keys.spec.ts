@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { WriteOutcome } from '../ports/commands.js';
 
 const wait = { maxWaitMillis: 5_000 };

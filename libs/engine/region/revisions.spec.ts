@@ -12,8 +12,8 @@ import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { unwrittenValue } from '@atoll/core/entity/entity-state.js';
 import { withDescriptions } from '@atoll/core/entity/known-types.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { returnTo, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { returnTo, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 import type { Command } from '../ports/commands.js';
 import { CommitRejected } from '../ports/event-log.js';
 

@@ -1,15 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import { boundedCounter, counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 import {
   appliedOtherwise,
   likes,
   MemoryWorld,
   type MemoryWorldOptions,
-} from '@atoll/simulation/memory-world.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
-import { like, likesIn, removeIn } from '@atoll/simulation/world-steps.js';
+} from '@atoll/test/simulation/harness/memory-world.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
+import { like, likesIn, removeIn } from '@atoll/test/simulation/harness/world-steps.js';
 import type { OperatorStep, UnfinishedOperation } from '../ports/unfinished-operation.js';
 import { decodeRequest, encodeLocalMessage } from '../protocol/messages.js';
 

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { ProtocolRange } from '../ports/peers.js';
 import { decodeResponse, encodeRequest } from '../protocol/messages.js';
 

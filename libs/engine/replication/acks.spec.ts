@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 
 it('writes that wait for acks of the same stream share their cursor requests', async () => {
   const world = await MemoryWorld.started({ regions: ['us', 'eu', 'ap'], shards: 1 });

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
+import { testAuth, testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 import type { RecordAuth } from '../ports/record-auth.js';
 import { OriginProofs } from './origin-proofs.js';
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { unpackEvents } from '@atoll/core/events/event-pack.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 
 const wait = { maxWaitMillis: 5_000 };
 const limits = { publishRequestEventsMax: 2, publishWindowEventsMax: 4 };

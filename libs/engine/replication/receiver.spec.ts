@@ -2,8 +2,9 @@ import { describe, expect, it } from 'vitest';
 import { decodeEvent, encodeEvent } from '@atoll/core/events/event-codec.js';
 import { packEvents, unpackEvents } from '@atoll/core/events/event-pack.js';
 import { hashToShard } from '@atoll/core/events/sharding.js';
-import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { testAuth, testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { injectRecord } from '@atoll/test/simulation/harness/cluster-faults.js';
 import { OriginProofs } from './origin-proofs.js';
 
 /** The proof that `region` makes for a record. */
@@ -46,7 +47,7 @@ async function injected(
 ): Promise<MemoryWorld> {
   const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
   const { shard, ...record } = await recordOfEu(world);
-  world.clusters.cluster('us').inject('eu', shard, change(record));
+  injectRecord(world.clusters.cluster('us'), 'eu', shard, change(record));
   await world.clock.advance(100);
   return world;
 }
@@ -116,9 +117,11 @@ describe('records that a client of the broker injects', () => {
     await world.clock.until(() => published().length === 2, 'eu published both to its own cluster');
     const pack = packEvents(change(published()));
     const value = pack.subarray(0, pack.length - truncatedBytes);
-    world.clusters
-      .cluster('us')
-      .inject('eu', shard, { key: String(shard), value, proof: proofOf('eu', value) });
+    injectRecord(world.clusters.cluster('us'), 'eu', shard, {
+      key: String(shard),
+      value,
+      proof: proofOf('eu', value),
+    });
     await world.clock.advance(100);
     return world;
   }
@@ -252,9 +255,11 @@ describe('records that a client of the broker injects', () => {
         .replace('"by":2', '"by":3')
         .replace('[["count",1,2]]', '[["count",1,3]]'),
     );
-    world.clusters
-      .cluster('us')
-      .inject('eu', world.shardOf('likes', 'a'), { key: 'likes/a', value, proof: proofOf('eu', value) });
+    injectRecord(world.clusters.cluster('us'), 'eu', world.shardOf('likes', 'a'), {
+      key: 'likes/a',
+      value,
+      proof: proofOf('eu', value),
+    });
     await world.clock.until(() => world.count('forks_total') > 0, 'the fork is noticed');
     expect(storedHere(world)).toBe(1);
     expect((await world.region('us').status.readLocal()).stoppedStreams).toEqual([

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { sleep } from '../ports/clock.js';
 import type { Limits } from '../ports/limits.js';
 

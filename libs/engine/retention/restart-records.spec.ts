@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { counter, defineAtoll, entity } from '@atoll/schema';
-import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { like, likesIn, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, likesIn, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
+import { snapshotCluster } from '@atoll/test/simulation/harness/cluster-faults.js';
 import type { Timing } from '../ports/limits.js';
 
 const types = defineAtoll({
@@ -53,7 +54,7 @@ const isCompactedIn = (world: MemoryWorld, region: string): boolean =>
  */
 async function loseAttempt(world: MemoryWorld): Promise<() => void> {
   const snapshot = snapshotOf(world, 'eu');
-  const restoreKafka = world.clusters.cluster('eu').snapshot();
+  const restoreKafka = snapshotCluster(world.clusters.cluster('eu'));
   const mutationId = world.newMutationId('eu');
   const deliver = world.pauseDeliveries('us');
   await like(world, 'eu', 'a', { mutationId });

@@ -10,11 +10,11 @@ import {
   multiValue,
   removeWinsSet,
 } from '@atoll/schema';
-import type { ShardTable } from '@atoll/simulation/memory-database.js';
-import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { MemoryEntityStore } from '@atoll/simulation/stores/memory-entity-store.js';
-import { MemoryEventStore } from '@atoll/simulation/stores/memory-event-store.js';
-import { removeEvents } from '@atoll/simulation/stores/table-rows.js';
+import type { ShardTable } from '@atoll/adapters/memory/memory-database.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { MemoryEntityStore } from '@atoll/adapters/memory/stores/memory-entity-store.js';
+import { MemoryEventStore } from '@atoll/adapters/memory/stores/memory-event-store.js';
+import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
 import { LogUnavailable } from '../ports/event-log.js';
 
@@ -254,7 +254,7 @@ describe('the policy of a field', () => {
     await world.clock.advance(historyMillis);
     expect(storedIn(world, 'us')).toBe(0);
     await deploy('eu', removes);
-    expect(world.databases.get('us')!.canRead(removes)).toBe(false);
+    expect(world.databases.get('us')!.findUnreadable(removes)).not.toEqual([]);
   });
 
   it('stays final and keeps its compacted changes when a returning region brings a revision with that policy', async () => {

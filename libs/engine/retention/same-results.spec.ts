@@ -9,7 +9,7 @@ import {
   lastWriterWins,
   multiValue,
 } from '@atoll/schema';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
 
 // us and eu compact their logs, and ap keeps its whole log. So ap has the result that the others must have too.

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { ManualClock } from '@atoll/simulation/manual-clock.js';
+import { ManualClock } from '@atoll/test/simulation/harness/manual-clock.js';
 import { yieldToOthers } from './time-slices.js';
 
 it.each([

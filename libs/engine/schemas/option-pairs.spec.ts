@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import type { Operation } from '@atoll/core/crdt/policy.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import * as schema from '@atoll/schema';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { Command } from '../ports/commands.js';
 
 type Case = readonly [field: schema.FieldSchema, operation: Operation, value: Json];

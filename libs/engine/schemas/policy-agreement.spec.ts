@@ -1,12 +1,13 @@
 import { describe, expect, it } from 'vitest';
 import { addWinsSet } from '@atoll/core/crdt/policies.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { MemoryTelemetry } from '@atoll/simulation/memory-telemetry.js';
-import { appliedOtherwise, likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { regionContext } from '@atoll/simulation/region-context.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
+import { MemoryTelemetry } from '@atoll/test/simulation/harness/memory-telemetry.js';
+import { appliedOtherwise, likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { regionContext } from '@atoll/test/simulation/harness/region-context.js';
+import { injectRecord } from '@atoll/test/simulation/harness/cluster-faults.js';
 import { timingDefault } from '../ports/limits.js';
 import type { Peers } from '../ports/peers.js';
 import { decodeRequest, encodeResponse } from '../protocol/messages.js';
@@ -217,7 +218,7 @@ async function startUs(
   const shard = world.shardOf('likes', 'a');
   const [record] = world.clusters.cluster('eu').partition('eu', shard).records;
   if (record?.proof === undefined) throw new Error('there is a record, with its proof');
-  world.clusters.cluster('us').inject('eu', shard, { ...record, proof: record.proof });
+  injectRecord(world.clusters.cluster('us'), 'eu', shard, { ...record, proof: record.proof });
   return world;
 }
 

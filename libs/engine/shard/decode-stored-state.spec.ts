@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { entityKey } from '@atoll/core/events/event.js';
-import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 
 const wait = { maxWaitMillis: 5_000 };
 

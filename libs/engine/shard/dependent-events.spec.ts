@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
-import { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { SeededRandom } from '@atoll/test/simulation/harness/seeded-random.js';
 import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import { DependentEvents } from './dependent-events.js';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { strongType } from '@atoll/simulation/strong-type.js';
+import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
 import { areOfOneMoment } from './partition-groups.js';
 
 const type = { ...strongType('account'), partitionBy: { idBefore: ':' } } as const;

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 import { prepareCommand } from './prepared-command.js';
 
 function digestOf(value: number, read: number): string {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { appliedOtherwise, likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
+import { appliedOtherwise, likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { PeerHandlers } from '../ports/peer-handlers.js';
 import { PeerUnavailable } from '../ports/peers.js';
 

@@ -7,11 +7,11 @@ import { decodeEntity } from '@atoll/core/entity/entity-state.js';
 import type { EntityTypes, Field } from '@atoll/core/entity/entity-type.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import { encodeBaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { removeEvents } from '@atoll/simulation/stores/table-rows.js';
-import { like, likesIn, removeIn } from '@atoll/simulation/world-steps.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
+import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
+import { like, likesIn, removeIn } from '@atoll/test/simulation/harness/world-steps.js';
 import {
   damages,
   faultyTypes,

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
-import { ManualClock } from '@atoll/simulation/manual-clock.js';
-import { MemoryTelemetry } from '@atoll/simulation/memory-telemetry.js';
-import { regionContext } from '@atoll/simulation/region-context.js';
+import { ManualClock } from '@atoll/test/simulation/harness/manual-clock.js';
+import { MemoryTelemetry } from '@atoll/test/simulation/harness/memory-telemetry.js';
+import { regionContext } from '@atoll/test/simulation/harness/region-context.js';
 import { limitsDefault } from '../ports/limits.js';
 import { Admission } from './admission.js';
 

@@ -44,7 +44,7 @@ export interface Rehearsal<S, Atoll> {
 }
 
 export interface DrillPlan<S, Region extends string = DefaultRegion>
-  extends Rehearsal<S, TestAtoll<S, Region>>, Omit<StartOptions<Region>, 'onProgress'> {}
+  extends Rehearsal<S, TestAtoll<S, Region>>, Omit<StartOptions<Region>, 'onProgress' | 'servers'> {}
 
 export interface DrillRun {
   /** Directory for the report, as JSON and as HTML. */
@@ -86,7 +86,7 @@ export function drill<S = unknown, Region extends string = DefaultRegion>(
     async run(run) {
       const { say } = run;
       say(`${name}: starting the regions, which takes up to a minute; the first start also downloads Kafka`);
-      const atoll = await startAtoll<S, Region>(plan);
+      const atoll = await startAtoll<S, Region>({ ...plan, servers: true });
       say(
         `regions: ${Object.entries(atoll.adminRegions)
           .map((entry) => entry.join('='))

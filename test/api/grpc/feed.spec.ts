@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { atollLoaderOptions, atollProtoPaths } from '@atoll/region/grpc/grpc-server.js';
 import { addWinsMap, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
-import { MemoryOwnershipStore } from '@atoll/simulation/stores/memory-ownership-store.js';
+import { MemoryOwnershipStore } from '@atoll/adapters/memory/stores/memory-ownership-store.js';
 import { useFastClock } from '../../fast-clock.js';
 import { sendRequest } from '../http-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';

@@ -8,7 +8,7 @@ import { batchBodyBytesMax, jsonValuesMax, requestReceiveMillisMax } from '@atol
 import { limitsDefault } from '@atoll/engine/ports/limits.js';
 import { unidentifiedConnectionsMax } from '@atoll/adapters/grpc/unidentified-connections.js';
 import { publicCallsMax } from '@atoll/adapters/grpc/public-rules.js';
-import { MemoryOwnershipStore } from '@atoll/simulation/stores/memory-ownership-store.js';
+import { MemoryOwnershipStore } from '@atoll/adapters/memory/stores/memory-ownership-store.js';
 import { useFastClock } from '../../fast-clock.js';
 import { GrpcTestClient } from '../grpc-client.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { boundedCounter, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
 import { compactAppliedEvents } from '../../contracts/compact-applied-events.js';
 import { GrpcTestClient } from '../grpc-client.js';
 import { sendRequest } from '../http-client.js';

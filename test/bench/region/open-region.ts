@@ -17,7 +17,8 @@ import {
   HOST,
   SETTINGS,
 } from '@atoll/region/injection-tokens.js';
-import { listen } from '@atoll/region/start-region.js';
+import { ReplicatorStrategy } from '@atoll/region/engine/replicator.strategy.js';
+import { listen } from '@atoll/region/listen.js';
 import { TelemetryModule } from '@atoll/region/telemetry/telemetry.module.js';
 import { benchTypes as types } from './entity-types.js';
 import { environmentOf, type RegionSettings } from './region-settings.js';
@@ -71,7 +72,7 @@ export async function openRegion(
     },
   ];
   const app = await createApplication({ module: BenchAppModule, imports }, { region, usesTls: false, log });
-  await listen(app, settings);
+  await listen(app, settings, app.get(ReplicatorStrategy));
   return { process: app.get<Region>(ENGINE).process, close: () => app.close() };
 }
 

@@ -21,7 +21,7 @@ import {
   orderedStatus,
   removeWinsSet,
 } from '@atoll/schema';
-import { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { SeededRandom } from '../../simulation/harness/seeded-random.js';
 import { cart, cursorRow, entityRow, otherActor, Writer } from './fixtures.js';
 import {
   build,

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import type { EventLog } from '@atoll/engine/ports/event-log.js';
-import { storedEventsOf } from '@atoll/simulation/stored-events.js';
+import { storedEventsOf } from '../../simulation/harness/stored-events.js';
 import { cart, cursorRow, entityRow, otherActor, storedEvent, Writer } from './fixtures.js';
 
 type Opened = () => { readonly log: EventLog; readonly other: EventLog };

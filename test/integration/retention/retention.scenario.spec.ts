@@ -1,7 +1,6 @@
 import { expect, it, type TestContext } from 'vitest';
 import { connectAtoll } from '@atoll/client';
 import { readTopology, verify } from '@atoll/client/admin';
-import { findStack } from '@atoll/devstack/control.js';
 import { rehearse, startAtoll } from '@atoll/testing';
 import databaseLost from '../../../drills/database-lost.js';
 import { fill } from '../../../drills/load/fill.js';
@@ -173,11 +172,11 @@ it.for([volumeRestored, replaceRegion, databaseLost])(
     const progress: string[] = [];
     await using atoll = await startAtoll<typeof shop>({
       ...shopUnderLoad,
+      servers: true,
       config: schema,
       onProgress: (line) => progress.push(line),
     });
-    const portBase = Number(new URL(atoll.adminRegions.us).port) - 10;
-    const databases = findStack(portBase).regions.map(({ postgresUrl }) => postgresUrl);
+    const databases = Object.values(atoll.postgresUrls);
     await fill(atoll, 'eu', 500);
     await compactEventsOf('cart', databases);
     const { failures } = await rehearse({ name, plan }, atoll);

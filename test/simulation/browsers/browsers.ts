@@ -10,7 +10,7 @@ import type { Command } from '@atoll/engine/ports/commands.js';
 import { timingDefault } from '@atoll/engine/ports/limits.js';
 import type { LiveRules } from '@atoll/nestjs';
 import type { LiveService } from '@atoll/nestjs/internal';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import { storedEntities } from '../checks/commit-checks.js';
 import type { ClientHistory } from '../checks/history-checks.js';
 import { request } from '../world/clients.js';

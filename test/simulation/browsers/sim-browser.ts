@@ -10,7 +10,7 @@ import type {
   WatchRequest,
 } from '@atoll/client/internal';
 import { LiveError, type LiveService } from '@atoll/nestjs/internal';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import type { SimWorld } from '../world/sim-world.js';
 import { pace } from './sim-service.js';
 

@@ -12,7 +12,7 @@ import { createRegionApi, type RegionApi, type UnaryName } from '@atoll/region/o
 import { readRequestContext, type RequestContext } from '@atoll/region/operations/request-context.js';
 import type { RequestOf, ResponseOf } from '@atoll/api/operations.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import { readEvent } from '../checks/commit-checks.js';
 import { compactedFrom } from '../checks/compacted-events.js';
 import type { SimProcess } from '../world/sim-process.js';

@@ -1,7 +1,7 @@
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { balanceOf, totalOf, type Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import { entityKey } from '@atoll/core/events/event.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { storedEntities } from './commit-checks.js';
 
 /** `undefined` if all reservations and revocations have ended, and each region that is not drained has a share of each counter. */

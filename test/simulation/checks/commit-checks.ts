@@ -25,8 +25,8 @@ import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import { lastCompactedVector } from '@atoll/engine/ports/stores/compaction-store.js';
 import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { findSeq, type MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import { testHashing } from '../harness/memory-auth.js';
+import { findSeq, type MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { typesOfRelease, type Release } from '../world/entity-types.js';
 
 /** A violated invariant. The message begins with its number. */

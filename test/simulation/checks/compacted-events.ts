@@ -4,7 +4,7 @@ import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import { lastCompactedVector } from '@atoll/engine/ports/stores/compaction-store.js';
 import type { DiscardedRow } from '@atoll/engine/ports/stores/shard-store.js';
-import { findSeq, type EventRecord, type MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import { findSeq, type EventRecord, type MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { check } from './commit-checks.js';
 
 /** What retention has compacted from a database. The checks need the whole log. */

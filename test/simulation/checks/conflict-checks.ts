@@ -14,7 +14,7 @@ import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { entityKey, type Conflict, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { ConflictQuery, ListedConflict } from '@atoll/engine/ports/conflicts.js';
 import type { HistoryEntry } from '@atoll/engine/reads/event-history.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { judgeConflicts, type JudgedWrite } from '@atoll/test/properties/conflict-promise.js';
 import {
   check,

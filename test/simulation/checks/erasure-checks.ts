@@ -1,7 +1,7 @@
 import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { check, readEvent, withoutErased } from './commit-checks.js';
 import { compactedFrom } from './compacted-events.js';
 

@@ -5,7 +5,7 @@ import { decodeEntity } from '@atoll/core/entity/entity-state.js';
 import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type Event } from '@atoll/core/events/event.js';
 import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
-import { findSeq, type MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import { findSeq, type MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import type { Origins } from '@atoll/test/properties/conflict-promise.js';
 import { addedField, typesOfRelease } from '../world/entity-types.js';
 import { compactedFrom } from './compacted-events.js';

@@ -3,7 +3,7 @@ import { AtollError, type Changed, type EntityApi } from '@atoll/client';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import { createSimClient } from '../browsers/sim-service.js';
 import { request } from '../world/clients.js';
 import type { SimWorld } from '../world/sim-world.js';

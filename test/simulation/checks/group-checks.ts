@@ -1,7 +1,7 @@
 import { entityKey } from '@atoll/core/events/event.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { BrokenInvariant } from './commit-checks.js';
 import { accounts, vault } from '../world/entity-types.js';
 

@@ -8,7 +8,7 @@ import { entityValue } from '@atoll/core/entity/entity-state.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Command, CommandPart, FieldOperation, WriteOutcome } from '@atoll/engine/ports/commands.js';
 import type { MutationRow } from '@atoll/engine/ports/stores/mutation-store.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { accounts, visitsField } from '../world/entity-types.js';
 import { check, readEvent, storedEntities } from './commit-checks.js';
 import type { Observer } from './observer.js';

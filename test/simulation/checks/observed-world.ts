@@ -1,6 +1,6 @@
-import type { ManualClock } from '@atoll/simulation/manual-clock.js';
-import type { MemoryClusters } from '@atoll/simulation/memory-clusters.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { ManualClock } from '../harness/manual-clock.js';
+import type { MemoryClusters } from '@atoll/adapters/memory/memory-clusters.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import type { Shape } from '../world/swarm.js';
 
 /** What checks see of a simulation, and where they report. */

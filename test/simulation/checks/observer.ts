@@ -12,7 +12,7 @@ import type { Ack } from '@atoll/engine/ports/peers.js';
 import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
 import type { ReadOutcome } from '@atoll/engine/reads/read-result.js';
 import { isAwaited } from '@atoll/engine/shard/unapplied-seqs.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import type { ObservedWorld } from './observed-world.js';
 import { CausalOracle, type KnownEvent } from './causal-oracle.js';
 import {

@@ -7,7 +7,7 @@ import { keysOf, matchesWhere, type IndexDefinition } from '@atoll/core/entity/i
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type { ReadOutcome } from '@atoll/engine/reads/read-result.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { placesToDecide } from '@atoll/engine/shard/committed-entities.js';
 import { check, seenOf } from './commit-checks.js';
 

@@ -3,7 +3,7 @@ import { decodeVector } from '@atoll/core/clocks/version-vector.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { check } from './commit-checks.js';
 import { compactedFrom } from './compacted-events.js';
 import type { ObservedWorld } from './observed-world.js';

@@ -9,7 +9,7 @@ import { entityKey } from '@atoll/core/events/event.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import { lastCompactedVector } from '@atoll/engine/ports/stores/compaction-store.js';
 import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { check, seenOf } from './commit-checks.js';
 import type { Losses } from './guarantee-checks.js';
 

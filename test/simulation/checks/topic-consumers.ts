@@ -4,7 +4,7 @@ import { entityValue } from '@atoll/core/entity/entity-state.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import type { PublishedChange } from '@atoll/core/events/published-event.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import { request } from '../world/clients.js';
 import { addedField, typesOfRelease } from '../world/entity-types.js';
 import type { SimWorld } from '../world/sim-world.js';

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { SeededRandom } from '../harness/seeded-random.js';
 import { whyNotQuiet } from '../checks/commit-checks.js';
 import { SimWorld } from '../world/sim-world.js';
 import { checkUniqueValues, raceForAddresses } from './sign-ups.js';

@@ -1,6 +1,6 @@
 import { AtollError, type AtollClient } from '@atoll/client';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import { unique, type default as schema } from '../../api/sign-up-schema.js';
 import { createSimClient, type ServiceFaults } from '../browsers/sim-service.js';
 import { check } from '../checks/commit-checks.js';

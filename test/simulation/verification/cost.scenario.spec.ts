@@ -1,8 +1,8 @@
 import { beforeAll, describe, expect, it } from 'vitest';
 import { shardsDefault } from '@atoll/core/events/sharding.js';
 import type { RegionPorts } from '@atoll/engine/ports/region-ports.js';
-import { likes, MemoryWorld } from '@atoll/simulation/memory-world.js';
-import { wrapStores } from '@atoll/simulation/stores/wrap-stores.js';
+import { likes, MemoryWorld } from '../harness/memory-world.js';
+import { wrapStores } from '../harness/wrap-stores.js';
 import { sized } from '../../scenario-size.js';
 import { damages } from './damage.js';
 import { verifyIn } from './verify-in.js';

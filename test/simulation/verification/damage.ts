@@ -7,8 +7,8 @@ import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js'
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type { Cause } from '@atoll/engine/ports/verification.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import type { EventRecord, MemoryDatabase } from '@atoll/simulation/memory-database.js';
+import { testHashing } from '../harness/memory-auth.js';
+import type { EventRecord, MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 
 /** The types `ordered` and `impure`, whose field `word` has a faulty policy with the operation `put`. */
 export function faultyTypes(): EntityTypes {

@@ -1,6 +1,6 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import { decodeResponse, encodeResponse, type Response } from '@atoll/engine/protocol/messages.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
+import { testHashing } from '../harness/memory-auth.js';
 import { raiseCounter, raiseIncrement } from './damage.js';
 
 /**

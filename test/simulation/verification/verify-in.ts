@@ -1,5 +1,5 @@
 import type { VerificationRequest } from '@atoll/engine/ports/verification.js';
-import type { MemoryWorld } from '@atoll/simulation/memory-world.js';
+import type { MemoryWorld } from '../harness/memory-world.js';
 
 /** All steps of a verification. `found` has the first cause of each region and id. */
 export async function verifyIn(world: MemoryWorld, region: string, request: VerificationRequest) {

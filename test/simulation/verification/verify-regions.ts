@@ -1,7 +1,7 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Finding } from '@atoll/engine/ports/verification.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import { check } from '../checks/commit-checks.js';
 import type { SimWorld } from '../world/sim-world.js';
 

@@ -13,7 +13,7 @@ import {
 } from '@atoll/engine/ports/commands.js';
 import type { EntityQuery } from '@atoll/engine/queries/check-query.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import { BrokenInvariant } from '../checks/commit-checks.js';
 import { compactedFrom } from '../checks/compacted-events.js';
 import type { ClientHistory, SentCommand } from '../checks/history-checks.js';

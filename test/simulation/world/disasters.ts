@@ -1,4 +1,5 @@
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { emptyCluster, snapshotCluster } from '../harness/cluster-faults.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import type { Operator } from './operator.js';
 import type { SimWorld } from './sim-world.js';
 import type { Feature, Swarm } from './swarm.js';
@@ -50,7 +51,7 @@ async function restore(scene: Scene, { withKafka }: { readonly withKafka: boolea
   const snapshots = regions.map((one) => ({
     one,
     volume: world.database(one).memory.copy(),
-    restoreKafka: world.clusters.cluster(one).snapshot(),
+    restoreKafka: snapshotCluster(world.clusters.cluster(one)),
   }));
   await world.pause(random.between(100, 3_000));
   for (const { one, volume, restoreKafka } of snapshots) {
@@ -76,7 +77,7 @@ async function destroy({ world, operator, random, region }: Scene): Promise<void
   world.tally('database destroyed');
   const start = world.switchOff(region);
   world.replaceVolume(region);
-  if (random.chance(0.3)) world.clusters.cluster(region).empty();
+  if (random.chance(0.3)) emptyCluster(world.clusters.cluster(region));
   reconnect();
   await operator.giveUp(region, {
     isDestroyed: true,

@@ -18,7 +18,7 @@ import {
   text,
 } from '@atoll/core/crdt/policies.js';
 import type { Json } from '@atoll/core/encoding/json.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import type { PartitionRule } from '@atoll/core/events/sharding.js';
 import type { FieldOperation } from '@atoll/engine/ports/commands.js';
 

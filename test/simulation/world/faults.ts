@@ -1,4 +1,5 @@
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { emptyCluster, loseTail, snapshotCluster } from '../harness/cluster-faults.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import { noCommitFaults, type CommitFaults } from './sim-log.js';
 import { toRejection, type SimWorld } from './sim-world.js';
 
@@ -48,15 +49,15 @@ const faults: Readonly<Record<string, Fault>> = {
   'Kafka down': (world, region) => world.stopKafka(region),
   'Kafka loses its tail': (world, region, random) => {
     const shard = random.between(0, world.shards - 1);
-    world.clusters.cluster(region).loseTail(random.pick(world.regions), shard, random.between(1, 4));
+    loseTail(world.clusters.cluster(region), random.pick(world.regions), shard, random.between(1, 4));
     return undefined;
   },
   'Kafka emptied': (world, region) => {
-    world.clusters.cluster(region).empty();
+    emptyCluster(world.clusters.cluster(region));
     return world.stopKafka(region);
   },
   'Kafka restored': (world, region) => {
-    const restore = world.clusters.cluster(region).snapshot();
+    const restore = snapshotCluster(world.clusters.cluster(region));
     return () => both(restore, world.stopKafka(region))();
   },
   'Postgres unreachable': (world, region) => {

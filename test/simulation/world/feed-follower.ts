@@ -1,4 +1,4 @@
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import { toRejection, type SimWorld } from './sim-world.js';
 
 /** A consumer of the change feed. It moves between regions, and resumes from the last position that it has received. */

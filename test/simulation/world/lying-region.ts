@@ -6,8 +6,9 @@ import { unpackEvents } from '@atoll/core/events/event-pack.js';
 import type { Heartbeat, ProvenEvents } from '@atoll/engine/ports/peers.js';
 import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
 import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
-import { testAuth, testHashing } from '@atoll/simulation/memory-auth.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { injectRecord } from '../harness/cluster-faults.js';
+import { testAuth, testHashing } from '../harness/memory-auth.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import type { ObservedWorld } from '../checks/observed-world.js';
 import { malformed } from './malformed.js';
 
@@ -88,7 +89,7 @@ export class LyingRegion {
     if (!last || last.length === 0) return;
     this.world.tally('forged event');
     const value = successor(last);
-    cluster.inject(victim, shard, { key: String(shard), value, proof: this.proofOf(value) });
+    injectRecord(cluster, victim, shard, { key: String(shard), value, proof: this.proofOf(value) });
   }
 
   private proofOf(event: Uint8Array): Uint8Array {
@@ -119,7 +120,7 @@ export function writeAsTwin(world: ObservedWorld, random: SeededRandom): void {
   const proofs = new OriginProofs({ region, auth: testAuth(region), hashing: testHashing });
   const [proof] = proofs.create([testHashing.sha256Hex(value)]);
   world.tally('event of another deployment');
-  cluster.inject(region, shard, { key: String(shard), value, proof });
+  injectRecord(cluster, region, shard, { key: String(shard), value, proof });
 }
 
 /** The same event, as the deletion of its entity. */

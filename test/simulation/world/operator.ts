@@ -17,7 +17,8 @@ import type { OperatorStep } from '@atoll/engine/ports/unfinished-operation.js';
 import type { Fork } from '@atoll/engine/protocol/process-report.js';
 import type { Region } from '@atoll/engine/region/build-region.js';
 import type { ServiceStatus } from '@atoll/engine/region/region-status.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { recreateTopic } from '../harness/cluster-faults.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import { requiredOperations, typesOfRelease, visitsField, type Release } from './entity-types.js';
 import type { SimProcess } from './sim-process.js';
 import type { SimWorld } from './sim-world.js';
@@ -344,7 +345,7 @@ export class Operator {
     const start = world.switchOff(region);
     // Requests that were on their way arrive first.
     await world.pause(1_000);
-    for (const cluster of world.regions) world.clusters.cluster(cluster).recreate(region);
+    for (const cluster of world.regions) recreateTopic(world.clusters.cluster(cluster), region);
     for (const other of world.others(region)) await world.restart(other);
     this.rebuild(region);
     start();

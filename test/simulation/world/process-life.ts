@@ -1,5 +1,5 @@
 import type { Clock } from '@atoll/engine/ports/clock.js';
-import type { ManualClock } from '@atoll/simulation/manual-clock.js';
+import type { ManualClock } from '../harness/manual-clock.js';
 
 /**
  * Clock and lifetime of one simulated process. All its timers and I/O pass through here, so that it can die

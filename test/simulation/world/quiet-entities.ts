@@ -1,7 +1,7 @@
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Command, FieldOperation } from '@atoll/engine/ports/commands.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import type { Client } from './clients.js';
 import { addedField, drawFieldOperation, visitsField } from './entity-types.js';
 import type { SimWorld } from './sim-world.js';

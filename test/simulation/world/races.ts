@@ -1,6 +1,6 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { Command } from '@atoll/engine/ports/commands.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import type { Client } from './clients.js';
 import { addedField, drawFieldOperation, drawOperations } from './entity-types.js';
 import type { SimWorld } from './sim-world.js';

@@ -2,7 +2,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import type { ConflictQuery, ListedConflict } from '@atoll/engine/ports/conflicts.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import { check } from '../checks/commit-checks.js';
 import { checkSidesStored, ConflictChecks } from '../checks/conflict-checks.js';
 import { command } from '../verification/verify-regions.js';

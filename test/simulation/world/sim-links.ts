@@ -1,5 +1,5 @@
-import type { Links, Delivery } from '@atoll/simulation/links.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { Links, Delivery } from '@atoll/adapters/memory/links.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 
 /** The network of the simulation: random delays, partitions per direction, and lost messages. */
 export class SimLinks implements Links {

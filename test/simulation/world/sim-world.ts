@@ -6,12 +6,12 @@ import { timingDefault, type Timing } from '@atoll/engine/ports/limits.js';
 import { PeerUnavailable } from '@atoll/engine/ports/peers.js';
 import { DeploymentProblems } from '@atoll/engine/ports/deployment-problems.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
-import { ManualClock } from '@atoll/simulation/manual-clock.js';
-import { MemoryClusters } from '@atoll/simulation/memory-clusters.js';
-import { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { MemoryNetwork } from '@atoll/simulation/memory-peers.js';
-import { MemoryTelemetry } from '@atoll/simulation/memory-telemetry.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { ManualClock } from '../harness/manual-clock.js';
+import { MemoryClusters } from '@atoll/adapters/memory/memory-clusters.js';
+import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { MemoryNetwork } from '@atoll/adapters/memory/memory-peers.js';
+import { MemoryTelemetry } from '../harness/memory-telemetry.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import { faultyTypes } from '../verification/damage.js';
 import { Observer } from '../checks/observer.js';
 import { releases, typesOfRelease, withPublishing, type Release } from './entity-types.js';
@@ -206,7 +206,7 @@ export class SimWorld {
   /** Restarts the processes of a region one after the other with a release, unless that cannot read its database. */
   async deploy(region: string, release: Release): Promise<void> {
     const site = this.site(region);
-    if (!site.database.memory.canRead(typesOfRelease[release])) return;
+    if (site.database.memory.findUnreadable(typesOfRelease[release]).length > 0) return;
     this.note(`deploy ${release} in ${region}`);
     site.release = release;
     await this.restart(region);
@@ -275,7 +275,9 @@ export class SimWorld {
     if (database.outages > 0) return this.spawnLater(slot, region);
     // The operator takes a release back if the process does not start with it.
     site.release =
-      [site.release, ...releases].find((one) => database.memory.canRead(typesOfRelease[one])) ?? site.release;
+      [site.release, ...releases].find(
+        (one) => database.memory.findUnreadable(typesOfRelease[one]).length === 0,
+      ) ?? site.release;
     const released = typesOfRelease[site.release];
     const declared = new Map([
       ...(this.shape.publishes ? withPublishing(released) : released),

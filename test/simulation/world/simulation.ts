@@ -3,9 +3,9 @@ import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey } from '@atoll/core/events/event.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import type { MemoryDatabase } from '@atoll/simulation/memory-database.js';
-import { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import { testHashing } from '../harness/memory-auth.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { SeededRandom } from '../harness/seeded-random.js';
 import {
   BrokenInvariant,
   check,

@@ -1,6 +1,6 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { Limits } from '@atoll/engine/ports/limits.js';
-import type { SeededRandom } from '@atoll/simulation/seeded-random.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import { accounts, mergedTypes } from './entity-types.js';
 
 /**

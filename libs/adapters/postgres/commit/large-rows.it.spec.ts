@@ -15,10 +15,10 @@ import {
 } from '@atoll/test/properties/large-posts.js';
 import { startPostWorld } from '@atoll/test/properties/post-world.js';
 import { sized } from '@atoll/test/scenario-size.js';
-import { wrapStores } from '@atoll/simulation/stores/wrap-stores.js';
+import { wrapStores } from '@atoll/test/simulation/harness/wrap-stores.js';
 import type { CheckpointRow } from '@atoll/engine/ports/stores/entity-store.js';
 import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
-import type { MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
+import type { MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
 import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
 
 const index = { ...indexedCart(postFields, { by: ['board'] }).index, type: 'post' };

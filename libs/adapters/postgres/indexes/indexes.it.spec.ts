@@ -4,7 +4,7 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { addWinsSet, lastWriterWins } from '@atoll/schema';
-import { scanIndex } from '@atoll/simulation/stores/scan-index.js';
+import { scanIndex } from '../../memory/stores/scan-index.js';
 import { cart, cursorRow, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
 import {
   build,

@@ -1,10 +1,11 @@
 import { expect, it } from 'vitest';
 import type { BootstrapProgress } from '@atoll/core/lifecycle/bootstrap-progress.js';
-import { testHashing } from '@atoll/simulation/memory-auth.js';
-import { MemoryEventLog } from '@atoll/simulation/memory-event-log.js';
-import { MemoryWorld, type MemoryWorldOptions } from '@atoll/simulation/memory-world.js';
-import { like, likesIn, snapshotOf } from '@atoll/simulation/world-steps.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { like, likesIn, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 import { compactAppliedEvents } from '@atoll/test/contracts/compact-applied-events.js';
+import { emptyCluster } from '@atoll/test/simulation/harness/cluster-faults.js';
 import { decodeRequest, encodeResponse } from '../../protocol/messages.js';
 
 const regions = ['us', 'eu', 'ap'];
@@ -26,7 +27,7 @@ async function afterCompaction(options: Partial<MemoryWorldOptions> = {}) {
   for (const database of world.databases.values())
     await compactAppliedEvents(new MemoryEventLog(database), 'likes');
   // Kafka keeps events for less long than the regions do.
-  world.clusters.cluster('eu').empty();
+  emptyCluster(world.clusters.cluster('eu'));
   await likeAll('ap');
   return { world, backup };
 }

@@ -7,8 +7,9 @@ import {
   Writer,
   type TransportHarness,
 } from '@atoll/test/contracts/transport-harness.js';
-import { FixedLinks } from './links.js';
-import { ManualClock } from './manual-clock.js';
+import { FixedLinks } from '@atoll/test/simulation/harness/fixed-links.js';
+import { ManualClock } from '@atoll/test/simulation/harness/manual-clock.js';
+import { injectRecord, loseTail } from '@atoll/test/simulation/harness/cluster-faults.js';
 import { MemoryClusters, type MemoryClustersOptions } from './memory-clusters.js';
 import { MemoryTransport } from './memory-transport.js';
 
@@ -40,7 +41,9 @@ function openHarness(changes: Partial<MemoryClustersOptions> = {}): MemoryHarnes
     crash: () => Promise.resolve(clusters.cluster('eu').crash()),
     restart: () => Promise.resolve(clusters.cluster('eu').restart()),
     writeForeignRecord: (origin, shard, value) =>
-      Promise.resolve(clusters.cluster('eu').inject(origin, shard, { key: 'x', value, proof: undefined })),
+      Promise.resolve(
+        injectRecord(clusters.cluster('eu'), origin, shard, { key: 'x', value, proof: undefined }),
+      ),
     close: () => Promise.resolve(),
   };
 }
@@ -59,7 +62,7 @@ describe('clusters in memory', () => {
     const harness = openHarness();
     const writer = new Writer(harness, 'us');
     await writer.publish([writer.createRecord(0), writer.createRecord(0), writer.createRecord(0)]);
-    harness.clusters.cluster('eu').loseTail('us', 0, 2);
+    loseTail(harness.clusters.cluster('eu'), 'us', 0, 2);
     expect(harness.clusters.cluster('eu').partition('us', 0).records.length).toBe(1);
 
     const late = new Receiver();
@@ -76,7 +79,7 @@ describe('clusters in memory', () => {
     const receiver = new Receiver(stored);
     subscribeTo(harness, harness.transport('eu'), receiver);
     await harness.clock.advance(100);
-    harness.clusters.cluster('eu').loseTail('us', 0, 10);
+    loseTail(harness.clusters.cluster('eu'), 'us', 0, 10);
     await writer.publish([writer.createRecord(0)]);
     await harness.until(() => receiver.records.length > 0, 'the new record is delivered');
     expect(receiver.distinctValues('us', 0)).toEqual(['us/0/50']);

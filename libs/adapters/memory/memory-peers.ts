@@ -14,23 +14,43 @@ import {
   type EscrowRequest,
   type LocalProcesses,
 } from '@atoll/engine/ports/peers.js';
-import { FixedLinks, type Links } from './links.js';
+import { bytesOf, transmit, type Links } from './links.js';
 
 export interface MemoryNetworkOptions {
   readonly regions: readonly string[];
   readonly clock: Clock;
-  readonly links?: Links;
+  readonly links: Links;
   /** Default timeout of calls. */
   readonly callTimeoutMillis?: number;
 }
 
-/** A receiver that cannot read a message ends the stream, and no more. An unexpected error fails the test. */
+/** A receiver that cannot read a message ends the stream, and no more. An unexpected error is thrown. */
 export function receiveMessage(handle: () => void): void {
   try {
     handle();
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error;
   }
+}
+
+/** Handlers of a process that is built after its place in the network. */
+export function lateHandlers(handlers: () => PeerHandlers): PeerHandlers {
+  return {
+    fetch: (request) => handlers().fetch(request),
+    cursors: (shard) => handlers().cursors(shard),
+    grantEscrow: (request) => handlers().grantEscrow(request),
+    forward: (payload) => handlers().forward(payload),
+    request: (from, payload) => handlers().request(from, payload),
+    relayHeartbeat: (heartbeat) => handlers().relayHeartbeat(heartbeat),
+  };
+}
+
+/** A call, and the sizes of its messages if they can be large. */
+interface Call<T> {
+  readonly handle: (handlers: PeerHandlers) => Promise<T>;
+  readonly millisMax?: number;
+  readonly requestBytes?: number;
+  readonly responseBytes?: (response: T) => number;
 }
 
 export interface NetworkProcess {
@@ -60,7 +80,7 @@ export class MemoryNetwork {
   constructor(options: MemoryNetworkOptions) {
     this.regions = options.regions;
     this.clock = options.clock;
-    this.links = options.links ?? new FixedLinks();
+    this.links = options.links;
     this.callTimeoutMillis = options.callTimeoutMillis ?? 3000;
   }
 
@@ -107,22 +127,21 @@ export class MemoryPeers implements Peers, LocalProcesses {
   }
 
   fetch(region: string, range: FetchedRange): Promise<ProvenEvents> {
-    return this.callAny(region, (handlers) => handlers.fetch({ ...range, caller: this.region }));
+    return this.callAny(region, {
+      handle: (handlers) => handlers.fetch({ ...range, caller: this.region }),
+      responseBytes: ({ events }) => bytesOf(events),
+    });
   }
 
   requestEscrow(region: string, request: EscrowRequest): Promise<EscrowResponse> {
-    return this.callAny(region, (handlers) => handlers.grantEscrow(request));
+    return this.callAny(region, { handle: (handlers) => handlers.grantEscrow(request) });
   }
 
-  private async callAny<T>(
-    region: string,
-    call: (handlers: PeerHandlers) => Promise<T>,
-    millisMax?: number,
-  ): Promise<T> {
+  private async callAny<T>(region: string, call: Call<T>): Promise<T> {
     let failure: PeerUnavailable | undefined;
     for (const target of this.network.of(region)) {
       try {
-        return await this.call(target, call, millisMax);
+        return await this.call(target, call);
       } catch (error) {
         if (!(error instanceof PeerUnavailable)) throw error;
         failure = error;
@@ -134,7 +153,7 @@ export class MemoryPeers implements Peers, LocalProcesses {
   forward(address: string, payload: Uint8Array): Promise<Uint8Array> {
     const target = this.network.at(address);
     if (target === undefined) return Promise.reject(new PeerUnavailable(`no process at ${address}`));
-    return this.call(target, (handlers) => handlers.forward(payload));
+    return this.call(target, { handle: (handlers) => handlers.forward(payload) });
   }
 
   relay(address: string, payload: Uint8Array): void {
@@ -142,7 +161,12 @@ export class MemoryPeers implements Peers, LocalProcesses {
   }
 
   request(region: string, payload: Uint8Array, millisMax: number): Promise<Uint8Array> {
-    return this.callAny(region, (handlers) => handlers.request(this.region, payload), millisMax);
+    return this.callAny(region, {
+      handle: (handlers) => handlers.request(this.region, payload),
+      millisMax,
+      requestBytes: payload.byteLength,
+      responseBytes: ({ byteLength }) => byteLength,
+    });
   }
 
   notify(region: string, payload: Uint8Array): void {
@@ -170,7 +194,7 @@ export class MemoryPeers implements Peers, LocalProcesses {
   async cursors(region: string, shard: number, millisMax: number): Promise<ShardCursors> {
     const calls = this.network
       .of(region)
-      .map((target) => this.call(target, (handlers) => handlers.cursors(shard), millisMax));
+      .map((target) => this.call(target, { handle: (handlers) => handlers.cursors(shard), millisMax }));
     try {
       return await Promise.any(calls);
     } catch {
@@ -211,12 +235,9 @@ export class MemoryPeers implements Peers, LocalProcesses {
     });
   }
 
-  private call<T>(
-    target: MemoryPeers,
-    call: (handlers: PeerHandlers) => Promise<T>,
-    millisMax = this.network.callTimeoutMillis,
-  ): Promise<T> {
-    const { clock, links, timeoutDelayMillis } = this.network;
+  private call<T>(target: MemoryPeers, call: Call<T>): Promise<T> {
+    const { clock, callTimeoutMillis, timeoutDelayMillis } = this.network;
+    const { millisMax = callTimeoutMillis } = call;
     return new Promise((resolve, reject) => {
       if (!this.alive) return;
       const fail = (why: string): void =>
@@ -224,29 +245,30 @@ export class MemoryPeers implements Peers, LocalProcesses {
       const disconnect = (): void => void clock.after(0, () => fail('connection lost'));
       const cancel = clock.after(millisMax + timeoutDelayMillis, () => fail('no response in time'));
       target.openCalls.add(disconnect);
+      const isOpen = (): boolean => this.alive && target.openCalls.has(disconnect);
       const settle = (outcome: () => void): void => {
-        if (!this.alive) return;
         cancel();
         target.openCalls.delete(disconnect);
-        outcome(); // later calls have no effect, because a promise settles once
+        if (this.alive) outcome(); // later calls have no effect, because a promise settles once
       };
-      const respond = (outcome: () => void): void => {
-        const response = links.delivery(target.region, this.region);
-        if (response.kind === 'arrives' && target.alive)
-          clock.after(response.afterMillis, () => settle(outcome));
-      };
-
-      const request = links.delivery(this.region, target.region);
-      if (request.kind === 'lost') return;
-      clock.after(request.afterMillis, () => {
-        if (request.kind === 'refused' || !target.alive) return fail('connection refused');
-        call(target.process.handlers).then(
-          (value) => respond(() => resolve(value)),
+      const respond = (outcome: () => void, bytes = 0): void =>
+        transmit(this.network, { from: target.region, to: this.region, bytes, isOpen }, (response) => {
+          if (response.kind === 'arrives' && target.alive)
+            clock.after(response.afterMillis, () => settle(outcome));
+        });
+      const receive = (isRefused: boolean): void => {
+        if (isRefused || !target.alive) return fail('connection refused');
+        call.handle(target.process.handlers).then(
+          (value) => respond(() => resolve(value), call.responseBytes?.(value)),
           (error: unknown) => {
             if (error instanceof OperatingError) respond(() => reject(error));
             else respond(() => fail('internal error'));
           },
         );
+      };
+      const request = { from: this.region, to: target.region, bytes: call.requestBytes ?? 0, isOpen };
+      transmit(this.network, request, ({ kind, afterMillis }) => {
+        clock.after(afterMillis, () => receive(kind === 'refused'));
       });
     });
   }

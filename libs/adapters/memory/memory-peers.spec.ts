@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import type { PeersHarness } from '@atoll/test/contracts/peers-harness.js';
 import { peersContract } from '@atoll/test/contracts/peers.contract.js';
-import { FixedLinks } from './links.js';
-import { ManualClock } from './manual-clock.js';
+import { FixedLinks } from '@atoll/test/simulation/harness/fixed-links.js';
+import { ManualClock } from '@atoll/test/simulation/harness/manual-clock.js';
 import { MemoryNetwork } from './memory-peers.js';
 
 interface MemoryPeersHarness extends PeersHarness {

@@ -9,6 +9,7 @@ import {
   type Subscription,
   type Transport,
 } from '@atoll/engine/ports/transport.js';
+import { bytesOf, transmit, type Message } from './links.js';
 import type { MemoryCluster, MemoryClusters, MemoryPartition } from './memory-clusters.js';
 
 /** Limits of one `deliver` call. Smaller than those of a real client, so that tests see several batches. */
@@ -29,7 +30,8 @@ export class MemoryTransport implements Transport {
   ) {}
 
   publish(cluster: string, connection: number, records: readonly OutgoingRecord[]): Promise<void> {
-    return this.write(cluster, `${connection}`, () => this.clusters.append(cluster, this.region, records));
+    const append = (): string => this.clusters.append(cluster, this.region, records);
+    return this.write(cluster, `${connection}`, append, bytesOf(records.map(({ value }) => value)));
   }
 
   writePublicRecords(type: string, records: readonly PublicRecord[]): Promise<void> {
@@ -39,7 +41,7 @@ export class MemoryTransport implements Transport {
     });
   }
 
-  private write(cluster: string, connection: string, append: () => string): Promise<void> {
+  private write(cluster: string, connection: string, append: () => string, bytes = 0): Promise<void> {
     if (this.crashed) return new Promise(() => undefined);
     const key = `${cluster}/${connection}`;
     assert(!this.busy.has(key), `a connection has at most one request in flight: ${key}`);
@@ -56,24 +58,26 @@ export class MemoryTransport implements Transport {
         if (outcome === 'appended') resolve();
         else reject(new TransportUnavailable(`cluster ${cluster}: ${outcome}`));
       };
-      this.send(cluster, append, settle);
+      const isOpen = (): boolean => !settled && !this.crashed;
+      this.send({ from: this.region, to: cluster, bytes, isOpen }, append, settle);
     });
   }
 
-  private send(cluster: string, append: () => string, settle: (outcome: string) => void): void {
-    const { clock, links } = this.clusters;
-    const target = this.clusters.cluster(cluster);
-    const request = links.delivery(this.region, cluster);
-    if (request.kind === 'lost') return;
-    clock.after(request.afterMillis, () => {
-      const served = request.kind === 'arrives' && target.isUp;
-      const outcome = served ? append() : 'refused';
-      const response = links.delivery(cluster, this.region);
-      if (response.kind === 'lost') return;
+  private send(request: Message, append: () => string, settle: (outcome: string) => void): void {
+    const { clock } = this.clusters;
+    const target = this.clusters.cluster(request.to);
+    const receive = (isRefused: boolean): void => {
+      const outcome = !isRefused && target.isUp ? append() : 'refused';
       const { incarnation } = target;
-      clock.after(response.afterMillis, () => {
-        settle(outcome === 'refused' || target.incarnation === incarnation ? outcome : 'connection lost');
+      const response = { from: request.to, to: request.from, isOpen: request.isOpen };
+      transmit(this.clusters, response, ({ afterMillis }) => {
+        clock.after(afterMillis, () => {
+          settle(outcome === 'refused' || target.incarnation === incarnation ? outcome : 'connection lost');
+        });
       });
+    };
+    transmit(this.clusters, request, ({ kind, afterMillis }) => {
+      clock.after(afterMillis, () => receive(kind === 'refused'));
     });
   }
 
@@ -207,6 +211,7 @@ class MemorySubscription implements Subscription {
     if (this.batch.length === 0) return;
     this.delivery = this.options.subscriber.deliver(this.batch).then(
       () => {
+        this.options.clusters.consumed(this.options.cluster.region, this.batch);
         this.batch = [];
         this.delivered(0);
       },

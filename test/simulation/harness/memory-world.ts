@@ -14,18 +14,18 @@ import type { CounterName } from '@atoll/engine/ports/telemetry.js';
 import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
 import { createRegionProcess, type RegionProcess } from '@atoll/engine/region/region-process.js';
 import { decodeRequest, type Request } from '@atoll/engine/protocol/messages.js';
-import { FixedLinks } from './links.js';
+import { FixedLinks } from './fixed-links.js';
 import { ManualClock } from './manual-clock.js';
 import { testAuth, testHashing, testTokenAuth } from './memory-auth.js';
-import { MemoryClusters } from './memory-clusters.js';
-import { MemoryDatabase } from './memory-database.js';
-import { MemoryEventLog } from './memory-event-log.js';
-import { MemoryNetwork, type MemoryPeers } from './memory-peers.js';
-import { MemoryRegionDatabase } from './memory-region-database.js';
+import { MemoryClusters } from '@atoll/adapters/memory/memory-clusters.js';
+import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
+import { lateHandlers, MemoryNetwork, type MemoryPeers } from '@atoll/adapters/memory/memory-peers.js';
+import { MemoryRegionDatabase } from '@atoll/adapters/memory/memory-region-database.js';
 import { MemoryTelemetry } from './memory-telemetry.js';
 import { SeededRandom } from './seeded-random.js';
-import { MemoryTransport } from './memory-transport.js';
-import { wrapStores } from './stores/wrap-stores.js';
+import { MemoryTransport } from '@atoll/adapters/memory/memory-transport.js';
+import { wrapStores } from './wrap-stores.js';
 
 export interface MemoryWorldOptions {
   readonly regions: readonly string[];
@@ -214,10 +214,7 @@ export class MemoryWorld {
       address,
       isHidden: place > 1,
       handlers: {
-        fetch: (request) => this.region(name).handlers.fetch(request),
-        cursors: (shard) => this.region(name).handlers.cursors(shard),
-        grantEscrow: (request) => this.region(name).handlers.grantEscrow(request),
-        forward: (payload) => this.region(name).handlers.forward(payload),
+        ...lateHandlers(() => this.region(name).handlers),
         request: async (from, payload) => {
           const response = this.region(name).handlers.request(from, payload);
           const change = this.changedResponses.get(region);
@@ -225,7 +222,6 @@ export class MemoryWorld {
           this.requests.push({ from, to: region, request: decodeRequest(payload, testHashing) });
           return response;
         },
-        relayHeartbeat: (heartbeat) => this.region(name).handlers.relayHeartbeat(heartbeat),
       },
     });
     const { observe = (_region: string, ports: RegionPorts) => ports } = this.options;

@@ -3,10 +3,15 @@ import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { PublishedRecord } from '@atoll/core/events/published-event.js';
 import type { Clock } from '@atoll/engine/ports/clock.js';
-import { eventTopicOf, type OutgoingRecord, type PublicRecord } from '@atoll/engine/ports/transport.js';
-import { FixedLinks, type Links } from './links.js';
+import {
+  eventTopicOf,
+  type IncomingRecord,
+  type OutgoingRecord,
+  type PublicRecord,
+} from '@atoll/engine/ports/transport.js';
+import type { Links } from './links.js';
 
-/** A stored record. Only records that a test injected have no `proof`. */
+/** A stored record. Only records of other writers have no `proof`. */
 export interface ClusterRecord {
   readonly key: string;
   readonly value: Uint8Array;
@@ -27,11 +32,16 @@ export interface MemoryClustersOptions {
   /** Number of partitions of each topic. */
   readonly shards: number;
   readonly clock: Clock;
-  readonly links?: Links;
+  readonly links: Links;
   /** Timeout of publish requests. */
   readonly requestTimeoutMillis?: number;
   /** How often an acknowledged record is stored: 0 loses it, 2 or more duplicate it. */
   readonly copies?: (cluster: string, origin: string, record: OutgoingRecord) => number;
+  /**
+   * Drops the records that their region has consumed. Of its own records, a region's cluster keeps only the last one per partition.
+   * A region that needs dropped events fetches them from a peer, as after the retention of Kafka. Default: false.
+   */
+  readonly dropsConsumed?: boolean;
 }
 
 /** The limit of the real topics. */
@@ -48,15 +58,17 @@ export class MemoryClusters {
   readonly links: Links;
   readonly requestTimeoutMillis: number;
   private readonly copies: (cluster: string, origin: string, record: OutgoingRecord) => number;
+  private readonly dropsConsumed: boolean;
   private readonly clusters = new Map<string, MemoryCluster>();
 
   constructor(options: MemoryClustersOptions) {
     this.regions = options.regions;
     this.shards = options.shards;
     this.clock = options.clock;
-    this.links = options.links ?? new FixedLinks();
+    this.links = options.links;
     this.requestTimeoutMillis = options.requestTimeoutMillis ?? 3000;
     this.copies = options.copies ?? (() => 1);
+    this.dropsConsumed = options.dropsConsumed ?? false;
     for (const region of options.regions) this.clusters.set(region, new MemoryCluster(region, options));
   }
 
@@ -71,18 +83,31 @@ export class MemoryClusters {
     if (records.some((record) => record.value.byteLength > recordBytesMax)) return 'too_large';
     for (const record of records) {
       const kept = { key: record.key, value: record.value.slice(), proof: record.proof.slice() };
-      for (let copy = this.copies(cluster, origin, record); copy > 0; copy -= 1) {
-        this.cluster(cluster).partition(origin, record.shard).records.push(kept);
-      }
+      const partition = this.cluster(cluster).partition(origin, record.shard);
+      if (this.dropsConsumed && cluster === origin) dropBefore(partition, Infinity);
+      for (let copy = this.copies(cluster, origin, record); copy > 0; copy -= 1) partition.records.push(kept);
     }
     this.cluster(cluster).wakeReaders();
     return 'appended';
   }
+
+  /** The region of the cluster has taken these records. */
+  consumed(cluster: string, records: readonly IncomingRecord[]): void {
+    if (!this.dropsConsumed) return;
+    for (const { origin, shard, offset } of records.toReversed())
+      dropBefore(this.cluster(cluster).partition(origin, shard), Number(offset) + 1);
+  }
 }
 
-/** One region's cluster, with methods to inject faults. */
+function dropBefore(partition: MemoryPartition, offset: number): void {
+  partition.start += partition.records.splice(0, Math.max(0, offset - partition.start)).length;
+}
+
+/** One region's cluster. */
 export class MemoryCluster {
   readonly region: string;
+  /** The regions that have a topic in this cluster. */
+  readonly origins: readonly string[];
   private up = true;
   private life = 0;
   private readonly partitions = new Map<string, readonly MemoryPartition[]>();
@@ -95,6 +120,7 @@ export class MemoryCluster {
 
   constructor(region: string, shape: { readonly regions: readonly string[]; readonly shards: number }) {
     this.region = region;
+    this.origins = shape.regions;
     for (const origin of shape.regions) {
       const partitions: MemoryPartition[] = [];
       for (let shard = 0; shard < shape.shards; shard += 1) {
@@ -142,45 +168,6 @@ export class MemoryCluster {
 
   restart(): void {
     this.up = true;
-    this.wakeReaders();
-  }
-
-  /** Loses the last records of a partition, even if they were acknowledged. Their offsets are used again. */
-  loseTail(origin: string, shard: number, count: number): void {
-    const { records } = this.partition(origin, shard);
-    records.splice(Math.max(0, records.length - count));
-  }
-
-  /** Deletes the topic and creates it again, empty and with offsets from 0. */
-  recreate(origin: string): void {
-    for (const partition of this.partitionsOf(origin)) {
-      partition.start = 0;
-      partition.records = [];
-    }
-  }
-
-  /** Loses all data. */
-  empty(): void {
-    for (const origin of this.partitions.keys()) this.recreate(origin);
-    this.controlRecords.clear();
-  }
-
-  /** Takes a snapshot of the volume. @returns a function that crashes the cluster and returns it to the snapshot */
-  snapshot(): () => void {
-    const partitions = [...this.partitions.values()].flat();
-    const copies = partitions.map((of) => ({ of, start: of.start, records: [...of.records] }));
-    const control = [...this.controlRecords];
-    return () => {
-      this.crash();
-      for (const { of, start, records } of copies) Object.assign(of, { start, records: [...records] });
-      this.controlRecords.clear();
-      for (const [key, record] of control) this.controlRecords.set(key, record);
-    };
-  }
-
-  /** Appends a record without authentication, as any client with access to the broker could. */
-  inject(origin: string, shard: number, record: ClusterRecord): void {
-    this.partition(origin, shard).records.push(record);
     this.wakeReaders();
   }
 

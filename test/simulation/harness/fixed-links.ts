@@ -1,18 +1,4 @@
-/** What happens to one message between two regions. */
-export type Delivery =
-  | { readonly kind: 'arrives'; readonly afterMillis: number }
-  /** Dropped: the sender notices by its own timeout. */
-  | { readonly kind: 'lost' }
-  /** Connection refused: the sender notices after `afterMillis`. */
-  | { readonly kind: 'refused'; readonly afterMillis: number };
-
-/**
- * The network between regions, and within one region if `from` equals `to`. `delivery` is called once per
- * message and direction, so a simulation can draw delays, losses and partitions from its seed here.
- */
-export interface Links {
-  delivery(from: string, to: string): Delivery;
-}
+import type { Delivery, Links } from '@atoll/adapters/memory/links.js';
 
 /** Links with fixed delays, which a test can cut and heal in each direction. */
 export class FixedLinks implements Links {

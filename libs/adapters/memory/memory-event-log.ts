@@ -33,8 +33,8 @@ import { MemoryVerificationStore } from './stores/memory-verification-store.js';
 /**
  * The event log in memory. It passes the same contract tests as the Postgres adapter.
  *
- * Every method does its work synchronously and resolves at once, so that the simulation alone decides about
- * delays and lost responses.
+ * Every method does its work synchronously and resolves at once, so a simulation decides alone about delays and
+ * lost responses.
  */
 export class MemoryEventLog implements EventLog {
   readonly identity: RegionIdentity;

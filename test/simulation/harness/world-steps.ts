@@ -1,6 +1,6 @@
 import { assert } from '@atoll/core/encoding/assert.js';
 import type { Command, WriteOutcome } from '@atoll/engine/ports/commands.js';
-import type { MemoryDatabase } from './memory-database.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import type { MemoryWorld } from './memory-world.js';
 
 const maxWaitMillis = 1_000;

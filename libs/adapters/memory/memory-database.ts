@@ -226,15 +226,21 @@ export class MemoryDatabase {
     outbox.push({ ...record, shard, sequence: this.outboxSequence, batch, storedMillis: this.nowMillis() });
   }
 
-  /** False if a process with this schema does not start, because it cannot read an event that the region has applied. */
-  canRead(types: EntityTypes): boolean {
-    return [...this.types.values()].every((stored) => {
+  /** The changes by which these types cannot read events that the region has applied. A process does not start with any. */
+  findUnreadable(types: EntityTypes): readonly string[] {
+    return [...this.types.values()].flatMap((stored) => {
       const type = types.get(stored.name);
-      const differences = findIncompatibilities(stored, type && describeType(type));
-      return !differences.some(
-        ({ field }) => hasFinalField(stored, field) || this.hasApplied(stored.name, field),
-      );
+      return findIncompatibilities(stored, type && describeType(type))
+        .filter(({ field }) => hasFinalField(stored, field) || this.hasApplied(stored.name, field))
+        .map(({ detail }) => detail);
     });
+  }
+
+  /** Lets the next process take the shards at once. Call it only when no process of the region runs. */
+  expireLeases(): void {
+    this.processes.clear();
+    for (const table of this.shards)
+      if (Number.isFinite(table.leaseUntilMillis)) table.leaseUntilMillis = -Infinity;
   }
 
   private hasApplied(type: string, field: string | undefined): boolean {

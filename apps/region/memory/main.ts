@@ -1,0 +1,41 @@
+/**
+ * The program of `atoll dev` without `--servers`: all regions in this process, with their data in its memory.
+ *
+ * It is no entry for production. It listens only on the loopback address, and ends when its standard input does.
+ */
+import { enableCompileCache, flushCompileCache } from 'node:module';
+import { join } from 'node:path';
+import { createJsonLog, type Log } from '@atoll/adapters/metrics/json-log.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import type { MemoryPlan } from '@atoll/devstack/regions/start-memory-regions.js';
+import { nameSourcesInStacks } from '../name-sources-in-stacks.js';
+import { exitOnUnexpectedError, packageVersion } from '../program.js';
+
+/** After the first start, the cache also has the functions that serve requests. */
+const cacheFlushMillis = 3_000;
+
+const logOf = (common: Readonly<Record<string, string>>): Log =>
+  createJsonLog({
+    level: 'info',
+    common,
+    write: (line) => void process.stderr.write(line),
+    now: () => new Date(),
+  });
+
+const { ATOLL_MEMORY_PLAN: plan, ATOLL_TOKENS: tokens } = process.env;
+if (plan === undefined) {
+  process.stderr.write('this program stores nothing, and only `atoll dev` starts it; a region is main.js\n');
+  process.exit(2);
+}
+process.stdin.once('close', () => process.exit(0)).resume();
+nameSourcesInStacks(import.meta.dirname);
+exitOnUnexpectedError(logOf({}));
+enableCompileCache(join(import.meta.dirname, 'compile-cache'));
+const { serveMemoryStack } = await import('./memory-stack.js');
+await serveMemoryStack(parseJson(plan) as MemoryPlan, {
+  tokens,
+  version: packageVersion(),
+  logOf: (region) => logOf({ region }),
+});
+process.stdout.write(`${JSON.stringify({ ready: true })}\n`);
+setTimeout(flushCompileCache, cacheFlushMillis);

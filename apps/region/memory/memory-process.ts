@@ -1,0 +1,132 @@
+import { randomBytes } from 'node:crypto';
+import type { MemoryClusters } from '@atoll/adapters/memory/memory-clusters.js';
+import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
+import { lateHandlers, type MemoryNetwork } from '@atoll/adapters/memory/memory-peers.js';
+import { MemoryRegionDatabase } from '@atoll/adapters/memory/memory-region-database.js';
+import { MemoryTransport } from '@atoll/adapters/memory/memory-transport.js';
+import { createPrometheusTelemetry } from '@atoll/adapters/metrics/prometheus.js';
+import { nodeHashing } from '@atoll/adapters/system/hashing.js';
+import { newActor } from '@atoll/adapters/system/new-actor.js';
+import { createRecordAuth, createTokenAuth } from '@atoll/adapters/system/record-auth.js';
+import { systemClock } from '@atoll/adapters/system/system-clock.js';
+import { systemRandom } from '@atoll/adapters/system/system-random.js';
+import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import type { Clock } from '@atoll/engine/ports/clock.js';
+import type { GuardedPorts } from '@atoll/engine/ports/region-ports.js';
+import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
+import type { Settings } from '../config/settings.js';
+import type { ProcessHost } from '../config/settings.module.js';
+import { createApplication } from '../create-application.js';
+import { engineConfigOf } from '../engine/engine-config.js';
+import { ReplicatorStrategy } from '../engine/replicator.strategy.js';
+import { GrpcServer } from '../grpc/grpc-server.js';
+import { REGION_API } from '../injection-tokens.js';
+import { listen } from '../listen.js';
+import type { RegionApi } from '../operations/region-api.js';
+import { MemoryModule } from './memory.module.js';
+
+export interface MemoryProcessOptions {
+  readonly settings: Settings;
+  readonly types: EntityTypes;
+  readonly host: ProcessHost;
+  /** These three outlive the process, as Postgres, Kafka and the network do. */
+  readonly database: MemoryDatabase;
+  readonly clusters: MemoryClusters;
+  readonly network: MemoryNetwork;
+}
+
+/** Stands for the process of one region: the engine and the API of production, on adapters in memory. */
+export interface MemoryProcess {
+  isReady(): Promise<boolean>;
+  /** Like SIGKILL: connections break, no timer fires, and no message arrives any more. */
+  kill(): Promise<void>;
+}
+
+/** Resolves when the region listens. After an error nothing of it runs. @throws SettingsError */
+export async function startMemoryProcess(options: MemoryProcessOptions): Promise<MemoryProcess> {
+  const { settings, types, host, database, clusters, network } = options;
+  const { region, deployment, peerKeys, advertise } = settings;
+  const config = engineConfigOf(
+    settings,
+    types,
+    `${region}-${process.pid}-${randomBytes(4).toString('hex')}`,
+  );
+  const clock = new StoppableClock();
+  const telemetry = createPrometheusTelemetry(host.log, { hasProcessMetrics: false });
+  const transport = new MemoryTransport(clusters, region);
+  const peers = network.join({
+    region,
+    address: advertise,
+    handlers: lateHandlers(() => engine.process.handlers),
+  });
+  database.declareTypes(types);
+  const log = new MemoryEventLog(database);
+  log.bootstrapSource.isAlive = () => !clock.isStopped;
+  const ports: GuardedPorts = {
+    log,
+    database: new MemoryRegionDatabase(database, () => newActor(region)),
+    transport,
+    peers,
+    localProcesses: peers,
+    auth: createRecordAuth(settings),
+    tokenAuth: createTokenAuth({ deployment, region, keys: peerKeys }),
+    hashing: nodeHashing,
+    random: systemRandom,
+    clock,
+    telemetry,
+    restart: host.restart,
+  };
+  const engine: Region = buildRegion(ports, config);
+  const killEngine = (): void => {
+    clock.stop();
+    transport.crash();
+    peers.crash();
+    database.expireLeases();
+  };
+  try {
+    const root = MemoryModule.forRoot({ settings, host, telemetry, config, engine });
+    const app = await createApplication(root, { region, usesTls: false, log: host.log });
+    const replicator = { start: engine.start, stop: async () => undefined, isHealthy: () => true };
+    await listen(app, settings, new ReplicatorStrategy(replicator));
+    return {
+      isReady: app.get<RegionApi>(REGION_API).isReady,
+      async kill() {
+        killEngine();
+        app.get(GrpcServer).abort();
+        app.getHttpServer().close().closeAllConnections();
+        await app.close();
+      },
+    };
+  } catch (error) {
+    killEngine();
+    throw error;
+  }
+}
+
+/** The clock of the machine, until `stop` cancels all its timers. */
+class StoppableClock implements Clock {
+  readonly wallMillis = systemClock.wallMillis;
+  readonly monotonicMillis = systemClock.monotonicMillis;
+  isStopped = false;
+  private readonly timers = new Set<() => void>();
+
+  after(millis: number, action: () => void): () => void {
+    if (this.isStopped) return () => undefined;
+    const cancelTimer = systemClock.after(millis, () => {
+      this.timers.delete(cancelTimer);
+      action();
+    });
+    this.timers.add(cancelTimer);
+    return () => {
+      this.timers.delete(cancelTimer);
+      cancelTimer();
+    };
+  }
+
+  stop(): void {
+    this.isStopped = true;
+    for (const cancelTimer of this.timers) cancelTimer();
+    this.timers.clear();
+  }
+}

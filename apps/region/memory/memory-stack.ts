@@ -1,0 +1,268 @@
+import { setTimeout as pause } from 'node:timers/promises';
+import type { Links } from '@atoll/adapters/memory/links.js';
+import { MemoryClusters } from '@atoll/adapters/memory/memory-clusters.js';
+import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { MemoryNetwork } from '@atoll/adapters/memory/memory-peers.js';
+import type { Log } from '@atoll/adapters/metrics/json-log.js';
+import { newActor } from '@atoll/adapters/system/new-actor.js';
+import { systemClock } from '@atoll/adapters/system/system-clock.js';
+import { assert } from '@atoll/core/encoding/assert.js';
+import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import { messageOf } from '@atoll/core/errors.js';
+import { serveControls } from '@atoll/devstack/control.js';
+import { delayBetween } from '@atoll/devstack/delay-matrix.js';
+import type { RunningStack } from '@atoll/devstack/dev-stack.js';
+import { DevStackError, needsServers } from '@atoll/devstack/errors.js';
+import {
+  findLink,
+  fromClients,
+  startClientLink,
+  startMemoryLink,
+  type RegionLink,
+} from '@atoll/devstack/faults/region-link.js';
+import { pairsOf } from '@atoll/devstack/links.js';
+import { serveRegionControls, type MemoryControls } from '@atoll/devstack/regions/region-controls.js';
+import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
+import type { MemoryPlan } from '@atoll/devstack/regions/start-memory-regions.js';
+import { loadSchema } from '../config/load-schema.js';
+import { readSettings } from '../config/read-settings.js';
+import type { Settings } from '../config/settings.js';
+import { startMemoryProcess, type MemoryProcess } from './memory-process.js';
+
+export interface MemoryHost {
+  /** The value of `ATOLL_TOKENS`. */
+  readonly tokens: string | undefined;
+  readonly version: string;
+  readonly logOf: (region: string) => Log;
+}
+
+/** The data and the keys of all regions. A reset replaces them. */
+interface Deployment {
+  readonly regions: ReadonlyMap<string, { readonly settings: Settings; readonly database: MemoryDatabase }>;
+  readonly clusters: MemoryClusters;
+  readonly network: MemoryNetwork;
+}
+
+/** After the end of a network partition, the requests that have waited continue within this time. */
+const retransmitMillis = 20;
+const readyMillisMax = 60_000;
+const readyPollMillis = 5;
+
+/** Opens the links, and the sockets by which `atoll` and the test kit control the stack. The regions start with their first schema. */
+export async function serveMemoryStack({ descriptor, delays }: MemoryPlan, host: MemoryHost): Promise<void> {
+  const { regions } = descriptor;
+  const links = await Promise.all([
+    ...pairsOf(descriptor).map(([from, to]) =>
+      startMemoryLink({ from, to, delay: delayBetween(delays, from, to) }),
+    ),
+    ...regions.map(({ region, ports }) =>
+      startClientLink(region, { port: ports.clients, target: { host: '127.0.0.1', port: ports.http } }),
+    ),
+  ]);
+  const link = (from: string, to: string): RegionLink => findLink(links, from, to);
+  const stack: RunningStack = { descriptor, regions, link };
+  const memory = new MemoryRegions({
+    stack,
+    link,
+    host,
+    deployment: await emptyDeployment(stack, link, host),
+  });
+  const controls: MemoryControls = {
+    kill: (region) => memory.kill(region),
+    pause: () => Promise.reject(needsServers('pause')),
+    start: (region) => memory.start(region),
+    reset: () => memory.reset(),
+    restartWith: (schemaPath) => memory.restartWith(schemaPath),
+    findUnreadable: (schemaPath) => memory.findUnreadable(schemaPath),
+    published: async (region, type) => memory.published(region, type),
+  };
+  await Promise.all([serveControls(stack), serveRegionControls(stack, controls)]);
+}
+
+type FindLink = (from: string, to: string) => RegionLink;
+
+async function emptyDeployment(
+  stack: RunningStack,
+  link: FindLink,
+  { tokens }: MemoryHost,
+): Promise<Deployment> {
+  const names = stack.regions.map(({ region }) => region);
+  const keys = createRegionKeys(names);
+  const addressesOf = (regions: readonly string[]): string =>
+    regions.map((name) => `${name}=memory:1`).join(';');
+  const regions = await Promise.all(
+    stack.regions.map(async ({ region, ports }) => {
+      const settings = await readSettings({
+        ATOLL_REGION: region,
+        ATOLL_HTTP: `127.0.0.1:${ports.http}`,
+        ATOLL_GRPC: `127.0.0.1:${ports.grpc}`,
+        ATOLL_ADVERTISE_HTTP: 'none',
+        ATOLL_TOKENS: tokens,
+        ...keyEnvironment(region, keys),
+        // These are required. Only the names of the regions in them are used.
+        ATOLL_CONFIG: 'memory',
+        ATOLL_POSTGRES_URL: 'postgres://memory/atoll',
+        ATOLL_KAFKA: addressesOf(names),
+        ATOLL_PEERS: addressesOf(names.filter((name) => name !== region)),
+      });
+      const { shards } = settings;
+      const database = new MemoryDatabase({ region, actor: newActor(region), shards, nowMillis: Date.now });
+      return [region, { settings, database }] as const;
+    }),
+  );
+  const links: Links = {
+    delivery(from, to, bytes = 0) {
+      const afterMillis = from === to ? 0 : link(from, to).travelMillis(bytes);
+      return afterMillis === undefined
+        ? { kind: 'retransmitted', afterMillis: retransmitMillis }
+        : { kind: 'arrives', afterMillis };
+    },
+  };
+  const shards = regions[0]?.[1].settings.shards ?? 0;
+  return {
+    regions: new Map(regions),
+    clusters: new MemoryClusters({ regions: names, shards, clock: systemClock, links, dropsConsumed: true }),
+    network: new MemoryNetwork({ regions: names, clock: systemClock, links }),
+  };
+}
+
+interface MemoryRegionsParts {
+  readonly stack: RunningStack;
+  readonly link: FindLink;
+  readonly host: MemoryHost;
+  readonly deployment: Deployment;
+}
+
+/** Starts and kills the regions, one change after another. `MemoryControls` describes the operations. */
+class MemoryRegions {
+  private readonly names: readonly string[];
+  private readonly processes = new Map<string, MemoryProcess>();
+  /** They stay stopped when the schema changes. */
+  private readonly killed = new Set<string>();
+  private deployment: Deployment;
+  private types: EntityTypes = new Map();
+  private lastChange: Promise<unknown> = Promise.resolve();
+
+  constructor(private readonly parts: MemoryRegionsParts) {
+    this.names = parts.stack.regions.map(({ region }) => region);
+    this.deployment = parts.deployment;
+  }
+
+  kill(region: string): Promise<void> {
+    return this.change(async () => {
+      this.killed.add(region);
+      await this.stopProcesses([region]);
+      return [];
+    });
+  }
+
+  start(region: string): Promise<void> {
+    return this.change(async () => {
+      this.killed.delete(region);
+      return [region];
+    });
+  }
+
+  reset(): Promise<void> {
+    const { stack, link, host } = this.parts;
+    return this.change(async () => {
+      await this.stopProcesses(this.names);
+      this.deployment = await emptyDeployment(stack, link, host);
+      this.killed.clear();
+      return this.names;
+    });
+  }
+
+  restartWith(schemaPath: string): Promise<void> {
+    return this.change(async () => {
+      const { entityTypes } = await loadSchema(schemaPath);
+      await this.stopProcesses(this.names);
+      this.types = entityTypes;
+      return this.names.filter((region) => !this.killed.has(region));
+    });
+  }
+
+  async findUnreadable(schemaPath: string): Promise<readonly string[]> {
+    const { entityTypes } = await loadSchema(schemaPath);
+    return [...this.deployment.regions.values()].flatMap(({ database }) =>
+      database.findUnreadable(entityTypes),
+    );
+  }
+
+  published(region: string, type: string): readonly unknown[] {
+    return this.deployment.clusters.cluster(region).published.get(type) ?? [];
+  }
+
+  /**
+   * Runs `prepare` after all earlier changes, starts the regions that it returns, and waits until they are ready.
+   *
+   * @throws DevStackError `start_failed`
+   */
+  private async change(prepare: () => Promise<readonly string[]>): Promise<void> {
+    const changed = this.lastChange.then(async () => {
+      const regions = await prepare();
+      const results = await Promise.allSettled(regions.map((region) => this.startProcess(region)));
+      for (const result of results) if (result.status === 'rejected') throw result.reason;
+      return regions;
+    });
+    this.lastChange = changed.catch(() => undefined);
+    const deadline = performance.now() + readyMillisMax;
+    for (const region of await changed) {
+      while ((await this.processes.get(region)?.isReady()) === false) {
+        if (performance.now() > deadline)
+          throw new DevStackError(
+            'start_failed',
+            `region ${region} was not ready after ${readyMillisMax / 1000} s`,
+          );
+        await pause(readyPollMillis);
+      }
+    }
+  }
+
+  private async startProcess(region: string): Promise<void> {
+    if (this.processes.has(region)) return;
+    const { version, logOf } = this.parts.host;
+    const {
+      types,
+      deployment: { regions, clusters, network },
+    } = this;
+    const own = regions.get(region);
+    assert(own !== undefined, `there is no region ${region}`);
+    const log = logOf(region);
+    try {
+      const unreadable = own.database.findUnreadable(types);
+      if (unreadable.length > 0)
+        throw new Error(
+          `the schema cannot read events that this region stores:\n  ${unreadable.join('\n  ')}`,
+        );
+      const host = { log, version, restart: () => this.startAgain(region, log) };
+      this.processes.set(region, await startMemoryProcess({ ...own, types, host, clusters, network }));
+    } catch (cause) {
+      throw new DevStackError('start_failed', `region ${region} did not start: ${messageOf(cause)}`, {
+        cause,
+      });
+    }
+    await this.parts.link(fromClients, region).listen(true);
+  }
+
+  /** The engine has asked for a new process, for example after `atoll region join`. */
+  private startAgain(region: string, log: Log): void {
+    const asking = this.processes.get(region);
+    this.change(async () => {
+      if (this.killed.has(region) || (asking !== undefined && this.processes.get(region) !== asking))
+        return [];
+      await this.stopProcesses([region]);
+      return [region];
+    }).catch((error: unknown) => log('error', 'the region did not start again', { error }));
+  }
+
+  private async stopProcesses(regions: readonly string[]): Promise<void> {
+    await Promise.all(
+      regions.map(async (region) => {
+        const running = this.processes.get(region);
+        this.processes.delete(region);
+        await Promise.all([running?.kill(), this.parts.link(fromClients, region).listen(false)]);
+      }),
+    );
+  }
+}

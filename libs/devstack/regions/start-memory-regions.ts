@@ -1,0 +1,132 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { attachLinks, writeDescriptor } from '../control.js';
+import type { DelayMatrix } from '../delay-matrix.js';
+import type { StackAddresses } from '../dev-stack.js';
+import { DevStackError } from '../errors.js';
+import { inspectorPort, reservePorts } from '../ports.js';
+import { cleanUpStack } from '../processes/cleanup.js';
+import { identify } from '../processes/processes.js';
+import { StackResources } from '../processes/stack-resources.js';
+import { makeRunDirectory, runOnce, stopAtSignals } from '../processes/stack-run.js';
+import { resolveStackOptions } from '../stack-options.js';
+import { attachMemoryRegions } from './region-controls.js';
+import { regionAddress, startServiceProcess, type ServiceProcess } from './region-process.js';
+import {
+  requireInspected,
+  requireInspectorPort,
+  type RegionsOptions,
+  type RunningRegions,
+} from './running-regions.js';
+
+/** What the program of the regions in memory gets in the variable `ATOLL_MEMORY_PLAN`, as JSON. */
+export interface MemoryPlan {
+  readonly descriptor: StackAddresses;
+  readonly delays: DelayMatrix;
+}
+
+export interface MemoryRegionsOptions extends RegionsOptions {
+  /** Makes the text of the JavaScript module that declares the entity types. It is called while the program loads. */
+  readonly schema: () => Promise<string>;
+}
+
+/** Regions whose data is in the memory of one child process. */
+export interface MemoryRegions extends RunningRegions {
+  /** The changes by which a schema cannot read stored events. @param schema the text of its module */
+  findUnreadable(schema: string): Promise<readonly string[]>;
+  /** Resolves with the reason if the child process ends by itself. */
+  readonly failed: Promise<DevStackError>;
+}
+
+const loadMillisMax = 60_000;
+
+/**
+ * Starts regions without servers. One child process runs all of them and their links, and ends with this process. After an error
+ * nothing is left running.
+ *
+ * SIGINT, SIGTERM and SIGHUP stop everything, at any time from the start on, and then end this process.
+ *
+ * @throws DevStackError, or the error of `schema`
+ */
+export async function startMemoryRegions(options: MemoryRegionsOptions): Promise<MemoryRegions> {
+  requireInspected(options);
+  const { regions, portBase, delays, progress } = resolveStackOptions({
+    ...options,
+    onProgress: options.onStep,
+  });
+  const { runDirectory, logDirectory } = makeRunDirectory();
+  const resources = new StackResources(runDirectory, false);
+  const stopping = new AbortController();
+  let child: ServiceProcess | undefined;
+  const stop = runOnce(async () => {
+    stopping.abort();
+    resources.close();
+    await child?.kill();
+    await cleanUpStack(runDirectory);
+  });
+  const removeHandlers = stopAtSignals(stop);
+  let schemas = 0;
+  // Node loads a path only once, so each schema has its own.
+  const write = (schema: string): string => {
+    const path = join(runDirectory, `atoll.config.${(schemas += 1)}.mjs`);
+    writeFileSync(path, schema);
+    return path;
+  };
+  try {
+    resources.setHolders([identify(process.pid)].filter((me) => me !== undefined));
+    const ports = await reservePorts({ regions, portBase, resources });
+    const descriptor: StackAddresses = {
+      hasServers: false,
+      pid: process.pid,
+      portBase: ports.base,
+      controlSocket: join(runDirectory, 'control'),
+      logDirectory,
+      regions: Object.entries(ports.regions).map(([region, own]) => ({ region, ports: own })),
+    };
+    const inspector = options.inspect && `127.0.0.1:${inspectorPort(ports.base, 0)}`;
+    const processes = descriptor.regions.map(({ region, ports: own }) => ({
+      ...regionAddress(region, region, own),
+      inspector: region === options.inspect ? inspector : undefined,
+    }));
+    for (const address of processes) await requireInspectorPort(address);
+    const stack = attachLinks(descriptor);
+    const controls = attachMemoryRegions(stack);
+    const plan: MemoryPlan = { descriptor, delays };
+    const { ended, failure } = await progress.step('start the regions in memory', async () => {
+      const starting = startServiceProcess({
+        name: 'in memory',
+        program: options.program,
+        cwd: runDirectory,
+        hasInput: true,
+        environment: { ...options.environment, ATOLL_MEMORY_PLAN: JSON.stringify(plan) },
+        logFile: join(logDirectory, 'regions.log'),
+        readyMillisMax: inspector === undefined ? loadMillisMax : undefined,
+        inspector,
+      }).then((started) => (child = started));
+      const [started, schema] = await Promise.all([starting, options.schema()]);
+      await controls.restartWith(write(schema));
+      return started;
+    });
+    writeDescriptor(descriptor);
+    const failed = Promise.withResolvers<DevStackError>();
+    void ended.then(() => {
+      if (stopping.signal.aborted) return;
+      const cause = failure() ?? 'a signal';
+      failed.resolve(
+        new DevStackError('not_found', `the regions in memory and their data have ended with ${cause}`),
+      );
+    });
+    return {
+      stack,
+      processes,
+      stopping: stopping.signal,
+      restartWith: (schema) => controls.restartWith(write(schema)),
+      findUnreadable: (schema) => controls.findUnreadable(write(schema)),
+      failed: failed.promise,
+      stop: () => stop().finally(removeHandlers),
+    };
+  } catch (error) {
+    await stop().finally(removeHandlers);
+    throw error;
+  }
+}

@@ -1,0 +1,2 @@
+import { starts } from '../../libs/devstack/starts.js';
+export const wrong = starts;

@@ -1,0 +1,2 @@
+import { forgets } from '#adapters/memory/forgets.js';
+export const wrong = forgets;

@@ -1,2 +1,0 @@
-import { simulates } from '#simulation/simulates.js';
-export const wrong = simulates;

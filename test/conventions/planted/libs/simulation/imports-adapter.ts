@@ -1,2 +1,0 @@
-import { opens } from '#adapters/postgres/opens.js';
-export const wrong = opens;
