@@ -1,16 +1,13 @@
-/** `npm run board`: builds examples/board, and starts it with two regions on this machine. */
+/** `npm run board`: builds examples/board, and starts it with two regions in memory. */
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { buildIfNeeded } from './build.mjs';
 import { root, runInstead } from './node.mjs';
-import { hasPrograms } from './programs.mjs';
 
 const board = join(root, 'examples', 'board');
 
-if (await hasPrograms()) {
-  await buildIfNeeded();
-  process.stderr.write('building examples/board\n');
-  const { status } = spawnSync('npm', ['run', '--silent', 'build'], { cwd: board, stdio: 'inherit' });
-  if (status === 0) await runInstead(process.execPath, [join(board, 'dist', 'demo', 'main.js')]);
-  else process.exitCode = 1;
-}
+await buildIfNeeded();
+process.stderr.write('building examples/board\n');
+const { status } = spawnSync('npm', ['run', '--silent', 'build'], { cwd: board, stdio: 'inherit' });
+if (status === 0) await runInstead(process.execPath, [join(board, 'dist', 'demo', 'main.js')]);
+else process.exitCode = 1;

@@ -60,6 +60,9 @@ describe('a wrong argument', () => {
       ['dev', '--config', schema, '--inspect', 'mars'],
       /there is no region mars to inspect; the regions are us, eu, ap/,
     ],
+    [['dev', '--persist', 'data'], /--persist needs real servers, .* with --servers/],
+    [['dev', '--processes', '2'], /--processes needs real servers/],
+    [['dev', '--load-balancer'], /--load-balancer needs real servers/],
     [['build', schema, '--out', schema], /--out must name another file/],
     [
       ['dev', '--servers', '--persist', '/proc/atoll/data'],

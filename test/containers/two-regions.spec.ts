@@ -1,6 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
+import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, it, onTestFailed, vi } from 'vitest';
 import type { EntityRead, EntityRef, FieldOperation, WriteResult } from '@atoll/api/types.js';
 import { createRegionClient, findProblems, readLinks, type RegionClient } from '@atoll/client/admin';
@@ -147,6 +148,18 @@ describe('two regions in containers', () => {
     });
   });
 
+  it('are empty after a reset, at the same addresses', { tags: 'long' }, async () => {
+    await atoll.in.us.profile.update('bob', { name: 'Bob' });
+    await atoll.cut('eu');
+    await atoll.reset();
+    await atoll.in.us.profile.update('eve', { name: 'Eve' });
+    await atoll.converged();
+    const database = new pg.Client(atoll.postgresUrls.eu);
+    await database.connect();
+    const { rows } = await database.query('select id from atoll_data.profile').finally(() => database.end());
+    expect(rows).toEqual([{ id: 'eve' }]);
+  });
+
   it('reject a request without a token', async () => {
     const response = await fetch(`${us.url}/v1/entities/profile/ada`);
     expect(response.status).toBe(401);
@@ -171,6 +184,11 @@ describe('the image of a region', () => {
     const { status, stderr } = runImage([]);
     expect(stderr).toMatch(/^ATOLL_CONFIG is missing: a region needs the schema .*`atoll build`/m);
     expect(status).toBe(1);
+  });
+
+  it('has no program that runs regions in memory', () => {
+    const { stdout } = runImage(['--entrypoint=ls'], ['apps/region/dist/bundle']);
+    expect(stdout.match(/^(main|memory.*)\.js$/gm)).toEqual(['main.js']);
   });
 
   it('has the licences of Atoll, of its bundle and of Node', () => {

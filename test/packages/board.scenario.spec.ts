@@ -26,7 +26,13 @@ const pageErrors: string[] = [];
 
 beforeAll(async () => {
   // Vite would build for the NODE_ENV of the tests. Regions in containers would require a token from this test.
-  const env = { ...process.env, PORT: '0', NODE_ENV: undefined, ATOLL_REGION_IMAGE: undefined };
+  const env = {
+    ...process.env,
+    PORT: '0',
+    NODE_ENV: undefined,
+    ATOLL_REGION_IMAGE: undefined,
+    ATOLL_TEST_SERVERS: 'true',
+  };
   program = spawn('npm', ['run', 'board'], { cwd: repositoryRoot, env });
   ended = once(program, 'close');
   const started = new Promise<void>((resolve) => {

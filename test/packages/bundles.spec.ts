@@ -57,6 +57,17 @@ describe('the bundle of a region', () => {
     ).toEqual([]);
   });
 
+  it('has the adapters in memory only for their own entry, which loads no Postgres and no Kafka', async () => {
+    const codeOf = async (file: string): Promise<string> => {
+      const urls = (await modulesLoadedBy(file)).filter((url) => url.startsWith(pathToFileURL(bundle).href));
+      return (await Promise.all(urls.map((url) => readFile(new URL(url), 'utf8')))).join('');
+    };
+    const adapters = ['MemoryEventLog', 'PostgresEventLog', 'KafkaTransport'];
+    const adaptersIn = (code: string) => adapters.filter((name) => code.includes(`${name} = class`));
+    expect(adaptersIn(await codeOf('start-region.js'))).toEqual(['PostgresEventLog', 'KafkaTransport']);
+    expect(adaptersIn(await codeOf('memory-stack.js'))).toEqual(['MemoryEventLog']);
+  });
+
   it('patches kafkajs before it loads the modules that use the patched ones', async () => {
     const loaded = await modulesLoadedBy('kafkajs-driver.js');
     const position = (path: string): number => loaded.findIndex((url) => url.includes(`/kafkajs/${path}`));

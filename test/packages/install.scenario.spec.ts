@@ -79,7 +79,7 @@ const cart = `
 import { addWinsMap, counter, entity, lastWriterWins } from '@atoll/schema';
 import { z } from 'zod';
 
-export const cart = entity({ fields: { lines: addWinsMap(counter()), coupon: lastWriterWins(z.string()) } });
+export const cart = entity({ fields: { lines: addWinsMap(counter()), coupon: lastWriterWins(z.string()) }, publish: true });
 `;
 
 const typedClient = `
@@ -118,7 +118,7 @@ export const partsOf = (report: DrillReport, { tokens }: StartOptions) => ({ ...
 const partitionedWrites = `
 import { startAtoll } from '@atoll/testing';
 
-const atoll = await startAtoll({ config: 'atoll.config.ts', regions: ['us', 'eu'] });
+const atoll = await startAtoll({ regions: ['us', 'eu'], servers: process.argv[2] === 'servers' });
 try {
   await atoll.cut('eu');
   await atoll.in.us.cart.change('42', { field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: 1 } });
@@ -127,6 +127,7 @@ try {
   await atoll.converged();
   const teas = await atoll.everywhere(async (region) => (await region.cart.read('42')).value.lines.tea);
   console.log('teas: ' + teas.join());
+  console.log('published: ' + (await atoll.published('us', 'cart')).length);
 } finally {
   await atoll.stop();
 }
@@ -224,12 +225,15 @@ describe.concurrent(
       expect(JSON.parse(map).sourcesContent).toEqual([readText('libs/client/errors.ts')]);
     });
 
-    it('start regions, which merge the writes of a network partition', async () => {
+    it('start regions in memory and with servers, which merge the writes of a network partition', async () => {
       const kit = await project('kit', [...tarballs.values()], [withVersion('zod')]);
       await writeFile(join(kit, 'atoll.config.ts'), schema);
       await writeFile(join(kit, 'cart.ts'), cart);
       await writeFile(join(kit, 'writes.js'), partitionedWrites);
-      expect(await withRegions(() => run(process.execPath, ['writes.js'], kit))).toContain('teas: 3,3\n');
+      for (const mode of ['memory', 'servers'])
+        expect(await withRegions(() => run(process.execPath, ['writes.js', mode], kit))).toContain(
+          'teas: 3,3\npublished: 2\n',
+        );
       await run(programOf(kit, 'atoll'), ['build', 'atoll.config.ts', '--out', 'built.js'], kit);
     });
 
@@ -271,24 +275,38 @@ describe.concurrent(
     );
 
     // The tests of the shop draw a new seed in each run.
-    it('run the example shop with Nest 11 and Jest in CommonJS', { tags: 'long' }, async () => {
-      const shop = await copyShop('shop');
-      await run('npm', ['install', ...installOptions, '--prefer-offline', ...tarballs.values()], shop);
-      await run(programOf(shop, 'tsc'), ['--noEmit', '--declaration', '-p', '.'], shop);
-      await withRegions(() => run(programOf(shop, 'jest'), ['shop.spec'], shop));
-    });
+    it(
+      'run the example shop with Nest 11 and Jest in CommonJS, in memory and with servers',
+      { tags: 'long' },
+      async () => {
+        const shop = await copyShop('shop');
+        await run('npm', ['install', ...installOptions, '--prefer-offline', ...tarballs.values()], shop);
+        await run(programOf(shop, 'tsc'), ['--noEmit', '--declaration', '-p', '.'], shop);
+        await withRegions(() => run('npm', ['test'], shop));
+        await withRegions(() =>
+          run('npm', ['run', 'test:servers', '--', 'shop.spec', 'confirmation.spec'], shop),
+        );
+      },
+    );
 
     // A new release of Nest can fail this test without any change here.
-    it('run the example shop with the current Nest', { tags: 'long' }, async () => {
-      const shop = await copyShop('current-shop');
-      await run('npm', ['pkg', 'delete', 'devDependencies'], shop);
-      const current = ['common', 'core', 'microservices', 'platform-express'].map(
-        (name) => `@nestjs/${name}@latest`,
-      );
-      await run('npm', ['install', ...installOptions, ...tarballs.values(), ...current, 'vitest'], shop);
-      const args = ['run', 'shop.spec', '--globals', '--testTimeout=180000', '--hookTimeout=180000'];
-      await withRegions(() => run(programOf(shop, 'vitest'), args, shop));
-    });
+    it(
+      'run the example shop with the current Nest and Vitest, in memory and with servers',
+      { tags: 'long' },
+      async () => {
+        const shop = await copyShop('current-shop');
+        await run('npm', ['pkg', 'delete', 'devDependencies'], shop);
+        const current = ['common', 'core', 'microservices', 'platform-express'].map(
+          (name) => `@nestjs/${name}@latest`,
+        );
+        await run('npm', ['install', ...installOptions, ...tarballs.values(), ...current, 'vitest'], shop);
+        const args = ['run', 'shop.spec', '--globals', '--testTimeout=180000', '--hookTimeout=180000'];
+        for (const servers of [false, true])
+          await withRegions(() =>
+            run('env', [`ATOLL_TEST_SERVERS=${servers}`, programOf(shop, 'vitest'), ...args], shop),
+          );
+      },
+    );
 
     // It also installs the latest releases.
     it('build the example board', { tags: 'long' }, async () => {

@@ -1,15 +1,5 @@
-import { spawn, type ChildProcess } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { once } from 'node:events';
-import {
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  realpathSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import pg from 'pg';
@@ -18,6 +8,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import { createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { attachDebugger } from '@atoll/test/attach-debugger.js';
 import { build } from '@atoll/test/build.js';
+import { DevProcess, save } from '@atoll/test/dev-process.js';
 import { repositoryRoot } from '@atoll/test/paths.js';
 import { requiredProgram } from '@atoll/test/required-program.js';
 
@@ -27,12 +18,6 @@ const waitMillisMax = 60_000;
 const directory = realpathSync(mkdtempSync(join(tmpdir(), 'atoll-dev-')));
 const config = join(directory, 'atoll.config.ts');
 const fieldsFile = join(directory, 'fields.ts');
-
-/** As most editors do it: the path gets another file. */
-function save(path: string, text: string): void {
-  writeFileSync(`${path}~`, text);
-  renameSync(`${path}~`, path);
-}
 
 const configText = (types = '', before = ''): string => `
 import { defineAtoll, entity } from '@atoll/schema';
@@ -51,21 +36,9 @@ const text = { '~standard': { version: 1, vendor: 'test', validate } } as const;
 export const fields = { coupon: lastWriterWins(text), ${fields} };
 `;
 
-let cli: ChildProcess;
-let printed = '';
+let dev: DevProcess;
 let client: RegionClient;
 let inspector: string;
-
-/** Waits until the CLI has printed this, from the offset on, and returns the first group. */
-async function found(pattern: RegExp, from = 0, timeout = waitMillisMax): Promise<string> {
-  await vi.waitFor(() => expect(printed.slice(from)).toMatch(pattern), { timeout, interval: 20 });
-  return pattern.exec(printed.slice(from))?.[1] ?? '';
-}
-
-function saveAndFind(path: string, text: string, pattern: RegExp): Promise<string> {
-  save(path, text);
-  return found(pattern, printed.length);
-}
 
 const cart = { type: 'cart', id: '42' };
 const set = (field: string, value: string | number) =>
@@ -83,21 +56,16 @@ beforeAll(async () => {
   save(config, configText());
   save(fieldsFile, fieldsText('size: lastWriterWins()'));
   const args = ['dev', '--servers', '--regions', 'us', '--port-base', '0', '--inspect', 'us'];
-  cli = spawn(process.execPath, [join(repositoryRoot, 'apps/cli/bin/atoll.js'), ...args], {
-    cwd: directory,
-    stdio: ['ignore', 'pipe', 'pipe'],
-  });
-  for (const stream of [cli.stdout, cli.stderr])
-    stream?.setEncoding('utf8').on('data', (part: string) => (printed += part));
-  await found(/^Watching .*atoll\.config\.ts|^error/m, 0, startMillisMax);
-  inspector = await found(/^debug (127\.0\.0\.1:\d+) .* us-1$/m);
-  client = createRegionClient({ region: 'us', url: await found(/^us-1 +(http:\S+)/m) });
+  dev = new DevProcess(args, directory);
+  await dev.found(/^Watching .*atoll\.config\.ts|^error/m);
+  inspector = await dev.found(/^debug +(127\.0\.0\.1:\d+) .* us-1$/m);
+  client = createRegionClient({ region: 'us', url: await dev.found(/^us-1 +(http:\S+)/m) });
   await set('size', 3);
 }, startMillisMax);
 
 afterAll(async () => {
   client?.close();
-  if (cli?.kill('SIGTERM')) await once(cli, 'exit');
+  await dev?.stop();
   rmSync(directory, { recursive: true });
 });
 
@@ -111,7 +79,7 @@ describe('a region with --inspect', () => {
     const handler = join(repositoryRoot, 'libs/engine/writes/command-handler.ts');
     const inAtoll = { path: handler, line: lineOf(handler, 'const answer = new Answer(') };
     const inSchema = { path: fieldsFile, line: lineOf(fieldsFile, 'return { value') };
-    const database = new pg.Client(await found(/(postgres:\/\/\S+)/));
+    const database = new pg.Client(await dev.found(/(postgres:\/\/\S+)/));
     await database.connect();
     onTestFinished(() => database.end());
     const session = await attachDebugger(inspector);
@@ -146,26 +114,30 @@ describe('a changed schema', () => {
 
   it('that does not load, or cannot read the stored events, is reported while the regions continue', async () => {
     const before = await processId();
-    expect(await saveAndFind(fieldsFile, '\nconst a: = 1;', kept)).toBe(
+    expect(await dev.saveAndFind(fieldsFile, '\nconst a: = 1;', kept)).toBe(
       `the schema ${config} does not load: ${fieldsFile}:2: Unexpected token`,
     );
-    expect(await saveAndFind(fieldsFile, fieldsText('size: counter()'), kept)).toMatch(
+    expect(await dev.saveAndFind(fieldsFile, fieldsText('size: counter()'), kept)).toMatch(
       /cart\.size was .* and is counter.*declare a new field\nUndo this change/,
     );
-    await saveAndFind(fieldsFile, fieldsText('size: lastWriterWins()'), /again the one that the regions use/);
+    await dev.saveAndFind(
+      fieldsFile,
+      fieldsText('size: lastWriterWins()'),
+      /again the one that the regions use/,
+    );
     await set('size', 4);
     expect(await processId()).toBe(before);
   });
 
   it('restarts the regions with their data and the address for the debugger, one restart after the other', async () => {
-    const from = printed.length;
+    const from = dev.printed.length;
     const before = await processId();
-    await saveAndFind(fieldsFile, fieldsText('size: lastWriterWins(), a: counter()'), /Restarting/);
+    await dev.saveAndFind(fieldsFile, fieldsText('size: lastWriterWins(), a: counter()'), /Restarting/);
     for (const name of ['b', 'c', 'colour'])
       save(fieldsFile, fieldsText(`size: lastWriterWins(), ${name}: lastWriterWins()`));
-    await found(/(are ready[^]*){2}/, from);
+    await dev.found(/(are ready[^]*){2}/, from);
 
-    const steps = printed.slice(from).match(/Restarting|are ready|exited|error/g);
+    const steps = dev.printed.slice(from).match(/Restarting|are ready|exited|error/g);
     expect(steps).toEqual(['Restarting', 'are ready', 'Restarting', 'are ready']);
     await set('colour', 'red');
     expect(await read()).toMatchObject({ size: 4, colour: 'red' });
@@ -174,7 +146,7 @@ describe('a changed schema', () => {
 
   it('with which a region does not start is replaced by the earlier one', async () => {
     const failing = "if (process.env.ATOLL_REGION) throw new Error('only in a region');";
-    expect(await saveAndFind(config, configText('', failing), kept)).toMatch(
+    expect(await dev.saveAndFind(config, configText('', failing), kept)).toMatch(
       /^region process us-1 exited while starting[^]*only in a region/,
     );
     await set('colour', 'blue');
@@ -189,16 +161,16 @@ describe('a changed schema', () => {
     });
     onTestFinished(() => browser.close());
     const page = await browser.newPage();
-    await page.goto(`${await found(/^Play +(\S+)/m)}/entities`);
+    await page.goto(`${await dev.found(/^console +(\S+)/m)}/entities`);
     const types = () => page.getByLabel('Type', { exact: true }).locator('option').allTextContents();
     await expect.poll(types).toEqual(['cart']);
 
     const text = configText('wish', "import { wish } from './types/wish.js';");
-    expect(await saveAndFind(config, text, kept)).toContain("Could not resolve './types/wish.js'");
+    expect(await dev.saveAndFind(config, text, kept)).toContain("Could not resolve './types/wish.js'");
     mkdirSync(join(directory, 'types'));
     const wish =
       "import * as s from '@atoll/schema';\nexport const wish = s.entity({ fields: { n: s.counter() } });";
-    expect(await saveAndFind(join(directory, 'types', 'wish.ts'), wish, ready)).toBe('cart, wish');
+    expect(await dev.saveAndFind(join(directory, 'types', 'wish.ts'), wish, ready)).toBe('cart, wish');
     await expect.poll(types).toEqual(['cart', 'wish']);
   });
 });

@@ -83,6 +83,8 @@ async function bundle(
   file: string,
   { forDebugger = false, files }: LoadOptions,
 ): Promise<readonly [OutputChunk, OutputChunk]> {
+  // With huge pages, the allocator of the bundler keeps 90 MiB more until the process ends.
+  process.env['MIMALLOC_ALLOW_THP'] ??= '0';
   const { rolldown } = await import('rolldown');
   await using build = await rolldown({
     input: path,

@@ -62,7 +62,7 @@ it(
   'a signal to `npm start` ends what it has started',
   async () => {
     await build();
-    const npm = start('npm', ['start', '--', ...oneRegion]);
+    const npm = start('npm', ['start', '--', '--servers', ...oneRegion]);
     const pid = Number(await found(npm, /^Process (\d+)\./m));
     npm.child.kill('SIGTERM');
     await npm.exited;

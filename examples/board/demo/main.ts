@@ -17,12 +17,11 @@ const source = (path: string) => join(import.meta.dirname, '../..', path);
 const server = createServer().listen(Number(process.env.PORT ?? 3000), '127.0.0.1');
 await once(server, 'listening');
 
-console.log('Starting the regions us and eu, each with its own Postgres and Kafka …');
+console.log('Starting the regions us and eu …');
 const regions = ['us', 'eu'] as const;
 const atoll = await startAtoll<Boards, 'us' | 'eu'>({
   config: source('atoll.config.ts'),
   regions,
-  servers: true,
 });
 const { token } = atoll;
 

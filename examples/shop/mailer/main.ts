@@ -1,7 +1,7 @@
 import 'reflect-metadata';
 import { startMailer } from './start-mailer';
 
-/** The brokers of `npm run atoll`. In production, each region runs its own mailer. */
+/** The brokers of `npm run atoll -- --servers`. In production, each region runs its own mailer. */
 const brokers = { us: '127.0.0.1:7450', eu: '127.0.0.1:7451', ap: '127.0.0.1:7452' };
 
 async function start(): Promise<void> {

@@ -5,7 +5,6 @@ import { NestFactory } from '@nestjs/core';
 import { newMutationId } from '@atoll/client';
 import { startAtoll, type TestAtoll } from '@atoll/testing';
 import type schema from '../atoll.config';
-import { startMailer } from '../mailer/start-mailer';
 import { ShopModule } from '../src/shop.module';
 
 type Shop = typeof schema;
@@ -121,22 +120,17 @@ test('a customer finds the own orders, newest first, also in the other region', 
   });
 });
 
-test('the mailer confirms an order', async () => {
+test('a checkout publishes OrderPlaced in each region', async () => {
   await atoll.in.eu.stock.update('bag', { units: { increment: 10 } });
   await add('eu', '47', 'bag', 2);
   await atoll.converged();
   expect(await post('eu', '/carts/47/checkout')).toBe(201);
   await atoll.converged();
-  const [{ origin }] = (await atoll.in.eu.order.history('47')).entries;
-  let confirm: (confirmation: object) => void;
-  const confirmed = new Promise((resolve) => (confirm = resolve));
-  const mailer = await startMailer(atoll.brokers.eu, {
-    origin,
-    async send(confirmation) {
-      if (confirmation.order === '47') confirm(confirmation);
-    },
-  });
-  expect(await confirmed.finally(() => mailer.close())).toMatchObject({ customer: null, lines: { bag: 2 } });
+  for (const region of names) {
+    const records = await atoll.published(region, 'order');
+    const placed = records.find(({ subject, type }) => subject === '47' && type === 'OrderPlaced');
+    expect(placed?.data.eventData).toEqual({ customer: null, lines: { bag: 2 } });
+  }
 });
 
 test('a line without a number is rejected', async () => {

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import type { PeersHarness } from '@atoll/test/contracts/peers-harness.js';
 import { peersContract } from '@atoll/test/contracts/peers.contract.js';
 import { FixedLinks } from '@atoll/test/simulation/harness/fixed-links.js';
@@ -75,6 +75,23 @@ describe('a network in memory', () => {
     harness.links.cut('us', 'eu');
     await expect(harness.run(eu.peers.fetch('us', request))).rejects.toThrow('no response in time');
     expect(calls).toBe(1);
+  });
+
+  it('retransmits a request until it arrives, and not after its timeout', async () => {
+    const harness = openHarness();
+    const eu = await harness.join('eu', 0, silent);
+    await harness.join('us', 0, silent);
+    const delivery = vi.spyOn(harness.links, 'delivery');
+    const retransmitted = { kind: 'retransmitted', afterMillis: 100 } as const;
+    delivery.mockReturnValueOnce(retransmitted).mockReturnValueOnce(retransmitted);
+    await harness.run(eu.peers.fetch('us', request));
+    expect(harness.elapsedMillis()).toBe(240);
+
+    delivery.mockReturnValue(retransmitted);
+    await expect(harness.run(eu.peers.fetch('us', request))).rejects.toThrow('no response in time');
+    delivery.mockClear();
+    await harness.clock.advance(1_000);
+    expect(delivery).not.toHaveBeenCalled();
   });
 
   it('never responds to a process that has crashed', async () => {

@@ -85,6 +85,24 @@ describe('clusters in memory', () => {
     expect(receiver.distinctValues('us', 0)).toEqual(['us/0/50']);
   });
 
+  it('drop the records that their region has consumed, and all but the last of its own', async () => {
+    const harness = openHarness({ dropsConsumed: true });
+    const writer = new Writer(harness, 'us');
+    const records = Array.from({ length: 250 }, () => writer.createRecord(0));
+    await writer.publish(records);
+    await harness.run(writer.transport.publish('us', 0, records));
+    const kept = (cluster: string): number =>
+      harness.clusters.cluster(cluster).partition('us', 0).records.length;
+    expect([kept('eu'), kept('us')]).toEqual([250, 1]);
+
+    const receiver = new Receiver();
+    subscribeTo(harness, harness.transport('eu'), receiver);
+    await harness.until(() => kept('eu') === 0, 'all records are dropped');
+    await writer.publish([writer.createRecord(0)]);
+    await harness.until(() => receiver.records.length === 251, 'each record is delivered once');
+    expect(receiver.records.at(-1)?.offset).toBe('250');
+  });
+
   it('can lose or duplicate records', async () => {
     let copies = 0;
     const harness = openHarness({ copies: () => copies++ % 3 });

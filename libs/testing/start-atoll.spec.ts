@@ -1,0 +1,45 @@
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { build } from '@atoll/test/build.js';
+import { kitOptions, testKitContract, type Kit } from '@atoll/test/contracts/test-kit.contract.js';
+import { startAtoll } from './start-atoll.js';
+
+const buildMillisMax = 300_000;
+const needsServers = { code: 'needs_servers', message: expect.stringContaining('`servers: true`') };
+
+beforeAll(build, buildMillisMax);
+
+describe('regions of a test in memory', () => {
+  let atoll: Kit;
+  beforeAll(async () => {
+    for (const name of ['ATOLL_JAVA', 'ATOLL_POSTGRES']) vi.stubEnv(name, '/nowhere');
+    atoll = await startAtoll({ ...kitOptions, servers: false }).finally(() => vi.unstubAllEnvs());
+  });
+  afterAll(() => atoll?.stop());
+
+  testKitContract(() => atoll);
+
+  it('delay the events of a link with little bandwidth', async () => {
+    await atoll.slow('eu', { bytesPerSecond: 1_000 });
+    onTestFinished(() => atoll.reset());
+    await atoll.in.us.stock.update('tea', { name: 'x'.repeat(60_000) });
+    await expect(atoll.converged({ withinMillis: 1_000 })).rejects.toThrow(/has not received/);
+  });
+
+  it('name the option for everything that needs servers', async () => {
+    const attempts: readonly (() => unknown)[] = [
+      () => atoll.brokers.us,
+      () => atoll.postgresUrls.us,
+      () => atoll.pause('us'),
+      () => atoll.kill('us', 'postgres'),
+      () => atoll.start('us', 'kafka'),
+      () => atoll.failOver('us'),
+      () => atoll.takeSnapshot('us'),
+      () => atoll.eraseDatabase('us'),
+    ];
+    for (const attempt of attempts)
+      await expect((async () => attempt())()).rejects.toMatchObject(needsServers);
+    await expect(startAtoll({ ...kitOptions, servers: false, processes: 2 })).rejects.toThrow(
+      '`servers: true`',
+    );
+  });
+});

@@ -1,0 +1,15 @@
+import { counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
+import { z } from 'zod';
+
+export default defineAtoll({
+  entities: {
+    cart: entity({ fields: { views: counter() } }),
+    stock: entity({ fields: { name: lastWriterWins() } }),
+    order: entity({
+      consistency: 'strong',
+      fields: { status: lastWriterWins(z.string()) },
+      events: { OrderPlaced: z.object({ total: z.int() }) },
+      publish: true,
+    }),
+  },
+});
