@@ -274,7 +274,12 @@ function showLargeEntities(answers: readonly RegionStatus[], output: Output): vo
   output.table({ columns: ['region', 'costliest entities', 'KiB', 'batches per minute'], rows });
 }
 
+const inMemoryNote =
+  'The data is in memory, and is lost when `atoll dev` stops. `atoll dev --servers` starts Postgres and Kafka.';
+
 function show(answers: readonly RegionStatus[], output: Output): void {
+  const topologies = topologiesOf(answers);
+  if (topologies.some(({ inMemory }) => inMemory)) output.say(`${inMemoryNote}\n`);
   output.table({
     columns: ['region', 'state', 'actor', 'processes', 'shards served', 'pending', 'quarantined'],
     rows: answers.map(regionRow),
@@ -292,7 +297,6 @@ function show(answers: readonly RegionStatus[], output: Output): void {
       rows: voters.map(({ topology, strong }) => strongRow(strong, topology)),
     });
   }
-  const topologies = topologiesOf(answers);
   if (topologies.some(({ storage }) => storage)) {
     output.say();
     output.table(storageTable(topologies));

@@ -242,6 +242,9 @@ const topology = z
       })
       .nullable()
       .meta({ description: 'The size of the database; null while it is not known' }),
+    inMemory: z
+      .boolean()
+      .meta({ description: 'True for a development region that loses its data when its process stops' }),
   })
   .meta({ id: 'Topology' });
 

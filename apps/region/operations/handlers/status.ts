@@ -111,6 +111,7 @@ export function statusHandlers(context: ApiContext): Handlers<keyof typeof statu
           largeEntities,
           keys,
           storage,
+          inMemory: context.storage === undefined,
         },
       };
     },
