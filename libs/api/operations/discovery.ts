@@ -45,6 +45,9 @@ const entityTypes = z
           .string()
           .meta({ description: 'As declared; `GET /v1/admin/types` has the present one' }),
         partitionBy: z.strictObject({ idBefore: z.string() }).optional(),
+        published: z.boolean().optional().meta({
+          description: 'True if this process publishes the changes to a public topic; otherwise absent',
+        }),
         fields: z.record(
           z.string(),
           z.strictObject({

@@ -79,7 +79,12 @@ export function describeForClients(type: EntityType) {
     ([name, { by, orderBy }]) =>
       [name, { by: by.map((field) => field.name), orderBy: orderBy?.name ?? null }] as const,
   );
-  return { ...describeType(type), fields: Object.fromEntries(fields), indexes: Object.fromEntries(indexes) };
+  return {
+    ...describeType(type),
+    ...(type.publish && { published: true }),
+    fields: Object.fromEntries(fields),
+    indexes: Object.fromEntries(indexes),
+  };
 }
 
 /** A difference between two descriptions of a type. */

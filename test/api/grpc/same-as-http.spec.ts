@@ -20,7 +20,12 @@ const entities = {
     fields: { coupon: lastWriterWins(), views: counter(), wish: text() },
     indexes: { byCoupon: { by: ['coupon'], orderBy: 'views' } },
   }),
-  account: entity({ fields: { views: counter() }, consistency: 'strong', partitionBy: { idBefore: ':' } }),
+  account: entity({
+    fields: { views: counter() },
+    consistency: 'strong',
+    partitionBy: { idBefore: ':' },
+    publish: true,
+  }),
   stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
   log: entity({ fields: { views: counter() } }),
 };
