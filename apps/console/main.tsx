@@ -12,6 +12,7 @@ import { KeysDialog } from './keys-dialog.js';
 import { Link, path, segmentsOf } from './navigation.js';
 import { keepLinks, typesRevision } from './open-changes.js';
 import { PlayScreen } from './play/play-screen.js';
+import { isTourSchema } from './play/situations.js';
 import { readAnywhere } from './region-reads.js';
 import { RegionsScreen } from './regions/regions-screen.js';
 
@@ -28,6 +29,31 @@ async function readKnown(): Promise<Known> {
     readAnywhere(info.regions, (client, signal) => client.request('GET /v1/caller', {}, { signal })),
   ]);
   return { ...info, types, role };
+}
+
+function firstScreen(known: Known | undefined): string {
+  if (known?.isDevelopment !== true) return 'regions';
+  return isTourSchema(known.types) ? 'play' : 'entities';
+}
+
+const canObserve = (role: string): boolean => role === 'observe' || role === 'admin';
+
+function InMemoryNote({ regions }: Pick<Known, 'regions'>) {
+  const inMemory = useSignal(false);
+  useEffect(() => {
+    readAnywhere(regions, (client, signal) => client.request('GET /v1/admin/topology', {}, { signal })).then(
+      (topology) => (inMemory.value = topology.inMemory),
+      // The screens report regions that do not respond.
+      () => undefined,
+    );
+  }, []);
+  if (!inMemory.value) return null;
+  return (
+    <p class="in-memory">
+      The data is in memory, and is lost when <code>atoll dev</code> stops. <code>--servers</code> starts
+      Postgres and Kafka.
+    </p>
+  );
 }
 
 function Console() {
@@ -49,8 +75,8 @@ function Console() {
   const isDevelopment = known.value?.isDevelopment === true;
   const [, named = '', part = '', id = ''] = segmentsOf(path.value);
   // Play writes examples to the regions. Deployed regions must not have it, whatever the address says.
-  const first = isDevelopment ? 'play' : 'regions';
-  const screen = ['entities', 'regions', 'conflicts'].includes(named) ? named : first;
+  const screens = ['entities', 'regions', 'conflicts', ...(isDevelopment ? ['play'] : [])];
+  const screen = screens.includes(named) ? named : firstScreen(known.value);
   useEffect(() => {
     document.title = `${screen.charAt(0).toUpperCase()}${screen.slice(1)} – Atoll`;
   }, [screen]);
@@ -65,7 +91,7 @@ function Console() {
         <strong>Atoll</strong>
         <nav aria-label="Screens">
           {isDevelopment && (
-            <Link href="/" isCurrent={screen === 'play'}>
+            <Link href="/play" isCurrent={screen === 'play'}>
               Play
             </Link>
           )}
@@ -84,6 +110,9 @@ function Console() {
         </nav>
         <span>{isDevelopment && 'Development stack on this machine'}</span>
         <KeysDialog />
+        {known.value !== undefined && canObserve(known.value.role) && (
+          <InMemoryNote regions={known.value.regions} />
+        )}
       </header>
       {problem.value !== undefined && (
         <main class="narrow">
@@ -128,11 +157,11 @@ function Screen({
         counts={counts}
         canWrite={canWrite}
         part={part}
-        hasPlay={isDevelopment}
+        hasPlay={isDevelopment && isTourSchema(types)}
         field={id}
       />
     );
-  if (screen === 'regions' && role !== 'observe' && role !== 'admin') return <NeedsRole name={role} />;
+  if (screen === 'regions' && !canObserve(role)) return <NeedsRole name={role} />;
   if (screen === 'regions')
     return (
       <RegionsScreen

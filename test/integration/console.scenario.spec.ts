@@ -294,12 +294,11 @@ describe('Play', () => {
   it('lets each region change an entity of any declared type', async () => {
     await page.goto(`${server.url}/play/own-article`);
     await choose('Play');
-    await page.locator('.diagram').getByText('tags: add red').first().waitFor();
+    await page.locator('.diagram').getByText('tags: add three').first().waitFor();
     await choose('Connect all');
     await page.locator('button.main[aria-disabled="false"]', { hasText: 'Next' }).waitFor();
-    expect(await valuesOf('article')).toMatchObject(names.map(() => ({ tags: ['blue', 'green', 'red'] })));
-    for (const region of names)
-      expect(await shownIn(region)).toEqual({ tags: 'blue, green, red', hidden: '–' });
+    expect(await valuesOf('article')).toMatchObject(names.map(() => ({ tags: ['one', 'three', 'two'] })));
+    for (const region of names) expect(await shownIn(region)).toEqual({ tags: 'one, three, two' });
     expect(await notReachedByTab(page)).toEqual([]);
     expect(await violations(page)).toEqual([]);
     expect(browser.errors).toEqual([]);
@@ -710,6 +709,7 @@ describe('Regions', () => {
   it('shows the last verification', async () => {
     await page.goto(`${server.url}/regions`);
     await page.getByText('No verification has ended yet').waitFor();
+    expect(await page.getByText('The data is in memory').count()).toBe(0);
     const [first] = regions.clients;
     await expect.poll(async () => (await verify(first!, { deep: true })).outcome).toBe('equal');
     await page.getByText(`Equal. ${first!.region} has replayed`).waitFor();

@@ -25,8 +25,9 @@ export interface ProcessAddresses {
   readonly name: string;
   readonly httpUrl: string;
   readonly grpcAddress: string;
-  /** `host:port`, without the password. */
+  /** `host:port`, without the password. Absent for a region in memory. */
   readonly postgres?: string;
+  /** Absent for a region in memory. */
   readonly kafka?: string;
 }
 

@@ -16,7 +16,7 @@ export interface ConflictsScreenProps {
   readonly counts: ConflictCounts;
   /** Whether the access token may write. */
   readonly canWrite: boolean;
-  /** Whether there is a screen on which visitors can make conflicts. */
+  /** Whether Play has the situation in which visitors make a conflict. */
   readonly hasPlay: boolean;
   /** `/conflicts/past`, or `/conflicts/<type>/<field>` for the open conflicts of a field. */
   readonly part: string;
@@ -136,10 +136,15 @@ function ForUsers({ types, regions, counts, canWrite, hasPlay, source }: SourceP
               <p class="lead">
                 Conflicts appear here if two regions change a field that keeps all values, or if one deletes
                 what another edits.
-                {hasPlay && (
+                {hasPlay ? (
                   <>
                     {' '}
                     <Link href="/play/meeting">Play</Link> shows how.
+                  </>
+                ) : (
+                  <>
+                    {' '}
+                    A field keeps all values if its policy is <code>multiValue</code>.
                   </>
                 )}
               </p>
@@ -218,13 +223,16 @@ function Listed({ types, regions, counts, canWrite, source, part: type, field }:
   const lead = isPast
     ? 'A later write or a decision has followed them. Open an entity to see its present value, and to restore a lost write.'
     : 'Regions wrote without seeing each other. Restoring a lost write is an ordinary change, and ends its conflict in every region.';
+  const without = isPast
+    ? 'No past conflicts. A conflict appears here after a later write or a decision has ended it.'
+    : 'No open conflicts.';
   return (
     <div class="wide">
       <Link href="/conflicts">All conflicts</Link>
       <header class="title">
         <div>
           <h1>{isPast ? 'Past conflicts' : nameOf(type, field)}</h1>
-          <p class="lead">{conflicts.length > 0 ? lead : `No ${isPast ? 'past' : 'open'} conflicts.`}</p>
+          <p class="lead">{conflicts.length > 0 ? lead : without}</p>
         </div>
       </header>
       {conflicts.length > 0 && (

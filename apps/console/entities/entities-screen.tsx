@@ -1,14 +1,15 @@
 import { useRef } from 'preact/hooks';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import { useKeys } from '../keys.js';
-import { go, pathTo } from '../navigation.js';
+import { go, Link, pathTo } from '../navigation.js';
 import { EntityDetails } from './entity-details.js';
 import { TypeList } from './list/type-list.js';
+import { TypesOverview } from './types-overview.js';
 
 interface EntitiesScreenProps {
   readonly types: readonly EntityTypeDescription[];
   readonly regions: readonly string[];
-  /** From the address; empty: the first type. */
+  /** From the address; empty: the overview of all types. */
   readonly type: string;
   /** Empty: the list. */
   readonly id: string;
@@ -22,7 +23,15 @@ export function EntitiesScreen({ types, regions, type, id, canWrite }: EntitiesS
   const search = useRef<HTMLInputElement>(null);
   useKeys({ '/': () => search.current?.focus() });
   if (description === undefined)
-    return <main class="wide">There is no entity type that this token may read.</main>;
+    return (
+      <main class="wide">
+        <h1>No entity types</h1>
+        <p class="lead">
+          Declare a type in the schema, or start the console with an ATOLL_TOKEN that may read one.
+        </p>
+      </main>
+    );
+  if (type === '') return <TypesOverview types={types} regions={regions} />;
   const { name } = description;
   return (
     <main class="wide">
@@ -54,8 +63,13 @@ export function EntitiesScreen({ types, regions, type, id, canWrite }: EntitiesS
         />
         <button type="submit">Show</button>
       </form>
-      {type !== '' && type !== name ? (
-        <h1>There is no type {type}</h1>
+      {type !== name ? (
+        <>
+          <h1>There is no type {type}</h1>
+          <p class="lead">
+            See <Link href="/entities">all types</Link>.
+          </p>
+        </>
       ) : id === '' ? (
         <TypeList key={name} description={description} regions={regions} />
       ) : (

@@ -50,8 +50,7 @@ export function EntityDetails({ description, id, regions, canWrite }: EntityDeta
         <p class="lead">
           {silent.length === 0
             ? 'No region has it.'
-            : `No answer from ${formatList(silent)}. No other region has it.`}{' '}
-          These ids follow:
+            : `No answer from ${formatList(silent)}. No other region has it.`}
         </p>
         <EntityList description={description} regions={regions} from={id} />
       </>

@@ -1,5 +1,5 @@
 import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
-import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { definitionOf, valueDefinitionOf } from '@atoll/core/policies/definition-of.js';
 import { jsonExamples } from '@atoll/core/policies/example-values.js';
 import { formatValue, isObject } from '../entities/describe-change.js';
 import { buildOperation, formsOf, type OperationForm } from '../entities/operation-forms.js';
@@ -8,25 +8,53 @@ import { electionMillisMax, travelling, type Action, type Row, type Situation } 
 /** Path of the situations for declared types: `own-<type>`. */
 export const ownPath = 'own-';
 
-/** More rows would hide the diagram. */
-const fieldsMax = 4;
-/** What each region writes to text fields, so that the values differ. */
-const samples = ['blue', 'green', 'red'];
+/** What the visitor plays with. */
+export interface OwnChoice {
+  readonly field: string;
+  /** What each region writes, if the field accepts any string. Otherwise empty. */
+  readonly texts: readonly string[];
+}
 
 /** The declared types that have a field whose operations need no program. */
 export function ownTypes(types: readonly EntityTypeDescription[]): readonly EntityTypeDescription[] {
-  return types.filter(({ fields }) => Object.values(fields).some(({ policy }) => formsOf(policy).length > 0));
+  return types.filter((type) => playableFields(type).length > 0);
 }
 
-/** A story about any declared type: each region changes the first field while the links are cut. */
-export function ownEntity({ name: type, fields, consistency }: EntityTypeDescription): Situation {
+export function playableFields({ fields }: EntityTypeDescription): readonly string[] {
+  return Object.entries(fields).flatMap(([field, { policy }]) => (formsOf(policy).length > 0 ? field : []));
+}
+
+/** Without `field`, it prefers one that is not set to a string: an invented string makes no sense for a password hash. */
+export function defaultChoice(type: EntityTypeDescription, field?: string): OwnChoice {
+  const firstForm = (name: string) => playableForms(type.fields[name]?.policy ?? null)[0];
+  const playable = playableFields(type);
+  const preferred = playable.find((name) => firstForm(name)?.op !== 'set' || !takesText(firstForm(name)));
+  const chosen = field ?? preferred ?? playable[0] ?? '';
+  if (!takesText(firstForm(chosen))) return { field: chosen, texts: [] };
+  const { valueSchema } = valueDefinitionOf(type.fields[chosen]?.policy ?? null);
+  const isEmail = isObject(valueSchema) && valueSchema['format'] === 'email';
+  const texts = isEmail
+    ? ['ada', 'ben', 'cleo'].map((name) => `${name}@example.com`)
+    : ['one', 'two', 'three'];
+  return { field: chosen, texts };
+}
+
+function takesText(form: OperationForm | undefined): boolean {
+  if (form?.argument === undefined || form.argument === 'by' || ['raise', 'lower'].includes(form.op))
+    return false;
+  return form.input === 'text' || form.input === 'json';
+}
+
+/** A story about any declared type: each region changes the chosen field while the links are cut. */
+export function ownEntity(
+  description: EntityTypeDescription,
+  { field, texts }: OwnChoice = defaultChoice(description),
+): Situation {
+  const { name: type, fields, consistency } = description;
   const isStrong = consistency === 'strong';
-  const usable = Object.entries(fields)
-    .map(([field, { policy }]) => ({ field, forms: playableForms(policy) }))
-    .filter(({ forms }) => forms.length > 0)
-    .slice(0, fieldsMax);
-  const actionOf = (field: string, form: OperationForm, region: number, value: Json): Action => {
-    const text = argumentFor(form, region, value);
+  const forms = playableForms(fields[field]?.policy ?? null);
+  const actionOf = (form: OperationForm, region: number, value: Json): Action => {
+    const text = takesText(form) ? (texts[region] ?? '') : argumentFor(form, region, value);
     const label = [form.name.toLowerCase(), form.key === 'none' ? '' : 'a', text].filter(Boolean).join(' ');
     return {
       name: label,
@@ -39,12 +67,10 @@ export function ownEntity({ name: type, fields, consistency }: EntityTypeDescrip
     };
   };
   const firstActions = (region: number): readonly Action[] =>
-    usable
-      .slice(0, 1)
-      .flatMap(({ field, forms: [form] }) => (form ? [actionOf(field, form, region, null)] : []));
-  const required = Object.entries(fields).flatMap(([field, { policy, required }]) =>
+    forms.slice(0, 1).map((form) => actionOf(form, region, null));
+  const required = Object.entries(fields).flatMap(([name, { policy, required }]) =>
     required
-      ? { field, op: 'set', value: jsonExamples(definitionOf(policy).valueSchema ?? null)[0] as Json }
+      ? { field: name, op: 'set', value: jsonExamples(definitionOf(policy).valueSchema ?? null)[0] as Json }
       : [],
   );
   return {
@@ -63,15 +89,10 @@ export function ownEntity({ name: type, fields, consistency }: EntityTypeDescrip
     steps: [1, 2].map((region) => ({ region, actions: firstActions(region) })),
     ...(isStrong && { needsRealSpeed: true }),
     rows(values, region): readonly Row[] {
-      return usable.map(({ field, forms }) => {
-        const value = values.get(type)?.[field] ?? null;
-        const shown = isObject(value) && 'escrowHere' in value ? (value['value'] ?? null) : value;
-        return {
-          label: field,
-          text: formatValue(shown),
-          actions: forms.slice(0, 2).map((form) => actionOf(field, form, region, value)),
-        };
-      });
+      const value = values.get(type)?.[field] ?? null;
+      const shown = isObject(value) && 'escrowHere' in value ? (value['value'] ?? null) : value;
+      const actions = forms.slice(0, 2).map((form) => actionOf(form, region, value));
+      return [{ label: field, text: formatValue(shown), actions }];
     },
     sentence({ phase, differ }) {
       switch (phase) {
@@ -100,7 +121,7 @@ function playableForms(policy: Json): readonly OperationForm[] {
   return startsAtMaximum ? forms : forms.toReversed();
 }
 
-/** What a region enters into a form. */
+/** What a region enters into a form that takes no text. */
 function argumentFor({ argument, input, op }: OperationForm, region: number, value: Json): string {
   if (argument === undefined) return '';
   if (argument === 'by') return '1';
@@ -109,7 +130,7 @@ function argumentFor({ argument, input, op }: OperationForm, region: number, val
   if (op === 'advance' && typeof input !== 'string')
     return input[Math.min(input.indexOf(String(value)) + 1, input.length - 1)] ?? '';
   if (typeof input !== 'string') return input[region % input.length] ?? '';
-  return input === 'number' ? String(region + 1) : (samples[region] ?? '');
+  return String(region + 1);
 }
 
 const quoted = ({ input }: OperationForm, text: string): string =>

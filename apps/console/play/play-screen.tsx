@@ -1,3 +1,4 @@
+import type { ComponentChildren } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import { go, Link } from '../navigation.js';
@@ -8,7 +9,8 @@ import { PlaySession } from './play-session.js';
 import { RegionCard } from './region-card.js';
 import { namesOf } from './region-names.js';
 import type { Situation, StoryState } from './situation.js';
-import { ownEntity, ownPath, ownTypes } from './own-entity.js';
+import { OwnChoiceForm } from './own-choice-form.js';
+import { defaultChoice, ownEntity, ownPath, ownTypes, type OwnChoice } from './own-entity.js';
 import { firstSituation, situationsFor } from './situations.js';
 
 /** Regions that take part. More cards would not fit on one screen. */
@@ -25,16 +27,15 @@ interface PlayScreenProps {
 export function PlayScreen({ types, regions, path }: PlayScreenProps) {
   const situations = situationsFor(types);
   const own = ownTypes(types);
-  const ownType = own.find(({ name }) => path === ownPath + name);
   const named = (name: string) => situations.find((one) => one.path === name);
-  const [first] = own;
-  const situation = useMemo(
-    () =>
-      ownType !== undefined
-        ? ownEntity(ownType)
-        : (named(path) ?? named(firstSituation) ?? situations[0] ?? (first && ownEntity(first))),
-    [path],
-  );
+  const told = named(path) ?? named(firstSituation) ?? situations[0];
+  const ownType =
+    own.find(({ name }) => path === ownPath + name) ?? (told === undefined ? own[0] : undefined);
+  /** By type. */
+  const [choices, setChoices] = useState<ReadonlyMap<string, OwnChoice>>(new Map());
+  const choice = ownType && (choices.get(ownType.name) ?? defaultChoice(ownType));
+  const storyKey = JSON.stringify([ownType?.name ?? told?.path, choice]);
+  const situation = useMemo(() => (ownType === undefined ? told : ownEntity(ownType, choice)), [storyKey]);
   // Without a story, no other connection reports a changed schema.
   useEffect(() => (situation === undefined ? keepLinks() : undefined), [situation]);
   if (situation === undefined || regions.length < 2) {
@@ -51,9 +52,18 @@ export function PlayScreen({ types, regions, path }: PlayScreenProps) {
   }
   return (
     <div class="with-list">
-      <SituationList situations={situations} chosen={situation} own={own.map(({ name }) => name)} />
+      <SituationList situations={situations} chosen={situation} own={own.map(({ name }) => name)}>
+        {ownType !== undefined && choice !== undefined && (
+          <OwnChoiceForm
+            type={ownType}
+            regions={regions.slice(0, regionsMax)}
+            choice={choice}
+            onChoose={(chosen) => setChoices(new Map(choices).set(ownType.name, chosen))}
+          />
+        )}
+      </SituationList>
       <Story
-        key={situation.path}
+        key={storyKey}
         situation={situation}
         next={situations[(situations.indexOf(situation) + 1) % situations.length]}
         regions={regions.slice(0, regionsMax)}
@@ -67,9 +77,10 @@ interface SituationListProps {
   readonly chosen: Situation;
   /** Types for an entity of the visitor. */
   readonly own: readonly string[];
+  readonly children: ComponentChildren;
 }
 
-function SituationList({ situations, chosen, own }: SituationListProps) {
+function SituationList({ situations, chosen, own, children }: SituationListProps) {
   const isOwn = chosen.path.startsWith(ownPath);
   return (
     <nav aria-label="Situations" class="situations">
@@ -121,6 +132,7 @@ function SituationList({ situations, chosen, own }: SituationListProps) {
           </li>
         )}
       </ul>
+      {children}
     </nav>
   );
 }
@@ -204,14 +216,16 @@ function Story({ situation, next, regions }: StoryProps) {
       </div>
       <Diagram session={session} />
       <Speed session={session} />
-      <p class="note">
-        Why does it have this value?{' '}
-        {session.entities.map(({ type, id }) => (
-          <Link key={type} href={`/entities/${type}/${id}`}>
-            {`${type}/${id}`}{' '}
-          </Link>
-        ))}
-      </p>
+      {!isIdle && (
+        <p class="note">
+          Why does it have this value?{' '}
+          {session.entities.map(({ type, id }) => (
+            <Link key={type} href={`/entities/${type}/${id}`}>
+              {`${type}/${id}`}{' '}
+            </Link>
+          ))}
+        </p>
+      )}
     </main>
   );
 }

@@ -527,6 +527,10 @@ const situations = [travel, cart, lastItem, viewing, meeting, payment, threeRule
 /** What a newcomer sees first. */
 export const firstSituation = cart.path;
 
+/** A schema of a user can fit some situations, but hardly all of them. */
+export const isTourSchema = (types: readonly EntityTypeDescription[]): boolean =>
+  situationsFor(types).length === situations.length;
+
 /** Those whose types and fields a stack declares. A type of a user can have the same name, and other fields. */
 export function situationsFor(types: readonly EntityTypeDescription[]): readonly Situation[] {
   const isDeclared = ({ type, operations }: Action): boolean =>

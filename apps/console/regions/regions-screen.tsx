@@ -43,6 +43,9 @@ export function RegionsScreen({ types, regions, processes, pid, canOperate }: Re
   const hasStrong =
     types.some(({ consistency }) => consistency === 'strong') ||
     [...view.answers.value.values()].some(({ shards }) => shards?.hasElected);
+  const hasDelays = [...view.answers.value.values()].some(({ lags }) =>
+    lags.some((lag) => newestOf(lag) !== undefined),
+  );
   return (
     <main class="wide">
       <header class="title">
@@ -65,7 +68,11 @@ export function RegionsScreen({ types, regions, processes, pid, canOperate }: Re
         </ul>
       )}
       <h2>How long do changes take?</h2>
-      <p class="note">99% of the newest changes took at most this long. The line shows 15 minutes</p>
+      <p class="note">
+        {hasDelays
+          ? '99% of the newest changes took at most this long. The line shows 15 minutes.'
+          : 'No recent delay is known. Write an entity to measure one.'}
+      </p>
       <Links view={view} />
       <h2>Regions</h2>
       {hasStrong && canOperate && regions.length > 1 && <MoveLeaders regions={regions} />}
@@ -93,8 +100,8 @@ function LastRun({ view }: { readonly view: RegionsView }) {
   const [last] = runs.sort((a, b) => b.endedAt.localeCompare(a.endedAt));
   if (last === undefined)
     return (
-      <p class="note">
-        No verification has ended yet. <code>atoll verify</code> makes one.
+      <p>
+        No verification has ended yet. Run <code>atoll verify</code> to compare the regions.
       </p>
     );
   const { region, endedAt, deep, complete, entities, findings } = last;
@@ -315,12 +322,13 @@ function cellsOf({ answers, failures, removed, atMillis }: RegionsView, region: 
 }
 
 function Addresses({ processes }: { readonly processes: readonly ProcessAddresses[] }) {
+  const hasServers = processes.some(({ postgres }) => postgres !== undefined);
   return (
     <Scrolling name="Addresses">
       <table>
         <thead>
           <tr>
-            {['Process', 'HTTP', '', 'gRPC', 'Postgres', 'Kafka'].map((name) => (
+            {['Process', 'HTTP', '', 'gRPC', ...(hasServers ? ['Postgres', 'Kafka'] : [])].map((name) => (
               <th key={name}>{name || <span class="hidden">Screens</span>}</th>
             ))}
           </tr>
@@ -334,8 +342,8 @@ function Addresses({ processes }: { readonly processes: readonly ProcessAddresse
                 <a href={`${httpUrl}/docs`}>API</a> <a href={`${httpUrl}/metrics`}>Metrics</a>
               </td>
               <td>{grpcAddress}</td>
-              <td>{postgres}</td>
-              <td>{kafka}</td>
+              {hasServers && <td>{postgres}</td>}
+              {hasServers && <td>{kafka}</td>}
             </tr>
           ))}
         </tbody>

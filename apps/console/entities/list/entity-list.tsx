@@ -4,6 +4,7 @@ import { countedEntitiesMax } from '@atoll/api/limits.js';
 import type { EntityQuery, EntityTypeDescription, QueryPage } from '@atoll/api/types.js';
 import { AtollError, RequestRejected } from '@atoll/client/admin';
 import { formatCount, formatEntities, formatError, noticeableMillis } from '../../format.js';
+import { Link, pathTo } from '../../navigation.js';
 import { readAnywhere } from '../../region-reads.js';
 import { Scrolling } from '../../scrolling.js';
 import { EntityTable } from './entity-table.js';
@@ -79,17 +80,29 @@ export function EntityList({ description, regions, query, from = '' }: EntityLis
   if (entities.length === 0 && next === null) {
     return (
       <p class="lead" role="status">
-        Region {source} has no {type}
-        {query !== undefined && ' that matches'}
-        {from !== '' && ` from ${from} on`}.
+        {query !== undefined ? (
+          `Region ${source} has no ${type} that matches. Try other values, or choose no index.`
+        ) : from !== '' ? (
+          <>
+            Region {source} has no later id. See <Link href={pathTo(type)}>the whole list</Link>.
+          </>
+        ) : (
+          <>
+            Region {source} has no {type} yet. Create one from your service, or with{' '}
+            <code>
+              atoll change {type} {'<id>'}
+            </code>
+            .
+          </>
+        )}
       </p>
     );
   }
   return (
     <div class="entity-list">
       <p class="note" role="status">
-        {count === undefined ? 'As' : `${describeCount(count)}, as`} region {source} has them. Changes that
-        have not arrived there are missing.
+        {count !== undefined ? `${describeCount(count)}, as` : from === '' ? 'As' : 'These ids follow, as'}{' '}
+        region {source} has them. Changes that have not arrived there are missing.
       </p>
       <Scrolling name={`Entities of ${type}`}>
         <EntityTable description={description} entities={entities} />
