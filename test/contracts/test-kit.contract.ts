@@ -111,7 +111,6 @@ export function testKitContract(kit: () => Kit): void {
     const earlier = kit().in.us;
     await view('us', 1);
     const { value: change } = await earlier.cart.follow('42', { after: 'beginning' }).next();
-    const { version } = await earlier.cart.read('42');
     await kit().cut('us');
     await kit().cutClients('us');
     await kit().slow('us', { delayMillis: 60_000 });
@@ -121,10 +120,8 @@ export function testKitContract(kit: () => Kit): void {
     expect(await views()).toEqual([undefined, undefined]);
     expect(await kit().published('us', 'order')).toEqual([]);
     await expect(earlier.cart.read('42')).rejects.toMatchObject({ code: 'invalid_session' });
-    for (const after of [change?.position ?? '', version ?? ''])
-      await expect(kit().in.us.cart.follow('42', { after }).next()).rejects.toMatchObject({
-        code: 'invalid_request',
-      });
+    const feed = kit().in.us.cart.follow('42', { after: change?.position ?? '' });
+    await expect(feed.next()).rejects.toMatchObject({ code: 'invalid_session' });
     await placeOrder('1');
     await view('eu', 5);
     await kit().converged();

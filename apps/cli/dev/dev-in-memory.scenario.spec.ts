@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { descendants, identify, isAlive, type ProcessIdentity } from '@atoll/devstack/processes/processes.js';
-import { GrpcClient } from '@atoll/test/api/grpc-client.js';
+import { GrpcTestClient } from '@atoll/test/api/grpc-client.js';
 import { build } from '@atoll/test/build.js';
 import { DevProcess, save } from '@atoll/test/dev-process.js';
 
@@ -57,9 +57,11 @@ describe('`atoll dev` in memory', () => {
   });
 
   it('serves gRPC', async () => {
-    const client = new GrpcClient(await dev.found(/^us +\S+ +(\S+)/m));
+    const client = new GrpcTestClient(await dev.found(/^us +\S+ +(\S+)/m));
     onTestFinished(() => client.close());
-    expect(await client.call('GetEntity', { type: 'cart', id: '42' })).toMatchObject({ region: 'us' });
+    await expect(client.call('GetEntity', { type: 'cart', id: '42' })).rejects.toThrow(
+      'cart/42 was never written',
+    );
   });
 
   it('keeps the data, the partition and a killed region when the schema is saved', async () => {

@@ -3,16 +3,13 @@
  *
  * It is no entry for production. It listens only on the loopback address, and ends when its standard input does.
  */
-import { enableCompileCache, flushCompileCache } from 'node:module';
+import { enableCompileCache } from 'node:module';
 import { join } from 'node:path';
 import { createJsonLog, type Log } from '@atoll/adapters/metrics/json-log.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { MemoryPlan } from '@atoll/devstack/regions/start-memory-regions.js';
 import { nameSourcesInStacks } from '../name-sources-in-stacks.js';
 import { exitOnUnexpectedError, packageVersion } from '../program.js';
-
-/** After the first start, the cache also has the functions that serve requests. */
-const cacheFlushMillis = 3_000;
 
 const logOf = (common: Readonly<Record<string, string>>): Log =>
   createJsonLog({
@@ -27,6 +24,8 @@ if (plan === undefined) {
   process.stderr.write('this program stores nothing, and only `atoll dev` starts it; a region is main.js\n');
   process.exit(2);
 }
+// At an exit, Node writes its compile cache.
+process.once('SIGTERM', () => process.exit(0));
 process.stdin.once('close', () => process.exit(0)).resume();
 nameSourcesInStacks(import.meta.dirname);
 exitOnUnexpectedError(logOf({}));
@@ -38,4 +37,3 @@ await serveMemoryStack(parseJson(plan) as MemoryPlan, {
   logOf: (region) => logOf({ region }),
 });
 process.stdout.write(`${JSON.stringify({ ready: true })}\n`);
-setTimeout(flushCompileCache, cacheFlushMillis);

@@ -48,6 +48,7 @@ interface ServiceProcessOptions extends ProgramOptions {
   /** The run directory of the stack. By that, the clean-up finds the process if this process is killed. */
   readonly cwd: string;
   readonly environment: Readonly<Record<string, string>>;
+  readonly nodeOptions?: readonly string[];
   /** Gives the process a standard input, which ends with this process. */
   readonly hasInput?: boolean;
 }
@@ -83,7 +84,8 @@ export async function startRegionProcess(options: RegionProcessOptions): Promise
  * @throws DevStackError `start_failed` with the end of the process's log
  */
 export async function startServiceProcess(options: ServiceProcessOptions): Promise<ServiceProcess> {
-  const nodeOptions = options.inspector === undefined ? [] : [`--inspect=${options.inspector}`];
+  const inspection = options.inspector === undefined ? [] : [`--inspect=${options.inspector}`];
+  const nodeOptions = [...(options.nodeOptions ?? []), ...inspection];
   const log = openSync(options.logFile, 'a', 0o600);
   const { program, isSupervisor = false } = options;
   const args = isSupervisor ? [program, ...nodeOptions] : [...nodeOptions, program];

@@ -39,6 +39,9 @@ export interface MemoryRegions extends RunningRegions {
 }
 
 const loadMillisMax = 60_000;
+const exitMillisMax = 1_500;
+/** By default the young generation grows to 192 MiB, which is more than the regions need otherwise. */
+const nodeOptions = ['--max-semi-space-size=8'];
 
 /**
  * Starts regions without servers. One child process runs all of them and their links, and ends with this process. After an error
@@ -61,7 +64,7 @@ export async function startMemoryRegions(options: MemoryRegionsOptions): Promise
   const stop = runOnce(async () => {
     stopping.abort();
     resources.close();
-    await child?.kill();
+    await child?.stop(exitMillisMax);
     await cleanUpStack(runDirectory);
   });
   const removeHandlers = stopAtSignals(stop);
@@ -97,6 +100,7 @@ export async function startMemoryRegions(options: MemoryRegionsOptions): Promise
         name: 'in memory',
         program: options.program,
         cwd: runDirectory,
+        nodeOptions,
         hasInput: true,
         environment: { ...options.environment, ATOLL_MEMORY_PLAN: JSON.stringify(plan) },
         logFile: join(logDirectory, 'regions.log'),
