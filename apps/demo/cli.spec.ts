@@ -74,7 +74,7 @@ describe('the documents', () => {
   }
 
   it('show only commands and options that exist', () => {
-    const start = /^(node bin\/atoll\.js|npx --no -- atoll|atoll) (?=[a-z])/;
+    const start = /^(node bin\/atoll\.js|npx --no -- atoll|npm run atoll --|atoll) (?=[a-z])/;
     const shown = documents.flatMap(({ path, text }) =>
       codeOf(text)
         .filter((line) => start.test(line.trim()))
@@ -89,7 +89,10 @@ describe('the documents', () => {
   it('show only npm scripts that exist', () => {
     const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { scripts: object };
     const named = documents.flatMap(({ text }) =>
-      [...text.matchAll(/npm run ([a-z:]+)/g)].map((match) => match[1] ?? ''),
+      [...text.matchAll(/npm run ([a-z:]+)/g)]
+        .map((match) => match[1] ?? '')
+        // The tutorial adds scripts to the reader's project.
+        .filter((name) => !text.includes(` scripts.${name}=`)),
     );
     expect(named.length).toBeGreaterThan(10);
     expect(named.filter((name) => !Object.hasOwn(scripts, name))).toEqual([]);

@@ -59,7 +59,7 @@ const snippetsOf = (document: string, text = readText(document)): readonly Snipp
 function withGivenNames({ code, file }: Snippet): string {
   const isMissing = (name: string): boolean =>
     new RegExp(`\\b${name}\\b`).test(code) &&
-    !new RegExp(`\\b(const|let) (\\{[^}]*)?\\b${name}\\b`).test(code);
+    !new RegExp(`\\b(const|let|using) (\\{[^}]*)?\\b${name}\\b`).test(code);
   const missing = Object.entries(given).filter(
     ([name, type]) => isMissing(name) && (file === undefined || !type.includes('atoll.config')),
   );
@@ -97,6 +97,13 @@ it('no snippet is marked in a way that the compiler would skip', () => {
   const isSkipped = ({ language }: CodeBlock): boolean =>
     /^([cm]?jsx?|javascript|typescript)$/.test(language);
   expect(documents.filter((document) => codeBlocksOf(readText(document)).some(isSkipped))).toEqual([]);
+});
+
+it('the code of the README is that of the tutorial, which a test runs', () => {
+  const [readme, tutorial] = ['README.md', 'docs/start.md'].map((document) =>
+    snippetsOf(document).map(({ code }) => code),
+  );
+  expect(readme).toEqual(tutorial!.slice(0, 3));
 });
 
 it('every snippet of TypeScript in the documents compiles, and the error of a wrong one names its field', () => {

@@ -1,51 +1,20 @@
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { cp, mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
-import { basename, join, resolve } from 'node:path';
-import type { Browser, Page } from 'playwright-core';
+import { basename, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { readText } from '../conventions/repository.js';
-import { launchChromium } from '../integration/console-browser.js';
 import { repositoryRoot } from '../paths.js';
 import { sized } from '../scenario-size.js';
-import { TutorialReader } from './tutorial-reader.js';
-
-/** Installs run on a busy machine and may fetch packages. */
-const installMillisMax = 600_000;
-
-/** For anything that a tab waits for, on a busy machine. */
-const pageMillisMax = 100_000;
+import { installMillisMax, packAll } from './pack-all.js';
+import { run } from './run.js';
 
 const installOptions = ['--no-audit', '--no-fund', '--loglevel=error'];
-
-/** The folder of a release, whose packages are tested instead of new ones. */
-const released = process.env.ATOLL_PACKAGES;
-const packages = resolve(repositoryRoot, released ?? join('dist', 'packages'));
 
 /** Outside the repository: nothing is found in a folder above. */
 let scratch: string;
 
-/** Runs a command to its end and returns what it printed. Fails with that text when the exit code is not 0. */
-async function run(command: string, args: readonly string[], cwd: string): Promise<string> {
-  const child = spawn(command, args, { cwd, stdio: ['ignore', 'pipe', 'pipe'] });
-  let output = '';
-  for (const stream of [child.stdout, child.stderr])
-    stream.setEncoding('utf8').on('data', (text) => (output += text));
-  const [code] = (await once(child, 'close')) as [number | null];
-  expect(code, `${command} ${args.join(' ')}\n${output}`).toBe(0);
-  return output;
-}
-
 const programOf = (folder: string, name: string): string => join(folder, 'node_modules', '.bin', name);
-
-/** Packs everything that is published, as the tutorial describes, and returns the tarball of each package. */
-async function packAll(): Promise<ReadonlyMap<string, string>> {
-  if (released === undefined) await run('npm', ['run', '--silent', 'pack'], repositoryRoot);
-  const files = (await readdir(packages)).filter((file) => file.endsWith('.tgz'));
-  return new Map(files.map((file) => [file.replace(/^atoll-(\w+)-.*$/, '@atoll/$1'), join(packages, file)]));
-}
 
 /** An npm project with these packages, and with what they need of ours, all from tarballs. */
 async function project(
@@ -174,31 +143,6 @@ function withRegions<T>(work: () => Promise<T>): Promise<T> {
   return running;
 }
 
-/** What step 8 of the tutorial tells the reader to do, and to see. */
-async function useBoardDuringPartition(reader: TutorialReader, browser: Browser): Promise<void> {
-  const [us, eu] = await Promise.all([browser.newPage(), browser.newPage()]);
-  const cardIn = (page: Page, column: string) => page.locator(`#${column} li`, { hasText: 'Buy tea' });
-  const shows = (page: Page, column: string, votes: number, state: string) =>
-    Promise.all([
-      cardIn(page, column).getByText(`Votes: ${votes}`).waitFor(),
-      page.locator('output', { hasText: state }).waitFor(),
-    ]);
-  for (const page of [us, eu]) page.setDefaultTimeout(pageMillisMax);
-  await Promise.all([us.goto('http://127.0.0.1:3001'), eu.goto('http://127.0.0.1:3002')]);
-  await us.getByLabel('Title').fill('Buy tea');
-  await us.getByRole('button', { name: 'Add' }).click();
-  await shows(eu, 'todo', 0, 'fresh');
-
-  await reader.followUpTo('link heal');
-  // The browser client replaces its buttons with each change. A click of the mouse is lost if that happens between press and release.
-  for (const page of [us, eu]) await cardIn(page, 'todo').getByText('Votes').dispatchEvent('click');
-  await cardIn(eu, 'todo').getByText('Move').dispatchEvent('click');
-  await Promise.all([shows(us, 'todo', 1, 'syncing'), shows(eu, 'doing', 1, 'syncing')]);
-
-  await reader.followUpTo('dev stop');
-  await Promise.all([us, eu].map((page) => shows(page, 'doing', 2, 'fresh')));
-}
-
 describe.concurrent(
   'the published packages, installed outside the repository',
   { timeout: installMillisMax },
@@ -237,40 +181,26 @@ describe.concurrent(
       await run(programOf(kit, 'atoll'), ['build', 'atoll.config.ts', '--out', 'built.js'], kit);
     });
 
-    // The tutorial installs the latest releases of other packages.
     it(
-      'take a reader through the tutorial, from an empty folder to a board in two regions',
+      'take a schema of another folder, which has its own copy of the schema package',
       { tags: 'long' },
-      async (context) => {
-        const browser = await launchChromium(context);
-        context.onTestFinished(() => browser.close());
-        const board = join(scratch, 'tutorial');
-        await mkdir(board);
-        await mkdir(join(scratch, 'atoll', 'dist'), { recursive: true });
-        await symlink(packages, join(scratch, 'atoll', 'dist', 'packages'));
-        const reader = new TutorialReader({
-          tutorial: readText('docs/start.md'),
-          folder: board,
-          expect: context.expect,
-        });
-        context.onTestFinished(() => reader.interrupt());
-
-        await reader.followUpTo('atoll dev');
-        await withRegions(async () => {
-          await reader.followUpTo('link heal');
-          await reader.followUpTo('link cut');
-          await useBoardDuringPartition(reader, browser);
-          await Promise.all([browser.close(), reader.interrupt('service.js')]);
-          await reader.followToEnd();
-        });
-
-        // A schema in another folder has another copy of the schema package.
-        const other = join(service, 'atoll.config.ts');
-        await run(programOf(board, 'atoll'), ['build', other, '--out', 'other.js'], board);
-        await writeFile(join(board, 'other-client.ts'), clientOfOtherFolder);
-        const strict = { compilerOptions, files: ['other-client.ts'] };
-        await writeFile(join(board, 'strict.json'), JSON.stringify(strict));
-        await run(programOf(board, 'tsc'), ['-p', 'strict.json'], board);
+      async () => {
+        const other = await project(
+          'other',
+          [...tarballs.values()],
+          ['zod', 'typescript', '@types/node'].map(withVersion),
+        );
+        await run(
+          programOf(other, 'atoll'),
+          ['build', join(service, 'atoll.config.ts'), '--out', 'built.js'],
+          other,
+        );
+        await writeFile(join(other, 'client.ts'), clientOfOtherFolder);
+        await writeFile(
+          join(other, 'tsconfig.json'),
+          JSON.stringify({ compilerOptions, files: ['client.ts'] }),
+        );
+        await run(programOf(other, 'tsc'), ['-p', '.'], other);
       },
     );
 

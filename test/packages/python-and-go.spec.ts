@@ -6,6 +6,7 @@ import { freePort } from '../api/free-port.js';
 import { MemoryApiServers } from '../api/memory-api-servers.js';
 import { readText, repositoryRoot } from '../conventions/repository.js';
 import { requiredProgram } from '../required-program.js';
+import { terminalEnvironment } from './only-node.js';
 import { TutorialReader } from './tutorial-reader.js';
 
 const [introduction = '', ...sections] = readText('docs/guides/python-and-go.md').split(/^## /m);
@@ -32,7 +33,7 @@ it.for(['python', 'go'] as const)(
         .replaceAll('127.0.0.1:7420', firstAddress)
         .replaceAll('127.0.0.1:7421', eu.grpc)
         .replaceAll('```sh\n', `$&export PATH="${dirname(program)}:$PATH" ${fasterGo}\n`);
-      return new TutorialReader({ tutorial, folder, expect }).followToEnd();
+      return new TutorialReader({ tutorial, folder, environment: terminalEnvironment() }).followToEnd();
     };
     const guide = introduction + section;
     await follow(guide, us.grpc);

@@ -1,30 +1,18 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdir, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
-import type { ExpectStatic } from 'vitest';
+import { expect } from 'vitest';
 import { codeBlocksOf, type CodeBlock } from '../docs/code-blocks.js';
 
 /** A command that runs in a terminal of its own. */
 interface Terminal {
-  readonly command: string;
   readonly output: () => string;
   readonly exitCode: Promise<number | null>;
   /** Like Ctrl-C. Resolves when the command has ended. */
   readonly interrupt: () => Promise<unknown>;
 }
-
-/** `npm run` and Vitest set variables that the terminal of a reader does not have. The settings of npm stay. */
-const environment = {
-  ...Object.fromEntries(
-    Object.entries(process.env).filter(
-      ([name]) => !/^(VITEST|NODE_ENV$|npm_config_local_prefix$)/.test(name),
-    ),
-  ),
-  npm_config_audit: 'false',
-  npm_config_prefer_offline: 'true',
-};
 
 /** Matches the lines in their order. `…` stands for any text within a line, and columns can have any width. */
 function patternOf(output: string): RegExp {
@@ -32,21 +20,40 @@ function patternOf(output: string): RegExp {
   return new RegExp(escaped.replaceAll('…', '.*').replaceAll(/ +/g, ' +').replaceAll('\n', '[^]*'));
 }
 
+/** Applies a block of `diff`. Its first line names the file, and a line `@@` separates its hunks. */
+function applyDiff(text: string, diff: string): string {
+  const hunks = diff.slice(diff.indexOf('\n') + 1).split('@@\n');
+  return hunks.reduce((edited, hunk) => {
+    const before = hunk.replace(/^\+.*\n/gm, '').replace(/^./gm, '');
+    const after = hunk.replace(/^-.*\n/gm, '').replace(/^./gm, '');
+    expect(edited).toContain(before);
+    return edited.replace(before, () => after);
+  }, text);
+}
+
 /**
- * Follows the code blocks of a tutorial. It saves a block that names a file, and runs a block of `sh`. A block of `text` is what the
- * command before it prints. After a command with the comment `keeps running`, it waits only for that text.
+ * Follows the code blocks of a tutorial. It saves or edits the file that a block names, and runs a block of `sh`. A block of `text`
+ * is what the command before it prints. After a command with the comment `keeps running`, it waits for these lines in any order.
  */
 export class TutorialReader {
   private readonly blocks: CodeBlock[];
   private readonly terminals: Terminal[] = [];
   private readonly folder: string;
-  /** That of the test, which runs beside others. */
-  private readonly expect: ExpectStatic;
+  /** Of the terminals that are opened from now on. */
+  environment: NodeJS.ProcessEnv;
 
-  constructor({ tutorial, folder, expect }: { tutorial: string; folder: string; expect: ExpectStatic }) {
+  constructor({
+    tutorial,
+    folder,
+    environment,
+  }: {
+    tutorial: string;
+    folder: string;
+    environment: NodeJS.ProcessEnv;
+  }) {
     this.blocks = [...codeBlocksOf(tutorial)];
     this.folder = folder;
-    this.expect = expect;
+    this.environment = environment;
   }
 
   /** Follows the blocks before the next one that contains the text. */
@@ -60,37 +67,44 @@ export class TutorialReader {
     while (this.blocks.length > 0) await this.followNext();
   }
 
-  /** Presses Ctrl-C in the terminals whose command contains the text; without a text, in all. */
-  async interrupt(text = ''): Promise<void> {
-    const terminals = this.terminals.filter(({ command }) => command.includes(text));
-    await Promise.all(terminals.map((terminal) => terminal.interrupt()));
+  /** Presses Ctrl-C in all terminals. */
+  async interrupt(): Promise<void> {
+    await Promise.all(this.terminals.map((terminal) => terminal.interrupt()));
+  }
+
+  /** Starts a command that keeps running, and waits until it has printed these lines, in any order. */
+  async start(command: string, lines: string): Promise<void> {
+    const { output, exitCode } = this.open(command);
+    const patterns = lines.trim().split('\n').map(patternOf);
+    let hasEnded = false;
+    void exitCode.then(() => (hasEnded = true));
+    // A watcher keeps running after a compile error.
+    const hasFailed = (): boolean => hasEnded || /error TS\d+/.test(output());
+    await expect
+      .poll(() => hasFailed() || patterns.every((pattern) => pattern.test(output())), { message: command })
+      .toBe(true);
+    expect(hasFailed(), `${command}${output()}`).toBe(false);
   }
 
   private async followNext(): Promise<void> {
-    const { expect } = this;
     const { language, code, line, file } = this.blocks.shift()!;
     if (file !== undefined) {
-      await mkdir(dirname(join(this.folder, file)), { recursive: true });
-      return writeFile(join(this.folder, file), code);
+      const path = join(this.folder, file);
+      await mkdir(dirname(path), { recursive: true });
+      return writeFile(path, language === 'diff' ? applyDiff(await readFile(path, 'utf8'), code) : code);
     }
     expect(language, `the block in line ${line} is no file and no command`).toBe('sh');
-    const expected = patternOf(this.blocks[0]?.language === 'text' ? this.blocks.shift()!.code : '');
+    const printed = this.blocks[0]?.language === 'text' ? this.blocks.shift()!.code : '';
+    if (code.includes('# keeps running')) return this.start(code, printed);
     const { output, exitCode } = this.open(code);
-    if (code.includes('# keeps running')) {
-      let hasEnded = false;
-      void exitCode.then(() => (hasEnded = true));
-      await expect.poll(() => hasEnded || expected.test(output()), { message: code }).toBe(true);
-      expect(hasEnded, `${code}${output()}`).toBe(false);
-    } else {
-      expect(await exitCode, `${code}${output()}`).toBe(0);
-      expect.soft(output(), code).toMatch(expected);
-    }
+    expect(await exitCode, `${code}${output()}`).toBe(0);
+    expect.soft(output(), code).toMatch(patternOf(printed));
   }
 
   private open(command: string): Terminal {
     const child = spawn('sh', ['-ec', command], {
       cwd: this.folder,
-      env: environment,
+      env: this.environment,
       detached: true,
       stdio: ['ignore', 'pipe', 'pipe'],
     });
@@ -99,7 +113,6 @@ export class TutorialReader {
       stream.setEncoding('utf8').on('data', (text) => (output += text));
     const exitCode = once(child, 'close').then(([code]) => code as number | null);
     const terminal = {
-      command,
       exitCode,
       output: () => stripVTControlCharacters(output),
       interrupt: () => {

@@ -1,0 +1,83 @@
+/** Follows docs/start.md. The tutorial uses the default ports, and installs the latest releases of other packages. */
+import { mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Browser, Page } from 'playwright-core';
+import { expect, it, onTestFinished } from 'vitest';
+import { readText } from '../conventions/repository.js';
+import { launchChromium } from '../integration/console-browser.js';
+import { environmentWithOnlyNode, terminalEnvironment } from './only-node.js';
+import { installMillisMax, packAll, packagesFolder } from './pack-all.js';
+import { TutorialReader } from './tutorial-reader.js';
+
+/** For anything that a tab waits for, on a busy machine. */
+const pageMillisMax = 100_000;
+
+/** An empty folder beside `atoll`, which has the packages. No folder above it has a `node_modules`. */
+async function createEmptyFolder(): Promise<string> {
+  const scratch = await mkdtemp(join(tmpdir(), 'atoll-tutorial-'));
+  onTestFinished(() => rm(scratch, { recursive: true, force: true }));
+  await packAll();
+  await mkdir(join(scratch, 'atoll', 'dist'), { recursive: true });
+  await symlink(packagesFolder, join(scratch, 'atoll', 'dist', 'packages'));
+  await mkdir(join(scratch, 'cards'));
+  return join(scratch, 'cards');
+}
+
+async function openWindow(browser: Browser, url: string): Promise<Page> {
+  const page = await browser.newPage();
+  page.setDefaultTimeout(pageMillisMax);
+  // The watcher may still be restarting the service. The card appears only when it has the new controller.
+  const showsCard = async (): Promise<void> => {
+    await page.goto(url);
+    await page.getByText('Votes: 2 (fresh)').waitFor({ timeout: 10_000 });
+  };
+  await expect.poll(() => showsCard().then(() => true), { timeout: pageMillisMax, interval: 500 }).toBe(true);
+  return page;
+}
+
+/** What step 7 tells the reader to do, and to see. */
+async function voteDuringPartition(reader: TutorialReader, browser: Browser): Promise<void> {
+  const us = await openWindow(browser, 'http://127.0.0.1:3001');
+  const eu = await openWindow(browser, 'http://127.0.0.1:3002');
+  const bothShow = (text: string) => Promise.all([us, eu].map((page) => page.getByText(text).waitFor()));
+  await bothShow('Coffee');
+  await us.getByRole('button').click();
+  await bothShow('Votes: 3 (fresh)');
+
+  await reader.followUpTo('link heal');
+  for (const page of [us, eu]) await page.getByRole('button').click();
+  await bothShow('Votes: 4 (syncing)');
+
+  await reader.followUpTo('--servers');
+  await bothShow('Votes: 5 (fresh)');
+}
+
+it(
+  'takes a reader from an empty folder to a tested service, and needs only Node until the last step',
+  { timeout: 2 * installMillisMax },
+  async (context) => {
+    const browser = await launchChromium(context);
+    onTestFinished(() => browser.close());
+    const reader = new TutorialReader({
+      tutorial: readText('docs/start.md'),
+      folder: await createEmptyFolder(),
+      environment: await environmentWithOnlyNode(),
+    });
+    onTestFinished(() => reader.interrupt());
+
+    await reader.followUpTo('LiveController');
+    await reader.followUpTo('link cut');
+    await voteDuringPartition(reader, browser);
+    await Promise.all([browser.close(), reader.interrupt()]);
+
+    // A schema outside of `src` would move the output to `dist/src/main.js`.
+    await reader.start('rm -r dist && npm run build && node dist/main.js', 'The service of eu is at');
+    await reader.interrupt();
+
+    reader.environment = terminalEnvironment();
+    await reader.followUpTo('servers: true');
+    await reader.interrupt();
+    await reader.followToEnd();
+  },
+);
