@@ -1,1 +1,1 @@
-module.exports = { preset: 'ts-jest', testEnvironment: 'node', testTimeout: 180_000 };
+module.exports = { preset: 'ts-jest', roots: ['test'], testEnvironment: 'node', testTimeout: 180_000 };

@@ -18,6 +18,7 @@ import {
   type StackPart,
 } from './dev-stack.js';
 import { makeOpenDirectory } from './processes/directories.js';
+import { settleAll } from './processes/settle-all.js';
 import { makeRunDirectory, runOnce, stopAtSignals } from './processes/stack-run.js';
 import type { FoundProgram } from './programs/find-programs.js';
 import { providePrograms, ProgramsMissing } from './programs/provide-programs.js';
@@ -158,12 +159,10 @@ async function startLinks({ options, ports }: StartContext): Promise<RegionLink[
 /** Starts the servers of all regions in parallel. */
 async function startServers(context: StartContext): Promise<Record<string, ServersByPart>> {
   const { options } = context;
-  const postgres = startPart('postgres', context);
-  const kafka = startPart('kafka', context);
-  const results = await Promise.allSettled([postgres, kafka]);
-  const failed = results.find((result) => result.status === 'rejected');
-  if (failed !== undefined) throw failed.reason;
-  const [byPostgres, byKafka] = [await postgres, await kafka];
+  const [byPostgres = [], byKafka = []] = await settleAll([
+    startPart('postgres', context),
+    startPart('kafka', context),
+  ]);
   return Object.fromEntries(
     options.regions.map((region, index) => {
       const [postgresOf, kafkaOf] = [byPostgres[index], byKafka[index]];
@@ -183,7 +182,7 @@ async function startPart(part: StackPart, context: StartContext): Promise<Server
   const create =
     part === 'postgres' ? await preparePostgresServers(context) : await prepareKafkaServers(context);
   const title = part === 'postgres' ? 'Postgres' : 'Kafka';
-  const results = await Promise.allSettled(
+  return settleAll(
     options.regions.map(async (region) => {
       if (isExternal(region)) return externalServer(region, part);
       return options.progress.step(`start ${title} of ${region}`, async () => {
@@ -193,10 +192,6 @@ async function startPart(part: StackPart, context: StartContext): Promise<Server
       });
     }),
   );
-  return results.map((result) => {
-    if (result.status === 'rejected') throw result.reason;
-    return result.value;
-  });
 }
 
 type CreateServer = (region: string) => Promise<Server>;

@@ -61,6 +61,8 @@ export function connectRegions<S, Region extends string>(
   readonly atoll: ConnectedAtoll<S, Region>;
   /** Of the admin addresses. */
   readonly regionClients: readonly RegionClient[];
+  /** One of them. @throws Error if there is no such region */
+  readonly clientOf: (region: Region) => RegionClient;
   /** @throws RequestRejected `wrong_region` if an address leads to another region or deployment */
   readonly checkAddresses: () => Promise<unknown>;
   /** Replaces the sessions in `atoll.in` by new ones. */
@@ -125,6 +127,7 @@ export function connectRegions<S, Region extends string>(
       everywhere: (work) => Promise.all(regions.map((region) => work(sessions[region], region))),
     },
     regionClients,
+    clientOf,
     checkAddresses: () =>
       Promise.all([...regionClients, ...servingClients].map((client) => client.isReady())),
     renewSessions: () => void Object.assign(sessions, newSessions()),

@@ -39,7 +39,17 @@ export interface LocalSettings {
 export async function startLocalRegions(settings: LocalSettings): Promise<StartedRegions> {
   const cli = startCli(settings);
   const exited = once(cli, 'exit');
-  const stack = findStack(await readPortBase(cli, settings.onProgress));
+  const lines = new RecentLines();
+  createInterface({ input: cli.stderr }).on('line', (line) => {
+    settings.onProgress(line);
+    lines.add(line);
+  });
+  const stack = findStack(await readPortBase(cli, lines));
+  let isStopping = false;
+  // The test itself sees only that the regions do not respond.
+  cli.once('close', () => {
+    if (!isStopping) process.stderr.write(`the regions of the test have ended:\n${lines}\n`);
+  });
   // Until `stop`, the CLI does not keep this process running.
   cli.unref();
   for (const stream of [cli.stdin, cli.stderr] as unknown as Socket[]) stream.unref();
@@ -68,6 +78,7 @@ export async function startLocalRegions(settings: LocalSettings): Promise<Starte
       ...faults,
       ...databaseFaultsBy(async (fault, region) => serversOf(stack, fault)[fault](region)),
       async stop() {
+        isStopping = true;
         cli.ref();
         cli.stdin.end();
         await exited;
@@ -106,12 +117,7 @@ function startCli(settings: LocalSettings): CliProcess {
 }
 
 /** The CLI prints one document: the addresses when all regions are ready, or the error before it exits. */
-async function readPortBase(cli: CliProcess, onProgress: (line: string) => void): Promise<number> {
-  const lines = new RecentLines();
-  createInterface({ input: cli.stderr }).on('line', (line) => {
-    onProgress(line);
-    lines.add(line);
-  });
+async function readPortBase(cli: CliProcess, lines: RecentLines): Promise<number> {
   let text = '';
   for await (const chunk of cli.stdout.setEncoding('utf8')) {
     text += chunk as string;

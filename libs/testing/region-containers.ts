@@ -12,6 +12,7 @@ import type * as Docker from 'testcontainers';
 import type { GenericContainer, StartedTestContainer } from 'testcontainers';
 import { messageOf } from '@atoll/core/errors.js';
 import { databaseFaultsBy } from '@atoll/devstack/dev-stack.js';
+import { settleAll } from '@atoll/devstack/processes/settle-all.js';
 import { createRegionKeys, keyEnvironment, type RegionKeys } from '@atoll/devstack/regions/region-keys.js';
 import { atollCli } from './programs.js';
 import { readPublicTopic } from './read-public-topic.js';
@@ -65,11 +66,7 @@ export async function startRegionContainers(settings: ContainerSettings): Promis
   const start = async (): Promise<Regions> => {
     const links = await RegionLinks.create(containers, regions);
     const shared = { ...settings, onProgress, schema, containers, links, keys: createRegionKeys(regions) };
-    const results = await Promise.allSettled(places.map((place) => startRegion(place, shared)));
-    const started = results.map((result) => {
-      if (result.status === 'rejected') throw result.reason;
-      return result.value;
-    });
+    const started = await settleAll(places.map((place) => startRegion(place, shared)));
     return controlsOf(started, links, containers);
   };
   let controls = await orFail(start());

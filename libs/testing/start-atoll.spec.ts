@@ -12,9 +12,10 @@ describe('regions of a test in memory', () => {
   let atoll: Kit;
   beforeAll(async () => {
     for (const name of ['ATOLL_JAVA', 'ATOLL_POSTGRES']) vi.stubEnv(name, '/nowhere');
-    atoll = await startAtoll({ ...kitOptions, servers: false }).finally(() => vi.unstubAllEnvs());
+    atoll = await startAtoll({ ...kitOptions, servers: false });
   });
   afterAll(() => atoll?.stop());
+  afterAll(() => void vi.unstubAllEnvs());
 
   testKitContract(() => atoll);
 

@@ -34,7 +34,7 @@ export interface StartOptions<Region extends string = DefaultRegion> {
   readonly config?: URL | string;
   /**
    * Starts a Postgres and a Kafka for each region, which needs Java, Maven and Postgres. `standbys` and `image` imply it. Default:
-   * whether `ATOLL_TEST_SERVERS` of the environment is `true`; otherwise the regions run in memory.
+   * true with `ATOLL_TEST_SERVERS=true` in the environment; otherwise the regions run in memory.
    */
   readonly servers?: boolean;
   /** Default: us, eu and ap. */
@@ -101,7 +101,7 @@ export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
  */
 export async function startAtoll<S = unknown, Region extends string = DefaultRegion>({
   config,
-  servers = process.env['ATOLL_TEST_SERVERS'] === 'true',
+  servers = !['', '0', 'false'].includes(process.env['ATOLL_TEST_SERVERS'] ?? ''),
   regions = ['us', 'eu', 'ap'] as string[] as Region[],
   tokens = [],
   latency = 'none',
@@ -133,7 +133,7 @@ export async function startAtoll<S = unknown, Region extends string = DefaultReg
           },
         });
   const { urls, adminUrls, clientUrls, brokers, postgresUrls, controls } = started;
-  const { atoll, regionClients, renewSessions, close } = connectRegions<S, Region>({
+  const { atoll, regionClients, clientOf, renewSessions, close } = connectRegions<S, Region>({
     regions: urls as Readonly<Record<Region, string>>,
     adminRegions: adminUrls as Readonly<Record<Region, string>>,
     token,
@@ -159,10 +159,7 @@ export async function startAtoll<S = unknown, Region extends string = DefaultReg
       await awaitHeartbeats(regionClients, region);
     },
     async published(region, type) {
-      const client = regionClients.find((one) => one.region === region);
-      if (client === undefined)
-        throw new Error(`there is no region ${region}; the regions are ${regions.join(', ')}`);
-      await awaitOutbox(client, type);
+      await awaitOutbox(clientOf(region), type);
       return (await started.readTopic(region, type)) as never;
     },
     async reset() {

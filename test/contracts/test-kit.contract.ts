@@ -111,9 +111,11 @@ export function testKitContract(kit: () => Kit): void {
     const earlier = kit().in.us;
     await view('us', 1);
     const { value: change } = await earlier.cart.follow('42', { after: 'beginning' }).next();
+    await kit().slow('us', { delayMillis: 60_000 });
+    await view('us', 1);
+    await expect(kit().converged({ withinMillis: 500 })).rejects.toThrow(/has not received/);
     await kit().cut('us');
     await kit().cutClients('us');
-    await kit().slow('us', { delayMillis: 60_000 });
     await kit().kill('eu');
 
     await kit().reset();

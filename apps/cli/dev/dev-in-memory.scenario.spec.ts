@@ -1,4 +1,4 @@
-import { mkdirSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
@@ -101,11 +101,11 @@ describe('`atoll dev` in memory', () => {
   });
 });
 
-it('leaves no process behind when `atoll dev` is killed', async () => {
+it('leaves no process and no file behind when `atoll dev` is killed', async () => {
   const dev = await startDev();
   const logDirectory = await dev.found(/^logs +(\S+)/m);
-  onTestFinished(() => rmSync(join(logDirectory, '..'), { recursive: true, force: true }));
   const children = childrenOf(dev);
   dev.child.kill('SIGKILL');
   await expect.poll(() => children.filter(isAlive)).toEqual([]);
+  expect(existsSync(logDirectory)).toBe(false);
 });

@@ -161,7 +161,7 @@ describe('a changed schema', () => {
     });
     onTestFinished(() => browser.close());
     const page = await browser.newPage();
-    await page.goto(`${await dev.found(/^console +(\S+)/m)}/entities`);
+    await page.goto(`${await dev.found(/^console +(\S+)/m)}/entities/cart`);
     const types = () => page.getByLabel('Type', { exact: true }).locator('option').allTextContents();
     await expect.poll(types).toEqual(['cart']);
 

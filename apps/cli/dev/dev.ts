@@ -11,7 +11,7 @@ import { SourceFiles } from './source-files.js';
 import {
   checkStackFlags,
   startDevStack,
-  type DevStack,
+  type StartedStack,
   type ServerAddresses,
   type StackFlags,
 } from './start-dev-stack.js';
@@ -79,7 +79,7 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
       regions: regions.clients,
       links,
       processes: running.processes.map(({ region, name, httpUrl, grpcAddress }) => {
-        const servers = dev.serversOf(region);
+        const servers = dev.serverAddressesOf(region);
         if (servers === undefined) return { name, httpUrl, grpcAddress };
         // Without user and password: every user of this machine can open the console.
         const { host, pathname } = new URL(servers.postgresUrl);
@@ -102,16 +102,22 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
         onRestarted: consoleServer.typesChanged,
       });
     }
-    if (context.askBefore !== undefined && flags.once !== true) await askForEnter(context.askBefore, output);
-    const release =
-      onReady && (await links.reserve('The tour runs in the terminal, and cuts the links itself.'));
-    const passed = await onReady?.(regions, startSeconds).catch((error: unknown) => {
-      if (flags.once === true || regions.stopping.aborted) throw error;
-      // A breakpoint or a changed schema interrupts the tour. The regions continue.
-      output.warn(`\nThe tour has ended early: ${String(error)}`);
-      return false;
-    });
-    await release?.();
+    const runOnReady = async (): Promise<boolean | undefined> => {
+      if (onReady === undefined) return undefined;
+      if (context.askBefore !== undefined && flags.once !== true)
+        await askForEnter(context.askBefore, output);
+      const release = await links.reserve('The tour runs in the terminal, and cuts the links itself.');
+      const passed = await onReady(regions, startSeconds).catch((error: unknown) => {
+        if (flags.once === true || regions.stopping.aborted) throw error;
+        // A breakpoint or a changed schema interrupts the tour. The regions continue.
+        output.warn(`\nThe tour has ended early: ${String(error)}`);
+        return false;
+      });
+      await release();
+      return passed;
+    };
+    const passed = await Promise.race([runOnReady(), dev.failed]);
+    if (passed instanceof Error) throw passed;
     if (flags.once !== true) {
       const names = running.stack.regions.map(({ region }) => region);
       showSuggestions(regions, context, context.examples ?? (await suggestChange(schema.types, names)));
@@ -167,7 +173,11 @@ interface Addresses {
   readonly logDirectory: string;
 }
 
-function addressesOf({ running, serversOf }: DevStack, console: string, flags: DevFlags): Addresses {
+function addressesOf(
+  { running, serverAddressesOf }: StartedStack,
+  console: string,
+  flags: DevFlags,
+): Addresses {
   const { stack, processes } = running;
   const { portBase, logDirectory, hasServers } = stack.descriptor;
   const regions = processes.map(({ region, name, httpUrl, grpcAddress, inspector }) => ({
@@ -176,7 +186,7 @@ function addressesOf({ running, serversOf }: DevStack, console: string, flags: D
     httpUrl,
     grpcAddress,
     inspector,
-    ...serversOf(region),
+    ...serverAddressesOf(region),
   }));
   const loadBalancers = (flags.loadBalancer === true ? stack.regions : []).map(({ region, ports }) => ({
     region,

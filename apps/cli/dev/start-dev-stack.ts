@@ -32,10 +32,10 @@ export interface ServerAddresses {
 }
 
 /** Running regions, and what differs between those with servers and those in memory. */
-export interface DevStack {
+export interface StartedStack {
   readonly running: RunningRegions;
   /** `undefined` in memory. */
-  readonly serversOf: (region: string) => ServerAddresses | undefined;
+  readonly serverAddressesOf: (region: string) => ServerAddresses | undefined;
   /** The changes by which a schema cannot read events of any region. */
   readonly findUnreadable: (schema: Schema) => Promise<readonly string[]>;
   /** Resolves with the reason if the regions have ended for good by themselves. */
@@ -68,11 +68,19 @@ export function checkStackFlags(flags: StackFlags, { prefersServers = false }): 
     flags.processes > 1 && '--processes',
     flags.loadBalancer === true && '--load-balancer',
   ].filter((flag) => flag !== false);
-  const mayHaveServers = flags.servers ?? (hasStandbys || prefersServers);
+  const mayHaveServers = flags.servers ?? (hasStandbys || hasOwnServers() || prefersServers);
   if (!mayHaveServers && needing !== undefined) throw needsServers(needing);
-  const isOpen = mayHaveServers && flags.servers === undefined && needing === undefined;
+  const mayFallBack =
+    prefersServers && flags.servers === undefined && needing === undefined && !hasOwnServers();
   const persist = flags.persist === undefined ? undefined : persistDirectory(flags.persist);
-  return { ...flags, servers: isOpen ? undefined : mayHaveServers, persist };
+  return { ...flags, servers: mayFallBack ? undefined : mayHaveServers, persist };
+}
+
+/** See `StackOptions.external`. */
+function hasOwnServers(): boolean {
+  return Object.entries(process.env).some(
+    ([name, value]) => /^ATOLL_DEV_(POSTGRES|KAFKA)_/.test(name) && value !== '',
+  );
 }
 
 /** Creates the directory if it does not exist. */
@@ -88,7 +96,7 @@ function persistDirectory(given: string): string {
 }
 
 /** @param flags of `checkStackFlags` @throws DevStackError, or the error of the schema */
-export async function startDevStack(flags: StackFlags, parts: StartParts): Promise<DevStack> {
+export async function startDevStack(flags: StackFlags, parts: StartParts): Promise<StartedStack> {
   if (flags.servers === false) return startInMemory(flags, parts);
   try {
     return await startWithServers(flags, parts);
@@ -109,7 +117,7 @@ function sharedOptions(flags: StackFlags, { onStep }: StartParts): Omit<RegionsO
   return { regions: readNames(flags.regions), latency, portBase, inspect, environment, onStep };
 }
 
-async function startInMemory(flags: StackFlags, parts: StartParts): Promise<DevStack> {
+async function startInMemory(flags: StackFlags, parts: StartParts): Promise<StartedStack> {
   const running = await startMemoryRegions({
     ...sharedOptions(flags, parts),
     program: memoryProgram,
@@ -117,13 +125,13 @@ async function startInMemory(flags: StackFlags, parts: StartParts): Promise<DevS
   });
   return {
     running,
-    serversOf: () => undefined,
+    serverAddressesOf: () => undefined,
     findUnreadable: ({ module }) => running.findUnreadable(module),
     failed: running.failed,
   };
 }
 
-async function startWithServers(flags: StackFlags, parts: StartParts): Promise<DevStack> {
+async function startWithServers(flags: StackFlags, parts: StartParts): Promise<StartedStack> {
   const { module } = await parts.schema();
   // Loaded on demand: regions in memory start faster without it.
   const { startRegions } = await import('@atoll/devstack/regions/start-regions.js');
@@ -140,7 +148,7 @@ async function startWithServers(flags: StackFlags, parts: StartParts): Promise<D
   const { stack } = running;
   return {
     running,
-    serversOf(region) {
+    serverAddressesOf(region) {
       const { postgresUrl, kafkaBrokers } = stack.region(region);
       return { postgresUrl, kafkaBrokers: kafkaBrokers.join() };
     },

@@ -40,7 +40,7 @@ it(
     await build();
     const stack = start(process.execPath, ['bin/atoll.js', 'dev', '--servers', ...oneRegion]);
     const pid = Number(await found(stack, /^Process (\d+)\./m));
-    const port = await found(stack, /^Play +http:\/\/127\.0\.0\.1:(\d+)/m);
+    const port = await found(stack, /^console +http:\/\/127\.0\.0\.1:(\d+)/m);
     // The screen Regions shows it.
     const info = await (await fetch(`http://127.0.0.1:${port}/api/info`)).json();
     expect(info).toMatchObject({ pid });

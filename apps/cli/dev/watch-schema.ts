@@ -3,14 +3,14 @@ import { messageOf } from '@atoll/core/errors.js';
 import type { Output } from '../terminal/output.js';
 import { loadSchema, namesOf, type Schema } from './schema.js';
 import { SourceFiles } from './source-files.js';
-import type { DevStack } from './start-dev-stack.js';
+import type { StartedStack } from './start-dev-stack.js';
 
 export interface WatchOptions {
   readonly path: string;
   readonly forDebugger: boolean;
   /** The schema with which the regions have started. */
   readonly first: { readonly schema: Schema; readonly files: SourceFiles };
-  readonly dev: DevStack;
+  readonly dev: StartedStack;
   /** The directory of `--persist`. */
   readonly persist: string | undefined;
   readonly output: Output;

@@ -4,7 +4,7 @@ import { totalsOf, totalsText } from '../workload/retail-plan.js';
 import type { ReplayedDocument } from './document-step.js';
 import type { ExampleResult } from '../examples/run-examples.js';
 import type { ReplayedLines } from './replay-step.js';
-import type { TourReport } from './report.js';
+import type { TourReport, TourRun } from './report.js';
 import type { TourInput } from './tour-input.js';
 import {
   countDuplicates,
@@ -29,10 +29,7 @@ export interface CheckStep {
   readonly converge: () => Promise<void>;
 }
 
-export type TourFindings = Omit<
-  TourReport,
-  'lagMillis' | 'seconds' | 'regions' | 'history' | 'startedAt' | 'node'
->;
+export type TourFindings = Omit<TourReport, 'lagMillis' | keyof TourRun>;
 
 /** Checks the run: compares the recorded history of the clients with the final state of every region. */
 export async function checkTour(step: CheckStep): Promise<TourFindings> {

@@ -9,6 +9,8 @@ export interface TourRun {
   /** Name of the file with the history of the clients, in the directory of the report. */
   readonly history: string | null;
   readonly regions: readonly string[];
+  /** The regions had no Postgres and no Kafka, so the times say nothing about real servers. */
+  readonly inMemory: boolean;
   readonly startedAt: string;
   readonly node: string;
 }

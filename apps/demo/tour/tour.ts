@@ -53,6 +53,7 @@ export async function runTour({
   const circumstances = (): TourRun => ({
     seconds: steps.seconds(),
     regions: clients.map(({ region }) => region),
+    inMemory: !stack.descriptor.hasServers,
     history: historyPath === undefined ? null : basename(historyPath),
     startedAt: startedAt.toISOString(),
     node: process.version,

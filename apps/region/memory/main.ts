@@ -4,9 +4,10 @@
  * It is no entry for production. It listens only on the loopback address, and ends when its standard input does.
  */
 import { enableCompileCache } from 'node:module';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { createJsonLog, type Log } from '@atoll/adapters/metrics/json-log.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { cleanUpStack } from '@atoll/devstack/processes/cleanup.js';
 import type { MemoryPlan } from '@atoll/devstack/regions/start-memory-regions.js';
 import { nameSourcesInStacks } from '../name-sources-in-stacks.js';
 import { exitOnUnexpectedError, packageVersion } from '../program.js';
@@ -19,19 +20,26 @@ const logOf = (common: Readonly<Record<string, string>>): Log =>
     now: () => new Date(),
   });
 
-const { ATOLL_MEMORY_PLAN: plan, ATOLL_TOKENS: tokens } = process.env;
-if (plan === undefined) {
+const { ATOLL_MEMORY_PLAN: planText, ATOLL_TOKENS: tokens } = process.env;
+if (planText === undefined) {
   process.stderr.write('this program stores nothing, and only `atoll dev` starts it; a region is main.js\n');
   process.exit(2);
 }
 // At an exit, Node writes its compile cache.
 process.once('SIGTERM', () => process.exit(0));
-process.stdin.once('close', () => process.exit(0)).resume();
+const plan = parseJson(planText) as MemoryPlan;
+// `atoll dev` was killed, and has left its files.
+process.stdin
+  .once(
+    'close',
+    () => void cleanUpStack(dirname(plan.descriptor.controlSocket)).finally(() => process.exit(0)),
+  )
+  .resume();
 nameSourcesInStacks(import.meta.dirname);
 exitOnUnexpectedError(logOf({}));
 enableCompileCache(join(import.meta.dirname, 'compile-cache'));
 const { serveMemoryStack } = await import('./memory-stack.js');
-await serveMemoryStack(parseJson(plan) as MemoryPlan, {
+await serveMemoryStack(plan, {
   tokens,
   version: packageVersion(),
   logOf: (region) => logOf({ region }),

@@ -13,8 +13,9 @@ import { systemClock } from '@atoll/adapters/system/system-clock.js';
 import { systemRandom } from '@atoll/adapters/system/system-random.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { Clock } from '@atoll/engine/ports/clock.js';
+import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import type { GuardedPorts } from '@atoll/engine/ports/region-ports.js';
-import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
+import { buildRegion } from '@atoll/engine/region/build-region.js';
 import type { Settings } from '../config/settings.js';
 import type { ProcessHost } from '../config/settings.module.js';
 import { createApplication } from '../create-application.js';
@@ -55,29 +56,15 @@ export async function startMemoryProcess(options: MemoryProcessOptions): Promise
   const clock = new StoppableClock();
   const telemetry = createPrometheusTelemetry(host.log, { hasProcessMetrics: false });
   const transport = new MemoryTransport(clusters, region);
-  const peers = network.join({
-    region,
-    address: advertise,
-    handlers: lateHandlers(() => engine.process.handlers),
-  });
   database.declareTypes(types);
   const log = new MemoryEventLog(database);
   log.bootstrapSource.isAlive = () => !clock.isStopped;
-  const ports: GuardedPorts = {
-    log,
-    database: new MemoryRegionDatabase(database, () => newActor(region)),
-    transport,
-    peers,
-    localProcesses: peers,
-    auth: createRecordAuth(settings),
-    tokenAuth: createTokenAuth({ deployment, region, keys: peerKeys }),
-    hashing: nodeHashing,
-    random: systemRandom,
-    clock,
-    telemetry,
-    restart: host.restart,
-  };
-  const engine: Region = buildRegion(ports, config);
+  let handlers: PeerHandlers;
+  const peers = network.join({
+    region,
+    address: advertise,
+    handlers: lateHandlers(() => handlers),
+  });
   const killEngine = (): void => {
     clock.stop();
     transport.crash();
@@ -85,6 +72,22 @@ export async function startMemoryProcess(options: MemoryProcessOptions): Promise
     database.expireLeases();
   };
   try {
+    const ports: GuardedPorts = {
+      log,
+      database: new MemoryRegionDatabase(database, () => newActor(region)),
+      transport,
+      peers,
+      localProcesses: peers,
+      auth: createRecordAuth(settings),
+      tokenAuth: createTokenAuth({ deployment, region, keys: peerKeys }),
+      hashing: nodeHashing,
+      random: systemRandom,
+      clock,
+      telemetry,
+      restart: host.restart,
+    };
+    const engine = buildRegion(ports, config);
+    ({ handlers } = engine.process);
     const root = MemoryModule.forRoot({ settings, host, telemetry, config, engine });
     const app = await createApplication(root, { region, usesTls: false, log: host.log });
     const replicator = { start: engine.start, stop: async () => undefined, isHealthy: () => true };

@@ -21,6 +21,7 @@ import {
   type RegionLink,
 } from '@atoll/devstack/faults/region-link.js';
 import { pairsOf } from '@atoll/devstack/links.js';
+import { settleAll } from '@atoll/devstack/processes/settle-all.js';
 import { serveRegionControls, type MemoryControls } from '@atoll/devstack/regions/region-controls.js';
 import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
 import type { MemoryPlan } from '@atoll/devstack/regions/start-memory-regions.js';
@@ -43,8 +44,8 @@ interface Deployment {
   readonly network: MemoryNetwork;
 }
 
-/** After the end of a network partition, the requests that have waited continue within this time. */
-const retransmitMillis = 20;
+/** Only a test reads the published records, so they must not fill the memory of `atoll dev`. */
+const publishedRecordsMax = 10_000;
 const readyMillisMax = 60_000;
 const readyPollMillis = 5;
 
@@ -61,7 +62,7 @@ export async function serveMemoryStack({ descriptor, delays }: MemoryPlan, host:
   ]);
   const link = (from: string, to: string): RegionLink => findLink(links, from, to);
   const stack: RunningStack = { descriptor, regions, link };
-  const memory = new MemoryRegions({
+  const memory = new MemoryProcesses({
     stack,
     link,
     host,
@@ -111,22 +112,28 @@ async function emptyDeployment(
     }),
   );
   const links: Links = {
-    delivery(from, to, bytes = 0) {
-      const afterMillis = from === to ? 0 : link(from, to).travelMillis(bytes);
-      return afterMillis === undefined
-        ? { kind: 'retransmitted', afterMillis: retransmitMillis }
-        : { kind: 'arrives', afterMillis };
-    },
+    delivery: (from, to, bytes = 0) => ({
+      kind: 'arrives',
+      afterMillis: from === to ? 0 : link(from, to).travelMillis(bytes),
+    }),
+    isHolding: (from, to) => from !== to && link(from, to).isCut(),
   };
   const shards = regions[0]?.[1].settings.shards ?? 0;
   return {
     regions: new Map(regions),
-    clusters: new MemoryClusters({ regions: names, shards, clock: systemClock, links, dropsConsumed: true }),
+    clusters: new MemoryClusters({
+      regions: names,
+      shards,
+      clock: systemClock,
+      links,
+      dropsConsumed: true,
+      publishedRecordsMax,
+    }),
     network: new MemoryNetwork({ regions: names, clock: systemClock, links }),
   };
 }
 
-interface MemoryRegionsParts {
+interface MemoryProcessesParts {
   readonly stack: RunningStack;
   readonly link: FindLink;
   readonly host: MemoryHost;
@@ -134,7 +141,7 @@ interface MemoryRegionsParts {
 }
 
 /** Starts and kills the regions, one change after another. `MemoryControls` describes the operations. */
-class MemoryRegions {
+class MemoryProcesses {
   private readonly names: readonly string[];
   private readonly processes = new Map<string, MemoryProcess>();
   /** They stay stopped when the schema changes. */
@@ -143,7 +150,7 @@ class MemoryRegions {
   private types: EntityTypes = new Map();
   private lastChange: Promise<unknown> = Promise.resolve();
 
-  constructor(private readonly parts: MemoryRegionsParts) {
+  constructor(private readonly parts: MemoryProcessesParts) {
     this.names = parts.stack.regions.map(({ region }) => region);
     this.deployment = parts.deployment;
   }
@@ -190,7 +197,10 @@ class MemoryRegions {
   }
 
   published(region: string, type: string): readonly unknown[] {
-    return this.deployment.clusters.cluster(region).published.get(type) ?? [];
+    const records = this.deployment.clusters.cluster(region).published.get(type) ?? [];
+    if (records.length === publishedRecordsMax)
+      throw needsServers(`reading ${publishedRecordsMax} or more published records`);
+    return records;
   }
 
   /**
@@ -201,14 +211,13 @@ class MemoryRegions {
   private async change(prepare: () => Promise<readonly string[]>): Promise<void> {
     const changed = this.lastChange.then(async () => {
       const regions = await prepare();
-      const results = await Promise.allSettled(regions.map((region) => this.startProcess(region)));
-      for (const result of results) if (result.status === 'rejected') throw result.reason;
+      await settleAll(regions.map((region) => this.startProcess(region)));
       return regions;
     });
     this.lastChange = changed.catch(() => undefined);
     const deadline = performance.now() + readyMillisMax;
     for (const region of await changed) {
-      while ((await this.processes.get(region)?.isReady()) === false) {
+      while (!this.killed.has(region) && (await this.processes.get(region)?.isReady()) !== true) {
         if (performance.now() > deadline)
           throw new DevStackError(
             'start_failed',

@@ -5,8 +5,6 @@ export type Delivery =
   | { readonly kind: 'arrives'; readonly afterMillis: number }
   /** Dropped: the sender notices by its own timeout. */
   | { readonly kind: 'lost' }
-  /** Dropped, and sent again after `afterMillis` while its request is open, as TCP does during a network partition. */
-  | { readonly kind: 'retransmitted'; readonly afterMillis: number }
   /** Connection refused: the sender notices after `afterMillis`. */
   | { readonly kind: 'refused'; readonly afterMillis: number };
 
@@ -17,28 +15,32 @@ export type Delivery =
 export interface Links {
   /** @param bytes of the events in the message, for links with little bandwidth */
   delivery(from: string, to: string, bytes?: number): Delivery;
+  /** Whether messages wait before they arrive, as TCP retransmits them during a network partition. Absent: never. */
+  isHolding?(from: string, to: string): boolean;
 }
 
-/** A request, or its response. */
+/** A message on its way. */
 export interface Message {
   readonly from: string;
   readonly to: string;
-  readonly bytes?: number;
-  /** False when the request has timed out. */
-  readonly isOpen: () => boolean;
+  readonly afterMillis: number;
+  /** Whether its request has not timed out. Other messages are dropped when their link holds them. */
+  readonly isOpen?: () => boolean;
 }
 
-/** Sends a message. Unless it is lost, calls `send` with what becomes of it. */
-export function transmit(
-  { links, clock }: { readonly links: Links; readonly clock: Clock },
+/** After a network partition, the messages that have waited arrive within this time. */
+const retransmitMillis = 20;
+
+/** Calls `receive` when a message arrives. */
+export function onArrival(
+  network: { readonly links: Links; readonly clock: Clock },
   message: Message,
-  send: (delivery: Extract<Delivery, { readonly kind: 'arrives' | 'refused' }>) => void,
+  receive: () => void,
 ): void {
-  const delivery = links.delivery(message.from, message.to, message.bytes);
-  if (delivery.kind === 'lost') return;
-  if (delivery.kind !== 'retransmitted') return send(delivery);
-  clock.after(delivery.afterMillis, () => {
-    if (message.isOpen()) transmit({ links, clock }, message, send);
+  network.clock.after(message.afterMillis, () => {
+    if (network.links.isHolding?.(message.from, message.to) !== true) receive();
+    else if (message.isOpen?.() === true)
+      onArrival(network, { ...message, afterMillis: retransmitMillis }, receive);
   });
 }
 

@@ -42,6 +42,8 @@ export interface MemoryClustersOptions {
    * A region that needs dropped events fetches them from a peer, as after the retention of Kafka. Default: false.
    */
   readonly dropsConsumed?: boolean;
+  /** A public topic keeps its first records up to this number. Default: all. */
+  readonly publishedRecordsMax?: number;
 }
 
 /** The limit of the real topics. */
@@ -108,6 +110,7 @@ export class MemoryCluster {
   readonly region: string;
   /** The regions that have a topic in this cluster. */
   readonly origins: readonly string[];
+  private readonly publishedRecordsMax: number;
   private up = true;
   private life = 0;
   private readonly partitions = new Map<string, readonly MemoryPartition[]>();
@@ -118,7 +121,11 @@ export class MemoryCluster {
   /** By type: what a consumer has read from its public topic. So it stays when the cluster loses its data. */
   readonly published = new Map<string, PublishedRecord[]>();
 
-  constructor(region: string, shape: { readonly regions: readonly string[]; readonly shards: number }) {
+  constructor(
+    region: string,
+    shape: Pick<MemoryClustersOptions, 'regions' | 'shards' | 'publishedRecordsMax'>,
+  ) {
+    this.publishedRecordsMax = shape.publishedRecordsMax ?? Infinity;
     this.region = region;
     this.origins = shape.regions;
     for (const origin of shape.regions) {
@@ -153,7 +160,8 @@ export class MemoryCluster {
 
   writePublicRecords(type: string, records: readonly PublicRecord[]): void {
     const topic = getOrPut(this.published, type, () => []);
-    for (const { value } of records) topic.push(parseJson(Buffer.from(value).toString()) as PublishedRecord);
+    for (const { value } of records.slice(0, this.publishedRecordsMax - topic.length))
+      topic.push(parseJson(Buffer.from(value).toString()) as PublishedRecord);
   }
 
   partitionsOf(origin: string): readonly MemoryPartition[] {

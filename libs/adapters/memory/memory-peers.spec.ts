@@ -77,21 +77,26 @@ describe('a network in memory', () => {
     expect(calls).toBe(1);
   });
 
-  it('retransmits a request until it arrives, and not after its timeout', async () => {
+  it('holds a request that is on its way until a partition ends, and drops it after its timeout', async () => {
     const harness = openHarness();
+    const fetch = vi.fn(silent.fetch);
     const eu = await harness.join('eu', 0, silent);
-    await harness.join('us', 0, silent);
-    const delivery = vi.spyOn(harness.links, 'delivery');
-    const retransmitted = { kind: 'retransmitted', afterMillis: 100 } as const;
-    delivery.mockReturnValueOnce(retransmitted).mockReturnValueOnce(retransmitted);
-    await harness.run(eu.peers.fetch('us', request));
-    expect(harness.elapsedMillis()).toBe(240);
-
-    delivery.mockReturnValue(retransmitted);
-    await expect(harness.run(eu.peers.fetch('us', request))).rejects.toThrow('no response in time');
-    delivery.mockClear();
+    await harness.join('us', 0, { ...silent, fetch });
+    let isCut = false;
+    Object.assign(harness.links, { isHolding: () => isCut });
+    const held = eu.peers.fetch('us', request);
+    isCut = true;
     await harness.clock.advance(1_000);
-    expect(delivery).not.toHaveBeenCalled();
+    expect(fetch).not.toHaveBeenCalled();
+    isCut = false;
+    await harness.run(held);
+
+    isCut = true;
+    await expect(harness.run(eu.peers.fetch('us', request))).rejects.toThrow('no response in time');
+    await harness.clock.advance(100);
+    isCut = false;
+    await harness.clock.advance(1_000);
+    expect(fetch).toHaveBeenCalledOnce();
   });
 
   it('never responds to a process that has crashed', async () => {

@@ -14,7 +14,7 @@ import {
   type EscrowRequest,
   type LocalProcesses,
 } from '@atoll/engine/ports/peers.js';
-import { bytesOf, transmit, type Links } from './links.js';
+import { bytesOf, onArrival, type Links } from './links.js';
 
 export interface MemoryNetworkOptions {
   readonly regions: readonly string[];
@@ -230,13 +230,17 @@ export class MemoryPeers implements Peers, LocalProcesses {
   private send(target: MemoryPeers, deliver: () => void): void {
     const delivery = this.network.links.delivery(this.region, target.region);
     if (!this.alive || delivery.kind !== 'arrives') return;
-    this.network.clock.after(delivery.afterMillis, () => {
-      if (target.alive) receiveMessage(deliver);
-    });
+    onArrival(
+      this.network,
+      { from: this.region, to: target.region, afterMillis: delivery.afterMillis },
+      () => {
+        if (target.alive) receiveMessage(deliver);
+      },
+    );
   }
 
   private call<T>(target: MemoryPeers, call: Call<T>): Promise<T> {
-    const { clock, callTimeoutMillis, timeoutDelayMillis } = this.network;
+    const { clock, links, callTimeoutMillis, timeoutDelayMillis } = this.network;
     const { millisMax = callTimeoutMillis } = call;
     return new Promise((resolve, reject) => {
       if (!this.alive) return;
@@ -251,11 +255,13 @@ export class MemoryPeers implements Peers, LocalProcesses {
         target.openCalls.delete(disconnect);
         if (this.alive) outcome(); // later calls have no effect, because a promise settles once
       };
-      const respond = (outcome: () => void, bytes = 0): void =>
-        transmit(this.network, { from: target.region, to: this.region, bytes, isOpen }, (response) => {
-          if (response.kind === 'arrives' && target.alive)
-            clock.after(response.afterMillis, () => settle(outcome));
-        });
+      const [own, other] = [this.region, target.region];
+      const respond = (outcome: () => void, bytes?: number): void => {
+        const response = links.delivery(other, own, bytes);
+        if (response.kind !== 'arrives' || !target.alive) return;
+        const { afterMillis } = response;
+        onArrival(this.network, { from: other, to: own, afterMillis, isOpen }, () => settle(outcome));
+      };
       const receive = (isRefused: boolean): void => {
         if (isRefused || !target.alive) return fail('connection refused');
         call.handle(target.process.handlers).then(
@@ -266,10 +272,12 @@ export class MemoryPeers implements Peers, LocalProcesses {
           },
         );
       };
-      const request = { from: this.region, to: target.region, bytes: call.requestBytes ?? 0, isOpen };
-      transmit(this.network, request, ({ kind, afterMillis }) => {
-        clock.after(afterMillis, () => receive(kind === 'refused'));
-      });
+      const request = links.delivery(own, other, call.requestBytes);
+      if (request.kind === 'lost') return;
+      const { kind, afterMillis } = request;
+      onArrival(this.network, { from: own, to: other, afterMillis, isOpen }, () =>
+        receive(kind === 'refused'),
+      );
     });
   }
 }

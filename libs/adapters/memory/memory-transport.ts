@@ -9,7 +9,7 @@ import {
   type Subscription,
   type Transport,
 } from '@atoll/engine/ports/transport.js';
-import { bytesOf, transmit, type Message } from './links.js';
+import { bytesOf, onArrival } from './links.js';
 import type { MemoryCluster, MemoryClusters, MemoryPartition } from './memory-clusters.js';
 
 /** Limits of one `deliver` call. Smaller than those of a real client, so that tests see several batches. */
@@ -17,6 +17,15 @@ const batchRecordsMax = 100;
 const batchBytesMax = 4 * 1024 * 1024;
 /** Pause after the cluster could not be reached or `deliver` failed. */
 const retryMillis = 200;
+
+interface WriteRequest {
+  readonly cluster: string;
+  readonly bytes: number;
+  readonly isOpen: () => boolean;
+  /** Runs in the cluster, and returns the outcome. */
+  readonly append: () => string;
+  readonly settle: (outcome: string) => void;
+}
 
 /** Transport of one process, on clusters in memory. */
 export class MemoryTransport implements Transport {
@@ -59,25 +68,23 @@ export class MemoryTransport implements Transport {
         else reject(new TransportUnavailable(`cluster ${cluster}: ${outcome}`));
       };
       const isOpen = (): boolean => !settled && !this.crashed;
-      this.send({ from: this.region, to: cluster, bytes, isOpen }, append, settle);
+      this.send({ cluster, bytes, isOpen, append, settle });
     });
   }
 
-  private send(request: Message, append: () => string, settle: (outcome: string) => void): void {
-    const { clock } = this.clusters;
-    const target = this.clusters.cluster(request.to);
-    const receive = (isRefused: boolean): void => {
-      const outcome = !isRefused && target.isUp ? append() : 'refused';
+  private send({ cluster, bytes, isOpen, append, settle }: WriteRequest): void {
+    const { clusters, region } = this;
+    const target = clusters.cluster(cluster);
+    const request = clusters.links.delivery(region, cluster, bytes);
+    if (request.kind === 'lost') return;
+    onArrival(clusters, { from: region, to: cluster, afterMillis: request.afterMillis, isOpen }, () => {
+      const outcome = request.kind === 'arrives' && target.isUp ? append() : 'refused';
+      const response = clusters.links.delivery(cluster, region);
+      if (response.kind === 'lost') return;
       const { incarnation } = target;
-      const response = { from: request.to, to: request.from, isOpen: request.isOpen };
-      transmit(this.clusters, response, ({ afterMillis }) => {
-        clock.after(afterMillis, () => {
-          settle(outcome === 'refused' || target.incarnation === incarnation ? outcome : 'connection lost');
-        });
+      onArrival(clusters, { from: cluster, to: region, afterMillis: response.afterMillis, isOpen }, () => {
+        settle(outcome === 'refused' || target.incarnation === incarnation ? outcome : 'connection lost');
       });
-    };
-    transmit(this.clusters, request, ({ kind, afterMillis }) => {
-      clock.after(afterMillis, () => receive(kind === 'refused'));
     });
   }
 

@@ -42,8 +42,10 @@ export const fromClients = '(clients)';
 
 /** A link between two regions that runs in this process. */
 export interface RegionLink extends LinkControls {
-  /** Sends bytes from `from` to `to` without a port. Returns the time until they arrive; `undefined` while that direction is cut. */
-  travelMillis(bytes: number): number | undefined;
+  /** Sends bytes from `from` to `to` without a port. Returns the time until they arrive, unless the link is cut then. */
+  travelMillis(bytes: number): number;
+  /** Whether the direction from `from` to `to` is cut. */
+  isCut(): boolean;
   /** Sets where the port for gRPC leads, or in the link of clients that for HTTP. */
   setTarget(target: Address): void;
   /** Opens a further port with the same delay and cuts, and returns it. `listen` does not affect it. */
@@ -127,8 +129,9 @@ async function startLink(
     to,
     travelMillis(bytes) {
       const now = performance.now();
-      return refuses() || paths.forward.cut ? undefined : paths.forward.arrival(now, bytes) - now;
+      return paths.forward.arrival(now, bytes) - now;
     },
+    isCut: () => refuses() || paths.forward.cut !== undefined,
     async setDelay({ direction, ...delay }) {
       if (direction !== 'to-from') paths.forward.setDelay(delay);
       if (direction !== 'from-to') paths.back.setDelay(delay);

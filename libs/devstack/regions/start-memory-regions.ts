@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { attachLinks, writeDescriptor } from '../control.js';
@@ -68,10 +69,9 @@ export async function startMemoryRegions(options: MemoryRegionsOptions): Promise
     await cleanUpStack(runDirectory);
   });
   const removeHandlers = stopAtSignals(stop);
-  let schemas = 0;
   // Node loads a path only once, so each schema has its own.
   const write = (schema: string): string => {
-    const path = join(runDirectory, `atoll.config.${(schemas += 1)}.mjs`);
+    const path = join(runDirectory, `atoll.config.${hash('sha256', schema).slice(0, 16)}.mjs`);
     writeFileSync(path, schema);
     return path;
   };

@@ -3,6 +3,8 @@ import { dirname, join } from 'node:path';
 import { DevStackError } from '../errors.js';
 import { inspectorPort } from '../ports.js';
 import { restartable, type Restartable } from '../processes/restartable.js';
+import { settleAll } from '../processes/settle-all.js';
+import { runOnce } from '../processes/stack-run.js';
 import type { Standbys } from '../stack-options.js';
 import { startStack, type OwnedDevStack } from '../stack.js';
 import { startLoadBalancer, type LoadBalancer } from './load-balancer.js';
@@ -104,22 +106,28 @@ async function startServices(stack: OwnedDevStack, options: ServerRegionsOptions
     await Promise.all([...loadBalancers.values()].map((loadBalancer) => loadBalancer.close()));
   };
   const killedRegions = new Set<string>();
-  const restartWith = async (schema: string): Promise<void> => {
-    writeSchema(stack, schema);
-    await Promise.allSettled(services.map((one) => one.stop()));
-    // A process that was starting may have read the earlier schema.
-    await Promise.allSettled(processes.map((one) => one.kill()));
-    stopping.signal.throwIfAborted();
-    await startAll(services.filter(({ region }) => !killedRegions.has(region)));
+  let lastRestart: Promise<unknown> = Promise.resolve();
+  /** Stops all processes, does the work, and starts those that are not killed. Restarts run one after another. */
+  const restart = (millisMax: number, work: () => Promise<void>): Promise<void> => {
+    const restarted = lastRestart.then(async () => {
+      await Promise.allSettled(services.map((one) => one.stop(millisMax)));
+      // A process that was starting has the earlier schema and keys.
+      await Promise.allSettled(processes.map((one) => one.kill()));
+      stopping.signal.throwIfAborted();
+      await work();
+      stopping.signal.throwIfAborted();
+      await startAll(services.filter(({ region }) => !killedRegions.has(region)));
+    });
+    lastRestart = restarted.catch(() => undefined);
+    return restarted;
   };
-  const reset = async (): Promise<void> => {
-    await Promise.all(services.map((one) => one.stop(0)));
-    await stack.resetServers();
-    // Regions then reject the session tokens and feed positions of the earlier data.
-    keys.current = createRegionKeys(options.regions);
-    killedRegions.clear();
-    await startAll(services);
-  };
+  const reset = (): Promise<void> =>
+    restart(0, async () => {
+      await stack.resetServers();
+      // Regions then reject the session tokens and feed positions of the earlier data.
+      keys.current = createRegionKeys(options.regions);
+      killedRegions.clear();
+    });
   try {
     for (const service of services) await requireInspectorPort(service);
     if (options.hasLoadBalancers === true)
@@ -127,22 +135,21 @@ async function startServices(stack: OwnedDevStack, options: ServerRegionsOptions
     writeSchema(stack, options.schema);
     await startAll(services);
     const closeControls = await serveRegionControls(stack, { ...controlsOf(services, killedRegions), reset });
-    let stopped: Promise<void> | undefined;
-    const stop = async (): Promise<void> => {
+    const stop = runOnce(async () => {
       await Promise.all([closeControls(), stopServices()]);
       await stack.stop();
-    };
+    });
     return {
       stack,
       processes: services,
       stopping: stopping.signal,
-      restartWith,
+      restartWith: (schema) => restart(graceMillis, async () => writeSchema(stack, schema)),
       async replace(name, program) {
         const service = services.find((one) => one.name === name);
         if (!service) throw new DevStackError('not_found', `there is no region process ${name}`);
         await service.replace(program);
       },
-      stop: () => (stopped ??= stop()),
+      stop,
     };
   } catch (error) {
     await stopServices();
@@ -161,8 +168,7 @@ function balance(stack: OwnedDevStack, region: string, services: readonly Servic
 }
 
 async function startAll(services: readonly Service[]): Promise<void> {
-  const results = await Promise.allSettled(services.map(({ process }) => process.start()));
-  for (const result of results) if (result.status === 'rejected') throw result.reason;
+  await settleAll(services.map(({ process }) => process.start()));
 }
 
 function schemaPath({ descriptor }: OwnedDevStack): string {
