@@ -87,12 +87,14 @@ export default defineConfig<OxlintConfig>({
       rules: { 'unicorn/no-process-exit': 'off' },
       files: [
         'apps/region/exit-when-written.ts',
+        'libs/devstack/servers/read-topic-process.ts',
         // After an error, a deadline or a signal, a slow reader must not delay the exit.
         'apps/region/main.ts',
         'apps/cli/run-cli.ts',
         'test/bench/contender.ts',
         // They have written nothing, or one short message.
         'apps/region/health-check.ts',
+        'apps/region/memory/main.ts',
         'libs/devstack/processes/cleanup-watcher-process.ts',
         'scripts/node.mjs',
         'vitest.config.ts',

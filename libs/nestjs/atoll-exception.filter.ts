@@ -4,6 +4,9 @@ import { throwError, type Observable } from 'rxjs';
 import { errorCatalogue, grpcStatusNumbers, type ErrorEntry } from '@atoll/api/error-catalogue.js';
 import { AtollError, NoResponse, RequestRejected, ValueTaken } from '@atoll/client';
 
+/** During an outage each request fails, so not each is logged. */
+const noResponseLogMillis = 10_000;
+
 /** Errors that say that this service is not set up correctly. Its own clients can do nothing about them. */
 const ownFaults: ReadonlySet<string> = new Set([
   'unauthenticated',
@@ -25,6 +28,7 @@ const conflict = { httpStatus: 409, grpcStatus: 'FAILED_PRECONDITION' } as const
 @Catch(AtollError)
 export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
   private readonly logger = new Logger('Atoll');
+  private loggedMillis = -Infinity;
 
   constructor(@Inject(HttpAdapterHost) private readonly host: HttpAdapterHost) {}
 
@@ -33,6 +37,7 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
     const { httpStatus, grpcStatus } = statusOf(error);
     const isOwnFault = ownFaults.has(code);
     if (isOwnFault) this.logger.error(error.message, error.stack);
+    if (error instanceof NoResponse) this.logNoResponse(error);
     const detail = isOwnFault ? 'The service could not use its data store.' : detailOf(error);
     if (context.getType() !== 'http')
       return throwError(() => ({ code: grpcStatusNumbers[grpcStatus], message: detail, details: detail }));
@@ -49,6 +54,13 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
       ...(error instanceof ValueTaken && { fields: error.fields }),
     };
     httpAdapter.reply(response, problem, httpStatus);
+  }
+
+  /** The response hides the addresses of the regions, so only the log says what is down. */
+  private logNoResponse({ message }: NoResponse): void {
+    if (performance.now() - this.loggedMillis < noResponseLogMillis) return;
+    this.loggedMillis = performance.now();
+    this.logger.warn(`${message}. Check that the regions run; in development, start \`atoll dev\``);
   }
 }
 

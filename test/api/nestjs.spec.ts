@@ -306,8 +306,14 @@ describe('a Nest service with AtollModule', () => {
     expect((await send('GET', '/carts/a/taken')).body).toMatchObject({ status: 409, fields: ['email'] });
   });
 
-  it('does not show the addresses of regions to its clients', async () => {
+  it('does not show the addresses of regions to its clients, and logs them once', async () => {
+    const warn = vi.spyOn(Logger.prototype, 'warn').mockImplementation(() => undefined);
+    onTestFinished(() => warn.mockRestore());
+    const now = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 60_000);
+    onTestFinished(() => now.mockRestore());
+    await send('GET', '/carts/a/lost');
     const failed = await send('GET', '/carts/a/lost');
+    expect(warn.mock.calls).toEqual([[expect.stringMatching(/atoll\.eu.*`atoll dev`/)]]);
     expect(failed).toMatchObject({ status: 503, body: { code: 'unavailable', retryable: true } });
     expect(JSON.stringify(failed.body)).not.toMatch(/atoll\.eu|10\.0/);
   });

@@ -263,7 +263,7 @@ function showReads(reads: readonly (EntityRead | FailedRead)[], output: Output):
       `version ${version}`,
       ...(conflicts.length > 0 ? [`open conflicts: ${conflicts.map(placeText).join(', ')}`] : []),
       ...(quarantined ? ['has quarantined events'] : []),
-      ...(stalenessMs === null ? [] : [`at most ${stalenessMs} ms old`]),
+      ...(stalenessMs === null ? [] : [`at most ${stalenessMs} ms behind`]),
     ];
     output.say(`${region}: ${notes.join('; ')}`);
     output.say(value === null ? 'does not exist' : JSON.stringify(value, null, 2));

@@ -267,15 +267,17 @@ function Speed({ session }: { readonly session: PlaySession }) {
   const { links, isSlow } = session.links.value;
   if (session.situation.needsRealSpeed === true) {
     return (
-      <p class="note">{session.regions.length} real regions, with the delay between real data centres.</p>
+      <p class="note">
+        {session.regions.length} local regions, with the simulated delay of distant data centres.
+      </p>
     );
   }
   const delays = links.map(({ delayMillis }) => delayMillis);
   return (
     <p class="note">
       {isSlow
-        ? `${session.regions.length} real regions. Their links are slowed to ${formatDelay(Math.max(...delays, 0))}, so that you can follow. `
-        : `${session.regions.length} real regions, with the delay between real data centres. `}
+        ? `${session.regions.length} local regions. Their links are slowed to ${formatDelay(Math.max(...delays, 0))}, so that you can follow. `
+        : `${session.regions.length} local regions, with the simulated delay of distant data centres. `}
       <button type="button" class="as-link" onClick={() => void session.setSlow(!isSlow)}>
         {isSlow ? 'Real speed' : 'Slower'}
       </button>

@@ -20,7 +20,7 @@ import { OpenApiSchemas } from './schemas.js';
 
 const mebibyte = 1024 * 1024;
 
-const description = `Active-active replication for services that keep their data in Postgres. Every region accepts every write.
+const description = `A multi-region, active-active, event-sourced data store. Every region accepts every write.
 
 Every error is an RFC 9457 problem with a \`code\`; docs/reference/errors.md explains each code. gRPC (package \`atoll.v1\`, with
 reflection) has the same operations with the same names.
