@@ -12,7 +12,7 @@ import { createRecordAuth, createTokenAuth } from '@atoll/adapters/system/record
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 import { systemRandom } from '@atoll/adapters/system/system-random.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
-import type { Clock } from '@atoll/engine/ports/clock.js';
+import { sleep, type Clock } from '@atoll/engine/ports/clock.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import type { GuardedPorts } from '@atoll/engine/ports/region-ports.js';
 import { buildRegion } from '@atoll/engine/region/build-region.js';
@@ -57,7 +57,7 @@ export async function startMemoryProcess(options: MemoryProcessOptions): Promise
   const telemetry = createPrometheusTelemetry(host.log, { hasProcessMetrics: false });
   const transport = new MemoryTransport(clusters, region);
   database.declareTypes(types);
-  const log = new MemoryEventLog(database);
+  const log = new MemoryEventLog(database, () => sleep(clock, 0));
   log.bootstrapSource.isAlive = () => !clock.isStopped;
   let handlers: PeerHandlers;
   const peers = network.join({

@@ -62,12 +62,7 @@ export async function serveMemoryStack({ descriptor, delays }: MemoryPlan, host:
   ]);
   const link = (from: string, to: string): RegionLink => findLink(links, from, to);
   const stack: RunningStack = { descriptor, regions, link };
-  const memory = new MemoryProcesses({
-    stack,
-    link,
-    host,
-    deployment: await emptyDeployment(stack, link, host),
-  });
+  const memory = new MemoryProcesses({ stack, link, host }, await emptyDeployment(stack, link, host));
   const controls: MemoryControls = {
     kill: (region) => memory.kill(region),
     pause: () => Promise.reject(needsServers('pause')),
@@ -137,7 +132,6 @@ interface MemoryProcessesParts {
   readonly stack: RunningStack;
   readonly link: FindLink;
   readonly host: MemoryHost;
-  readonly deployment: Deployment;
 }
 
 /** Starts and kills the regions, one change after another. `MemoryControls` describes the operations. */
@@ -146,13 +140,15 @@ class MemoryProcesses {
   private readonly processes = new Map<string, MemoryProcess>();
   /** They stay stopped when the schema changes. */
   private readonly killed = new Set<string>();
-  private deployment: Deployment;
   private types: EntityTypes = new Map();
   private lastChange: Promise<unknown> = Promise.resolve();
 
-  constructor(private readonly parts: MemoryProcessesParts) {
+  /** @param deployment is not among the parts, so that a reset frees its data */
+  constructor(
+    private readonly parts: MemoryProcessesParts,
+    private deployment: Deployment,
+  ) {
     this.names = parts.stack.regions.map(({ region }) => region);
-    this.deployment = parts.deployment;
   }
 
   kill(region: string): Promise<void> {

@@ -29,11 +29,12 @@ import { MemoryRetentionStore } from './stores/memory-retention-store.js';
 import { MemoryShardStore } from './stores/memory-shard-store.js';
 import { MemoryTypeStore } from './stores/memory-type-store.js';
 import { MemoryVerificationStore } from './stores/memory-verification-store.js';
+import type { BeforePage } from './stores/table-rows.js';
 
 /**
  * The event log in memory. It passes the same contract tests as the Postgres adapter.
  *
- * Every method does its work synchronously and resolves at once, so a simulation decides alone about delays and
+ * By default every method does its work synchronously and resolves at once, so a simulation decides alone about delays and
  * lost responses.
  */
 export class MemoryEventLog implements EventLog {
@@ -54,12 +55,13 @@ export class MemoryEventLog implements EventLog {
   readonly verification: VerificationStore;
   readonly health: HealthStore;
 
-  constructor(database: MemoryDatabase) {
+  /** @param beforePage lets other work run during a scan of all entities. Without it, a scan blocks the event loop until its end */
+  constructor(database: MemoryDatabase, beforePage?: BeforePage) {
     this.identity = database.identity;
     this.bootstrapSource = new MemoryBootstrapSource(database);
     this.ownership = new MemoryOwnershipStore(database, this.identity);
     this.shards = new MemoryShardStore(database);
-    this.entities = new MemoryEntityStore(database);
+    this.entities = new MemoryEntityStore(database, beforePage);
     this.events = new MemoryEventStore(database);
     this.mutations = new MemoryMutationStore(database);
     this.types = new MemoryTypeStore(database);
@@ -69,7 +71,7 @@ export class MemoryEventLog implements EventLog {
     this.compaction = new MemoryCompactionStore(database);
     this.erasures = new MemoryErasureStore(database);
     this.outbox = new MemoryOutboxStore(database);
-    this.verification = new MemoryVerificationStore(database);
+    this.verification = new MemoryVerificationStore(database, beforePage);
     this.health = new MemoryHealthStore(database);
   }
 }

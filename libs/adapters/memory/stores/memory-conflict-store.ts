@@ -12,7 +12,7 @@ import type {
   ConflictStore,
 } from '@atoll/engine/ports/stores/conflict-store.js';
 import type { MemoryDatabase } from '../memory-database.js';
-import { historyOf } from './table-rows.js';
+import { firstById, historyOf } from './table-rows.js';
 
 export class MemoryConflictStore implements ConflictStore {
   constructor(private readonly database: MemoryDatabase) {}
@@ -71,10 +71,8 @@ function inRange<Row extends { readonly entity: EntityRef }>(
   rows: readonly Row[],
   { type, from, limit }: IdRange,
 ): readonly Row[] {
-  return rows
-    .filter(({ entity }) => entity.type === type && compareUtf8(entity.id, from) >= 0)
-    .sort((a, b) => compareUtf8(a.entity.id, b.entity.id))
-    .slice(0, limit);
+  const rest = rows.filter(({ entity }) => entity.type === type && compareUtf8(entity.id, from) >= 0);
+  return firstById(rest, limit);
 }
 
 function countsOf({ conflicts = '{}' }: EntityRow): Readonly<Record<string, number>> {

@@ -1,4 +1,5 @@
 import { dotKey, type Actor } from '@atoll/core/clocks/dot.js';
+import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { FoundState, ListedRow } from '@atoll/engine/ports/entity-row.js';
 import type {
@@ -11,10 +12,20 @@ import type {
 } from '@atoll/engine/ports/stores/entity-store.js';
 import { undecidedReason } from '@atoll/engine/ports/stores/shard-store.js';
 import { compareMutations, type MemoryDatabase } from '../memory-database.js';
-import { compareBytes, firstBytes, requireCheckedServer, entitiesOf, listed } from './table-rows.js';
+import {
+  firstById,
+  firstBytes,
+  requireCheckedServer,
+  entitiesOf,
+  listed,
+  type BeforePage,
+} from './table-rows.js';
 
 export class MemoryEntityStore implements EntityStore {
-  constructor(private readonly database: MemoryDatabase) {}
+  constructor(
+    private readonly database: MemoryDatabase,
+    private readonly beforePage?: BeforePage,
+  ) {}
 
   async prepare(wanted: BatchRead): Promise<BatchRows> {
     requireCheckedServer(this.database);
@@ -80,12 +91,12 @@ export class MemoryEntityStore implements EntityStore {
     bytesMax = Infinity,
     withDeleted = false,
   ): Promise<readonly ListedRow[]> {
+    if (this.beforePage) await this.beforePage();
     requireCheckedServer(this.database);
-    const page = entitiesOf(this.database, type, withDeleted)
-      .filter((row) => after === undefined || compareBytes(row.entity.id, after) > 0)
-      .sort((a, b) => compareBytes(a.entity.id, b.entity.id))
-      .slice(0, limit);
-    return listed(this.database, page, bytesMax);
+    const rest = entitiesOf(this.database, type, withDeleted).filter(
+      (row) => after === undefined || compareUtf8(row.entity.id, after) > 0,
+    );
+    return listed(this.database, firstById(rest, limit), bytesMax);
   }
 
   async listStates(
@@ -94,12 +105,12 @@ export class MemoryEntityStore implements EntityStore {
     limit: number,
     bytesMax = Infinity,
   ): Promise<readonly StateRow[]> {
+    if (this.beforePage) await this.beforePage();
     requireCheckedServer(this.database);
-    const page = [...this.database.entities.values()]
-      .filter(({ entity }) => entity.type === type && compareBytes(entity.id, after ?? '') > 0)
-      .sort((a, b) => compareBytes(a.entity.id, b.entity.id))
-      .slice(0, limit)
-      .map(({ entity, shard, state }) => ({ entity, shard, state }));
+    const rest = entitiesOf(this.database, type, true).filter(
+      ({ entity }) => compareUtf8(entity.id, after ?? '') > 0,
+    );
+    const page = firstById(rest, limit).map(({ entity, shard, state }) => ({ entity, shard, state }));
     return firstBytes(page, bytesMax, ({ state }) => Buffer.byteLength(state));
   }
 

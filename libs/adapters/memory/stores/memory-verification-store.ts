@@ -6,7 +6,7 @@ import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type { PageSize } from '@atoll/engine/ports/stores/event-store.js';
 import type { EntityReplacement, VerificationStore } from '@atoll/engine/ports/stores/verification-store.js';
 import { findSeq, type MemoryDatabase } from '../memory-database.js';
-import { removeEvents, firstBytes } from './table-rows.js';
+import { removeEvents, firstBytes, type BeforePage } from './table-rows.js';
 
 interface OrderedEntity {
   readonly key: string;
@@ -20,9 +20,13 @@ const orderOf = (id: string): string => Buffer.from(id).toString('latin1');
 export class MemoryVerificationStore implements VerificationStore {
   private sorted = { keys: [] as readonly string[], entities: [] as readonly OrderedEntity[] };
 
-  constructor(private readonly database: MemoryDatabase) {}
+  constructor(
+    private readonly database: MemoryDatabase,
+    private readonly beforePage?: BeforePage,
+  ) {}
 
   async entityRows(type: string, from: string, { limit, bytesMax }: PageSize): Promise<readonly EntityRow[]> {
+    if (this.beforePage) await this.beforePage();
     const page: EntityRow[] = [];
     const first = orderOf(from);
     for (const { key, entity, order } of this.entitiesInOrder()) {

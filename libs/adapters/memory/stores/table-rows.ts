@@ -1,4 +1,5 @@
 import { compareDots, type Dot } from '@atoll/core/clocks/dot.js';
+import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { EntityRow, ListedRow } from '@atoll/engine/ports/entity-row.js';
 import { ServerUnchecked } from '@atoll/engine/ports/event-log.js';
@@ -36,6 +37,28 @@ export function entitiesOf(
     (row) => row.entity.type === type && (withDeleted || row.value !== null),
   );
 }
+
+/** The first rows in the order of their ids. It does not sort all rows, because a scan calls it for each page. */
+export function firstById<Row extends { readonly entity: EntityRef }>(
+  rows: readonly Row[],
+  limit: number,
+): readonly Row[] {
+  const cut = (some: Row[]): Row[] =>
+    some.sort((a, b) => compareUtf8(a.entity.id, b.entity.id)).slice(0, limit);
+  let kept: Row[] = [];
+  let lastId: string | undefined;
+  for (const row of rows) {
+    if (lastId !== undefined && compareUtf8(row.entity.id, lastId) > 0) continue;
+    kept.push(row);
+    if (kept.length < 2 * limit) continue;
+    kept = cut(kept);
+    lastId = kept.at(-1)?.entity.id;
+  }
+  return cut(kept);
+}
+
+/** Awaited before a page of a scan is read. */
+export type BeforePage = () => Promise<void>;
 
 export function listed(
   database: MemoryDatabase,
