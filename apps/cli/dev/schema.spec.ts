@@ -1,7 +1,7 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { findSchema, loadSchema } from './schema.js';
 
 const directory = mkdtempSync(join(tmpdir(), 'atoll-schema-'));
@@ -32,6 +32,13 @@ describe('a schema', () => {
     const alone = join(mkdtempSync(join(directory, 'alone-')), 'atoll.config.mjs');
     writeFileSync(alone, module);
     expect(await import(alone)).toMatchObject({ Size: 'size', default: { entities: {} } });
+  });
+
+  it('logs to standard error while it loads', async () => {
+    const stderr = vi.spyOn(process.stderr, 'write').mockReturnValue(true);
+    onTestFinished(() => stderr.mockRestore());
+    await loadSchema(write('logs.ts', `console.log('loaded');\nexport default ${declared};\n`));
+    expect(stderr.mock.calls.map(([text]) => text)).toContain('loaded\n');
   });
 
   it('is atoll.config.ts in the working directory if no file is named', () => {

@@ -1,3 +1,4 @@
+import { Console } from 'node:console';
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
@@ -67,13 +68,24 @@ export async function loadSchema(path: string, options: LoadOptions = {}): Promi
   try {
     const [withSourceMap, module] = await bundle(path, file, options);
     sources = withSourceMap.moduleIds;
-    return { types: typesOf(await importSchema(file)), module: module.code };
+    return { types: typesOf(await importLoggingToStderr(file)), module: module.code };
   } catch (error) {
     if (options.files && errorsOfBundler(error)?.some(({ code }) => code === 'UNRESOLVED_IMPORT'))
       options.files.hasMissingImport = true;
     throw usage(`the schema ${path} does not load: ${describeCause(error, sources)}`);
   } finally {
     await rm(directory, { recursive: true });
+  }
+}
+
+/** A schema or one of its imports can log, as `dotenv` does. Standard output is for the result of the command, which programs parse. */
+async function importLoggingToStderr(file: string): ReturnType<typeof importSchema> {
+  const original = globalThis.console;
+  globalThis.console = new Console(process.stderr);
+  try {
+    return await importSchema(file);
+  } finally {
+    globalThis.console = original;
   }
 }
 
