@@ -26,6 +26,19 @@ describe('regions of a test in memory', () => {
     await expect(atoll.converged({ withinMillis: 1_000 })).rejects.toThrow(/has not received/);
   });
 
+  it(
+    'say why a removed region does not serve after its start, and let it join',
+    { timeout: 60_000 },
+    async () => {
+      await using three = await startAtoll({ ...kitOptions, regions: ['us', 'eu', 'ap'], servers: false });
+      await three.kill('eu');
+      await three.remove('eu');
+      await expect(three.start('eu')).rejects.toThrow('does not serve: it was removed');
+      await three.join('eu');
+      await three.converged();
+    },
+  );
+
   it('name the option for everything that needs servers', async () => {
     const attempts: readonly (() => unknown)[] = [
       () => atoll.brokers.us,

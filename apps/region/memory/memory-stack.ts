@@ -214,6 +214,12 @@ class MemoryProcesses {
     const deadline = performance.now() + readyMillisMax;
     for (const region of await changed) {
       while (!this.killed.has(region) && (await this.processes.get(region)?.isReady()) !== true) {
+        const loss = this.deployment.regions.get(region)?.database.loss;
+        if (loss !== undefined)
+          throw new DevStackError(
+            'start_failed',
+            `region ${region} runs, but does not serve: ${loss}. Let it join the other regions`,
+          );
         if (performance.now() > deadline)
           throw new DevStackError(
             'start_failed',
