@@ -32,7 +32,7 @@ RUN cp -r /build /app \
   && rm -r package.json package-lock.json test apps/cli apps/console apps/demo
 COPY . .
 RUN node scripts/build-region.mjs \
-  && rm apps/region/dist/bundle/*.map apps/region/dist/bundle/memory* \
+  && rm -f apps/region/dist/bundle/*.map apps/region/dist/bundle/memory* \
   && cp -r --parents LICENSE apps/region/dist/bundle libs/api/proto /app
 
 FROM debian:bookworm-slim
