@@ -46,7 +46,7 @@ export class HarnessBroker {
   constructor(
     private readonly region: string,
     private readonly stack: DevStack = attachStack(sharedStack()),
-    private readonly addresses = stack.region(region).kafkaBrokers,
+    readonly addresses = stack.region(region).kafkaBrokers,
   ) {}
 
   kill(): Promise<void> {

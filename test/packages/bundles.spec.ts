@@ -71,10 +71,9 @@ describe('the bundle of a region', () => {
   it('patches kafkajs before it loads the modules that use the patched ones', async () => {
     const loaded = await modulesLoadedBy('kafkajs-driver.js');
     const position = (path: string): number => loaded.findIndex((url) => url.includes(`/kafkajs/${path}`));
-    for (const patched of ['crc32C/index.js', 'v0/decoder.js']) {
-      expect(position(`src/protocol/recordBatch/${patched}`)).toBeGreaterThan(0);
-      expect(position(`src/protocol/recordBatch/${patched}`)).toBeLessThan(position('index.js'));
-    }
+    const patched = position('src/protocol/recordBatch/v0/decoder.js');
+    expect(patched).toBeGreaterThan(0);
+    expect(patched).toBeLessThan(position('index.js'));
   });
 
   it('has the licences of the packages in it', async () => {

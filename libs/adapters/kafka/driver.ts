@@ -10,8 +10,10 @@ export interface KafkaDriver {
   createTopics(cluster: Cluster, shapes: readonly TopicShape[]): Promise<boolean>;
   /** Asks the leaders of all partitions. So it fails while a partition has no leader. */
   offsetRanges(cluster: Cluster, topics: readonly string[]): Promise<readonly OffsetRange[]>;
+  /** Also works while a partition has no leader. */
+  partitionCount(cluster: Cluster, topic: string): Promise<number>;
   /** Connects with the first `send`. */
-  sender(cluster: Cluster): Sender;
+  sender(cluster: Cluster, topic: string): Sender;
   /** Reads partitions of the topics, without sharing them with other consumers. Resolves when fetching has begun. */
   read(cluster: Cluster, options: ReaderOptions): Promise<Reader>;
 }
@@ -35,10 +37,14 @@ export interface OffsetRange {
 
 export type SentRecord = OutgoingRecord | PublicRecord;
 
-/** A producer connection to one cluster. It has one caller at a time, which closes it after any failure. */
+/** A producer connection to one topic. It has one caller at a time, which closes it after any failure. */
 export interface Sender {
-  /** Resolves when all in-sync replicas have the records. Keeps their order in each partition. */
-  send(topic: string, records: readonly SentRecord[]): Promise<void>;
+  /**
+   * Keeps the order of the records in each partition. Rejects if the cluster does not name the leaders.
+   *
+   * @returns by partition: a promise that resolves when all in-sync replicas have its records
+   */
+  send(records: readonly SentRecord[]): Promise<ReadonlyMap<number, Promise<void>>>;
   close(): Promise<void>;
 }
 

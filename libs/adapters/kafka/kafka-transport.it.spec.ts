@@ -61,7 +61,7 @@ describe.each(driverNames)('topics with %s', (driver) => {
     expect(await broker.asAdmin((admin) => admin.fetchTopicOffsets(carts))).toHaveLength(harness.shards);
 
     const write = (text: string) =>
-      transport.writePublicRecords('order', [{ shard: 3, key: 'ä', value: Buffer.from(text) }]);
+      transport.writePublicRecords('order', 0, [{ shard: 3, key: 'ä', value: Buffer.from(text) }]);
     await vi.waitFor(() => write('{}'), { timeout: 30_000 });
     await expect(write('a'.repeat(2_000))).rejects.toThrow(/raise max.message.bytes/);
     const found = (await readTopic(broker.foreignClient(), orders, 0)).map(

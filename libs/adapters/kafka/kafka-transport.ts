@@ -100,11 +100,15 @@ export class KafkaTransport implements Transport {
     );
   }
 
-  async writePublicRecords(type: string, records: readonly PublicRecord[]): Promise<void> {
+  async writePublicRecords(
+    type: string,
+    connection: number,
+    records: readonly PublicRecord[],
+  ): Promise<void> {
     const { region, deployment } = this.settings;
     const topic = publicTopicOf(type, deployment);
     const partitions = this.publicPartitions.get(type) ?? (await this.preparePublic(type));
-    const producer = this.producer(region, topic, topic, {
+    const producer = this.producer(region, `${topic}/${connection}`, topic, {
       ensureTopic: () => Promise.resolve(),
       onTooLarge({ value }) {
         throw new Error(
@@ -129,15 +133,15 @@ export class KafkaTransport implements Transport {
     const { region, publishMillisMax = limits.publishMillisMax } = this.settings;
     const shape = publicTopicShape(this.settings, type);
     await Promise.all([this.chooseBroker(region), this.loading]);
-    const ranges = ensureTopics(this.driver, this.clusterOf(region), [shape])
+    const counting = ensureTopics(this.driver, this.clusterOf(region), [shape])
       .catch((error: unknown) => {
         if (!(error instanceof PartitionMismatch)) throw error;
       })
-      .then(() => this.driver.offsetRanges(this.clusterOf(region), [shape.name]));
+      .then(() => this.driver.partitionCount(this.clusterOf(region), shape.name));
     try {
-      const { length } = await withTimeout(publishMillisMax, `checking ${shape.name}`, ranges);
-      this.publicPartitions.set(type, length);
-      return length;
+      const partitions = await withTimeout(publishMillisMax, `checking ${shape.name}`, counting);
+      this.publicPartitions.set(type, partitions);
+      return partitions;
     } catch (cause) {
       throw new TransportUnavailable(`cluster ${region}: ${messageOf(cause)}`, { cause });
     }
@@ -281,10 +285,9 @@ export class KafkaTransport implements Transport {
     if (producer === undefined) {
       producer = new ProducerConnection({
         cluster,
-        topic,
         publishMillisMax: this.settings.publishMillisMax ?? limits.publishMillisMax,
         ensureTopic: () => this.prepare(cluster),
-        openSender: () => this.driver.sender(this.clusterOf(cluster)),
+        openSender: () => this.driver.sender(this.clusterOf(cluster), topic),
         onTooLarge: ({ value }) => this.watch?.recordSkipped(cluster, value.length),
         ...options,
       });

@@ -1,5 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { TransportUnavailable, type OutgoingRecord } from '@atoll/engine/ports/transport.js';
+import {
+  PartitionsUnavailable,
+  TransportUnavailable,
+  type OutgoingRecord,
+} from '@atoll/engine/ports/transport.js';
 import type { Sender } from './driver.js';
 import { ProducerConnection, splitIntoRequests } from './producer-connection.js';
 import { limits } from './settings.js';
@@ -13,16 +17,23 @@ const record = (name: string, bytes = 1): OutgoingRecord => {
 function connect(
   send: (sender: number, keys: string) => Promise<void>,
   ensureTopic = () => Promise.resolve(),
+  onTooLarge?: () => void,
 ) {
   const log: string[] = [];
   let opened = 0;
   const openSender = (): Sender => {
     const number = (opened += 1);
     return {
-      send(_topic, records) {
+      async send(records) {
         const keys = records.map(({ key }) => key).join('');
         log.push(`${number} sends ${keys}`);
-        return send(number, keys);
+        const byPartition = [...Map.groupBy(records, ({ shard }) => shard)];
+        return new Map(
+          byPartition.map(([partition, some]) => [
+            partition,
+            send(number, some.map(({ key }) => key).join('')),
+          ]),
+        );
       },
       close() {
         log.push(`${number} closes`);
@@ -32,11 +43,10 @@ function connect(
   };
   const connection = new ProducerConnection({
     cluster: 'eu',
-    topic: 't',
     publishMillisMax: 30,
     ensureTopic,
     openSender,
-    onTooLarge: ({ key }) => void log.push(`${key} is left out`),
+    onTooLarge: onTooLarge ?? (({ key }) => void log.push(`${key} is left out`)),
   });
   return { connection, log };
 }
@@ -55,7 +65,7 @@ describe('ProducerConnection', () => {
       sender === 1 ? Promise.reject(new Error('gone')) : Promise.resolve(),
     );
     await expect(connection.publish([record('a')])).rejects.toThrow(
-      new TransportUnavailable('cluster eu: gone'),
+      new PartitionsUnavailable('cluster eu: gone', new Set([0])),
     );
     await connection.publish([record('a')]);
     expect(log).toEqual(['1 sends a', '1 closes', '2 sends a']);
@@ -83,6 +93,30 @@ describe('ProducerConnection', () => {
     );
     await connection.publish(['a', 'b'].map((name) => record(name, limits.batchBytesMax - 1000)));
     expect(log).toEqual(['1 sends a', '1 sends b', '1 closes', '2 sends b']);
+  });
+
+  it('continues with the other partitions when one does not respond', async () => {
+    const { connection, log } = connect((_sender, keys) => (keys === 'a' ? never : Promise.resolve()));
+    const records = [...'abcd'].map((name, at) => ({
+      ...record(name, limits.batchBytesMax - 1000),
+      shard: at % 2,
+    }));
+    await expect(connection.publish(records)).rejects.toMatchObject({ unacknowledged: new Set([0, 2]) });
+    expect(log).toEqual(['1 sends ab', '1 closes', '2 sends d']);
+  });
+
+  it('stops a partition at a record that is too large and required, and sends no accepted record again', async () => {
+    const tooLarge = Object.assign(new Error('too large'), { code: 'MESSAGE_TOO_LARGE' });
+    const { connection, log } = connect(
+      (_sender, keys) => (keys.includes('b') ? Promise.reject(tooLarge) : Promise.resolve()),
+      undefined,
+      () => {
+        throw tooLarge;
+      },
+    );
+    const records = [record('a'), record('b'), record('c'), { ...record('x'), shard: 1 }];
+    await expect(connection.publish(records)).rejects.toMatchObject({ unacknowledged: new Set([1, 2]) });
+    expect(log).toEqual(['1 sends abcx', '1 sends ab', '1 sends a', '1 sends b']);
   });
 
   it('fails when the topic is not ready in time, and opens no sender later', async () => {

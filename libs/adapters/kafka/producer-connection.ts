@@ -1,5 +1,5 @@
 import { assert } from '@atoll/core/encoding/assert.js';
-import { TransportUnavailable } from '@atoll/engine/ports/transport.js';
+import { PartitionsUnavailable, TransportUnavailable } from '@atoll/engine/ports/transport.js';
 import type { Sender, SentRecord } from './driver.js';
 import { codesOf, messageOf } from './error-message.js';
 import { limits } from './settings.js';
@@ -7,13 +7,19 @@ import { withTimeout } from '../system/with-timeout.js';
 
 export interface ProducerConnectionOptions {
   readonly cluster: string;
-  readonly topic: string;
   readonly publishMillisMax: number;
   /** Creates the topic if it is missing. All connections to a cluster share this call. */
   readonly ensureTopic: () => Promise<void>;
   readonly openSender: () => Sender;
-  /** The cluster has rejected this record for its size. It is left out, unless this function throws. */
+  /** The cluster has rejected this record for its size. It is left out. If this function throws, its partition fails. */
   readonly onTooLarge: (record: SentRecord) => void;
+}
+
+/** The progress of one call of `publish`. */
+interface Progress {
+  readonly unacknowledged: Set<SentRecord>;
+  /** The errors of the partitions that get no further records. */
+  readonly failed: Map<number, unknown>;
 }
 
 /**
@@ -31,7 +37,7 @@ export class ProducerConnection {
 
   constructor(private readonly options: ProducerConnectionOptions) {}
 
-  /** @throws TransportUnavailable if a request fails, or takes longer than `publishMillisMax` */
+  /** @throws TransportUnavailable or PartitionsUnavailable if a request fails, or takes longer than `publishMillisMax` */
   async publish(records: readonly SentRecord[]): Promise<void> {
     const { cluster } = this.options;
     assert(!this.isBusy, `a producer connection has one request in flight: ${cluster}`);
@@ -43,48 +49,92 @@ export class ProducerConnection {
       );
     }
     this.isBusy = true;
+    const progress: Progress = { unacknowledged: new Set(records), failed: new Map() };
+    const { unacknowledged, failed } = progress;
+    let cause: unknown;
     try {
       for (const [index, request] of splitIntoRequests(records).entries()) {
         // A quota mutes the connection after a request. If the publisher began again, it would never get past the first one.
-        await this.sendWhatFits(request).catch((error: unknown) => {
-          if (index === 0) throw error;
-          return this.sendWhatFits(request);
-        });
+        if (index > 0)
+          await this.sendWhatFits(request, { unacknowledged, failed: new Map(failed) }).catch(
+            () => undefined,
+          );
+        await this.sendWhatFits(request, progress);
       }
-    } catch (cause) {
-      throw new TransportUnavailable(`cluster ${cluster}: ${messageOf(cause)}`, { cause });
+      if (failed.size === 0) return;
+      [cause] = failed.values();
+    } catch (error) {
+      cause = error;
     } finally {
       this.isBusy = false;
     }
+    const message = `cluster ${cluster}: ${messageOf(cause)}`;
+    const positions = new Set(records.flatMap((record, index) => (unacknowledged.has(record) ? index : [])));
+    if (failed.size === 0 && positions.size === records.length)
+      throw new TransportUnavailable(message, { cause });
+    throw new PartitionsUnavailable(message, positions, { cause });
   }
 
-  /** The cluster does not say which record is too large. Halves are sent until it is alone, so others may be stored twice. */
-  private async sendWhatFits(request: readonly SentRecord[]): Promise<void> {
-    const { cluster, publishMillisMax, onTooLarge } = this.options;
-    try {
-      await withTimeout(publishMillisMax, `publishing to ${cluster}`, this.send(request, ++this.attempt));
-    } catch (error) {
-      if (!codesOf(error).some((code) => tooLargeCodes.includes(code))) {
-        // The connection may be stuck. The next request opens another connection.
-        this.attempt += 1;
-        this.discardSender();
-        throw error;
+  /** The cluster does not say which record of a partition is too large. Halves are sent until it is alone. */
+  private async sendWhatFits(records: readonly SentRecord[], progress: Progress): Promise<void> {
+    const { unacknowledged, failed } = progress;
+    const request = records.filter((record) => unacknowledged.has(record) && !failed.has(record.shard));
+    if (request.length === 0) return;
+    const errors = await this.request(request);
+    for (const record of request) if (!errors.has(record.shard)) unacknowledged.delete(record);
+    for (const [partition, error] of errors) {
+      const rejected = request.filter(({ shard }) => shard === partition);
+      if (!isTooLarge(error)) failed.set(partition, error);
+      else if (rejected.length === 1) rejected.forEach((record) => this.leaveOut(record, progress));
+      else {
+        const half = Math.ceil(rejected.length / 2);
+        await this.sendWhatFits(rejected.slice(0, half), progress);
+        await this.sendWhatFits(rejected.slice(half), progress);
       }
-      if (request.length === 1) return request.forEach((record) => onTooLarge(record));
-      const half = Math.ceil(request.length / 2);
-      await this.sendWhatFits(request.slice(0, half));
-      await this.sendWhatFits(request.slice(half));
     }
   }
 
-  private async send(request: readonly SentRecord[], attempt: number): Promise<void> {
-    await this.options.ensureTopic();
-    if (attempt !== this.attempt) return; // timed out: a later request uses the connection
-    this.sender ??= this.options.openSender();
-    await this.sender.send(this.options.topic, request);
+  private leaveOut(record: SentRecord, { unacknowledged, failed }: Progress): void {
+    try {
+      this.options.onTooLarge(record);
+      unacknowledged.delete(record);
+    } catch (error) {
+      failed.set(record.shard, error);
+    }
   }
 
+  /** @returns the errors of the partitions that have failed @throws if the cluster does not name the leaders */
+  private async request(records: readonly SentRecord[]): Promise<ReadonlyMap<number, unknown>> {
+    const { cluster, publishMillisMax, ensureTopic, openSender } = this.options;
+    const attempt = (this.attempt += 1);
+    const errors = new Map<number, unknown>();
+    const awaited = new Set<number>();
+    const send = async (): Promise<void> => {
+      await ensureTopic();
+      if (attempt !== this.attempt) return; // timed out: a later request uses the connection
+      const results = await (this.sender ??= openSender()).send(records);
+      await Promise.all(
+        [...results].map(async ([partition, result]) => {
+          awaited.add(partition);
+          await result.catch((error: unknown) => errors.set(partition, error));
+          awaited.delete(partition);
+        }),
+      );
+    };
+    try {
+      await withTimeout(publishMillisMax, `publishing to ${cluster}`, send());
+      if ([...errors.values()].some((error) => !isTooLarge(error))) this.discardSender();
+    } catch (error) {
+      this.discardSender();
+      if (awaited.size === 0) throw error;
+      for (const partition of awaited) errors.set(partition, error);
+    }
+    return new Map(errors); // a copy, because late results still arrive
+  }
+
+  /** The connection may be stuck. The next request opens another connection. */
   private discardSender(): void {
+    this.attempt += 1;
     const sender = this.sender;
     this.sender = undefined;
     sender?.close().catch(() => undefined);
@@ -100,6 +150,10 @@ export class ProducerConnection {
 
 /** The errors for `max.message.bytes` and `segment.bytes`. */
 const tooLargeCodes = ['MESSAGE_TOO_LARGE', 'RECORD_LIST_TOO_LARGE'];
+
+function isTooLarge(error: unknown): boolean {
+  return codesOf(error).some((code) => tooLargeCodes.includes(code));
+}
 
 /** Upper estimate of the key, proof, offsets and lengths of a record. */
 const envelopeBytes = 512;

@@ -99,9 +99,10 @@ describe.each(Object.entries(drivers))('TLS and SASL with %s', (_name, driver) =
     const brokers = { us: [`localhost:${server.port}`] };
     const sender = driver.sender(
       clusterOf({ ...settings, driver: 'kafkajs', brokers, security: () => ({ tls }) }, 'us'),
+      'topic',
     );
     tls = { ca: cert, cert, key };
-    const result = sender.send('topic', []).catch(() => undefined);
+    const result = sender.send([]).catch(() => undefined);
     await vi.waitFor(() => expect(server.sockets).not.toEqual([]), { timeout: 60_000 });
     expect(server.sockets[0]?.authorized).toBe(true);
     server.close();

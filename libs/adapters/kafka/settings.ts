@@ -79,6 +79,8 @@ export const limits = {
   connectMillisMax: 2000,
   requestMillisMax: 4000,
   publishMillisMax: 4000,
+  /** A leader waits this long for its replicas. Shorter than a request, so that the results of its other partitions arrive. */
+  replicasMillisMax: 3000,
   /** Time to open a reader, before another attempt starts. */
   openMillisMax: 10_000,
   /** Pause between attempts to open a reader. Short, because an attempt is cheap. */

@@ -118,6 +118,8 @@ export class MemoryCluster {
   /** Latest record per key on the control topic, oldest first. */
   readonly controlRecords = new Map<string, ClusterRecord>();
   controlRecordsWritten = 0;
+  /** By shard: how its partition fails in each topic. It rejects records, or its leader does not respond. */
+  readonly failedPartitions = new Map<number, 'rejects' | 'hangs'>();
   /** By type: what a consumer has read from its public topic. So it stays when the cluster loses its data. */
   readonly published = new Map<string, PublishedRecord[]>();
 

@@ -1,6 +1,7 @@
 import { assert } from '@atoll/core/encoding/assert.js';
 import { ReadPosition, type Offsets, type StartRule } from '@atoll/core/events/read-position.js';
 import {
+  PartitionsUnavailable,
   TransportUnavailable,
   type IncomingRecord,
   type OutgoingRecord,
@@ -39,24 +40,38 @@ export class MemoryTransport implements Transport {
   ) {}
 
   publish(cluster: string, connection: number, records: readonly OutgoingRecord[]): Promise<void> {
-    const append = (): string => this.clusters.append(cluster, this.region, records);
-    return this.write(cluster, `${connection}`, append, bytesOf(records.map(({ value }) => value)));
+    const append = (accepted: readonly OutgoingRecord[]) =>
+      this.clusters.append(cluster, this.region, accepted);
+    return this.write(cluster, `${connection}`, records, append, bytesOf(records.map(({ value }) => value)));
   }
 
-  writePublicRecords(type: string, records: readonly PublicRecord[]): Promise<void> {
-    return this.write(this.region, 'public', () => {
-      this.clusters.cluster(this.region).writePublicRecords(type, records);
+  writePublicRecords(type: string, connection: number, records: readonly PublicRecord[]): Promise<void> {
+    return this.write(this.region, `public ${connection}`, records, (accepted) => {
+      this.clusters.cluster(this.region).writePublicRecords(type, accepted);
       return 'appended';
     });
   }
 
-  private write(cluster: string, connection: string, append: () => string, bytes = 0): Promise<void> {
+  private write<Sent extends PublicRecord>(
+    cluster: string,
+    connection: string,
+    records: readonly Sent[],
+    appendAll: (accepted: readonly Sent[]) => string,
+    bytes = 0,
+  ): Promise<void> {
     if (this.crashed) return new Promise(() => undefined);
     const key = `${cluster}/${connection}`;
     assert(!this.busy.has(key), `a connection has at most one request in flight: ${key}`);
     this.busy.add(key);
+    const failed = new Map(this.clusters.cluster(cluster).failedPartitions);
+    const append = (): string => appendAll(records.filter(({ shard }) => !failed.has(shard)));
+    const unacknowledged = new Set(records.flatMap(({ shard }, index) => (failed.has(shard) ? index : [])));
+    const hangs = records.some(({ shard }) => failed.get(shard) === 'hangs');
     return new Promise((resolve, reject) => {
-      const cancel = this.clusters.clock.after(this.clusters.requestTimeoutMillis, () => settle('timeout'));
+      let outcomeAtTimeout = 'timeout';
+      const cancel = this.clusters.clock.after(this.clusters.requestTimeoutMillis, () =>
+        settle(outcomeAtTimeout),
+      );
       let settled = false;
       const settle = (outcome: string): void => {
         // The promises of a crashed process never settle.
@@ -64,11 +79,13 @@ export class MemoryTransport implements Transport {
         settled = true;
         cancel();
         this.busy.delete(key);
-        if (outcome === 'appended') resolve();
-        else reject(new TransportUnavailable(`cluster ${cluster}: ${outcome}`));
+        if (outcome !== 'appended') reject(new TransportUnavailable(`cluster ${cluster}: ${outcome}`));
+        else if (unacknowledged.size === 0) resolve();
+        else reject(new PartitionsUnavailable(`cluster ${cluster}: a partition has failed`, unacknowledged));
       };
       const isOpen = (): boolean => !settled && !this.crashed;
-      this.send({ cluster, bytes, isOpen, append, settle });
+      const awaitTimeout = (outcome: string): void => void (outcomeAtTimeout = outcome);
+      this.send({ cluster, bytes, isOpen, append, settle: hangs ? awaitTimeout : settle });
     });
   }
 

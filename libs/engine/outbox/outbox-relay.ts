@@ -4,7 +4,7 @@ import { cloudEventOf } from '../batch/outbox-records.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
 import type { OutboxRecord } from '../ports/stores/outbox-store.js';
-import { TransportUnavailable } from '../ports/transport.js';
+import { partialFailureOf, TransportUnavailable } from '../ports/transport.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { Signal } from '../runtime/signal.js';
@@ -19,7 +19,7 @@ export interface OutboxBacklog {
 
 const countedRecordsMax = 100_000;
 
-/** The limits of one request, which is all that a process holds in memory (INV-15). */
+/** The limits of one request. A process holds one per connection in memory (INV-15). */
 const requestRecordsMax = 2_048;
 const requestBytesMax = 2 * 1024 * 1024;
 const requestShardsMax = 32;
@@ -33,12 +33,18 @@ const searchMillis = 5_000;
 /** The restart of a broker is no problem for an operator. */
 const reportedFailuresMin = 10;
 
+/** Shards that have failed use a connection of their own. A leader that does not respond then delays no other shard. */
+const connections = { first: 0, retry: 1 } as const;
+
 /** The progress of one type. Each has its own, so that a topic that rejects records does not hold back the others. */
 interface Progress {
   /** The shards that may have records, in the order of their turns. */
   readonly due: Set<number>;
   /** By shard: no record up to this one waits. Postgres need not pass the deleted rows again. */
   readonly after: Map<number, number>;
+  /** The shards whose last request has failed, in the order of their turns. */
+  readonly failed: Set<number>;
+  /** Retries that have failed since `failed` was empty. */
   failures: number;
   retryAtMillis: number;
 }
@@ -47,9 +53,10 @@ interface Progress {
 export class OutboxRelay {
   private readonly byType = new Map<string, Progress>();
   private readonly wake = new Signal();
+  private readonly wakeRetries = new Signal();
   private readonly hasPublishedTypes: boolean;
   private searchAtMillis = Infinity;
-  private running: Promise<void> | undefined;
+  private running: Promise<unknown> | undefined;
   private stopping = false;
 
   constructor(
@@ -60,12 +67,13 @@ export class OutboxRelay {
   }
 
   start(): void {
-    this.running = this.run();
+    this.running = Promise.all([this.run(), this.runRetries()]);
   }
 
   async stop(): Promise<void> {
     this.stopping = true;
     this.wake.notify();
+    this.wakeRetries.notify();
     await this.running;
   }
 
@@ -99,6 +107,7 @@ export class OutboxRelay {
     return getOrPut(this.byType, type, () => ({
       due: new Set(),
       after: new Map(),
+      failed: new Set(),
       failures: 0,
       retryAtMillis: -Infinity,
     }));
@@ -108,13 +117,47 @@ export class OutboxRelay {
     const { clock } = this.context;
     while (!this.stopping) {
       if (clock.monotonicMillis() >= this.searchAtMillis) await this.search();
-      const due = [...this.byType].filter(([, progress]) => progress.due.size > 0);
-      for (const [type, progress] of due)
-        if (!this.stopping && clock.monotonicMillis() >= progress.retryAtMillis)
-          await this.attempt(type, progress);
-      if (due.length > 0) await sleep(clock, pauseMillis);
+      let hasSent = false;
+      for (const [type, progress] of [...this.byType]) {
+        const shards = [...progress.due].filter((shard) => !progress.failed.has(shard));
+        if (this.stopping || shards.length === 0) continue;
+        hasSent = true;
+        if (await this.attempt(type, progress, shards, connections.first)) this.wakeRetries.notify();
+      }
+      if (hasSent) await sleep(clock, pauseMillis);
       else await this.wake.wait(clock, this.searchAtMillis === Infinity ? undefined : searchMillis);
     }
+  }
+
+  private async runRetries(): Promise<void> {
+    const { clock } = this.context;
+    while (!this.stopping) {
+      const failing = [...this.byType].filter(([, { failed }]) => failed.size > 0);
+      for (const [type, progress] of failing)
+        if (!this.stopping && clock.monotonicMillis() >= progress.retryAtMillis)
+          await this.retry(type, progress);
+      if (failing.length > 0) await sleep(clock, pauseMillis);
+      else await this.wakeRetries.wait();
+    }
+  }
+
+  private async retry(type: string, progress: Progress): Promise<void> {
+    const { clock, telemetry, timing } = this.context;
+    const error = await this.attempt(type, progress, [...progress.failed], connections.retry);
+    // The shards that have recovered may have further records.
+    this.wake.notify();
+    if (progress.failed.size === 0) {
+      if (progress.failures > 0) telemetry.report(`outbox ${type}`, []);
+      progress.failures = 0;
+    }
+    if (!error) return;
+    progress.failures += 1;
+    progress.retryAtMillis =
+      clock.monotonicMillis() + Math.min(timing.retryMillis * 2 ** progress.failures, timing.retryMillisMax);
+    if (progress.failures < reportedFailuresMin) return;
+    const problem = `the changes of ${type} cannot be published: ${error.message}`;
+    const remedy = 'follow the runbook atoll-isolated. The records wait in Postgres';
+    telemetry.report(`outbox ${type}`, [{ subject: 'outbox', severity: 'warning', problem, remedy }]);
   }
 
   private async search(): Promise<void> {
@@ -134,41 +177,35 @@ export class OutboxRelay {
     this.searchAtMillis = Math.min(this.searchAtMillis, nextMillis);
   }
 
-  private async attempt(type: string, progress: Progress): Promise<void> {
-    const { clock, telemetry, timing } = this.context;
-    const shards = [...progress.due].slice(0, requestShardsMax);
+  /** Sends the records of the first of these shards. @returns the error, if a shard has failed */
+  private async attempt(
+    type: string,
+    progress: Progress,
+    candidates: readonly number[],
+    connection: number,
+  ): Promise<Error | undefined> {
+    const shards = candidates.slice(0, requestShardsMax);
     for (const shard of shards) progress.due.delete(shard);
-    try {
-      const behind = await this.send(type, progress, shards);
-      // These get a request of their own. Otherwise quiet shards would limit a busy one to its equal share.
-      for (const shard of await this.send(type, progress, behind)) progress.due.add(shard);
-      if (progress.failures > 0) telemetry.report(`outbox ${type}`, []);
-      progress.failures = 0;
-    } catch (error) {
-      if (!(error instanceof TransportUnavailable) && !isStorageError(error)) throw error;
-      for (const shard of shards) progress.due.add(shard);
-      progress.failures += 1;
-      progress.retryAtMillis =
-        clock.monotonicMillis() +
-        Math.min(timing.retryMillis * 2 ** progress.failures, timing.retryMillisMax);
-      if (progress.failures < reportedFailuresMin) return;
-      const problem = `the changes of ${type} cannot be published: ${error.message}`;
-      const remedy = 'follow the runbook atoll-isolated. The records wait in Postgres';
-      telemetry.report(`outbox ${type}`, [{ subject: 'outbox', severity: 'warning', problem, remedy }]);
-    }
+    const first = await this.send(type, progress, shards, connection).catch(failureOf(shards));
+    // These get a request of their own. Otherwise quiet shards would limit a busy one to its equal share.
+    const second = await this.send(type, progress, first.behind, connection).catch(failureOf(first.behind));
+    for (const shard of second.behind) progress.due.add(shard);
+    for (const shard of shards) progress.failed.delete(shard);
+    for (const shard of [...first.failed, ...second.failed]) progress.failed.add(shard);
+    return first.error ?? second.error;
   }
 
   /**
    * Each attempt reads the records again, because an erasure may have deleted some.
    *
-   * @returns the shards that have filled their share of the request
    * @throws LogUnavailable, TransportUnavailable
    */
   private async send(
     type: string,
     progress: Progress,
     shards: readonly number[],
-  ): Promise<readonly number[]> {
+    connection: number,
+  ): Promise<Outcome> {
     const { log, transport, hashing, identity, telemetry } = this.context;
     const positions = shards.flatMap((shard) => {
       const state = this.workQueue.stateOf(shard);
@@ -177,27 +214,49 @@ export class OutboxRelay {
       // Reads from memory do not show a later batch yet, and a consumer may read the entity.
       return { shard, after: progress.after.get(shard) ?? 0, batch: state.fence.batch };
     });
-    if (positions.length === 0) return [];
+    if (positions.length === 0) return nothingLeft;
     const limit = Math.ceil(requestRecordsMax / positions.length);
     const bytesMax = Math.ceil(requestBytesMax / positions.length);
     const rows = await log.outbox.read(type, positions, { limit, bytesMax });
-    if (rows.length === 0) return [];
+    if (rows.length === 0) return nothingLeft;
     const records = rows.map((row) => ({
       shard: row.shard,
       key: row.entity.id,
       value: hashing.utf8(cloudEventOf(row, identity)),
     }));
-    await transport.writePublicRecords(type, records);
-    telemetry.count('outbox_records_sent_total', { type }, rows.length);
-    const last = new Map(rows.map(({ shard, sequence }) => [shard, sequence]));
+    const error = await partialFailureOf(transport.writePublicRecords(type, connection, records));
+    const accepted = rows.filter((_row, index) => !error?.unacknowledged.has(index));
+    const failed = new Set(
+      rows.flatMap(({ shard }, index) => (error?.unacknowledged.has(index) ? shard : [])),
+    );
+    telemetry.count('outbox_records_sent_total', { type }, accepted.length);
+    const last = new Map(accepted.map(({ shard, sequence }) => [shard, sequence]));
     await log.outbox.remove(
       type,
       positions.map(({ shard, after }) => ({ shard, after, upTo: last.get(shard) ?? after })),
     );
     for (const [shard, sequence] of last) progress.after.set(shard, sequence);
-    return [...Map.groupBy(records, ({ shard }) => shard)].flatMap(([shard, sent]) => {
+    const behind = [...Map.groupBy(records, ({ shard }) => shard)].flatMap(([shard, sent]) => {
       const bytes = sent.reduce((sum, { value }) => sum + value.length, 0);
-      return sent.length === limit || bytes >= bytesMax ? shard : [];
+      return !failed.has(shard) && (sent.length === limit || bytes >= bytesMax) ? shard : [];
     });
+    return { behind, failed: [...failed], error };
   }
+}
+
+/** The result of one request. */
+interface Outcome {
+  /** The shards that have filled their share of it. */
+  readonly behind: readonly number[];
+  readonly failed: readonly number[];
+  readonly error: Error | undefined;
+}
+
+const nothingLeft: Outcome = { behind: [], failed: [], error: undefined };
+
+function failureOf(shards: readonly number[]): (error: unknown) => Outcome {
+  return (error) => {
+    if (!(error instanceof TransportUnavailable) && !isStorageError(error)) throw error;
+    return { behind: [], failed: shards, error };
+  };
 }

@@ -348,10 +348,10 @@ describe('the outbox', () => {
       types: new Map([...published({ name: 'denied' }), ...published()]),
       observe(_region, ports) {
         const write = ports.transport.writePublicRecords.bind(ports.transport);
-        ports.transport.writePublicRecords = (type, records) =>
+        ports.transport.writePublicRecords = (type, ...request) =>
           type === 'denied'
             ? Promise.reject(new TransportUnavailable('no permission'))
-            : write(type, records);
+            : write(type, ...request);
         return ports;
       },
     });
@@ -360,6 +360,34 @@ describe('the outbox', () => {
     await world.clock.advance(500);
     expect([...kafkaOf('us').published.keys()]).toEqual(['likes']);
   });
+
+  it.each(['rejects', 'hangs'] as const)(
+    'sends each record of the other shards once while a partition %s',
+    async (fault) => {
+      await start({ regions: ['us'], shards: 4 });
+      const ids = [...'abcdefghijkl'];
+      const healthy = ids.filter((id) => world.shardOf('likes', id) !== world.shardOf('likes', 'a'));
+      const subjects = () =>
+        (kafkaOf('us').published.get('likes') ?? []).map(({ subject }) => subject).sort();
+      kafkaOf('us').failedPartitions.set(world.shardOf('likes', 'a'), fault);
+      await likeAtOnce(ids);
+      await world.clock.advance(40_000);
+      expect(subjects()).toEqual(healthy);
+      for (let round = 2; round <= 6; round += 1) {
+        await likeAtOnce(ids);
+        await world.clock.advance(200);
+        expect(subjects()).toHaveLength(round * healthy.length);
+      }
+      expect(await world.run(world.region('us').status.read())).toMatchObject({
+        outbox: { records: 6 * (ids.length - healthy.length) },
+        problems: [{ subject: 'outbox' }],
+      });
+      kafkaOf('us').failedPartitions.clear();
+      expect(await topicIn('us')).toHaveLength(6 * ids.length);
+      await world.clock.advance(100);
+      expect(await world.run(world.region('us').status.read())).toMatchObject({ problems: [] });
+    },
+  );
 
   it('gives a busy shard more than its share of a request', async () => {
     let requests = 0;

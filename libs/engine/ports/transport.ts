@@ -29,7 +29,32 @@ export interface IncomingRecord {
  * them again.
  */
 export class TransportUnavailable extends Error {
-  override readonly name = 'TransportUnavailable';
+  override readonly name: string = 'TransportUnavailable';
+}
+
+/** Some partitions have failed. The cluster has acknowledged all other records, and the caller must not send those again. */
+export class PartitionsUnavailable extends TransportUnavailable {
+  override readonly name = 'PartitionsUnavailable';
+
+  /** @param unacknowledged positions in the records of the call. With a record, it has all later ones of that shard */
+  constructor(
+    message: string,
+    readonly unacknowledged: ReadonlySet<number>,
+    options?: ErrorOptions,
+  ) {
+    super(message, options);
+  }
+}
+
+/** `undefined` if the cluster has acknowledged all records. @throws TransportUnavailable if it has failed as a whole */
+export async function partialFailureOf(writing: Promise<void>): Promise<PartitionsUnavailable | undefined> {
+  try {
+    await writing;
+    return undefined;
+  } catch (error) {
+    if (error instanceof PartitionsUnavailable) return error;
+    throw error;
+  }
 }
 
 export interface Subscriber {
@@ -63,17 +88,17 @@ export interface Transport {
    * Sends records to the topic of this region in one region's cluster. Resolves when the cluster has
    * acknowledged all of them, except those that are too large for it: receivers fetch these. The caller has at most one request in flight per cluster and connection.
    *
-   * @throws TransportUnavailable
+   * @throws TransportUnavailable, PartitionsUnavailable
    */
   publish(cluster: string, connection: number, records: readonly OutgoingRecord[]): Promise<void>;
 
   /**
    * Sends records to the public topic of a type in the local cluster. Resolves when the cluster has acknowledged all of them. One
-   * call at a time.
+   * call at a time per connection.
    *
-   * @throws TransportUnavailable also if a record is too large
+   * @throws TransportUnavailable; PartitionsUnavailable, also if a record is too large for the topic
    */
-  writePublicRecords(type: string, records: readonly PublicRecord[]): Promise<void>;
+  writePublicRecords(type: string, connection: number, records: readonly PublicRecord[]): Promise<void>;
 
   /** Reads the partitions of the local cluster that are added to the subscription. Reconnects by itself. */
   subscribe(subscriber: Subscriber): Subscription;

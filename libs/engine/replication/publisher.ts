@@ -9,7 +9,7 @@ import { Signal } from '../runtime/signal.js';
 import type { Limits } from '../ports/limits.js';
 import { sleep } from '../ports/clock.js';
 import { lastCompactedVector } from '../ports/stores/compaction-store.js';
-import { TransportUnavailable, type OutgoingRecord } from '../ports/transport.js';
+import { partialFailureOf, TransportUnavailable, type OutgoingRecord } from '../ports/transport.js';
 import type { OriginProofs } from './origin-proofs.js';
 import { PublishPacer } from './publish-pacer.js';
 import { PublishQueue, type PublishRange, type PublishRun } from './publish-queue.js';
@@ -29,7 +29,11 @@ interface Cluster {
   readonly queue: PublishQueue;
   /** One signal per producer connection. */
   readonly connections: readonly Signal[];
+  /** Requests that have failed as a whole since the last success. */
   failures: number;
+  /** The shards whose partition has failed. Only `runRetries` sends their events, so they delay no other shard. */
+  readonly failedShards: Set<number>;
+  readonly wakeRetries: Signal;
   /** When the first request after a failure succeeded, in monotonic milliseconds. */
   reconnectedAtMillis: number;
 }
@@ -92,6 +96,8 @@ export class Publisher {
       queue: new PublishQueue(),
       connections: Array.from({ length: context.limits.publishConnections }, () => new Signal()),
       failures: 0,
+      failedShards: new Set(),
+      wakeRetries: new Signal(),
       reconnectedAtMillis: -Infinity,
     }));
   }
@@ -100,6 +106,7 @@ export class Publisher {
     for (const cluster of this.clusters) {
       for (const [connection, wake] of cluster.connections.entries())
         this.running.push(this.runConnection(cluster, connection, wake));
+      this.running.push(this.runRetries(cluster));
     }
     this.running.push(this.saveOffsets());
   }
@@ -110,6 +117,7 @@ export class Publisher {
     await Promise.resolve();
     this.stopping = true;
     this.wakeAll();
+    for (const { wakeRetries } of this.clusters) wakeRetries.notify();
     this.saveSignal.notify();
     this.pacer.cancel();
     await Promise.all(this.running);
@@ -171,8 +179,7 @@ export class Publisher {
         // One connection continues slowly, so the cluster still gets all events.
         if (connection > 0) continue;
       }
-      this.skipWithheldEvents(cluster);
-      const ranges = this.startRuns(cluster.queue);
+      const ranges = this.startRuns(cluster, (shard) => !cluster.failedShards.has(shard));
       if (ranges.length === 0) {
         await wake.wait();
         continue;
@@ -180,6 +187,33 @@ export class Publisher {
       if (cluster.queue.unsent > 0) wakeConnection(cluster);
       await this.send(cluster, connection, ranges);
     }
+  }
+
+  /** Uses a further connection. A shard returns to the others with its first success. */
+  private async runRetries(cluster: Cluster): Promise<void> {
+    const { failedShards, connections, wakeRetries } = cluster;
+    let failures = 0;
+    while (!this.stopping) {
+      // Equal shares: the backlog of one shard would fill each request.
+      const share = Math.ceil(this.context.limits.publishRequestEventsMax / Math.max(1, failedShards.size));
+      const ranges = this.startRuns(cluster, (shard) => failedShards.has(shard), share);
+      if (ranges.length === 0) {
+        failedShards.clear();
+        failures = 0;
+        await wakeRetries.wait();
+        continue;
+      }
+      await this.send(cluster, connections.length, ranges);
+      wakeConnection(cluster);
+      // After a failure of the whole cluster, `send` has paused.
+      if (cluster.failures === 0 && failedShards.size > 0) await this.pauseAfter((failures += 1));
+    }
+  }
+
+  private async pauseAfter(failures: number): Promise<void> {
+    const { clock, timing } = this.context;
+    if (!this.stopping)
+      await sleep(clock, Math.min(timing.retryMillis * 2 ** Math.min(failures, 8), timing.retryMillisMax));
   }
 
   /**
@@ -208,9 +242,15 @@ export class Publisher {
   }
 
   /** Takes runs of several shards for one request, within its limits. */
-  private startRuns(queue: PublishQueue): readonly PublishRun[] {
+  private startRuns(
+    cluster: Cluster,
+    includes: (shard: number) => boolean,
+    runEventsMax = this.context.limits.publishRequestEventsMax,
+  ): readonly PublishRun[] {
     const { publishRequestEventsMax } = this.context.limits;
-    const candidates = queue.candidates(publishRequestEventsMax);
+    const { queue } = cluster;
+    this.skipWithheldEvents(cluster);
+    const candidates = queue.candidates(runEventsMax).filter(({ shard }) => includes(shard));
     const runs: PublishRun[] = [];
     let left = publishRequestEventsMax;
     for (const range of candidates) {
@@ -224,7 +264,7 @@ export class Publisher {
   }
 
   private async send(cluster: Cluster, connection: number, ranges: readonly PublishRun[]): Promise<void> {
-    const { telemetry, timing, transport } = this.context;
+    const { telemetry, transport } = this.context;
     try {
       const packed: PackedRecord[] = [];
       const covered: PublishRange[] = [];
@@ -235,23 +275,35 @@ export class Publisher {
         packed.push(...this.recordsOf(sent, events));
         covered.push(sent);
       }
-      if (packed.length > 0) await transport.publish(cluster.region, connection, this.withProofs(packed));
+      const error =
+        packed.length > 0
+          ? await partialFailureOf(transport.publish(cluster.region, connection, this.withProofs(packed)))
+          : undefined;
+      const failed = new Set([...(error?.unacknowledged ?? [])].map((index) => packed[index]?.shard));
       if (cluster.failures > 0) cluster.reconnectedAtMillis = this.context.clock.monotonicMillis();
       cluster.failures = 0;
-      for (const [index, range] of ranges.entries())
-        this.acknowledged(cluster, range, covered[index]?.to ?? 0);
-      const events = covered.reduce((sum, { from, to }) => sum + to - from + 1, 0);
+      let events = 0;
+      for (const [index, range] of ranges.entries()) {
+        if (failed.has(range.shard)) {
+          cluster.queue.failed(range);
+          cluster.failedShards.add(range.shard);
+          continue;
+        }
+        const sentTo = covered[index]?.to ?? 0;
+        this.acknowledged(cluster, range, sentTo);
+        if (connection === cluster.connections.length) cluster.failedShards.delete(range.shard);
+        events += sentTo - range.from + 1;
+      }
       telemetry.count('events_published_total', { to: cluster.region }, events);
+      if (!error) return;
+      telemetry.count('publish_failures_total', { to: cluster.region });
+      cluster.wakeRetries.notify();
     } catch (error) {
       for (const range of ranges) cluster.queue.failed(range);
       if (!isRetryable(error)) throw error;
       cluster.failures += 1;
       telemetry.count('publish_failures_total', { to: cluster.region });
-      if (this.stopping) return;
-      await sleep(
-        this.context.clock,
-        Math.min(timing.retryMillis * 2 ** Math.min(cluster.failures, 8), timing.retryMillisMax),
-      );
+      await this.pauseAfter(cluster.failures);
     }
   }
 

@@ -3,6 +3,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { checkCluster } from '@atoll/adapters/kafka/checks/check-kafka.js';
+import { KafkaTransport } from '@atoll/adapters/kafka/kafka-transport.js';
+import { AdminClient } from '@atoll/adapters/kafka/platformatic/admin-client.js';
+import { publicTopicOf } from '@atoll/core/lifecycle/deployment-name.js';
+import { eventTopicOf, PartitionsUnavailable, type OutgoingRecord } from '@atoll/engine/ports/transport.js';
 import { startStack, type DevStack, type StackOptions } from '@atoll/devstack/stack.js';
 import { freePort } from '../../api/free-port.js';
 import { limits } from '@atoll/adapters/kafka/settings.js';
@@ -81,3 +85,87 @@ it('both drivers publish, read and start while the first of three brokers hangs'
     await Promise.all(checks);
   });
 }, 240_000);
+
+/** The replicas of four partitions. Only partition 0 needs broker 2, which is the first one. */
+const withoutLeader = { inSyncMin: 1, replicas: [[2], [3], [1], [3]] };
+const withTooFewReplicas = {
+  inSyncMin: 2,
+  replicas: [
+    [3, 2],
+    [1, 3],
+    [1, 3],
+    [1, 3],
+  ],
+};
+
+it('both drivers write each record once to the other partitions while a broker takes one partition with it', async () => {
+  const first = await startCluster();
+  const writers = driverNames.flatMap((driver) => {
+    const harness = first.open(driver, 4, limits.publishMillisMax);
+    const { reader } = harness;
+    const transport = new KafkaTransport({ ...harness.settings(reader), deployment: driver });
+    onTestFinished(() => transport.close());
+    const toPublic = (type: string) => ({
+      topic: publicTopicOf(type, driver),
+      write: (records: OutgoingRecord[]) => transport.writePublicRecords(type, 0, records),
+    });
+    const toEvents = {
+      topic: eventTopicOf(reader, driver),
+      write: (records: OutgoingRecord[]) => transport.publish(reader, 0, records),
+    };
+    return [
+      { ...toPublic('cart'), ...withoutLeader },
+      { ...toPublic('order'), ...withTooFewReplicas },
+      { ...toEvents, ...withoutLeader },
+    ];
+  });
+  const topics = writers.map(({ topic, inSyncMin, replicas }) => ({
+    topic,
+    configEntries: [{ name: 'min.insync.replicas', value: String(inSyncMin) }],
+    replicaAssignment: replicas.map((replicas, partition) => ({ partition, replicas })),
+  }));
+  await first.asAdmin((admin) => admin.createTopics({ topics, waitForLeaders: false }));
+
+  /** Writes a record to each shard, and retries like the engine until only `left` wait. */
+  const writeToAll = (left: readonly number[]) =>
+    Promise.all(
+      writers.map(async ({ topic, write }) => {
+        const bytes = Buffer.from('{}');
+        let waiting = [0, 1, 2, 3].map((shard) => ({ shard, key: 'a', value: bytes, proof: bytes }));
+        const attempt = async () => {
+          waiting = await write(waiting).then(
+            () => [],
+            (error: unknown) =>
+              waiting.filter(
+                (_one, at) => !(error instanceof PartitionsUnavailable) || error.unacknowledged.has(at),
+              ),
+          );
+          return waiting.map(({ shard }) => shard);
+        };
+        await expect.poll(attempt, { timeout: 60_000, interval: 500, message: topic }).toEqual(left);
+      }),
+    );
+  const counts = () =>
+    first.asAdmin(async (admin) => {
+      const found: number[] = [];
+      for (const { topic } of writers)
+        for (const { partition, high } of await admin.fetchTopicOffsets(topic))
+          if (partition > 0) found.push(Number(high));
+      return found;
+    });
+  const hasLeader = async () => {
+    const cluster = { brokers: first.addresses.slice(1) };
+    const metadata = await AdminClient.use('spec', cluster, (admin) => admin.metadata([writers[0]!.topic]));
+    return metadata.topics[0]?.partitions.every(({ leaderId }) => leaderId >= 0);
+  };
+
+  await writeToAll([]);
+  const before = await counts();
+  await first.whileSuspended(async () => {
+    await writeToAll([0]); // the broker is still the leader
+    await expect.poll(hasLeader, { timeout: 60_000, interval: 500 }).toBe(false);
+    await writeToAll([0]);
+  });
+  await expect.poll(counts, { timeout: 60_000 }).toEqual(before.map((count) => count + 2));
+  await writeToAll([]);
+}, 300_000);

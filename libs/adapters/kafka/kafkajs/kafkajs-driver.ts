@@ -1,29 +1,20 @@
 import { randomUUID } from 'node:crypto';
 import { createRequire } from 'node:module';
-import './patch-checksum.js';
 import './patch-compression.js';
 import './patch-idle-timer.js';
 import type * as kafkajs from 'kafkajs';
-import type { Admin, Consumer, Producer, SASLOptions } from 'kafkajs';
+import type { Admin, Consumer, SASLOptions } from 'kafkajs';
 import { loginOptionsOf, type Cluster, type ClusterSasl } from '../cluster.js';
 import { withTimeout } from '../../system/with-timeout.js';
-import {
-  asBuffer,
-  headerOf,
-  type KafkaDriver,
-  type OffsetRange,
-  type Sender,
-  type SentRecord,
-} from '../driver.js';
+import type { KafkaDriver, OffsetRange } from '../driver.js';
 import { readExpanded } from '../compressed-batches.js';
 import { createTopics } from '../platformatic/admin-client.js';
+import { LeaderSender, partitionCount } from '../platformatic/leader-sender.js';
 import { readWithKafkajs } from './kafkajs-reader.js';
 import { groupPrefixOf, limits, type KafkaLog, type KafkaSettings } from '../settings.js';
 
 // Not an import: a bundler would move it above the patches, which would then have no effect.
-const { CompressionTypes, Kafka, logLevel, Partitioners } = createRequire(import.meta.url)(
-  'kafkajs',
-) as typeof kafkajs;
+const { Kafka, logLevel } = createRequire(import.meta.url)('kafkajs') as typeof kafkajs;
 
 /** Retries of one call. Few, so that a failure becomes visible soon: the callers retry without limit. */
 const retry = { retries: 1, initialRetryTime: 50, maxRetryTime: 200 } as const;
@@ -56,7 +47,8 @@ export function kafkajsDriver(settings: KafkaSettings): KafkaDriver {
   return {
     createTopics: (cluster, shapes) => createTopics(settings.clientId, cluster, shapes),
     offsetRanges: (cluster, topics) => asAdmin(client(cluster), (admin) => offsetRanges(admin, topics)),
-    sender: (cluster) => new KafkajsSender(client(cluster)),
+    partitionCount: (cluster, topic) => partitionCount(settings.clientId, cluster, topic),
+    sender: (cluster, topic) => new LeaderSender(settings.clientId, cluster, topic),
     read(cluster, options) {
       const consumer: Consumer = client(cluster).consumer({
         // A new group for each reader: it shares no partitions and does not wait for the session of an earlier member.
@@ -118,43 +110,4 @@ async function offsetRanges(admin: Admin, topics: readonly string[]): Promise<Of
     ),
   );
   return perTopic.flat();
-}
-
-class KafkajsSender implements Sender {
-  private readonly producer: Producer;
-  private connection: Promise<void> | undefined;
-
-  constructor(kafka: kafkajs.Kafka) {
-    this.producer = kafka.producer({
-      allowAutoTopicCreation: false,
-      createPartitioner: Partitioners.DefaultPartitioner, // unused, but avoids a warning: each record has its partition
-      idempotent: false, // receivers order and deduplicate events
-      metadataMaxAge: limits.metadataMillisMax,
-      retry,
-    });
-  }
-
-  async send(topic: string, records: readonly SentRecord[]): Promise<void> {
-    this.connection ??= this.producer.connect();
-    await this.connection;
-    const acknowledged = await this.producer.send({
-      topic,
-      acks: -1,
-      timeout: limits.requestMillisMax,
-      compression: CompressionTypes.None,
-      messages: records.map((record) => ({
-        partition: record.shard,
-        key: record.key,
-        value: asBuffer(record.value),
-        headers: Object.fromEntries([headerOf(record)]),
-      })),
-    });
-    // The topic may have been created again with fewer partitions. kafkajs drops the records of the others without an error.
-    const dropped = records.find(({ shard }) => !acknowledged.some(({ partition }) => partition === shard));
-    if (dropped) throw new Error(`topic ${topic} has no partition ${dropped.shard}`);
-  }
-
-  close(): Promise<void> {
-    return this.producer.disconnect();
-  }
 }

@@ -62,7 +62,7 @@ export function codeName(code: number): string {
 }
 
 /**
- * Describes and creates topics, for both drivers. The admin clients of the libraries do not show the permissions of an account, and they
+ * Describes, creates and writes to topics, for both drivers. The admin clients of the libraries do not show the permissions of an account, and they
  * ask for all topics of the cluster, so they fail while any foreign partition has no leader.
  *
  * Methods throw if a broker does not respond. Their results say what a broker has rejected.
@@ -70,7 +70,7 @@ export function codeName(code: number): string {
 export class AdminClient {
   private readonly client: Base;
 
-  private constructor(clientId: string, cluster: Cluster) {
+  constructor(clientId: string, cluster: Cluster) {
     this.client = ignoreLateErrors(new Base({ ...clientOptions(clientId, cluster), retries: 0 }));
   }
 
@@ -78,6 +78,26 @@ export class AdminClient {
   static use<T>(clientId: string, cluster: Cluster, work: (admin: AdminClient) => Promise<T>): Promise<T> {
     const admin = new AdminClient(clientId, cluster);
     return andClose(admin.client, () => work(admin));
+  }
+
+  close(): Promise<void> {
+    return this.client.close();
+  }
+
+  /** The result of each partition of one topic, when all its in-sync replicas have the records. */
+  async produce(
+    leader: Broker,
+    messages: produceV11.ProduceRequest[2],
+  ): Promise<readonly produceV11.ProduceResponsePartition[]> {
+    const { responses } = await this.request(
+      'Produce',
+      leader,
+      ProduceAcks.ALL,
+      limits.replicasMillisMax,
+      messages,
+      {},
+    );
+    return responses[0]?.partitionResponses ?? [];
   }
 
   /** @param broker absent: the first configured address that accepts a connection */
