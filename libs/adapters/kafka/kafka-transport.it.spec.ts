@@ -19,6 +19,7 @@ import {
 } from '@atoll/test/integration/kafka-harness.js';
 import { until } from '@atoll/test/integration/until.js';
 import { readTopic } from '@atoll/test/integration/faults/topic-tools.js';
+import { checkCluster } from './checks/check-kafka.js';
 import { KafkaTransport } from './kafka-transport.js';
 import { limits } from './settings.js';
 
@@ -59,6 +60,14 @@ describe.each(driverNames)('topics with %s', (driver) => {
     // Without `open`, as in a process that has started before its cluster.
     await vi.waitFor(() => transport.lastOwnRecords(), { timeout: 30_000 });
     expect(await broker.asAdmin((admin) => admin.fetchTopicOffsets(carts))).toHaveLength(harness.shards);
+
+    const { findings } = await checkCluster(
+      { ...settings, publishedTypes: ['cart', 'order'] },
+      harness.reader,
+    );
+    expect(findings.filter(({ cause }) => cause === 'public-partitions')).toMatchObject([
+      { severity: 'warning', problem: expect.stringContaining(`${orders}: 1 partitions for 4 shards`) },
+    ]);
 
     const write = (text: string) =>
       transport.writePublicRecords('order', 0, [{ shard: 3, key: 'ä', value: Buffer.from(text) }]);

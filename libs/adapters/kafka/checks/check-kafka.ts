@@ -11,10 +11,10 @@ import {
   type TopicMetadata,
 } from '../platformatic/admin-client.js';
 import { senderOf, type Sender } from '../sender-of.js';
-import { controlTopicOf, eventTopicShape, PartitionMismatch, topicsIn } from '../topics.js';
+import { controlTopicOf, eventTopicShape, PartitionMismatch, publicTopicShape, topicsIn } from '../topics.js';
 import { connectionFinding } from './connection-finding.js';
 import { problemOf, type Finding } from './finding.js';
-import { topicFindings, type Permission, type TopicFacts } from './topic-findings.js';
+import { publicTopicFindings, topicFindings, type Permission, type TopicFacts } from './topic-findings.js';
 
 /** The result of one check of one cluster. */
 export interface ClusterReport {
@@ -110,7 +110,12 @@ async function asAdmin<T>(
 /** Only the first request has to succeed. Managed services do not support all others, and what is unknown is no finding. */
 async function inspect(admin: AdminClient, settings: KafkaSettings, region: string): Promise<ClusterReport> {
   const shapes = topicsIn(settings, region);
-  const names = new Set([...shapes.map(({ name }) => name), controlTopicOf(settings.deployment)]);
+  const publishedTypes = region === settings.region ? (settings.publishedTypes ?? []) : [];
+  const publicShapes = publishedTypes.map((type) => publicTopicShape(settings, type));
+  const names = new Set([
+    ...[...shapes, ...publicShapes].map(({ name }) => name),
+    controlTopicOf(settings.deployment),
+  ]);
   const metadata = await admin.metadata([...names], { withPermissions: true });
   const ownTopic = eventTopicShape(settings, settings.region).name;
   const [topics, addresses, group] = await Promise.all([
@@ -118,13 +123,16 @@ async function inspect(admin: AdminClient, settings: KafkaSettings, region: stri
     Promise.all(metadata.brokers.map((broker) => checkAddress(admin, broker, metadata, ownTopic))),
     region === settings.region ? checkGroup(admin, settings) : [],
   ]);
+  const publicTopics = publicTopicFindings(
+    publicShapes.map((shape) => ({ shape, found: topicOf(metadata, shape.name)?.partitions.length ?? 0 })),
+  );
   const misdirected = addresses.filter((finding) => finding !== undefined).slice(0, 1);
   const traffic = misdirected.length > 0 ? [] : await checkTraffic(admin, settings, region, metadata);
   // Clusters from one container image can have the same id.
   const mark = topicIdOf(metadata, ownTopic) ?? metadata.brokers.map(addressOf).sort().join();
   return {
     identity: `${metadata.clusterId} ${mark}`,
-    findings: [...misdirected, ...topics, ...group, ...traffic],
+    findings: [...misdirected, ...topics, ...publicTopics, ...group, ...traffic],
   };
 }
 

@@ -14,6 +14,7 @@ export type Cause =
   | 'creation'
   | 'too-few-partitions'
   | 'added-partitions'
+  | 'public-partitions'
   | 'record-size'
   | 'compaction'
   | 'retention'

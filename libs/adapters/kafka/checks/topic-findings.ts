@@ -112,6 +112,24 @@ export function topicFindings(topics: readonly TopicFacts[], brokers: number): r
   return findings;
 }
 
+/** @param topics `found`: the number of partitions, 0 if the topic does not exist */
+export function publicTopicFindings(
+  topics: readonly { readonly shape: TopicShape; readonly found: number }[],
+): readonly Finding[] {
+  return topics
+    .filter(({ shape, found }) => found > 0 && found !== shape.partitions)
+    .map(({ shape: { name, partitions }, found }) => ({
+      cause: 'public-partitions',
+      severity: 'warning',
+      problem: `${name}: ${found} partitions for ${partitions} shards. ${
+        found < partitions
+          ? 'Each added partition moves entities to another partition, and consumers then read their records out of order'
+          : 'The further partitions stay empty. If the topic had fewer partitions than shards before, consumers read the records of an entity out of order'
+      }`,
+      remedy: `do not add partitions. Stop the processes of this region, and let the consumers catch up. Then delete the topic, and create it with ${partitions} partitions`,
+    }));
+}
+
 export function recordSizeFinding(problem: string, setting: string): Finding {
   return {
     cause: 'record-size',
