@@ -155,8 +155,8 @@ function contentOf(context: ExecutionContext): readonly unknown[] {
 }
 
 function namesOf(request: HttpRequest | GrpcMetadata): Names {
-  const first = (value: unknown): string | undefined =>
-    typeof value === 'string' && value !== '' ? value : undefined;
+  // An empty idempotency key is an error. Its sender relies on it.
+  const first = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
   if ('getMap' in request) return { read: (name) => first(request.get(name)[0]) };
   return { read: (name) => first([request.headers[name]].flat()[0]) };
 }

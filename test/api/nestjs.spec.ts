@@ -230,6 +230,11 @@ describe('a Nest service with AtollModule', () => {
     expect(entries.map((entry) => entry.user ?? 'none')).toEqual(['null', 'none']);
   });
 
+  it('rejects an empty idempotency key, which protects nothing', async () => {
+    const failed = await send('POST', '/carts/a/views', { 'idempotency-key': '' });
+    expect(failed).toMatchObject({ status: 400, body: { code: 'invalid_mutation_id' } });
+  });
+
   it('counts the batch of a retried request once', async () => {
     const headers = { 'idempotency-key': 'pair-1' };
     expect((await send('POST', '/carts/pair/pair', headers)).body).toEqual({ replayed: false, views: 1 });

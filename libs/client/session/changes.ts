@@ -4,8 +4,8 @@ import { isObject, propertyOf, type Json, type JsonObject } from '@atoll/core/en
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { needsResolution } from '@atoll/core/policies/resolve-operation.js';
 import type { EntityOperation, EntityUpdate, EventInput, NewEntity } from '@atoll/schema';
-import { AtollError } from '../errors.js';
-import { requiredVersion, type Inputs } from './guard.js';
+import { AtollError, invalidRequest } from '../errors.js';
+import { checkConditions, requiredVersion, type Inputs } from './guard.js';
 import { operationsOf } from './operations-of.js';
 import type { SessionContext } from './session-context.js';
 
@@ -17,7 +17,7 @@ export interface Basis {
   readonly value?: unknown;
 }
 
-/** What must hold for the change of one entity. */
+/** What must hold for the change of one entity. A condition that is `undefined` fails with `invalid_request`. */
 export interface Conditions<B = Basis> extends Partial<Inputs> {
   /** Fails with `precondition_failed` unless the entity has the `version` of this read. */
   readonly ifUnchanged?: B;
@@ -99,6 +99,9 @@ export interface EncodedChange extends TransactionChange {
 /** The change as the API takes it, without its note. @throws AtollError `unvalidated_input`, `invalid_request` */
 export function encodeChange(change: AnyChange): EncodedChange {
   const { type, id, create, update, basedOn, ifUnchanged, ifExists, inputs = [] } = change;
+  checkConditions(change);
+  if (create !== undefined && (ifUnchanged || ifExists))
+    throw invalidRequest('create takes neither ifUnchanged nor ifExists; use update');
   const fields = create ?? update;
   const operations =
     fields === undefined

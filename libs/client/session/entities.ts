@@ -21,7 +21,7 @@ import {
 } from './changes.js';
 import { followChanges } from '../feeds/follow-changes.js';
 import { FollowedQuery, type LiveList } from './followed-query.js';
-import { markAsStrong, type Inputs } from './guard.js';
+import { checkConditions, markAsStrong, type Inputs } from './guard.js';
 import { queryIndex, type AnySelection, type QueryOptions, type QueryPage } from './queries.js';
 import {
   readInSession,
@@ -379,6 +379,7 @@ export class Entities<E> implements EntityApi<E> {
         retryable: false,
       });
     const { basedOn } = options;
+    checkConditions({ basedOn });
     // Bookkeeping changes the version too. Only the region can tell it from a write, by If-Match.
     const version = commonVersion(basedOn.version, conflict.version ?? basedOn.version);
     const present = { value: basedOn.value as JsonObject | null, version };

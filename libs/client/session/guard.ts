@@ -1,5 +1,5 @@
 import type { EntityRef } from '@atoll/api/types.js';
-import { AtollError } from '../errors.js';
+import { AtollError, invalidRequest } from '../errors.js';
 
 declare const readAtLevelStrong: unique symbol;
 
@@ -23,6 +23,30 @@ const strongReads = new WeakSet<object>();
 
 export function markAsStrong(read: object): void {
   strongReads.add(read);
+}
+
+/** `*` is a condition too, but it holds for each version. */
+function isRead(read: unknown): boolean {
+  const { version } = Object(read) as { readonly version?: unknown };
+  return typeof version === 'string' && !['', '*'].includes(version.trim());
+}
+
+const conditionArguments = [
+  ['ifUnchanged', 'a read with its version', isRead],
+  ['basedOn', 'a read with its version', isRead],
+  ['ifExists', 'true or false', (given: unknown) => typeof given === 'boolean'],
+  ['inputs', 'an array of reads', (given: unknown) => Array.isArray(given) && given.every(isRead)],
+] as const;
+
+/**
+ * A condition that is named needs its argument, so `undefined` is an error too. It often comes from the body of a request.
+ *
+ * @throws AtollError `invalid_request`
+ */
+export function checkConditions(options: object): void {
+  for (const [name, expected, isValid] of conditionArguments)
+    if (name in options && !isValid(Reflect.get(options, name)))
+      throw invalidRequest(`${name}: expected ${expected}; to write without this condition, leave it out`);
 }
 
 /**

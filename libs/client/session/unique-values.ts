@@ -73,6 +73,7 @@ export class UniqueValues {
   ) {
     if (typeof options.secret !== 'string' || options.secret.length < secretLengthMin)
       throw new TypeError(`the secret of unique values needs at least ${secretLengthMin} characters`);
+    if (!(options.fields?.length > 0)) throw new TypeError('unique values need at least one field');
     this.owners = new Entities(context, options.type);
     this.claims = new Entities(context, options.claims);
   }
@@ -102,8 +103,10 @@ export class UniqueValues {
     const { type, id, note, acks, maxWaitMillis } = change;
     if (!id.startsWith(this.options.prefix))
       throw invalidRequest(`the id of a ${type} must begin with "${this.options.prefix}", got "${id}"`);
+    const condition = ['ifUnchanged', 'ifExists', 'basedOn', 'inputs'].find((name) => name in change);
+    if (condition) throw invalidRequest(`a write of unique values does not take ${condition}`);
     // A retried request can find other claims, so the id does not depend on them.
-    const encoded = encodeChange({ ...change, ifExists: !change.delete });
+    const encoded = encodeChange({ ...change, ifExists: change.update !== undefined });
     const step = context.steps.nextWrite(['unique', ...subjectOf(encoded)], [encoded]);
     const mutationId = context.mutationId(step.name);
     for (let plans = 0; plans < plansMax; plans += 1) {
@@ -143,7 +146,7 @@ export class UniqueValues {
       to: this.claimIdOf(field, value),
     }));
     const claimIds = new Set(moves.flatMap(({ from, to }) => [from ?? [], to ?? []].flat()));
-    const changes: AnyChange[] = [{ ...change, ifUnchanged: owner }];
+    const changes: AnyChange[] = [change.create ? change : { ...change, ifUnchanged: owner }];
     const taken: string[] = [];
     for (const claim of await this.claims.readMany([...claimIds], strong)) {
       const asRead = { type: claim.type, id: claim.id, ifUnchanged: claim };
