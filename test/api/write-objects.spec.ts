@@ -155,6 +155,64 @@ describe('an object as a write', () => {
     await expect(card.update('object', { rank: serverTime() })).rejects.toMatchObject(invalid);
   });
 
+  it('has the getters and the inherited properties of an instance', async () => {
+    class Labels {
+      get add() {
+        return ['bug'];
+      }
+      readonly remove = 'idea';
+    }
+    class Draft {
+      readonly #title = 'Plan';
+      readonly labels = new Labels();
+      get title() {
+        return this.#title;
+      }
+      describe() {
+        return this.#title;
+      }
+    }
+    const { card } = sessionIn('us');
+    await card.update('instance', new (class extends Draft {})());
+    await card.update('instance', Object.create({ rank: 3 }) as { rank: number });
+    expect((await card.read('instance')).value).toMatchObject({ title: 'Plan', labels: ['bug'], rank: 3 });
+  });
+
+  it('is rejected if a part of it would not be written', async () => {
+    class Address {
+      get city() {
+        return 'Oslo';
+      }
+    }
+    const session = sessionIn('us');
+    const { card } = session;
+    const ifUnchanged = await card.create('parts', { title: 'Plan' });
+    for (const write of [
+      () => card.update('parts', { any: { set: new Address() as never } }),
+      () => card.update('parts', { any: [Object.create({ city: 'Oslo' }) as never] }),
+      () => card.update('parts', { labels: { add: null as never } }),
+      () => card.update('parts', { lines: { at: null as never } }),
+      () => card.update('parts', new Map([['title', 'Other']]) as never),
+      () => card.update('parts', undefined as never, { ifUnchanged }),
+      () => card.create('parts-2', null as never),
+      () => session.batch([{ type: 'card', id: 'parts', update: { rank: 1 }, change: [] as never }]),
+    ])
+      await expect(write(), String(write)).rejects.toMatchObject({ retryable: false });
+  });
+
+  it('without a value says so if the entity is missing, and names no option', { timeout: 60_000 }, async () => {
+    const session = sessionIn('us');
+    const change = { type: 'article', id: 'a:none', update: { title: undefined } } as const;
+    const error = { code: 'invalid_request', message: expect.stringContaining('has no field to write') };
+    await expect(session.article.update(change.id, change.update)).rejects.toMatchObject(error);
+    expect(await session.batch([change])).toMatchObject([{ error }]);
+    const other = { type: 'article', id: 'a:other', create: { title: 'Plan', language: 'en' } } as const;
+    await expect(session.transact([other, change])).rejects.toMatchObject(error);
+    await expect(session.article.update(change.id, {}, { ifExists: true })).rejects.toMatchObject({
+      code: 'precondition_failed',
+    });
+  });
+
   it.each([{}, { labels: [] }, { done: false }, { votes: 0, body: '' }])(
     'creates an entity from %j',
     async (fields) => {
@@ -165,7 +223,7 @@ describe('an object as a write', () => {
         changed: false,
       });
       await expect(sessionIn('eu').card.update('none', {})).rejects.toMatchObject({
-        code: 'precondition_failed',
+        code: 'invalid_request',
       });
     },
   );

@@ -5,6 +5,7 @@ import { passesInSameRegion, regionsNamedIn } from '../retry-decision.js';
 import {
   checkWholeValues,
   encodeChange,
+  explainEmptyUpdate,
   isBasedOnSyncing,
   subjectOf,
   writtenOf,
@@ -55,7 +56,11 @@ export async function batch(
     if (request.some(({ outcome }) => outcome?.ok === false && outcome.error.retryable)) break;
   }
   for (const { step, outcome } of entries) if (outcome?.ok === false) step.failed(outcome.error);
-  return entries.map(({ outcome }) => outcome ?? { ok: false, error: notSent() });
+  return entries.map(({ outcome }, index) => {
+    if (outcome?.ok) return outcome;
+    const error = outcome ? explainEmptyUpdate(changes.slice(index, index + 1), outcome.error) : notSent();
+    return { ok: false, error };
+  });
 }
 
 /**

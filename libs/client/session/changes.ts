@@ -4,9 +4,9 @@ import { isObject, propertyOf, type Json, type JsonObject } from '@atoll/core/en
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { needsResolution } from '@atoll/core/policies/resolve-operation.js';
 import type { EntityOperation, EntityUpdate, EventInput, NewEntity } from '@atoll/schema';
-import { AtollError, invalidRequest } from '../errors.js';
+import { AtollError, invalidRequest, RequestRejected } from '../errors.js';
 import { checkConditions, requiredVersion, type Inputs } from './guard.js';
-import { operationsOf } from './operations-of.js';
+import { operationsOf, propertiesOf } from './operations-of.js';
 import type { SessionContext } from './session-context.js';
 
 export type Operations<E> = EntityOperation<E> | readonly EntityOperation<E>[];
@@ -99,6 +99,9 @@ export interface EncodedChange extends TransactionChange {
 /** The change as the API takes it, without its note. @throws AtollError `unvalidated_input`, `invalid_request` */
 export function encodeChange(change: AnyChange): EncodedChange {
   const { type, id, create, update, basedOn, ifUnchanged, ifExists, inputs = [] } = change;
+  const kinds = [create, update, change.change, change.delete || undefined].filter((one) => one !== undefined);
+  if (kinds.length !== 1 || kinds[0] === null)
+    throw invalidRequest(`${type}/${id}: expected either fields to create or update, operations, or a delete`);
   checkConditions(change);
   if (create !== undefined && (ifUnchanged || ifExists))
     throw invalidRequest('create takes neither ifUnchanged nor ifExists; use update');
@@ -122,6 +125,21 @@ export function encodeChange(change: AnyChange): EncodedChange {
     ...(change.metadata && { metadata: change.metadata as EncodedChange['metadata'] }),
     ...(create !== undefined ? { ifNoneMatch: '*' } : ifMatch !== undefined && { ifMatch }),
   };
+}
+
+/**
+ * An update without a field is sent with a condition that its caller did not ask for. If that fails, the error names the cause.
+ *
+ * @param changes those of one command
+ */
+export function explainEmptyUpdate<Thrown>(changes: readonly AnyChange[], error: Thrown): Thrown | AtollError {
+  if (!(error instanceof RequestRejected) || error.code !== 'precondition_failed') return error;
+  const [, index = 0] = /^\/changes\/(\d+)/.exec(error.problem.errors[0]?.path ?? '') ?? [];
+  const change = changes[changes.length === 1 ? 0 : Number(index)];
+  if (!change || change.ifExists || change.basedOn || encodeChange(change).ifMatch !== '*') return error;
+  const detail = `the update has no field to write, and ${change.type}/${change.id} does not exist; give a field a value, or use create`;
+  const { requestId, region } = error;
+  return new AtollError('invalid_request', detail, { retryable: false, requestId, region });
 }
 
 /**
@@ -189,8 +207,9 @@ export function writtenOf(write: Pick<WriteResult, keyof Written>): Written {
 export async function transact(
   context: SessionContext,
   changes: readonly AnyChange[],
-  { note, ...options }: WaitOptions & Note = {},
+  given: WaitOptions & Note = {},
 ): Promise<readonly Written[]> {
+  const { note, ...options } = propertiesOf(given);
   const encoded = changes.map(encodeChange);
   const [first] = encoded;
   if (first === undefined) return [];
@@ -205,6 +224,6 @@ export async function transact(
     return result.changes.map((change) => writtenOf({ ...result, ...change }));
   } catch (error) {
     step.failed(error);
-    throw error;
+    throw explainEmptyUpdate(changes, error);
   }
 }

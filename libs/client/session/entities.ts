@@ -7,6 +7,7 @@ import { restoreSide } from '../restore/restore-side.js';
 import {
   checkWholeValues,
   encodeChange,
+  explainEmptyUpdate,
   isBasedOnSyncing,
   subjectOf,
   writtenOf,
@@ -22,6 +23,7 @@ import {
 import { followChanges } from '../feeds/follow-changes.js';
 import { FollowedQuery, type LiveList } from './followed-query.js';
 import { checkConditions, markAsStrong, type Inputs } from './guard.js';
+import { propertiesOf } from './operations-of.js';
 import { queryIndex, type AnySelection, type QueryOptions, type QueryPage } from './queries.js';
 import {
   readInSession,
@@ -143,7 +145,7 @@ export interface EntityApi<E> {
    * type, which is then merged; of a strong type, only one creates it.
    */
   create(id: string, fields: NewEntity<E>, options?: CreateOptions<E>): Promise<Written>;
-  /** Changes all these fields, or none (`docs/guides/writing.md`). Creates the entity if it does not exist. */
+  /** Changes all these fields, or none (`docs/guides/writing.md`). Creates the entity if it does not exist, unless there is no field to write. */
   update<B extends Basis | undefined = undefined>(
     id: string,
     fields: EntityUpdate<E, NoInfer<B>>,
@@ -287,19 +289,19 @@ export class Entities<E> implements EntityApi<E> {
   }
 
   create(id: string, fields: NewEntity<E>, options: CreateOptions<E> = {}): Promise<Written> {
-    return this.write({ ...options, type: this.type, id, create: fields });
+    return this.write({ ...propertiesOf(options), type: this.type, id, create: fields });
   }
 
   update(id: string, fields: unknown, options: ChangeOptions<E, Basis | undefined> = {}): Promise<Written> {
-    return this.write({ ...options, type: this.type, id, update: fields });
+    return this.write({ ...propertiesOf(options), type: this.type, id, update: fields });
   }
 
   change(id: string, operations: Operations<E>, options: ChangeOptions<E> = {}): Promise<Written> {
-    return this.write({ ...options, type: this.type, id, change: operations });
+    return this.write({ ...propertiesOf(options), type: this.type, id, change: operations });
   }
 
   delete(id: string, options: DeleteOptions<E> = {}): Promise<Written> {
-    return this.write({ ...options, type: this.type, id, delete: true });
+    return this.write({ ...propertiesOf(options), type: this.type, id, delete: true });
   }
 
   follow(id?: string, { after }: FollowOptions = {}): AsyncIterableIterator<Changed<E>> {
@@ -392,7 +394,7 @@ export class Entities<E> implements EntityApi<E> {
     }
     const change = plan.kind === 'delete' ? { delete: true } : { change: plan.operations };
     const written = await this.write(
-      { ...options, ...change, type, id: conflict.entityId, ifUnchanged: present },
+      { ...propertiesOf(options), ...change, type, id: conflict.entityId, ifUnchanged: present },
       { mutationId: plan.mutationId, region },
     );
     return { ...written, left: plan.left };
@@ -429,7 +431,7 @@ export class Entities<E> implements EntityApi<E> {
       return writtenOf(result);
     } catch (error) {
       step?.failed(error);
-      throw error;
+      throw explainEmptyUpdate([change], error);
     }
   }
 }

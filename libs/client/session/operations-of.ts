@@ -1,5 +1,6 @@
 /** Turns the objects of `create` and `update` into operations, without a schema (ADR 0028). Browsers load this file too. */
 import type { FieldOperation } from '@atoll/api/types.js';
+import { inheritedNames } from '@atoll/core/encoding/exact-json.js';
 import type { ServerTime } from '@atoll/schema';
 import { invalidRequest } from '../errors.js';
 
@@ -41,24 +42,23 @@ const operators = {
  */
 export function operationsOf(fields: unknown, estimate?: string): readonly FieldOperation[] {
   const convert = (field: string, write: unknown): readonly object[] => {
-    const given = isPlainObject(write) ? write : { set: write };
+    const given: Readonly<Record<string, unknown>> = isPlainObject(write) ? propertiesOf(write) : { set: write };
     const used = Object.entries(operators).filter(([op]) => Object.hasOwn(given, op));
     if (used.length === 0 || used.length < Object.keys(given).length)
       throw invalidRequest(`field "${field}": expected operators; write an object as { set: … }`);
     return used.flatMap(([op, name]) => {
       const argument = given[op];
-      if (op === 'set') {
-        if (argument === serverTime()) return { op: 'serverTime', estimate };
-        return argument === undefined ? [] : { op, value: argument };
-      }
+      const isList = name === 'element' || name === 'key' || op === 'operations';
+      if (argument === undefined && (isList || op === 'set' || op === 'at')) return [];
+      if (op === 'set')
+        return argument === serverTime() ? { op: 'serverTime', estimate } : { op, value: argument };
       if (op === 'at')
-        return sortedEntries(argument ?? {}).flatMap(([key, inner]) =>
+        return sortedEntries(argument).flatMap(([key, inner]) =>
           convert(field, inner).map((then) => ({ op, key, then })),
         );
-      const isList = name === 'element' || name === 'key' || op === 'operations';
-      return (isList ? [argument ?? []].flat() : [argument]).map((one) => ({
+      return (isList ? [argument].flat() : [argument]).map((one) => ({
         op: name === 'key' ? 'remove' : op,
-        ...(name ? { [name]: one } : (one as object)),
+        ...(name ? { [name]: one } : propertiesOf(one as object)),
       }));
     });
   };
@@ -70,9 +70,13 @@ export function operationsOf(fields: unknown, estimate?: string): readonly Field
 /** A retried request must send the same operations, also if the properties of its body have another order. */
 function sortedEntries(object: unknown): readonly (readonly [string, unknown])[] {
   if (!isPlainObject(object)) throw invalidRequest(`expected an object, got ${JSON.stringify(object)}`);
-  return Object.keys(object)
-    .sort()
-    .map((key) => [key, object[key]]);
+  return Object.entries(propertiesOf(object)).sort(([a], [b]) => (a < b ? -1 : 1));
+}
+
+/** A copy with all properties that the type of the object shows: also the getters of its class. */
+export function propertiesOf<T extends object>(object: T): T {
+  const inherited = inheritedNames(Object(object) as T).map((name) => [name, object[name as keyof T]]);
+  return { ...object, ...Object.fromEntries(inherited) } as T;
 }
 
 /** Also for the instance of a class. Not for an array, a date, a `Map` or a promise. */

@@ -11,6 +11,7 @@ import {
   type WaitOptions,
 } from './changes.js';
 import { Entities } from './entities.js';
+import { propertiesOf } from './operations-of.js';
 import { waitForSession, type Read, type ReadOptions } from './reads.js';
 import type { SessionContext } from './session-context.js';
 
@@ -79,15 +80,15 @@ export class UniqueValues {
   }
 
   create(id: string, fields: unknown, options: object = {}): Promise<void> {
-    return this.write({ ...options, type: this.options.type, id, create: fields });
+    return this.write({ ...propertiesOf(options), type: this.options.type, id, create: fields });
   }
 
   update(id: string, fields: unknown, options: object = {}): Promise<void> {
-    return this.write({ ...options, type: this.options.type, id, update: fields });
+    return this.write({ ...propertiesOf(options), type: this.options.type, id, update: fields });
   }
 
   delete(id: string, options: object = {}): Promise<void> {
-    return this.write({ ...options, type: this.options.type, id, delete: true });
+    return this.write({ ...propertiesOf(options), type: this.options.type, id, delete: true });
   }
 
   async find(field: string, value: string, options?: ReadOptions): Promise<Read<EntitySchema> | null> {

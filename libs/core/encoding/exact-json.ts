@@ -1,6 +1,6 @@
 /**
  * `JSON.stringify` for the values of an application. That would write NaN and an invalid date as `null`, which clears a register,
- * and a `Set` or a promise as `{}`. Properties that are `undefined` are left out, and `toJSON` is used.
+ * and a `Set`, a promise or an instance with getters as `{}`. Properties that are `undefined` are left out, and `toJSON` is used.
  *
  * @throws Error that names the first value that JSON cannot represent
  */
@@ -22,9 +22,24 @@ function findFault(value: unknown): string | undefined {
   if (json !== value) return json === null ? ` is ${String(value)}` : findFault(json);
   const kind = Object.prototype.toString.call(value).slice(8, -1);
   if (kind !== 'Array' && kind !== 'Object') return ` is of the type ${kind}`;
+  const [inherited] = kind === 'Object' ? inheritedNames(value as object) : [];
+  if (inherited !== undefined) return `/${inherited} is a getter or is inherited; use a plain object`;
   for (const [key, inner] of Array.isArray(value) ? value.entries() : Object.entries(value as object)) {
     const fault = inner === undefined && kind === 'Object' ? undefined : findFault(inner);
     if (fault !== undefined) return `/${key}${fault}`;
   }
   return undefined;
+}
+
+/** The getters and values in the prototypes of an object, without its methods. A spread and `Object.keys` leave them out. */
+export function inheritedNames(object: object): readonly string[] {
+  const names: string[] = [];
+  for (
+    let from: unknown = Object.getPrototypeOf(object);
+    from && from !== Object.prototype;
+    from = Object.getPrototypeOf(from)
+  )
+    for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(from)))
+      if (typeof value !== 'function' && name !== '__proto__' && !Object.hasOwn(object, name)) names.push(name);
+  return names;
 }
