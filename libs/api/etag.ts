@@ -56,16 +56,29 @@ export function coversUnread(text: string): boolean {
   return tagIn(text).replace(encodingSuffix, '').endsWith(unreadMark);
 }
 
+/**
+ * The entity tag of a read. Equal versions can show other values: a release changes a default, and each region shows its own
+ * escrow. Caches compare the whole tag, and the conditions of a write only its version.
+ *
+ * @param digest of what the read shows, in hexadecimal digits
+ */
+export function encodeReadTag(version: Version, digest: string): string {
+  return `${version}.${digest.slice(0, 16)}`;
+}
+
+/** What follows the version in the tag of a read, or of a write that covers unread values. */
+const versionSuffix = /\.(unread|[\da-f]{16})$/;
+
 /** What proxies that compress a response append to its entity tag. Others make the tag weak. */
 const encodingSuffix = /[-;](gzip|br|zstd|deflate)$/;
 
 /**
- * Reads an entity tag, with or without quotes, also as a compressing proxy returns it: `W/"…"` or `"…-gzip"`. The version still
- * identifies the entity's value. `undefined` for lists and `*`.
+ * Reads an entity tag, with or without quotes, also as a compressing proxy returns it: `W/"…"` or `"…-gzip"`.
+ * `undefined` for lists and `*`.
  */
 export function parseETag(text: string): VersionVector | undefined {
   const tag = tagIn(text);
-  return decodeVersion(tag) ?? decodeVersion(tag.replace(encodingSuffix, '').replace(unreadMark, ''));
+  return decodeVersion(tag) ?? decodeVersion(tag.replace(encodingSuffix, '').replace(versionSuffix, ''));
 }
 
 function tagIn(text: string): string {

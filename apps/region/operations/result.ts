@@ -6,7 +6,7 @@ import { coversUnread, encodeVersion, encodeWrittenVersion, parseETag } from '@a
 /** Result of an operation. HTTP and gRPC put everything but `body` into headers. */
 export interface Result<Body> {
   readonly body: Body;
-  /** Version of the entity, for the ETag. Only if the result concerns one entity. */
+  /** The ETag without its quotes. Only if the result concerns one entity. */
   readonly version?: string;
   readonly session?: string;
   /** Staleness of the stalest entity in the body; absent if unknown. */

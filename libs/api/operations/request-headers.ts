@@ -31,7 +31,7 @@ export const requestHeaders = {
   },
   'If-None-Match': {
     description:
-      'In a write, only `*`: it fails if the entity exists. In a read: the response is 304 without a body if the entity has this ETag',
+      'In a write, only `*`: it fails if the entity exists. In a read: the response is 304 without a body if it would have this ETag of an earlier read',
     example: '*',
   },
   'Atoll-Conditions': {

@@ -63,7 +63,7 @@ describe('an entity over HTTP', () => {
       conflicts: [],
       quarantined: false,
     });
-    expect(read.headers.etag).toBe(changed.headers.etag);
+    expect(read.headers.etag).toMatch(new RegExp(`^"${changed.body.version}\\.[\\da-f]{16}"$`));
     expect(read.headers['atoll-staleness-ms']).toBeUndefined();
 
     const patched = await send('PATCH', '/v1/entities/cart/a', { body: { coupon: 'SIX' } });
@@ -145,8 +145,9 @@ describe('an entity over HTTP', () => {
     expect(await write('PATCH', create)).toBe(200);
   });
 
-  it('is not sent again to a client that names its version in If-None-Match', async () => {
-    const { headers } = await send('PATCH', '/v1/entities/cart/cached', { body: { coupon: 'A' } });
+  it('is not sent again to a client that names the ETag of its read in If-None-Match', async () => {
+    await send('PATCH', '/v1/entities/cart/cached', { body: { coupon: 'A' } });
+    const { headers } = await send('GET', '/v1/entities/cart/cached');
     const { app } = apiServers.at('us');
     const read = (etag: string) =>
       app.inject({ method: 'GET', url: '/v1/entities/cart/cached', headers: { 'if-none-match': etag } });

@@ -21,7 +21,7 @@ export class ApiAdapter extends FastifyAdapter {
     if (version !== undefined) {
       const etag = `"${version}"`;
       void reply.header('etag', etag);
-      if (hasVersion(reply, etag)) return reply.code(304).send('');
+      if (hasTag(reply, etag)) return reply.code(304).send('');
     }
     if (typeof body === 'string') return reply.send(body);
     void reply.type('application/json; charset=utf-8');
@@ -45,8 +45,8 @@ async function stringifyInSlices({ entities, ...rest }: BodyWithEntities): Promi
   return JSON.stringify({ entities: [], ...rest }).replace('[]', () => `[${texts.join()}]`);
 }
 
-/** Whether a read asks only for a version other than the one in the response (RFC 9110 §13.1.2). */
-function hasVersion({ request }: ApiReply, etag: string): boolean {
+/** Whether a read asks only for an entity tag other than the one in the response (RFC 9110 §13.1.2). */
+function hasTag({ request }: ApiReply, etag: string): boolean {
   const known = headerOf(request, 'if-none-match');
   if (known === undefined || (request.method !== 'GET' && request.method !== 'HEAD')) return false;
   return known.split(',').some((one) => one.trim() === '*' || one.trim().replace(/^W\//, '') === etag);

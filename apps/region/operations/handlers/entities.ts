@@ -1,3 +1,5 @@
+import { hash } from 'node:crypto';
+import { encodeReadTag } from '@atoll/api/etag.js';
 import type { ResponseOf } from '@atoll/api/operations.js';
 import type { entityOperations } from '@atoll/api/operations/entities.js';
 import type { ChangedPage, HistoryPage, ListedEntity, QueryPage } from '@atoll/api/types.js';
@@ -335,11 +337,11 @@ function entityResult(
 ): Result<ResponseOf<'GetEntity'>> {
   const session = sessionAfter(context, request, [outcome]);
   const listed = listedEntity(context, outcome, select);
-  const { value, version } = listed;
+  const { value, version, conflicts, quarantined } = listed;
   if (value === null) throw notFound(outcome, session, absence);
   return {
     body: { ...listed, value, region: context.region, session },
-    version,
+    version: encodeReadTag(version, hash('sha256', JSON.stringify([value, conflicts, quarantined]))),
     session,
     ...highestStaleness([outcome]),
   };
