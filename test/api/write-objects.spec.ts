@@ -160,7 +160,7 @@ describe('an object as a write', () => {
       get add() {
         return ['bug'];
       }
-      readonly remove = 'idea';
+      readonly remove = ['idea'];
     }
     class Draft {
       readonly #title = 'Plan';
@@ -200,18 +200,22 @@ describe('an object as a write', () => {
       await expect(write(), String(write)).rejects.toMatchObject({ retryable: false });
   });
 
-  it('without a value says so if the entity is missing, and names no option', { timeout: 60_000 }, async () => {
-    const session = sessionIn('us');
-    const change = { type: 'article', id: 'a:none', update: { title: undefined } } as const;
-    const error = { code: 'invalid_request', message: expect.stringContaining('has no field to write') };
-    await expect(session.article.update(change.id, change.update)).rejects.toMatchObject(error);
-    expect(await session.batch([change])).toMatchObject([{ error }]);
-    const other = { type: 'article', id: 'a:other', create: { title: 'Plan', language: 'en' } } as const;
-    await expect(session.transact([other, change])).rejects.toMatchObject(error);
-    await expect(session.article.update(change.id, {}, { ifExists: true })).rejects.toMatchObject({
-      code: 'precondition_failed',
-    });
-  });
+  it(
+    'without a value says so if the entity is missing, and names no option',
+    { timeout: 60_000 },
+    async () => {
+      const session = sessionIn('us');
+      const change = { type: 'article', id: 'a:none', update: { title: undefined } } as const;
+      const error = { code: 'invalid_request', message: expect.stringContaining('has no field to write') };
+      await expect(session.article.update(change.id, change.update)).rejects.toMatchObject(error);
+      expect(await session.batch([change])).toMatchObject([{ error }]);
+      const other = { type: 'article', id: 'a:other', create: { title: 'Plan', language: 'en' } } as const;
+      await expect(session.transact([other, change])).rejects.toMatchObject(error);
+      await expect(session.article.update(change.id, {}, { ifExists: true })).rejects.toMatchObject({
+        code: 'precondition_failed',
+      });
+    },
+  );
 
   it.each([{}, { labels: [] }, { done: false }, { votes: 0, body: '' }])(
     'creates an entity from %j',

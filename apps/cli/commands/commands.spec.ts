@@ -391,7 +391,7 @@ describe('atoll conflicts show', () => {
 });
 
 describe('atoll conflicts resolve', () => {
-  it('writes the chosen side at one place, unless the entity has changed', async () => {
+  it('writes the chosen side at one place, unless that place has changed', async () => {
     const cart = ['cart', 'restored'];
     apiServers.cut();
     for (const region of ['us', 'eu'])
@@ -414,11 +414,15 @@ describe('atoll conflicts resolve', () => {
 
     expect(await resolve()).toMatchObject({ code: 2, err: expect.stringContaining('one of coupon, slot') });
     expect(await resolve('--field', 'coupon')).toMatchObject({ code: 0 });
-    expect(await resolve('--field', 'slot')).toMatchObject({ code: 4 });
     expect((await json('get', ...cart)).value).toEqual({ coupon: region, slot: { siblings: ['eu', 'us'] } });
     expect((await atoll(['get', ...cart])).out).toContain('open conflicts: slot');
     expect((await atoll(['history', ...cart])).out).toContain('applied; met a conflict at coupon');
     expect((await atoll(['conflicts', 'list', '--past'])).out).toMatch(/met by\n.*cart\/restored +coupon/s);
+
+    expect(await resolve('--field', 'slot', '--observed', '-'), 'sides not seen').toMatchObject({ code: 4 });
+    expect(await resolve('--field', 'slot'), 'only another field has changed').toMatchObject({ code: 0 });
+    expect((await json('get', ...cart)).value).toEqual({ coupon: region, slot: region });
+    expect(await resolve('--field', 'slot'), 'the conflict has ended').toMatchObject({ code: 4 });
   }, 60_000);
 
   it('accepts a version from before a transfer of escrow', async () => {

@@ -1,8 +1,11 @@
 import { Option, type Command } from 'commander';
+import { parseETag } from '@atoll/api/etag.js';
 import type { Conflict, ConflictCount, ConflictSide, EntityRead, EntityRef } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
-import { restoreSide, type RegionClient } from '@atoll/client/admin';
-import { pagesOf } from '@atoll/client/internal';
+import { fieldsOfRestore, restoreSide, type RegionClient } from '@atoll/client/admin';
+import { pagesOf, unchangedFields } from '@atoll/client/internal';
+import { parseDot } from '@atoll/core/clocks/dot.js';
+import { includes } from '@atoll/core/clocks/version-vector.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
@@ -120,7 +123,7 @@ export function addConflictCommands(cli: Command, invocation: Invocation): void 
     .requiredOption('--keep <dot>', 'the side, as `conflicts show` prints it')
     .requiredOption(
       '--observed <version>',
-      'the version that `conflicts show` printed; fails if the entity has changed since',
+      'the version that `conflicts show` printed; fails if the conflict has changed since',
     )
     .option('--field <place>', 'the field, or field/key, if the side is in several conflicts')
     .option(
@@ -169,7 +172,10 @@ async function resolve(regions: readonly RegionClient[], ref: EntityRef, flags: 
   const hasBookkeeping = Object.values(type.fields).some(
     ({ policy }) => definitionOf(policy).kind === 'units',
   );
-  if (entity.version !== observed && !hasBookkeeping)
+  const observedOpen = conflicts.filter((conflict) => isOpenAsObserved(conflict, observed));
+  const isKeptObserved = observedOpen.some(({ sides }) => sides.some(({ dot }) => dot === flags.keep));
+  // The ETag of a read has a hash after its version.
+  if (entity.version !== observed.split('.')[0] && !hasBookkeeping && !isKeptObserved)
     throw new CommandFailed(
       exitCodes.rejected,
       'the entity has another version than --observed; run atoll conflicts show again',
@@ -183,11 +189,24 @@ async function resolve(regions: readonly RegionClient[], ref: EntityRef, flags: 
     throw usage(
       `this restore must go to the region ${name}; add its endpoint, or name another one in --write-in`,
     );
-  const options = { ifMatch: observed, mutationId: plan.mutationId ?? newMutationId(name) };
+  const fields = observedOpen.includes(conflict) ? fieldsOfRestore(conflict, plan, entity.value) : undefined;
+  const options = {
+    mutationId: plan.mutationId ?? newMutationId(name),
+    ...(fields
+      ? { conditions: { unchanged: unchangedFields(entity.value, fields, type.fields) } }
+      : { ifMatch: observed }),
+  };
   const written = await (plan.kind === 'delete'
     ? writer.remove(ref, options)
     : writer.change(ref, { operations: plan.operations, observed }, options));
   return { ...written, left: plan.left };
+}
+
+/** A write at the place of a conflict ends it or adds a side. So this place is as the user saw it, whatever other fields do. */
+function isOpenAsObserved({ field, metBy, sides }: Conflict, observed: string): boolean {
+  const seen = parseETag(observed);
+  if (seen === undefined || field === '*' || metBy !== null) return false;
+  return sides.map(({ dot }) => parseDot(dot)).every((side) => side && includes(seen, side.dot));
 }
 
 function chooseSide(conflicts: readonly Conflict[], flags: ResolveFlags) {

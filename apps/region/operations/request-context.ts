@@ -83,7 +83,7 @@ export function readRequestContext(headers: RequestHeaders): RequestContext {
     failsFast: header('atoll-max-wait') === undefined,
     mutationId: readMutationId(unquoted(header('idempotency-key'))),
     ifMatch: readPrecondition(header('if-match'), ifNoneMatch),
-    conditions: readConditions(header('atoll-conditions')),
+    conditions: readConditionsHeader(header('atoll-conditions')),
     trace: readTrace(header('traceparent')),
   };
 }
@@ -222,19 +222,20 @@ export function readPrecondition(
   );
 }
 
-function readConditions(text: string | undefined): Conditions | undefined {
-  if (text === undefined) return undefined;
+function readConditionsHeader(text: string | undefined): Conditions | undefined {
+  return text === undefined ? undefined : readConditions('Atoll-Conditions', () => parseJson(text));
+}
+
+/** @param place names the header or the property in the error @throws OperatingError invalid_request */
+export function readConditions(place: string, read: () => unknown): Conditions {
   try {
-    const json = parseJson(text) as Json;
+    const json = read() as Json;
     const conditions = conditionsCodec.decode(json);
     const unknown = Object.keys(json ?? {}).find((name) => !Object.hasOwn(conditions, name));
     if (unknown !== undefined) throw new Error(`there is no condition '${unknown}'`);
     return conditions;
   } catch (error) {
-    throw new OperatingError(
-      'invalid_request',
-      `Atoll-Conditions is malformed: ${(error as Error).message}.`,
-    );
+    throw new OperatingError('invalid_request', `${place} is malformed: ${(error as Error).message}.`);
   }
 }
 

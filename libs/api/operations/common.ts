@@ -73,7 +73,9 @@ export const vector = z
 export const dot = z.string().meta({ description: '`actor:shard:seq`', example: 'eu~3k2:7:42' });
 export const region = z.string().meta({ description: 'The region that sent the response', example: 'us' });
 export const session = z.string().meta({ description: 'The session token to send with the next request' });
-export const version = z.string().meta({ description: "The entity's version. A write takes it wherever it takes an ETag" });
+export const version = z
+  .string()
+  .meta({ description: "The entity's version. A write takes it wherever it takes an ETag" });
 
 export const epoch = z.string().optional().meta({
   description: 'Epoch of the leader that executed the operation; only for strong operations',

@@ -117,6 +117,7 @@ const batchRequest = z
 
 const transactionChange = batchChange
   .omit({ mutationId: true, session: true, note: true })
+  .extend({ conditions: json.optional().meta({ description: 'As the header Atoll-Conditions' }) })
   .meta({ id: 'TransactionChange', description: 'Part of an atomic change that concerns one entity' });
 
 const transactionRequest = z

@@ -69,6 +69,20 @@ export function restoreSide(
   return updateOf(type, conflict, writeAgain(type, side, present.value === null));
 }
 
+/**
+ * The fields on which a restore depends, for the condition `unchanged` in place of `If-Match`. An open conflict must still be open
+ * with the same sides. `undefined` if it depends on the whole entity, or if `value` does not have these fields.
+ */
+export function fieldsOfRestore(
+  { field }: Pick<Conflict, 'field'>,
+  { kind, operations }: Write,
+  value: JsonObject | null,
+): readonly string[] | undefined {
+  if (field === '*' || kind === 'delete' || value === null) return undefined;
+  const fields = [...new Set(operations.map((operation) => operation.field))];
+  return fields.every((name) => Object.hasOwn(value, name)) ? fields : undefined;
+}
+
 /** For an edit in an open conflict with a delete. */
 function restoreEntity(
   type: EntityTypeDescription,

@@ -178,6 +178,28 @@ describe('restoring a side of a conflict in a field', () => {
     await doc.expectResolved({ title: side.region });
   });
 
+  it.each([title, slot])('succeeds while another field is busy', async (set) => {
+    const doc = await conflicting('draft', { us: [[set('us')]], eu: [[set('eu')]] });
+    const { basedOn } = await doc.choose(isLost);
+    await doc.write('us', [views(1)]);
+    const { conflict, side } = await doc.choose(({ region }) => region === 'us');
+    await doc.write('us', [views(1)]);
+    await doc.at('us').restore(conflict, side, { basedOn });
+    await doc.expectResolved({ [conflict.field]: 'us', views: 7 });
+  });
+
+  it('replaces a newer value of a past conflict only if the read has it', async () => {
+    const doc = await conflicting('draft', { us: [[title('us')]], eu: [[title('eu')]] });
+    await doc.write('us', [title('newer')]);
+    const outdated = await doc.choose(isLost, 'past');
+    await doc.write('us', [title('newest')]);
+    await expect(outdated.restore()).rejects.toMatchObject({ code: 'precondition_failed' });
+    const { side, restore } = await doc.choose(isLost, 'past');
+    await doc.write('us', [views(1)]);
+    await restore();
+    await doc.expectResolved({ title: side.region });
+  });
+
   it('replaces a newer value only from the past conflict, with a read that has the value', async () => {
     const doc = await conflicting('draft', { us: [[title('us')]], eu: [[title('eu')]] });
     const { conflict, side, restore } = await doc.choose(isLost);

@@ -99,9 +99,13 @@ export interface EncodedChange extends TransactionChange {
 /** The change as the API takes it, without its note. @throws AtollError `unvalidated_input`, `invalid_request` */
 export function encodeChange(change: AnyChange): EncodedChange {
   const { type, id, create, update, basedOn, ifUnchanged, ifExists, inputs = [] } = change;
-  const kinds = [create, update, change.change, change.delete || undefined].filter((one) => one !== undefined);
+  const kinds = [create, update, change.change, change.delete || undefined].filter(
+    (one) => one !== undefined,
+  );
   if (kinds.length !== 1 || kinds[0] === null)
-    throw invalidRequest(`${type}/${id}: expected either fields to create or update, operations, or a delete`);
+    throw invalidRequest(
+      `${type}/${id}: expected either fields to create or update, operations, or a delete`,
+    );
   checkConditions(change);
   if (create !== undefined && (ifUnchanged || ifExists))
     throw invalidRequest('create takes neither ifUnchanged nor ifExists; use update');
@@ -132,7 +136,10 @@ export function encodeChange(change: AnyChange): EncodedChange {
  *
  * @param changes those of one command
  */
-export function explainEmptyUpdate<Thrown>(changes: readonly AnyChange[], error: Thrown): Thrown | AtollError {
+export function explainEmptyUpdate<Thrown>(
+  changes: readonly AnyChange[],
+  error: Thrown,
+): Thrown | AtollError {
   if (!(error instanceof RequestRejected) || error.code !== 'precondition_failed') return error;
   const [, index = 0] = /^\/changes\/(\d+)/.exec(error.problem.errors[0]?.path ?? '') ?? [];
   const change = changes[changes.length === 1 ? 0 : Number(index)];

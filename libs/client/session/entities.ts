@@ -1,9 +1,12 @@
 import { commonVersion } from '@atoll/api/etag.js';
 import type { Conflict as AnyConflict, ConflictSide, JsonObject, Moment } from '@atoll/api/types.js';
+import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import type { EntityValue, IndexName, EntityEvent, EventInput, EntityUpdate, NewEntity } from '@atoll/schema';
 import { AtollError } from '../errors.js';
+import { pagesOf } from '../pages.js';
 import { selectParameter } from '../region-calls.js';
-import { restoreSide } from '../restore/restore-side.js';
+import { fieldsOfRestore, restoreSide } from '../restore/restore-side.js';
+import { unchangedFields } from '../unchanged-fields.js';
 import {
   checkWholeValues,
   encodeChange,
@@ -172,7 +175,7 @@ export interface EntityApi<E> {
    * Brings back one of the `sides` of a conflict, with an ordinary change or delete. Take the conflict from a query with `id`: only
    * that has what a delete removed.
    *
-   * @throws AtollError `precondition_failed` if the entity has changed; `invalid_request` if no operation can write the side again
+   * @throws AtollError `precondition_failed` if the field has changed, or for a delete the entity; `invalid_request` if no operation can write the side again
    */
   restore(conflict: Conflict<E>, side: ConflictSide, options: RestoreOptions<E>): Promise<Restored>;
 }
@@ -393,16 +396,36 @@ export class Entities<E> implements EntityApi<E> {
       throw new AtollError('invalid_request', detail, { retryable: false });
     }
     const change = plan.kind === 'delete' ? { delete: true } : { change: plan.operations };
-    const written = await this.write(
-      { ...propertiesOf(options), ...change, type, id: conflict.entityId, ifUnchanged: present },
-      { mutationId: plan.mutationId, region },
+    const write = { ...propertiesOf(options), ...change, type, id: conflict.entityId };
+    const given = { mutationId: plan.mutationId, region };
+    const written = await this.write({ ...write, ifUnchanged: present }, given).catch(
+      async (error: unknown) => {
+        // Perhaps only other fields have changed.
+        const fields = fieldsOfRestore(conflict, plan, present.value);
+        if (!fields || !(error instanceof AtollError) || error.code !== 'precondition_failed') throw error;
+        if (conflict.metBy === null && !(await this.isStillOpen(conflict))) throw error;
+        const unchanged = unchangedFields(present.value, fields, description.fields);
+        return this.write(write, { ...given, conditions: { unchanged } });
+      },
     );
     return { ...written, left: plan.left };
   }
 
+  private async isStillOpen(conflict: Conflict<E>): Promise<boolean> {
+    const keyOf = ({ path, sides }: Conflict<E>) => [path, sides.map(({ dot }) => dot).sort()];
+    const { entityId: id, field } = conflict;
+    for await (const { conflicts } of pagesOf((after) => this.conflicts({ id, field, after })))
+      if (conflicts.some((open) => sameValue(keyOf(open), keyOf(conflict)))) return true;
+    return false;
+  }
+
   private async write(
     change: AnyChange & WaitOptions,
-    given: { readonly mutationId?: string | undefined; readonly region?: string | undefined } = {},
+    given: {
+      readonly mutationId?: string | undefined;
+      readonly region?: string | undefined;
+      readonly conditions?: JsonObject | undefined;
+    } = {},
   ): Promise<Written> {
     const { context } = this;
     const { note, consistency, acks, maxWaitMillis } = change;
@@ -423,7 +446,7 @@ export class Entities<E> implements EntityApi<E> {
         type,
         { consistency, acks, maxWaitMillis, onlyRegion, reservedIn },
         (region, call) => {
-          const options = { ...call, mutationId, ifMatch, ifNoneMatch };
+          const options = { ...call, mutationId, ifMatch, ifNoneMatch, conditions: given.conditions };
           return region.change({ type, id }, { ...body, note }, options);
         },
       );

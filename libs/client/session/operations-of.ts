@@ -42,7 +42,9 @@ const operators = {
  */
 export function operationsOf(fields: unknown, estimate?: string): readonly FieldOperation[] {
   const convert = (field: string, write: unknown): readonly object[] => {
-    const given: Readonly<Record<string, unknown>> = isPlainObject(write) ? propertiesOf(write) : { set: write };
+    const given: Readonly<Record<string, unknown>> = isPlainObject(write)
+      ? propertiesOf(write)
+      : { set: write };
     const used = Object.entries(operators).filter(([op]) => Object.hasOwn(given, op));
     if (used.length === 0 || used.length < Object.keys(given).length)
       throw invalidRequest(`field "${field}": expected operators; write an object as { set: … }`);

@@ -46,17 +46,50 @@ describe('unique values', { timeout: 60_000 }, () => {
     expect((await Promise.all(writes)).sort()).toEqual([['email'], ['email'], ['email'], undefined]);
   });
 
-  it('fail with a retryable error while other requests keep changing their owner', async () => {
+  it('change while other fields of their owner are busy', async () => {
+    const atoll = near();
+    const users = atoll.session().unique(unique);
+    await users.create('u:counted', { email: 'counted' });
+    const us = regionOf(atoll, 'us');
+    const { transact } = us;
+    us.transact = async (...call) => {
+      await atoll.session().user.update('u:counted', { edits: { increment: 1 } });
+      return transact(...call);
+    };
+    await users.update('u:counted', { email: 'recounted', name: 'count' });
+    expect(await users.find('email', 'recounted')).toMatchObject({ value: { edits: 1 } });
+    await users.delete('u:counted');
+    await usersIn('us').create('u:heir', { email: 'recounted', name: 'count' });
+  });
+
+  it('leave no claim behind if a value changes and returns while a write is planned', async () => {
+    const atoll = near();
+    await usersIn('us').create('u:back', { email: 'back' });
+    const us = regionOf(atoll, 'us');
+    const { readMany } = us;
+    us.readMany = async (...call) => {
+      us.readMany = readMany;
+      await usersIn('us').update('u:back', { email: 'away' });
+      const claims = await readMany(...call);
+      await usersIn('us').update('u:back', { email: 'back' });
+      return claims;
+    };
+    await atoll.session().unique(unique).update('u:back', { email: 'last' });
+    await usersIn('us').create('u:successor', { email: 'back' });
+  });
+
+  it('fail with a retryable error while other requests keep changing the same field', async () => {
     const atoll = near();
     const users = atoll.session().unique(unique);
     await users.create('u:busy', { email: 'busy' });
     const us = regionOf(atoll, 'us');
     const { transact } = us;
     us.transact = async (...call) => {
-      await atoll.session().user.update('u:busy', { edits: { increment: 1 } });
+      await usersIn('eu').update('u:busy', { name: newMutationId('eu') });
       return transact(...call);
     };
-    await expect(users.update('u:busy', { email: 'idle' })).rejects.toMatchObject({ retryable: true });
+    const write = users.update('u:busy', { email: 'idle', name: 'idle' });
+    await expect(write).rejects.toMatchObject({ retryable: true });
     expect(await ownerOf('busy')).toBe('u:busy');
   });
 

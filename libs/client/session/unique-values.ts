@@ -1,12 +1,14 @@
 import { createHmac } from 'node:crypto';
-import type { WriteStatus } from '@atoll/api/types.js';
+import type { JsonObject, WriteStatus } from '@atoll/api/types.js';
 import type { EntitySchema, EntityUpdate, EntityValue, EventInput, NewEntity } from '@atoll/schema';
 import { AtollError, invalidRequest } from '../errors.js';
+import { unchangedFields } from '../unchanged-fields.js';
 import {
   encodeChange,
   subjectOf,
   type Annotated,
   type AnyChange,
+  type EncodedChange,
   type Note,
   type WaitOptions,
 } from './changes.js';
@@ -57,7 +59,7 @@ export class ValueTaken extends AtollError {
 }
 
 const secretLengthMin = 32;
-/** A transaction is planned again if its owner or a claim has changed since it was read. */
+/** A transaction is planned again if a unique field that it writes, or a claim, has changed since it was read. */
 const plansMax = 5;
 const appliedStates: readonly WriteStatus['state'][] = ['applied', 'superseded', 'converged', 'erased'];
 
@@ -119,7 +121,7 @@ export class UniqueValues {
         });
       try {
         await context.write(type, { acks, maxWaitMillis }, (region, call) =>
-          region.transact(plan.map(encodeChange), { ...call, mutationId, note }),
+          region.transact(plan, { ...call, mutationId, note }),
         );
         return;
       } catch (error) {
@@ -136,8 +138,8 @@ export class UniqueValues {
     throw unavailable(`other requests keep changing ${type}/${id} or its claims`);
   }
 
-  /** The changes of the owner and its claims, each only for the version that was read; or why there are none. */
-  private async plan(change: OwnerChange): Promise<readonly AnyChange[] | AtollError> {
+  /** The changes of the owner and its claims, each only for the state that was read; or why there are none. */
+  private async plan(change: OwnerChange): Promise<readonly EncodedChange[] | AtollError> {
     const { type, id, maxWaitMillis } = change;
     const strong = { consistency: 'strong', ...(maxWaitMillis !== undefined && { maxWaitMillis }) } as const;
     const owner = await this.owners.read(id, { ...strong, select: this.options.fields });
@@ -147,7 +149,8 @@ export class UniqueValues {
       to: this.claimIdOf(field, value),
     }));
     const claimIds = new Set(moves.flatMap(({ from, to }) => [from ?? [], to ?? []].flat()));
-    const changes: AnyChange[] = [change.create ? change : { ...change, ifUnchanged: owner }];
+    const changes: AnyChange[] = [];
+    let holdsOldValues = true;
     const taken: string[] = [];
     for (const claim of await this.claims.readMany([...claimIds], strong)) {
       const asRead = { type: claim.type, id: claim.id, ifUnchanged: claim };
@@ -155,6 +158,7 @@ export class UniqueValues {
       const holder = ownerOf(claim);
       if (!wanted) {
         if (holder === id) changes.push({ ...asRead, delete: true });
+        else holdsOldValues = false;
         continue;
       }
       // The claim of an erased owner is free. An owner always writes its claim, so that it cannot return unnoticed.
@@ -164,9 +168,19 @@ export class UniqueValues {
       else changes.push({ ...asRead, update: { owner: id } });
     }
     if (taken.length > 0) return new ValueTaken(taken);
-    if (change.delete || (owner.value === null) === (change.create !== undefined)) return changes;
-    const detail = `${type}/${id} ${owner.value ? 'exists already' : 'does not exist'}`;
-    return new AtollError('precondition_failed', detail, { retryable: false });
+    if (!change.delete && (owner.value === null) !== (change.create !== undefined)) {
+      const detail = `${type}/${id} ${owner.value ? 'exists already' : 'does not exist'}`;
+      return new AtollError('precondition_failed', detail, { retryable: false });
+    }
+    const written = moves.map(({ field }) => field);
+    // The owner may have released a value between the two reads, and claim it again. Only its version shows that.
+    const ofOwner = holdsOldValues
+      ? {
+          ...encodeChange(change),
+          conditions: { unchanged: unchangedFields(owner.value as JsonObject | null, written) },
+        }
+      : encodeChange({ ...change, ifUnchanged: owner });
+    return [ofOwner, ...changes.map(encodeChange)];
   }
 
   /** The unique fields that the change writes, with their new values. @throws AtollError `invalid_request` */

@@ -40,6 +40,7 @@ export function inheritedNames(object: object): readonly string[] {
     from = Object.getPrototypeOf(from)
   )
     for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(from)))
-      if (typeof value !== 'function' && name !== '__proto__' && !Object.hasOwn(object, name)) names.push(name);
+      if (typeof value !== 'function' && name !== '__proto__' && !Object.hasOwn(object, name))
+        names.push(name);
   return names;
 }

@@ -31,14 +31,13 @@ export interface CommandPart extends Annotations {
    */
   readonly observed?: VersionVector;
   readonly ifMatch?: Precondition;
+  readonly conditions?: Conditions;
 }
 
 /** An atomic change of one entity, or of several strong entities with the same partition key. */
 export interface Command extends CommandPart {
   /** Changes of further entities; all of them are made or none (PROTOCOL §8). */
   readonly also?: readonly CommandPart[];
-  /** Only of a change of one entity. */
-  readonly conditions?: Conditions;
   /** Makes a retry safe: a command with the same id is executed once. Absent: the service creates one. */
   readonly mutationId?: string;
   /** Session token as the client sent it. */

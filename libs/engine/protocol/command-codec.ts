@@ -91,6 +91,7 @@ const part = {
   ifMatch: optional(precondition),
   domainEvent: optional(object({ name: text(typeNameLengthMax), data: anyJson(jsonDepthMax) })),
   metadata: optional(metadataCodec),
+  conditions: optional(conditionsCodec),
 };
 const sentPart = object(part);
 
@@ -102,7 +103,6 @@ export const dependencies = custom('cursors by shard', {
 const sentCommand = object({
   ...part,
   also: optional(list(sentPart, groupSizeMax - 1)),
-  conditions: optional(conditionsCodec),
   mutationId: text(mutationIdLengthMax, 1),
   digest: text(digestLengthMax),
   isFirstTry: flag,
@@ -126,7 +126,19 @@ export const preparedCommand = mapped(sentCommand, {
 });
 
 function prepared(sent: TypeOf<typeof sentCommand>): PreparedCommand {
-  const { entity, kind, operations, observed, ifMatch, domainEvent, metadata, also, bytes, ...shared } = sent;
+  const {
+    entity,
+    kind,
+    operations,
+    observed,
+    ifMatch,
+    domainEvent,
+    metadata,
+    conditions,
+    also,
+    bytes,
+    ...shared
+  } = sent;
   const prepare = (one: TypeOf<typeof sentPart>): PreparedCommand => ({
     ...shared,
     ...one,
@@ -138,6 +150,7 @@ function prepared(sent: TypeOf<typeof sentCommand>): PreparedCommand {
     ...prepare({ entity, kind, operations, ...(observed && { observed }), ...(ifMatch && { ifMatch }) }),
     ...(domainEvent && { domainEvent }),
     ...(metadata && { metadata }),
+    ...(conditions && { conditions }),
     bytes,
     ...(also && { also: also.map(prepare) }),
   };

@@ -80,10 +80,10 @@ export function prepareCommand(
 const partBytes = 850;
 
 function memoryOfCommand(command: Command, { dependencies }: CommandPreparation): number {
-  let bytes = memoryOf(dependencies) + memoryOf(command.note) + memoryOf(command.conditions);
+  let bytes = memoryOf(dependencies) + memoryOf(command.note);
   for (const part of [command, ...(command.also ?? [])]) {
-    const { entity, operations, observed, ifMatch, domainEvent, metadata } = part;
-    bytes += partBytes + 2 * memoryOf(entity.id) + memoryOf(operations);
+    const { entity, operations, observed, ifMatch, conditions, domainEvent, metadata } = part;
+    bytes += partBytes + 2 * memoryOf(entity.id) + memoryOf(operations) + memoryOf(conditions);
     bytes += memoryOf(observed) + memoryOf(ifMatch) + memoryOf(domainEvent) + memoryOf(metadata);
   }
   return bytes;
@@ -97,7 +97,7 @@ interface SharedValues {
 }
 
 function prepare(
-  { entity, kind, operations, observed, ifMatch, domainEvent, metadata }: CommandPart,
+  { entity, kind, operations, observed, ifMatch, conditions, domainEvent, metadata }: CommandPart,
   { command, preparation, digest }: SharedValues,
   bytes: number,
 ): Writable<PreparedCommand> {
@@ -120,7 +120,7 @@ function prepare(
   if (metadata) prepared.metadata = metadata;
   if (preparation.acks) prepared.acks = preparation.acks;
   if (preparation.dependencies) prepared.dependencies = preparation.dependencies;
-  if (command.conditions) prepared.conditions = command.conditions;
+  if (conditions) prepared.conditions = conditions;
   if (command.consistency) prepared.consistency = command.consistency;
   if (command.trace !== undefined) prepared.trace = command.trace;
   if (command.caller !== undefined) prepared.caller = command.caller;

@@ -1,5 +1,5 @@
 import type { Json, JsonObject } from '@atoll/api/types.js';
-import { comparedValue, digestOf, type FieldDescriptions } from '@atoll/client/internal';
+import { unchangedFields, type FieldDescriptions } from '@atoll/client/internal';
 
 /** Gives the rules of one change the value of its entity, and records what they read of it. */
 export class TrackedValue {
@@ -17,10 +17,7 @@ export class TrackedValue {
   /** The condition `unchanged` under which the verdict of the rules holds; `undefined` if it does not depend on the value. */
   condition(described: FieldDescriptions): JsonObject | undefined {
     const { value, view, copies } = this;
-    if (view === undefined) return undefined;
-    const read = value && Object.fromEntries(Object.entries(value).filter(([name]) => copies.has(name)));
-    const digest = digestOf(comparedValue(read, (name) => described[name]?.policy));
-    return { fields: [...copies.keys()], digest };
+    return view === undefined ? undefined : unchangedFields(value, [...copies.keys()], described);
   }
 
   private viewOf(value: JsonObject): JsonObject {

@@ -23,7 +23,7 @@ import type { Call, Handlers } from '../call.js';
 import { requirePermission } from '../check-permissions.js';
 import { assertKnownType, assertType } from './entities.js';
 import { escapePointer } from '../parse-json-body.js';
-import { readMutationId, readPrecondition, type RequestContext } from '../request-context.js';
+import { readConditions, readMutationId, readPrecondition, type RequestContext } from '../request-context.js';
 import {
   encodeVersion,
   encodeWrittenVersion,
@@ -336,12 +336,16 @@ function commandPart(
 ): CommandPart {
   const observed = readVersion(change.observed, `${path}/observed`);
   const ifMatch = readCondition(change, path);
+  const conditions =
+    change.conditions === undefined
+      ? undefined
+      : readConditions(`${path}/conditions`, () => change.conditions);
   if (kind === 'update' && operations.length === 0 && !ifMatch) throw missingOperations(`${path}/operations`);
   return {
     entity: { type, id },
     kind,
     operations,
-    ...omitUndefined({ observed, ifMatch }),
+    ...omitUndefined({ observed, ifMatch, conditions }),
     ...readAnnotations(change),
   };
 }
