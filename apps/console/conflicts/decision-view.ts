@@ -13,7 +13,7 @@ import { hasSeen, newestFirst } from '../entities/merge-histories.js';
 import { formatError } from '../format.js';
 import { readEntity, type EntityHere } from '../region-reads.js';
 import { describeSide, sidesOf, type EntityPlace } from './describe-conflict.js';
-import { readOpen, sendRestoration } from './restore.js';
+import { readOpen, sendRestoration, versionOfOpenField } from './restore.js';
 
 /** One of the results that a user can choose. */
 export interface Choice {
@@ -54,7 +54,7 @@ export class DecisionView {
         return {
           text,
           action: `Keep ${text}`,
-          restoration: restoreSide(this.type, conflict, side, entity),
+          restoration: restoreSide(this.type, { ...conflict, version: entity.version }, side, entity),
           side,
         };
       })
@@ -87,7 +87,9 @@ export class DecisionView {
     if (restoration === undefined || version === undefined || this.isDeciding) return;
     this.isDeciding = true;
     try {
-      const { write, warning } = await sendRestoration(this.region, this.place, restoration, version);
+      const open = this.decided.value ? undefined : this.loaded.value?.conflict;
+      const required = (open && (await versionOfOpenField(this.region, open))) ?? version;
+      const { write, warning } = await sendRestoration(this.region, this.place, restoration, required);
       this.decided.value = { text, version: write.version };
       this.problem.value = warning;
     } catch (error) {

@@ -2,7 +2,7 @@ import type { Conflict, WriteResult } from '@atoll/api/types.js';
 import { AtollError, newMutationId, type Restoration } from '@atoll/client/admin';
 import { clientOf } from '../cli-requests.js';
 import { readConflicts } from '../region-reads.js';
-import { addressOf, type EntityPlace } from './describe-conflict.js';
+import { addressOf, keyOf, type EntityPlace } from './describe-conflict.js';
 
 /** The open conflict of a place. Unlike in a list of many entities, it includes what a delete removed. */
 export async function readOpen(
@@ -14,6 +14,16 @@ export async function readOpen(
   const { conflicts, next } = await readConflicts(region, { type, id, field, after });
   const found = conflicts.find((conflict) => addressOf(conflict) === addressOf(place));
   return found ?? (next === null ? undefined : readOpen(region, place, next));
+}
+
+/**
+ * The version for the restore of an open conflict in one field. Other fields may have changed since the user saw it, so this is
+ * the present version while the conflict has the same sides. `undefined` for other conflicts.
+ */
+export async function versionOfOpenField(region: string, seen: Conflict): Promise<string | undefined> {
+  if (seen.field === '*' || seen.version === null) return undefined;
+  const open = await readOpen(region, seen);
+  return (open && keyOf(open) === keyOf(seen) && open.version) || seen.version;
 }
 
 /**
