@@ -5,7 +5,7 @@ import { parseKeySet, type KeySet } from '../config/access-settings.js';
 
 const refreshMillis = 5 * 60_000;
 const retryMillis = 5_000;
-/** Any caller can send a token with an unknown key id, so such tokens cause at most one fetch in this time. */
+/** Any caller can send a token with an unknown key, so such tokens cause at most one fetch in this time. */
 const unknownKeyMillis = 30_000;
 const fetchMillisMax = 3_000;
 const keySetBytesMax = 1024 * 1024;
@@ -18,8 +18,8 @@ interface KeysListener {
 }
 
 /**
- * The public keys of an issuer. The last good set stays in use while the issuer is down. `createRemoteJWKSet` of jose rejects
- * all tokens when its set is old, so a network partition would stop writes.
+ * The public keys of an issuer. Each set replaces the last one, also an empty set. The last set stays in use while the issuer is down.
+ * `createRemoteJWKSet` of jose rejects all tokens when its set is old, so a network partition would stop writes.
  */
 export class IssuerKeys {
   /** Absent until the first fetch succeeds. */
@@ -41,7 +41,11 @@ export class IssuerKeys {
     else this.use(source);
   }
 
-  /** A token names an unknown key. Resolves when the keys are as new as they can be at the moment. */
+  get hasKeys(): boolean {
+    return this.texts.length > 0;
+  }
+
+  /** No known key has signed a token. Resolves when the keys are as new as they can be at the moment. */
   async search(): Promise<void> {
     const { source } = this;
     const isDue = performance.now() - this.searchedMillis >= unknownKeyMillis;
@@ -90,23 +94,30 @@ export async function fetchKeys(url: string): Promise<{ readonly keys?: KeySet; 
       chunks.push(chunk);
     }
     if (!response.ok) return { failure: `the response has the status ${response.status}` };
-    const keys = parseKeySet(Buffer.concat(chunks).toString());
-    return keys ? { keys } : { failure: 'the response is not a JSON Web Key Set of public keys' };
+    // One unusable key must not keep the withdrawn keys in use (RFC 7517, section 5).
+    const keys = parseKeySet(Buffer.concat(chunks).toString(), 'skip');
+    return keys ? { keys } : { failure: 'the response is not a JSON Web Key Set' };
   } catch (error) {
     return { failure: messageOf((error as Error).cause ?? error) };
   }
 }
 
-/** For the status and the doctor. @param hasKeys whether an earlier fetch has succeeded */
+/** For the status and the doctor. @param hasKeys whether the last key set has a key */
 export function keyProblems(
   name: string,
   failure: string | undefined,
   hasKeys: boolean,
 ): DeploymentProblem[] {
-  if (failure === undefined) return [];
+  const subject = `issuer ${name}`;
+  if (failure === undefined) {
+    const problem = 'its key set has no public key, so its tokens are not accepted';
+    return hasKeys
+      ? []
+      : [{ subject, severity: 'error', problem, remedy: 'give the issuer a new signing key' }];
+  }
   return [
     {
-      subject: `issuer ${name}`,
+      subject,
       severity: hasKeys ? 'warning' : 'error',
       problem: `its keys cannot be fetched, so ${hasKeys ? 'the last ones stay in use' : 'its tokens are not accepted'}: ${failure}`,
       remedy: 'check that the issuer runs, and that its keys in ATOLL_ISSUERS are its jwks_uri',

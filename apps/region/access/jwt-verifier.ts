@@ -1,5 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
-import { decodeJwt, errors, jwtVerify, type JWTPayload } from 'jose';
+import {
+  decodeJwt,
+  errors,
+  jwtVerify,
+  type JWTPayload,
+  type JWTVerifyGetKey,
+  type JWTVerifyOptions,
+} from 'jose';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { isUserId } from '@atoll/core/events/event.js';
 import { messageOf, OperatingError } from '@atoll/core/errors.js';
@@ -58,12 +65,13 @@ export class JwtVerifier {
       if (keys.source === issuers.get(name)?.keys) continue;
       keys.close();
       this.keys.delete(name);
-      this.report(name, undefined);
+      this.telemetry?.report(`issuer ${name}`, []);
     }
     for (const [name, { keys }] of issuers) {
       if (this.keys.has(name)) continue;
       const onFetched = (failure: string | undefined): void => this.report(name, failure);
       this.keys.set(name, new IssuerKeys(keys, { onWithdrawn: () => this.revokeAll(), onFetched }));
+      if (typeof keys !== 'string') this.report(name, undefined);
     }
     this.revokeAll();
   }
@@ -122,7 +130,10 @@ export class JwtVerifier {
         'unavailable',
         'This region cannot fetch the key of the token from its issuer.',
       );
-    throw verdicts.find((one) => one instanceof OperatingError) ?? rejection('its issuer has no such key');
+    throw (
+      verdicts.find((one) => one instanceof OperatingError) ??
+      rejection('no key of its issuer fits its signature')
+    );
   }
 
   private async verify(token: string, name: string, { issuer, audience }: Issuer): Promise<Verdict> {
@@ -131,15 +142,14 @@ export class JwtVerifier {
     if (this.runningChecks < runningChecksMax) this.runningChecks += 1;
     else await new Promise<void>((start) => this.waitingChecks.push(start));
     try {
-      await jwtVerify(token, findKey, {
+      const isSigned = await isSignedByOneOf(token, findKey, {
         issuer,
         audience,
         algorithms,
         clockTolerance: notBeforeToleranceSeconds,
       });
-      return 'valid';
+      return isSigned ? 'valid' : 'unknown key';
     } catch (error) {
-      if (error instanceof errors.JWKSNoMatchingKey) return 'unknown key';
       // The message can quote the header of the token.
       return rejection(messageOf(error).slice(0, 200).toWellFormed());
     } finally {
@@ -155,12 +165,34 @@ export class JwtVerifier {
   }
 
   private report(name: string, failure: string | undefined): void {
-    const hasKeys = this.keys.get(name)?.findKey !== undefined;
+    const hasKeys = this.keys.get(name)?.hasKeys === true;
     this.telemetry?.report(`issuer ${name}`, keyProblems(name, failure, hasKeys));
   }
 }
 
 type Verdict = 'valid' | 'unknown key' | OperatingError;
+
+/**
+ * A key id does not identify a key: an issuer can use it again, give it to several keys, or leave it out.
+ *
+ * @throws if the token is invalid for another reason than its key
+ */
+async function isSignedByOneOf(
+  token: string,
+  findKey: JWTVerifyGetKey,
+  options: JWTVerifyOptions,
+): Promise<boolean> {
+  try {
+    await jwtVerify(token, findKey, options);
+    return true;
+  } catch (error) {
+    if (error instanceof errors.JWKSNoMatchingKey || error instanceof errors.JWSSignatureVerificationFailed)
+      return false;
+    if (!(error instanceof errors.JWKSMultipleMatchingKeys)) throw error;
+    for await (const key of error) if (await isSignedByOneOf(token, () => key, options)) return true;
+    return false;
+  }
+}
 
 function knownEntry(entry: JwtEntry): KnownEntry {
   return { ...revocableCaller(entry), entry };

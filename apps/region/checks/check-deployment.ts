@@ -126,7 +126,8 @@ function checkPermissions({ tokens }: Settings, declared: EntityTypes | undefine
 async function checkIssuers({ issuers }: Settings): Promise<readonly CheckResult[]> {
   const results = [...issuers].map(async ([name, { keys: source }]) => {
     const { keys, failure } = typeof source === 'string' ? await fetchKeys(source) : { keys: source };
-    return resultsOf(`issuer ${name}`, keyProblems(name, failure, false), `keys: ${keys?.keys.length}`);
+    const count = keys?.keys.length ?? 0;
+    return resultsOf(`issuer ${name}`, keyProblems(name, failure, count > 0), `keys: ${count}`);
   });
   return (await Promise.all(results)).flat();
 }

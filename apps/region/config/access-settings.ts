@@ -113,16 +113,21 @@ export const issuerList = z
   .transform((record) => new Map(Object.entries(record)));
 
 /** `d` is part of a private key, and `k` is a shared secret. */
-const keySet = z.object({
-  keys: z.array(z.looseObject({ kty: text }).refine((key) => !('d' in key || 'k' in key))).min(1),
-});
+const publicKey = z.looseObject({ kty: text }).refine((key) => !('d' in key || 'k' in key));
+/** An issuer withdraws all of its keys with an empty list, which Go writes as `null`. */
+const keySet = z.object({ keys: z.array(z.unknown()).nullable() });
 
 /** A JSON Web Key Set (RFC 7517). */
-export type KeySet = z.output<typeof keySet>;
+export interface KeySet {
+  readonly keys: z.output<typeof publicKey>[];
+}
 
-export function parseKeySet(json: string): KeySet | undefined {
+/** @param others what happens to elements that are no public keys */
+export function parseKeySet(json: string, others: 'reject' | 'skip' = 'reject'): KeySet | undefined {
   try {
-    return keySet.parse(parseJson(json));
+    const all = keySet.parse(parseJson(json)).keys ?? [];
+    const keys = all.flatMap((key) => publicKey.safeParse(key).data ?? []);
+    return others === 'skip' || keys.length === all.length ? { keys } : undefined;
   } catch {
     return undefined;
   }

@@ -7,7 +7,7 @@ import { connectAtoll, newMutationId, type AtollOptions } from '@atoll/client';
 import { createRegionClient } from '@atoll/client/admin';
 import { BearerTokens } from '@atoll/region/access/bearer-tokens.js';
 import { waitingRequestsMax } from '@atoll/region/access/jwt-verifier.js';
-import type { Issuer, JwtEntry } from '@atoll/region/config/access-settings.js';
+import { parseKeySet, type Issuer, type JwtEntry } from '@atoll/region/config/access-settings.js';
 import { openFeed } from '../feed-client.js';
 import { GrpcTestClient } from '../grpc-client.js';
 import { sendOverGrpc, sendOverHttp } from '../grpc/both-protocols.js';
@@ -74,6 +74,10 @@ const bearer = (token: string) => ({ authorization: `Bearer ${token}` });
 /** For tokens that the issuer does not give out. */
 function sign(changes: JWTPayload = {}, { kid, privateKey } = key): Promise<string> {
   return new SignJWT(claims(changes)).setProtectedHeader({ alg: 'ES256', kid }).sign(privateKey);
+}
+
+function jwkOf({ kid, privateKey } = key) {
+  return { ...createPublicKey(privateKey).export({ format: 'jwk' }), kty: 'EC', kid };
 }
 
 /** The name of the caller, or the error code. Both protocols must agree. */
@@ -260,10 +264,81 @@ describe('the keys of an issuer', () => {
     expect(await callerOf(await sign())).toBe('shop');
   });
 
+  /** Trusts the issuer. @returns a function that starts the fetch that is due after five minutes */
+  async function fetchedOnce(): Promise<() => void> {
+    const timers = vi.spyOn(globalThis, 'setTimeout');
+    trustIssuer();
+    // Not over gRPC: a new connection has a timer of the same length.
+    await us.tokens.identify(`Bearer ${await sign()}`);
+    return timers.mock.calls.find(([, millis]) => millis === 300_000)![0];
+  }
+
+  it.each([
+    ['no key', []],
+    ['null for its keys', null],
+    ['only a shared secret', [{ kty: 'oct', k: 'c2VjcmV0' }]],
+    ['the private key', [{ ...key.privateKey.export({ format: 'jwk' }), kid: key.kid }]],
+  ])('are withdrawn by a set with %s, also from open feeds and verified tokens', async (_case, keys) => {
+    const refresh = await fetchedOnce();
+    const token = await sign();
+    const feed = await openFeed(`${base}/v1/changes?type=record`, bearer(token));
+    issuer.answer({ keys });
+    refresh();
+    await expect.poll(() => callerOf(token)).toBe('unauthenticated');
+    expect(await callerOf(await sign())).toBe('unauthenticated');
+    await expect(feed.next()).rejects.toThrow('the feed ended');
+    expect(us.telemetry.problems()).toMatchObject([{ problem: expect.stringContaining('no public key') }]);
+  });
+
+  it.each([
+    [503, { keys: [] }],
+    [404, {}],
+    [200, { error: 'maintenance' }],
+  ])('stay in use if the issuer answers %i with %j', async (status, body) => {
+    const refresh = await fetchedOnce();
+    issuer.answer(body, status);
+    refresh();
+    await expect.poll(() => us.telemetry.problems()).toMatchObject([{ severity: 'warning' }]);
+    expect(await callerOf(await sign())).toBe('shop');
+  });
+
+  it('are fetched for a new key under a known id, once for many wrong signatures', async () => {
+    await fetchedOnce();
+    const another = () => ({ ...newSigningKey(), kid: key.kid });
+    const next = another();
+    issuer.useKeys(next);
+    expect(await callerOf(await sign({}, next))).toBe('shop');
+    for (const wrong of [key, another()])
+      expect(await callerOf(await sign({}, wrong))).toBe('unauthenticated');
+    expect(issuer.keyRequests).toBe(2);
+  });
+
+  it('are all tried if they share an id, or the token names none', async () => {
+    const next = { ...newSigningKey(), kid: key.kid };
+    issuer.answer({ keys: [jwkOf(key), { note: 'no key' }, jwkOf(next)] });
+    trustIssuer();
+    const unnamed = new SignJWT(claims()).setProtectedHeader({ alg: 'ES256' }).sign(next.privateKey);
+    for (const token of [sign(), sign({}, next), unnamed]) expect(await callerOf(await token)).toBe('shop');
+    expect(await callerOf(await sign({}, { ...newSigningKey(), kid: key.kid }))).toBe('unauthenticated');
+  });
+
+  it('are withdrawn by a file without keys', async () => {
+    const useFile = (keys: readonly object[]): void => {
+      const file = parseKeySet(JSON.stringify({ keys }));
+      expect(file).toBeDefined();
+      us.tokens.replace(entries, new Map([['company', { issuer: issuer.url, audience, keys: file! }]]));
+    };
+    const token = await sign();
+    useFile([jwkOf()]);
+    expect(await callerOf(token)).toBe('shop');
+    useFile([]);
+    expect(await callerOf(token)).toBe('unauthenticated');
+    expect(us.telemetry.problems()).toMatchObject([{ problem: expect.stringContaining('no public key') }]);
+  });
+
   it('open only its own entries, also if another issuer has the same name in its tokens', async () => {
     const other = newSigningKey();
-    const jwk = { ...createPublicKey(other.privateKey).export({ format: 'jwk' }), kty: 'EC', kid: other.kid };
-    issuers.set('cluster', { issuer: issuer.url, audience, keys: { keys: [jwk] } });
+    issuers.set('cluster', { issuer: issuer.url, audience, keys: { keys: [jwkOf(other)] } });
     us.tokens.replace(
       [...entries, { name: 'pod', issuer: 'cluster', claims: { sub: 'shop' }, role: 'read' }],
       issuers,

@@ -65,6 +65,11 @@ export class OidcIssuer {
     this.respond = (request, response) => void respond(request, response);
   }
 
+  /** Answers every request with this, as the provider itself would not. */
+  answer(body: unknown, status = 200): void {
+    this.respond = (_request, response) => void response.writeHead(status).end(JSON.stringify(body));
+  }
+
   async issue(audience: string, client = 'shop'): Promise<string> {
     const response = await fetch(`${this.url}/token`, {
       method: 'POST',
