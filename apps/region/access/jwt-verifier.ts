@@ -12,6 +12,7 @@ import { isUserId } from '@atoll/core/events/event.js';
 import { messageOf, OperatingError } from '@atoll/core/errors.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import type { Issuer, Issuers, JwtEntry } from '../config/access-settings.js';
+import { claimAt, hasClaims, textOf } from '../config/claims.js';
 import { hasAccessEnded, revocableCaller, type Caller, type RevocableCaller } from './caller.js';
 import { IssuerKeys, keyProblems } from './issuer-keys.js';
 
@@ -102,7 +103,9 @@ export class JwtVerifier {
     const signers = await this.signersOf(token, claims);
     // Settings or keys have changed meanwhile.
     if (this.known !== known) return this.check(token, hash, claims);
-    const match = known.find(({ entry }) => signers.includes(entry.issuer) && matches(entry, claims));
+    const match = known.find(
+      ({ entry }) => signers.includes(entry.issuer) && hasClaims(claims, entry.claims),
+    );
     if (match === undefined) throw rejection('no entry of the settings matches its claims');
     const caller = { ...match.caller, user: userOf(match.entry, claims), expiresMillis };
     const [oldest = ''] = this.verified.keys();
@@ -113,7 +116,9 @@ export class JwtVerifier {
 
   /** The names of the issuers that accept the token. Several can have the same `issuer`, as clusters of Kubernetes often do. */
   private async signersOf(token: string, { iss, aud }: JWTPayload): Promise<readonly string[]> {
-    const named = [...this.issuers].filter(([, one]) => one.issuer === iss && contains(aud, one.audience));
+    const named = [...this.issuers].filter(
+      ([, one]) => one.issuer === iss && [aud].flat().includes(one.audience),
+    );
     if (named.length === 0) throw rejection('its issuer (iss) and audience (aud) are not in the settings');
     const verifyAll = () => Promise.all(named.map(([name, issuer]) => this.verify(token, name, issuer)));
     let verdicts = await verifyAll();
@@ -206,25 +211,10 @@ function claimsOf(token: string): JWTPayload | undefined {
   }
 }
 
-function matches({ claims: required }: JwtEntry, claims: JWTPayload): boolean {
-  return Object.entries(required).every(([name, value]) => contains(claims[name], value));
-}
-
-/** Whether a claim equals the value, or is a list with it. */
-function contains(claim: unknown, value: string): boolean {
-  return [claim].flat().some((one) => textOf(one) === value);
-}
-
-/** All scalars of the settings are strings. */
-function textOf(claim: unknown): string | undefined {
-  const isScalar = typeof claim === 'string' || typeof claim === 'boolean' || Number.isSafeInteger(claim);
-  return isScalar ? String(claim) : undefined;
-}
-
 /** Without the claim, the caller could name any user in a header. */
 function userOf({ user: claim }: JwtEntry, claims: JWTPayload): string | undefined {
   if (claim === undefined) return undefined;
-  const user = textOf(claims[claim]) ?? '';
+  const user = textOf(claimAt(claims, claim)) ?? '';
   if (isUserId(user)) return user;
   throw rejection(`its claim '${claim}' is not the id of a user`);
 }

@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { permissions, roles, type Permission, type Role } from '@atoll/api/operations/definition.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { callerLengthMax } from '@atoll/core/events/event.js';
+import { hasClaims, isClaimPath, type RequiredClaims } from './claims.js';
 
 /** What follows it in a token of the settings is the hash of the real token, in hexadecimal. */
 export const hashedTokenPrefix = 'sha256:';
@@ -28,7 +29,7 @@ export interface StaticToken extends Grant {
 export interface JwtEntry extends Grant {
   /** A name in `issuers`. */
   readonly issuer: string;
-  readonly claims: Readonly<Record<string, string>>;
+  readonly claims: RequiredClaims;
   /** The claim that has the id of the user. */
   readonly user?: string | undefined;
 }
@@ -46,6 +47,11 @@ export type Issuers = ReadonlyMap<string, Issuer>;
 
 const text = z.string().min(1);
 
+const pathAdvice = 'a name or a path with dots, such as realm_access.roles';
+const claimValue = z
+  .string(`must be one value, and its claim ${pathAdvice}`)
+  .regex(/\S/, 'must not be blank');
+
 const entry = z
   .strictObject({
     // Events carry the name, and an event with a lone surrogate could not be decoded.
@@ -62,8 +68,11 @@ const entry = z
       .regex(/^(?!sha256:)|^sha256:[0-9a-f]{64}$/, 'must have 64 of 0-9 and a-f after sha256:')
       .optional(),
     issuer: text.optional(),
-    claims: z.record(text, text).optional(),
-    user: text.optional(),
+    claims: z
+      .record(text, claimValue)
+      .refine((claims) => Object.keys(claims).every(isClaimPath), `must each be ${pathAdvice}`)
+      .optional(),
+    user: text.refine(isClaimPath, `must be ${pathAdvice}`).optional(),
   })
   .refine(
     ({ role, types }) => role !== 'admin' || types === undefined,
@@ -86,6 +95,19 @@ export const tokenList = z.array(entry).refine((list) => {
   const tokens = list.flatMap((one) => ('token' in one ? [one.token] : []));
   return new Set(tokens).size === tokens.length;
 }, 'holds a token twice');
+
+/** Why no token can get this entry, if that is so. */
+export function whyNeverMatched(
+  entry: JwtEntry,
+  all: readonly AccessToken[],
+  { issuer }: Issuer,
+): string | undefined {
+  if ((entry.claims.iss ?? issuer) !== issuer) return 'its issuer has another iss';
+  const earlier = all
+    .slice(0, all.indexOf(entry))
+    .find((one) => 'issuer' in one && one.issuer === entry.issuer && hasClaims(entry.claims, one.claims));
+  return earlier && `'${earlier.name}' before it matches all of its tokens; change their order`;
+}
 
 export function isUrl(keys: string): boolean {
   return keys.includes('://');

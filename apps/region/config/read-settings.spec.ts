@@ -307,6 +307,11 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
       '[{ issuer: b, claims: { sub: c }, role: read, name: a }]',
       /not a name in ATOLL_ISSUERS/,
     ],
+    ['ATOLL_TOKENS', '[{ issuer: b, claims: { $.a.b: c }, role: read, name: a }]', /path with dots/],
+    ['ATOLL_TOKENS', '[{ issuer: b, claims: { "a[0]": c }, role: read, name: a }]', /path with dots/],
+    ['ATOLL_TOKENS', '[{ issuer: b, claims: { a: c }, user: /a/b, role: read, name: a }]', /path with dots/],
+    ['ATOLL_TOKENS', '[{ issuer: b, claims: { a: { b: c } }, role: read, name: a }]', /path with dots/],
+    ['ATOLL_TOKENS', '[{ issuer: b, claims: { scope: " " }, role: read, name: a }]', /must not be blank/],
     ['ATOLL_ISSUERS', '{ a: { issuer: b, keys: /keys } }', /a\.audience /],
     ['ATOLL_ISSUERS', '{ a: { issuer: b, audience: c, keys: http://example.org } }', /or an https URL/],
     ['ATOLL_ISSUERS', '{ a: { issuer: b, audience: c, keys: /dev/null } }', /not a JSON Web Key Set/],
@@ -316,6 +321,18 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
     ['ATOLL_SETTINGS', '/nowhere/settings', /the settings file: cannot read/],
   ])('name the invalid setting: %s=%s', async (name, value, message) => {
     await expect(readSettings({ ...valid, [name]: value })).rejects.toThrow(message);
+  });
+
+  it.each([
+    ['{ iss: d }', 'its issuer has another iss'],
+    ['{ scope: write read, sub: ada }', "'first' before it matches all of its tokens"],
+  ])('reject an entry with the claims %s, which never matches', async (claims, reason) => {
+    const result = readSettings({
+      ...valid,
+      ATOLL_ISSUERS: '{ a: { issuer: b, audience: c, keys: https://example.org } }',
+      ATOLL_TOKENS: `[{ issuer: a, claims: { scope: read }, role: read, name: first }, { issuer: a, claims: ${claims}, role: write, name: second }]`,
+    });
+    await expect(result).rejects.toThrow(`'second' never matches, because ${reason}`);
   });
 
   it('name all invalid settings at once', async () => {

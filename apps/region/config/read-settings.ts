@@ -1,7 +1,7 @@
 import { isIPv4 } from 'node:net';
 import type { z } from 'zod';
 import { isKeyPair } from '@atoll/adapters/system/record-auth.js';
-import { isUrl, parseKeySet, type Issuer, type Issuers } from './access-settings.js';
+import { isUrl, parseKeySet, whyNeverMatched, type Issuer, type Issuers } from './access-settings.js';
 import { checkPostgresFiles, readSecurity, readText, securityConflicts } from './cluster-security.js';
 import {
   definitions,
@@ -205,11 +205,15 @@ function conflictsBetween(settings: Omit<Settings, 'kafkaSecurity'>): string[] {
     found.push(
       `ATOLL_VOTERS has no region that can lead a shard; for example ${exampleOf(settingDefinitions.voters)}`,
     );
-  for (const entry of tokens)
-    if ('issuer' in entry && !settings.issuers.has(entry.issuer))
+  for (const entry of tokens.filter((one) => 'issuer' in one)) {
+    const issuer = settings.issuers.get(entry.issuer);
+    const reason = issuer && whyNeverMatched(entry, tokens, issuer);
+    if (reason !== undefined) found.push(`ATOLL_TOKENS: '${entry.name}' never matches, because ${reason}`);
+    if (issuer === undefined)
       found.push(
         `ATOLL_TOKENS: the issuer of '${entry.name}' is not a name in ATOLL_ISSUERS; for example ${exampleOf(settingDefinitions.issuers)}`,
       );
+  }
   for (const [env, endpoint] of [
     ['ATOLL_HTTP', http],
     ['ATOLL_GRPC', grpc],
