@@ -7,7 +7,7 @@ import { scalarTypeOf, type ScalarType } from '@atoll/core/policies/scalar-type.
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import { hasExactNumbers, lossyNumbers } from '@atoll/core/encoding/lossy-numbers.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { nestingDepth } from '@atoll/core/encoding/text-limits.js';
+import { closingQuote, nestingDepth } from '@atoll/core/encoding/text-limits.js';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { isRegister } from '@atoll/core/policies/policy-definition.js';
@@ -40,8 +40,10 @@ export interface InputFormat {
 
 /** Four times the limit of an entity. Without a limit, a file without line breaks would fill the memory. */
 const lineBytesMax = 16 * 1024 * 1024;
-const [lineFeed, quote] = [0x0a, 0x22];
+const [lineFeed, quote, comma] = [0x0a, 0x22, 0x2c];
+const cellEnds = Buffer.from(',\r\n');
 const whitespace = Buffer.from(' \t\r\n');
+const beforeValue = Buffer.from('[,:');
 const byteOrderMark = Buffer.from('\ufeff');
 
 class BadLine extends Error {}
@@ -55,16 +57,21 @@ export async function* readJsonLines(
   input: AsyncIterable<Buffer>,
   { type, ignored }: InputFormat,
 ): AsyncGenerator<InputLine> {
-  let isFirst = true;
+  let previous: RawLine | undefined;
   for await (const line of splitLines(input)) {
     if (isBlank(line)) continue;
-    if (isFirst) rejectOtherFormats(line);
-    isFirst = false;
+    if (previous === undefined) rejectOtherFormats(line);
+    const unfinished = previous && expectsValue(previous) ? previous.number : undefined;
+    previous = line;
     yield readLine(line, (text) => {
       const json = readJson(text);
       if (json instanceof SyntaxError)
         throw new BadLine(`not JSON: ${text.includes('{') ? json.message : 'for CSV, add --csv'}`);
       if (!isObject(json)) throw new BadLine(`expected a JSON object, got ${excerpt(json)}`);
+      if (unfinished !== undefined)
+        throw new BadLine(
+          `the object may be a part of line ${unfinished}; write one object per line, as jq -c does`,
+        );
       const { id, $export: isMarked, ...rest } = json;
       const isExported = isExportedLine(type, rest, isMarked);
       const fields = Object.entries(isExported ? (rest.value as JsonObject) : rest).filter(
@@ -75,6 +82,11 @@ export async function* readJsonLines(
       return entityOf(Number.isSafeInteger(id) && !lossy.includes('id') ? String(id) : id, fields);
     });
   }
+}
+
+/** Whether a line ends where JSON continues with a value. The next line can then be a nested object, and no entity. */
+function expectsValue({ bytes }: RawLine): boolean {
+  return beforeValue.includes(bytes.findLast((byte) => !whitespace.includes(byte)) ?? lineFeed);
 }
 
 /** Whether `value` holds the fields. @throws BadLine if the line may be an export from before the type had a field `value` */
@@ -109,17 +121,24 @@ export async function* readCsvLines(
   format: InputFormat,
 ): AsyncGenerator<InputLine> {
   let columns: readonly string[] | undefined;
-  for await (const { cells, ...line } of splitRows(input)) {
+  for await (const { cells, number, lastNumber, bytes } of joinBrokenRows(splitRows(input))) {
+    const line = { number, bytes };
+    if (isBlank(line)) continue;
     if (columns === undefined) {
       columns = readHeader(cells, format);
       yield { ...line, kind: 'header' };
       continue;
     }
     const names = columns;
-    yield readLine(line, () => {
-      if (cells instanceof CsvError) throw new BadLine(describeCsvError(cells));
+    yield readLine(line, (text) => {
+      const extent = lastNumber > number ? `. The row extends to line ${lastNumber}` : '';
+      if (cells instanceof CsvError) throw new BadLine(describeCsvError(cells) + extent);
       if (cells.length !== names.length)
-        throw new BadLine(`expected ${names.length} cells, as in the header, got ${cells.length}`);
+        throw new BadLine(`expected ${names.length} cells, as in the header, got ${cells.length}${extent}`);
+      // Both come from files that were concatenated.
+      if (text.startsWith('\ufeff')) throw new BadLine('the row begins with a byte order mark');
+      if (names.every((name, index) => name === (cells[index] ?? '')))
+        throw new BadLine('the row repeats the header');
       const fields = names.flatMap((name, index): [string, Json][] => {
         if (name === 'id' || format.ignored.includes(name)) return [];
         const value = readCell(name, format.type.fields[name]?.policy as JsonObject, cells[index] ?? null);
@@ -133,29 +152,89 @@ export async function* readCsvLines(
 /** `null` is an empty cell without quotes, which is how Postgres writes NULL. */
 type Cells = readonly (string | null)[] | CsvError;
 
+interface Row extends RawLine {
+  readonly lastNumber: number;
+  readonly cells: Cells;
+  /** Whether a cell begins with a quote. Only such a cell can contain a line break. */
+  readonly hasQuotedCell: boolean;
+}
+
 /** Each row is parsed by itself: a stray quote would end a parser of the whole stream. */
-async function* splitRows(input: AsyncIterable<Buffer>): AsyncGenerator<RawLine & { readonly cells: Cells }> {
-  /** A row whose last line ends within quotes. */
-  let open: { readonly number: number; readonly bytes: GrowingLine } | undefined;
-  const closed = ({ number, bytes: growing }: NonNullable<typeof open>) => {
+async function* splitRows(input: AsyncIterable<Buffer>): AsyncGenerator<Row> {
+  const growing = new GrowingLine();
+  let [number, lastNumber, isOpen, hasQuotedCell] = [1, 0, false, false];
+  const take = (): Row => {
     const bytes = growing.take();
-    return { number, bytes, cells: parseRow(bytes) };
+    return { number, lastNumber, bytes, cells: parseRow(bytes), hasQuotedCell };
   };
   for await (const line of splitLines(input)) {
-    if (open) {
-      open.bytes.add(line.bytes, open.number);
-      if (line.bytes.filter((byte) => byte === quote).length % 2 === 0) continue;
-      yield closed(open);
-      open = undefined;
-    } else if (!isBlank(line)) {
-      const cells = parseRow(line.bytes);
-      if (cells instanceof CsvError && cells.code === 'CSV_QUOTE_NOT_CLOSED') {
-        open = { number: line.number, bytes: new GrowingLine() };
-        open.bytes.add(line.bytes, line.number);
-      } else yield { ...line, cells };
-    }
+    growing.add(line.bytes, number);
+    lastNumber = line.number;
+    const quotes = scanQuotes(line.bytes, isOpen);
+    isOpen = quotes === 'open';
+    hasQuotedCell ||= quotes !== 'none';
+    if (isOpen) continue;
+    yield take();
+    [number, hasQuotedCell] = [lastNumber + 1, false];
   }
-  if (open) yield closed(open);
+  if (isOpen) yield take();
+}
+
+/**
+ * The state of the last quoted cell at the end of a line. A quote opens a cell only at its start, and closes it only before a comma or
+ * the end of the line. So a stray quote does not hide the line breaks in later cells.
+ */
+function scanQuotes(line: Buffer, startsOpen: boolean): 'none' | 'open' | 'closed' {
+  let state: 'none' | 'open' | 'closed' = startsOpen ? 'open' : 'none';
+  for (let at = line.indexOf(quote); at >= 0; at = line.indexOf(quote, at + 1)) {
+    if (state !== 'open') {
+      if (at === 0 || line[at - 1] === comma) state = 'open';
+    } else if (line[at + 1] === quote) at += 1;
+    else if (cellEnds.includes(line[at + 1] ?? lineFeed)) state = 'closed';
+  }
+  return state;
+}
+
+/**
+ * A stray quote can also close a cell too early. The further lines of that cell then look like rows, up to its real closing quote:
+ *
+ * ```
+ * nail,"size 5"
+ * 12,Main Street,Springfield
+ * USA",b
+ * ```
+ *
+ * So the rows after a broken row with a quoted cell wait for the next quote. If that one is misplaced too, they are part of the broken row.
+ */
+async function* joinBrokenRows(rows: AsyncIterable<Row>): AsyncGenerator<Row> {
+  let columnCount: number | undefined;
+  let broken: Row | undefined;
+  /** The bytes of `broken`, which can grow. */
+  let parts: Buffer[] = [];
+  let waiting: Row[] = [];
+  let heldBytes = 0;
+  function* release(): Generator<Row> {
+    if (broken) yield { ...broken, bytes: Buffer.concat(parts) };
+    yield* waiting;
+    [broken, parts, waiting] = [undefined, [], []];
+  }
+  for await (const row of rows) {
+    const { cells, bytes, lastNumber } = row;
+    heldBytes += bytes.length;
+    if (broken && heldBytes <= lineBytesMax && (cells instanceof CsvError || !bytes.includes(quote))) {
+      waiting.push(row);
+      if (!(cells instanceof CsvError)) continue;
+      for (const one of waiting.splice(0)) parts.push(one.bytes);
+      broken = { ...broken, lastNumber };
+      continue;
+    }
+    if (broken) yield* release();
+    if (!(cells instanceof CsvError) && !isBlank(row)) columnCount ??= cells.length;
+    if (row.hasQuotedCell && (cells instanceof CsvError || cells.length !== columnCount))
+      [broken, parts, heldBytes] = [row, [bytes], bytes.length];
+    else yield row;
+  }
+  yield* release();
 }
 
 function parseRow(bytes: Buffer): Cells {
@@ -220,13 +299,28 @@ function readLine(line: RawLine, read: (text: string) => EntityContent): InputLi
 }
 
 function readJson(text: string): Json | SyntaxError {
+  let json: Json;
   try {
-    const json = parseJson(text) as Json;
-    if (nestingDepth(text, jsonDepthMax) <= jsonDepthMax) return json;
+    json = parseJson(text) as Json;
   } catch (error) {
     return error as SyntaxError;
   }
-  throw new BadLine(`JSON may nest ${jsonDepthMax} levels deep`);
+  if (nestingDepth(text, jsonDepthMax) > jsonDepthMax)
+    throw new BadLine(`JSON may nest ${jsonDepthMax} levels deep`);
+  // Parsing keeps only the last value of a key, so the region cannot see the others.
+  if (countKeys(text) !== countKeys(JSON.stringify(json)))
+    throw new BadLine('the JSON repeats a key within one object');
+  return json;
+}
+
+/** @param text valid JSON */
+function countKeys(text: string): number {
+  let count = 0;
+  for (let at = 0; at < text.length; at += 1) {
+    if (text[at] === '"') at = closingQuote(text, at);
+    else if (text[at] === ':') count += 1;
+  }
+  return count;
 }
 
 function entityOf(id: Json | undefined, fields: readonly (readonly [string, Json])[]): EntityContent {

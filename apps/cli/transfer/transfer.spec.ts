@@ -203,6 +203,23 @@ describe('atoll import', () => {
     expect(await valueOf('card', 'wrong')).toBeNull();
   });
 
+  it.each([
+    '{"id":"outer","extra":[\n{"id":"inner"}\n]}\n',
+    '{"id":"outer","extra":[\n1,\n\n{"id":"inner"}\n]}\n',
+    '{"id":"outer","extra":\r\n{"id":"inner"}\r\n}\n',
+    '{"id":"outer","votes":1,"id":"inner"}\n',
+    '{"id":"inner","extra":[{"a":1,"\\u0061":2}]}\n',
+  ])('stores nothing of an object with line breaks or a repeated key: %j', async (text) => {
+    const { out } = await importInto(
+      'card',
+      `${text}${jsonLines([{ id: crypto.randomUUID(), title: '":' }])}`,
+    );
+    expect([out, await valueOf('card', 'inner')]).toEqual([
+      expect.stringContaining(': 1 created, 0 changed, 0 unchanged'),
+      null,
+    ]);
+  });
+
   it('changes an entity that has other values only with --update, and only in the named fields', async () => {
     await importInto('card', [{ id: 'u', title: 'Old', votes: 5, tags: ['a', 'b'], state: 'closed' }]);
     const lines = [{ id: 'u', votes: 3, tags: ['b', 'c'] }];
@@ -422,6 +439,38 @@ describe('atoll import --csv', () => {
     expect(result.out).toEqual(summary(2, 0, 0, 6));
     expect(readFileSync(rejectedPath, 'utf8')).toBe(header + bad.join('') + unclosed);
     expect(await valueOf('card', 'l1')).toMatchObject({ title: 'a\r\n\n"b"\nc' });
+  });
+
+  it.each([
+    ['a stray quote before a quoted line break', 'nail,5" nail,"Ship to\n12,Main Street,Springfield\nUSA"\n'],
+    ['a stray quote after a quoted line break', 'nail,"a\nb",5" nail,"Ship to\n12,Main,Spring\nUSA"\n'],
+    ['single quotes in a quoted cell', 'nail,"a 5" nail\n12,Main,Spring\nUSA",b\n'],
+    ['a single quote at the end of a line', 'nail,a,"say "hi"\n12,Main,Spring\n\n"so" on\n12,a,b\nUSA"\n'],
+    ['a single quote that seems to close its cell', 'nail,"size 5"\n12,Main,Spring\nUSA",b\n'],
+    ['a backslash before a quote', 'nail,a,"5\\" nail\n12,Main,Spring\nUSA"\n'],
+    ['a quote that the next row seems to close', 'nail,a,"open\nscrew,a,"Ship to\n12,Main,Spring\nUSA"\n'],
+    ['a repeated header', 'id,title,extra\n'],
+    ['the byte order mark of a second file', '\ufeff12,Main,Spring\n'],
+    ['a repeated key in a cell', 'keys,a,"{""a"":1,""a"":2}"\n'],
+  ])('stores nothing of a row with %s, and imports the rows after it', async (name, row) => {
+    const header = 'id,title,extra\n';
+    const result = await importInto('card', `${header}${row}${name} 1,a,b\n${name} 2,"a",b\n`, '--csv');
+    expect(result).toMatchObject({ out: summary(2, 0, 0, 1), bad: [expect.stringContaining('line 2: ')] });
+    expect(readFileSync(rejectedPath, 'utf8')).toBe(header + row);
+  });
+
+  it('stores nothing of a broken row that is cut off, and names its last line', async () => {
+    const result = await importInto(
+      'card',
+      'id,title,extra\nnail,5" nail,"Ship to\n13,Main,Spring\n',
+      '--csv',
+    );
+    expect(result).toMatchObject({ out: summary(0, 0, 0, 1), bad: [expect.stringContaining('to line 3')] });
+  });
+
+  it('imports the rows between stray quotes that open no cell', async () => {
+    const rows = 'id,title\nnail,5"\nbetween,a\nscrew,6"\nbolt,"7" long"\nlast,a\n';
+    expect((await importInto('card', rows, '--csv')).out).toEqual(summary(2, 0, 0, 3));
   });
 
   it.each([
