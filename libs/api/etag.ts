@@ -81,7 +81,8 @@ export function parseETag(text: string): VersionVector | undefined {
   return decodeVersion(tag) ?? decodeVersion(tag.replace(encodingSuffix, '').replace(versionSuffix, ''));
 }
 
-function tagIn(text: string): string {
+/** An entity tag without its quotes, and without the mark of a weak one. */
+export function tagIn(text: string): string {
   return /^(?:W\/)?"([^"]*)"$/.exec(text.trim())?.[1] ?? text.trim();
 }
 

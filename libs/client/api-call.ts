@@ -1,3 +1,4 @@
+import { parseTraceparent } from '@atoll/api/header-values.js';
 import type { OperationName, Operations, RequestOf, ResponseOf } from '@atoll/api/operations.js';
 import { splitRoute, type HttpMethod } from '@atoll/api/operations/definition.js';
 import type { EntityRef, JsonObject, Problem } from '@atoll/api/types.js';
@@ -117,10 +118,12 @@ function headersOf(options: Partial<WriteOptions>): ApiCall['headers'] {
   if (consistency !== undefined) headers['atoll-consistency'] = consistency;
   if (maxWaitMillis !== undefined) headers['atoll-max-wait'] = String(maxWaitMillis);
   if (mutationId !== undefined) headers['idempotency-key'] = mutationId;
-  if (ifMatch !== undefined) headers['if-match'] = ifMatch === '*' ? '*' : `"${ifMatch}"`;
+  // A service may pass on the header `If-Match` of its own caller, which has its quotes already.
+  if (ifMatch !== undefined)
+    headers['if-match'] = ifMatch === '*' || ifMatch.includes('"') ? ifMatch : `"${ifMatch}"`;
   if (ifNoneMatch !== undefined) headers['if-none-match'] = ifNoneMatch;
-  if (options.traceparent && /^[\da-f-]{55}$/.test(options.traceparent))
-    headers.traceparent = options.traceparent;
+  const traceparent = parseTraceparent(options.traceparent);
+  if (traceparent !== undefined) headers.traceparent = traceparent;
   if (options.conditions !== undefined) headers['atoll-conditions'] = JSON.stringify(options.conditions);
   if (options.user) headers['atoll-user'] = encodeURIComponent(options.user);
   return headers;

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { v4, validate } from 'uuid';
+import { parseIdempotencyKey } from '@atoll/api/header-values.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
@@ -41,7 +42,8 @@ export class RequestIds {
    * @returns `undefined` if the request has no key
    * @throws AtollError `invalid_mutation_id` if no header can carry the key; `invalid_request`
    */
-  static of({ key, user, content }: RetryableRequest): RequestIds | undefined {
+  static of({ key: header, user, content }: RetryableRequest): RequestIds | undefined {
+    const key = parseIdempotencyKey(header);
     if (key === undefined) return undefined;
     if (key.length > keyLengthMax || !/^[\x21-\x7e]+$/.test(key))
       throw new AtollError(

@@ -9,6 +9,7 @@ import {
 } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import { isObservable, tap, type Observable } from 'rxjs';
+import { joinHeader } from '@atoll/api/header-values.js';
 import type { AtollClient, Session } from '@atoll/client';
 import { ATOLL_CLIENT, ATOLL_OPTIONS } from './inject-atoll.js';
 import { currentResponse } from './sse.js';
@@ -155,8 +156,6 @@ function contentOf(context: ExecutionContext): readonly unknown[] {
 }
 
 function namesOf(request: HttpRequest | GrpcMetadata): Names {
-  // An empty idempotency key is an error. Its sender relies on it.
-  const first = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
-  if ('getMap' in request) return { read: (name) => first(request.get(name)[0]) };
-  return { read: (name) => first([request.headers[name]].flat()[0]) };
+  if ('getMap' in request) return { read: (name) => joinHeader(request.get(name)) };
+  return { read: (name) => joinHeader(request.headers[name]) };
 }

@@ -219,6 +219,34 @@ describe('a Nest service with AtollModule', () => {
     expect((await send('GET', '/carts/b')).body).toMatchObject({ views: 1 });
   });
 
+  it('reads an idempotency key in quotes, and rejects an empty one, as a region does', async () => {
+    const view = async (key: string) =>
+      (await send('POST', '/carts/quoted/views', { 'idempotency-key': key, 'x-signed-out': 'yes' })).body;
+    const key = crypto.randomUUID();
+    expect([await view(`"${key}"`), await view(key)]).toEqual([{ replayed: false }, { replayed: true }]);
+    for (const empty of ['', '""']) expect(await view(empty)).toMatchObject({ code: 'invalid_mutation_id' });
+  });
+
+  it('accepts the same lists of session tokens as a region', async () => {
+    const token = String((await send('POST', '/carts/listed/views')).headers.get('atoll-session'));
+    for (const list of ['', `${token}, ${token}`, `, ${token},`]) {
+      const headers = { 'atoll-session': list };
+      const read = await sendRequest(regions.eu, { method: 'GET', url: '/v1/entities/cart/listed', headers });
+      const served = await send('GET', '/carts/listed', headers);
+      expect([read.status, served.status]).toEqual([200, 200]);
+    }
+  });
+
+  it('takes the header If-Match of its caller as a version', async () => {
+    const { cart } = app.get<AtollClient<Shop>>(ATOLL_CLIENT).session();
+    await cart.update('tagged', { coupon: 'A' });
+    const { version } = await cart.read('tagged');
+    const update = () =>
+      cart.update('tagged', { coupon: 'B' }, { ifUnchanged: { version: `W/"${version}"` } });
+    await update();
+    await expect(update()).rejects.toMatchObject({ code: 'precondition_failed' });
+  });
+
   it('counts a retried request without a user once, and requires a UUID as its key', async () => {
     const view = async (key: string) =>
       (await send('POST', '/carts/public/views', { 'idempotency-key': key, 'x-signed-out': 'yes' })).body;

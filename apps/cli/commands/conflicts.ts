@@ -1,5 +1,5 @@
 import { Option, type Command } from 'commander';
-import { parseETag } from '@atoll/api/etag.js';
+import { parseETag, tagIn } from '@atoll/api/etag.js';
 import type { Conflict, ConflictCount, ConflictSide, EntityRead, EntityRef } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
 import { fieldsOfRestore, restoreSide, type RegionClient } from '@atoll/client/admin';
@@ -10,7 +10,7 @@ import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 import { describeLeft } from '../transfer/difference.js';
-import { bareVersion, describeType, placeText, showWrite } from './entities.js';
+import { describeType, placeText, showWrite } from './entities.js';
 import {
   addEndpointOptions,
   chooseRegion,
@@ -167,7 +167,7 @@ async function resolve(regions: readonly RegionClient[], ref: EntityRef, flags: 
   const type = await describeType(region, ref.type);
   if (type === undefined) throw usage(`there is no entity type ${ref.type}`);
   const { entity, conflicts } = await readConflicts(region, ref, flags);
-  const observed = bareVersion(flags.observed);
+  const observed = tagIn(flags.observed);
   // Bookkeeping changes the version too. Only the region can tell it from a write, by If-Match.
   const hasBookkeeping = Object.values(type.fields).some(
     ({ policy }) => definitionOf(policy).kind === 'units',

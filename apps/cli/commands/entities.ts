@@ -1,4 +1,5 @@
 import { Option, type Command } from 'commander';
+import { tagIn } from '@atoll/api/etag.js';
 import { AtollError, newMutationId, NoResponse, RequestRejected } from '@atoll/client';
 import type { RegionClient, WriteOptions } from '@atoll/client/admin';
 import type {
@@ -96,7 +97,7 @@ export function addEntityCommands(cli: Command, invocation: Invocation): void {
         );
         const region = await connectRegion(flags);
         const { observed } = flags;
-        const body = { operations, ...(observed === undefined ? {} : { observed: bareVersion(observed) }) };
+        const body = { operations, ...(observed === undefined ? {} : { observed: tagIn(observed) }) };
         const written = await withRetryAdvice(writeOptions(flags, region.region), (options) =>
           region.change({ type, id }, body, options),
         );
@@ -204,7 +205,7 @@ function writeOptions(
   return {
     mutationId,
     ...(session === undefined ? {} : { session }),
-    ...(ifMatch === undefined ? {} : { ifMatch: bareVersion(ifMatch) }),
+    ...(ifMatch === undefined ? {} : { ifMatch }),
     ...(create === true ? { ifNoneMatch: '*' } : {}),
     ...(acks === undefined ? {} : { acks }),
     ...(maxWait === undefined ? {} : { maxWaitMillis: maxWait }),
@@ -224,11 +225,6 @@ async function withRetryAdvice(
       error.message += `\nTo retry this write, add --mutation-id ${options.mutationId}`;
     throw error;
   }
-}
-
-/** Removes the quotes of an ETag, and the mark of a weak one. */
-export function bareVersion(text: string): string {
-  return /^(?:W\/)?"(.*)"$/.exec(text)?.[1] ?? text;
 }
 
 /** The result for a region that cannot respond. */

@@ -4,7 +4,8 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import { createRequire } from 'node:module';
 import type { AddressInfo } from 'node:net';
 import { dirname, join } from 'node:path';
-import { bodyBytesMax, feedHeartbeatMillis, maxWaitMillisMax } from '@atoll/api/limits.js';
+import { joinHeader, parseMaxWait } from '@atoll/api/header-values.js';
+import { bodyBytesMax, feedHeartbeatMillis } from '@atoll/api/limits.js';
 import type { EntityRef } from '@atoll/api/types.js';
 import { AtollError } from '@atoll/client';
 import {
@@ -227,7 +228,7 @@ class ConsoleRequests {
       throw new ConsoleRejection(404, 'not_found', `There is no ${path} of a region ${region}.`);
     }
     const body = await readBody(request);
-    const waitMillis = Math.min(Number(request.headers['atoll-max-wait']) || 0, maxWaitMillisMax);
+    const waitMillis = parseMaxWait(joinHeader(request.headers['atoll-max-wait']) ?? '') ?? 0;
     try {
       const found = await connection.call({
         method: request.method as HttpCall['method'],

@@ -1,5 +1,6 @@
 import type { Metadata } from '@grpc/grpc-js';
 import { randomUUID } from 'node:crypto';
+import { joinHeader } from '@atoll/api/header-values.js';
 import { type AcceptedCall, type CallTicket, type ServiceRules } from '@atoll/adapters/grpc/call-guard.js';
 import { messageBytesMax } from '@atoll/api/limits.js';
 import { assert } from '@atoll/core/encoding/assert.js';
@@ -72,6 +73,5 @@ export function clientRules({
 
 /** The value of a key; repeated values are joined, as in HTTP. */
 export function textOf(metadata: Metadata, name: string): string | undefined {
-  const values = metadata.get(name).filter((value) => typeof value === 'string');
-  return values.length === 0 ? undefined : values.join(', ');
+  return joinHeader(metadata.get(name));
 }

@@ -7,6 +7,12 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { isUserId, userLengthMax } from '@atoll/core/events/event.js';
 import { mutationIdLengthMax } from '@atoll/core/events/mutation-id.js';
 import { parseETags } from '@atoll/api/etag.js';
+import {
+  parseIdempotencyKey,
+  parseMaxWait,
+  parseSessionTokens,
+  parseTraceparent,
+} from '@atoll/api/header-values.js';
 import type { Caller } from '../access/caller.js';
 import { isDotSegment } from '@atoll/api/operations/common.js';
 import type { OperationDefinition } from '@atoll/api/operations/definition.js';
@@ -81,10 +87,10 @@ export function readRequestContext(headers: RequestHeaders): RequestContext {
     session,
     maxWaitMillis: Math.max(0, Math.min(wait, remainingMillis)),
     failsFast: header('atoll-max-wait') === undefined,
-    mutationId: readMutationId(unquoted(header('idempotency-key'))),
+    mutationId: readMutationId(parseIdempotencyKey(header('idempotency-key'))),
     ifMatch: readPrecondition(header('if-match'), ifNoneMatch),
     conditions: readConditionsHeader(header('atoll-conditions')),
-    trace: readTrace(header('traceparent')),
+    trace: parseTraceparent(header('traceparent')),
   };
 }
 
@@ -121,7 +127,8 @@ function readUser(text: string | undefined): string | undefined {
 }
 
 function readSession(text: string | undefined): string | undefined {
-  if (text === undefined || text.length <= sessionLengthMax) return text;
+  if (text === undefined || text.length <= sessionLengthMax)
+    return parseSessionTokens(text).join() || undefined;
   throw new OperatingError('invalid_session', `A session token has at most ${sessionLengthMax} characters.`);
 }
 
@@ -176,8 +183,8 @@ function remainingWait(allowedMillis: number, queuedMillis: number): number {
 
 function readMaxWait(text: string | undefined): number {
   if (text === undefined) return maxWaitMillisDefault;
-  const millis = Number(text);
-  if (/^\d{1,9}$/.test(text) && millis <= maxWaitMillisMax) return millis;
+  const millis = parseMaxWait(text);
+  if (millis !== undefined) return millis;
   throw new OperatingError(
     'invalid_request',
     `Atoll-Max-Wait must be milliseconds from 0 to ${maxWaitMillisMax}.`,
@@ -194,12 +201,6 @@ export function readMutationId(text: string | undefined): string | undefined {
     );
   }
   return text;
-}
-
-/** The content of a structured string (RFC 8941): SDKs send `Idempotency-Key` with or without quotes. */
-function unquoted(text: string | undefined): string | undefined {
-  const quoted = /^"((?:[^"\\]|\\["\\])*)"$/.exec(text ?? '')?.[1];
-  return quoted?.replace(/\\(.)/g, '$1') ?? text;
 }
 
 /** The headers `If-Match` and `If-None-Match` of a write. @throws OperatingError invalid_request */
@@ -237,11 +238,6 @@ export function readConditions(place: string, read: () => unknown): Conditions {
   } catch (error) {
     throw new OperatingError('invalid_request', `${place} is malformed: ${(error as Error).message}.`);
   }
-}
-
-/** A malformed traceparent is ignored, as the W3C specification requires. */
-function readTrace(text: string | undefined): string | undefined {
-  return text !== undefined && /^00-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$/.test(text) ? text : undefined;
 }
 
 /** The region that has received a request. */

@@ -1,3 +1,4 @@
+import { parseSessionTokens } from '@atoll/api/header-values.js';
 import type { Clock } from '../clock.js';
 
 /** A session that has set tokens aside asks for them again after this time. */
@@ -19,7 +20,7 @@ export class SessionTokens {
     text: string | undefined,
     private readonly clock: Clock,
   ) {
-    this.tokens = new Set(partsOf(text));
+    this.tokens = new Set(parseSessionTokens(text));
   }
 
   /** Covers everything that the session has seen. */
@@ -44,7 +45,7 @@ export class SessionTokens {
 
   /** The tokens of `current`, in groups that one request can carry. */
   get groups(): readonly string[] {
-    const parts = partsOf(this.current);
+    const parts = parseSessionTokens(this.current);
     const length = Math.ceil(parts.length / tokensMax);
     return Array.from({ length }, (_, place) =>
       parts.slice(place * tokensMax, (place + 1) * tokensMax).join(),
@@ -53,13 +54,13 @@ export class SessionTokens {
 
   /** @param sent the tokens that the request was sent with */
   received(sent: string | undefined, token: string | null | undefined): void {
-    for (const part of partsOf(sent)) this.tokens.delete(part);
+    for (const part of parseSessionTokens(sent)) this.tokens.delete(part);
     // A response that has nothing to add returns the tokens as they were sent.
-    for (const part of partsOf(token ?? undefined)) this.tokens.add(part);
+    for (const part of parseSessionTokens(token ?? undefined)) this.tokens.add(part);
   }
 
   setAside(sent: string): void {
-    const parts = partsOf(sent);
+    const parts = parseSessionTokens(sent);
     for (const part of parts) this.tokens.delete(part);
     this.aside = new Set([...this.aside, ...parts]);
     this.asideSinceMillis = this.clock.monotonicMillis();
@@ -70,10 +71,6 @@ export class SessionTokens {
     this.tokens = new Set([...this.aside, ...this.tokens]);
     this.aside = new Set();
   }
-}
-
-function partsOf(text: string | undefined): readonly string[] {
-  return text === undefined || text === '' ? [] : text.split(',').map((part) => part.trim());
 }
 
 function joined(tokens: readonly string[]): string | undefined {

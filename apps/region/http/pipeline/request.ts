@@ -1,4 +1,5 @@
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { joinHeader } from '@atoll/api/header-values.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { AdmittedRequest } from '@atoll/engine/writes/admission.js';
 import type { Caller } from '../../access/caller.js';
@@ -38,6 +39,5 @@ function readContext(request: ApiRequest): RequestContext {
 }
 
 export function headerOf(request: FastifyRequest, name: string): string | undefined {
-  const value = request.headers[name];
-  return Array.isArray(value) ? value.join(', ') : value;
+  return joinHeader(request.headers[name]);
 }

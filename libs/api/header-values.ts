@@ -1,0 +1,33 @@
+/** The syntax of the request headers that a region, a service and the console all read. Entity tags are in `etag.ts`. */
+import { maxWaitMillisMax } from './limits.js';
+
+/** The text of an HTTP header or of gRPC metadata. Repeated values are joined (RFC 9110, section 5.3). */
+export function joinHeader(values: string | readonly unknown[] | undefined): string | undefined {
+  if (typeof values !== 'object') return values;
+  return values.length === 0 ? undefined : values.join(', ');
+}
+
+/** The IETF draft has the key in quotes, as a structured string (RFC 8941). Many SDKs send it without. */
+export function parseIdempotencyKey(text: string | undefined): string | undefined {
+  const quoted = /^"((?:[^"\\]|\\["\\])*)"$/.exec(text ?? '')?.[1];
+  return quoted?.replace(/\\(.)/g, '$1') ?? text;
+}
+
+/** The tokens of `Atoll-Session`. Empty elements are ignored, as in every list of HTTP. */
+export function parseSessionTokens(text: string | undefined): readonly string[] {
+  if (text === undefined) return [];
+  return text
+    .split(',')
+    .map((part) => part.trim())
+    .filter((part) => part !== '');
+}
+
+/** A malformed `traceparent` is ignored, as the W3C specification requires. */
+export function parseTraceparent(text: string | undefined): string | undefined {
+  return text !== undefined && /^00-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$/.test(text) ? text : undefined;
+}
+
+/** The milliseconds of `Atoll-Max-Wait`; `undefined` if the text is invalid. */
+export function parseMaxWait(text: string): number | undefined {
+  return /^\d{1,9}$/.test(text) && Number(text) <= maxWaitMillisMax ? Number(text) : undefined;
+}
