@@ -26,7 +26,7 @@ export default defineAtoll({
       events: {
         OrderPlaced: z.object({ customer: z.string().nullable(), lines: z.record(z.string(), z.int()) }),
       },
-      publish: true,
+      publish: { fields: ['status'] },
     }),
   },
 });

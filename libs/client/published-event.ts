@@ -3,9 +3,15 @@ import type { PublishedRecord } from '@atoll/core/events/published-event.js';
 import { publicTopicOf } from '@atoll/core/lifecycle/deployment-name.js';
 import type { BoundedValue, EntityEvent, EntityValue } from '@atoll/schema';
 
+type ListedField<E> = E extends { readonly publish?: { readonly fields: readonly (infer Name)[] } }
+  ? Name
+  : never;
+
 /** A record has no `escrowHere`, which changes without a write. */
-type WithoutEscrow<Value> = {
-  readonly [K in keyof Value]: Value[K] extends BoundedValue ? Omit<BoundedValue, 'escrowHere'> : Value[K];
+type PublishedValue<Value, Listed> = {
+  readonly [K in keyof Value & Listed & string]: Value[K] extends BoundedValue
+    ? Omit<BoundedValue, 'escrowHere'>
+    : Value[K];
 };
 
 type RecordOf<Event, Value> = Event extends { readonly name: infer Name; readonly data: infer Data }
@@ -15,7 +21,7 @@ type RecordOf<Event, Value> = Event extends { readonly name: infer Name; readonl
 /** A record of the public topic of the entity type `E`: a CloudEvent. A check of `type` narrows `data.eventData`. */
 export type PublishedEvent<E> = RecordOf<
   EntityEvent<E> | { readonly name: (typeof builtInEventNames)[number]; readonly data: null },
-  WithoutEscrow<EntityValue<E>>
+  PublishedValue<EntityValue<E>, ListedField<E>>
 >;
 
 /**

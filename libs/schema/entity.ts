@@ -22,6 +22,7 @@ export interface EntityOptions<
   C extends Consistency = Consistency,
   I extends Indexes = IndexesFor<F>,
   V extends Events = Events,
+  P extends string = keyof F & string,
 > {
   /** 1 to 256 fields by name, each with its merge policy. */
   readonly fields: F;
@@ -62,10 +63,10 @@ export interface EntityOptions<
   /** The events that a write can name, each with the value schema of its data, such as `{ OrderPlaced: z.object({ total: z.int() }) }`. */
   readonly events?: V;
   /**
-   * Publishes all changes to a Kafka topic in each region (`docs/guides/events.md`). A record omits a value with more than
-   * `valueBytesMax` bytes of JSON: 16 KiB with `true`, and at most 256 KiB. Default: false.
+   * Publishes all changes to a Kafka topic in each region (`docs/guides/events.md`). A record has only the listed `fields`. It
+   * omits a value with more than `valueBytesMax` bytes of JSON: 16 KiB by default, and at most 256 KiB. Default: nothing is published.
    */
-  readonly publish?: boolean | { readonly valueBytesMax: number };
+  readonly publish?: false | { readonly fields: readonly P[]; readonly valueBytesMax?: number };
   /** Each event carries it, so that consumers know under which schema its values were written. Default: 1. */
   readonly schemaVersion?: number;
 }
@@ -75,6 +76,7 @@ export interface EntitySchema<
   C extends Consistency = Consistency,
   I extends Indexes = Indexes,
   V extends Events = Events,
+  P extends string = string,
 > {
   readonly fields: F;
   readonly indexes: I;
@@ -86,7 +88,7 @@ export interface EntitySchema<
   readonly historyDays?: number;
   readonly expires?: true;
   readonly events: V;
-  readonly publish?: { readonly valueBytesMax: number };
+  readonly publish?: { readonly fields: readonly P[]; readonly valueBytesMax: number };
 }
 
 /** The value that a read returns. A required field of an eventual type can be null, unless it has a default. */
@@ -140,14 +142,15 @@ export function entity<
   C extends Consistency = 'eventual',
   const I extends IndexesFor<F> = Record<never, never>,
   V extends Events = Record<never, never>,
->(options: EntityOptions<F, C, I, V>): EntitySchema<F, NoInfer<C>, NoInfer<I>, NoInfer<V>> {
+  P extends keyof F & string = never,
+>(options: EntityOptions<F, C, I, V, P>): EntitySchema<F, NoInfer<C>, NoInfer<I>, NoInfer<V>, NoInfer<P>> {
   checkArguments('entity', arguments.length, 1);
   checkPolicies(options.fields);
   checkOptions('entity', options, optionNames);
   checkOptions('partitionBy', options.partitionBy, ['idBefore']);
   const { fields, onDelete = 'update-wins', consistency = 'eventual', schemaVersion = 1 } = options;
   const { acks, partitionBy, historyDays, indexes = {} as I, events = {} as V } = options;
-  const publish = readPublish(options.publish);
+  const publish = readPublish(options.publish, fields) as EntitySchema<F, C, I, V, P>['publish'];
   if (onDelete !== 'update-wins' && onDelete !== 'delete-wins') {
     throw new SchemaError(
       'invalid_options',

@@ -2,6 +2,7 @@ import type { ValueSchema } from '@atoll/core/crdt/policy.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { builtInEventNames, isEventName } from '@atoll/core/events/annotations.js';
 import { checkOptions } from './check-options.js';
+import type { Fields } from './field.js';
 import { SchemaError } from './schema-error.js';
 import type { InputOf, OutputOf, StandardSchema } from './standard-schema.js';
 import { toValueSchema } from './value-schema.js';
@@ -18,6 +19,11 @@ export type EventInput<E> = E extends { readonly events: infer V extends Events 
 export type EntityEvent<E> = E extends { readonly events: infer V extends Events }
   ? { [N in keyof V & string]: { readonly name: N; readonly data: OutputOf<V[N]> } }[keyof V & string]
   : never;
+
+interface PublishOptions {
+  readonly fields: readonly string[];
+  readonly valueBytesMax: number;
+}
 
 const valueBytesDefault = 16 * 1024;
 /** A record must fit Kafka's default limit of 1 MiB. */
@@ -39,12 +45,23 @@ export function defineEvents(type: string, events: Events): ReadonlyMap<string, 
 }
 
 /** @throws SchemaError */
-export function readPublish(publish: boolean | EntityType['publish'] = false): EntityType['publish'] {
-  if (typeof publish === 'boolean') return publish ? { valueBytesMax: valueBytesDefault } : undefined;
-  checkOptions('publish', publish, ['valueBytesMax']);
-  const { valueBytesMax } = publish;
+export function readPublish(publish: unknown, declared: Fields): EntityType['publish'] {
+  if (publish === undefined || publish === false) return undefined;
+  if (publish !== true) checkOptions('publish', publish, ['fields', 'valueBytesMax']);
+  const { fields, valueBytesMax = valueBytesDefault } = publish as Partial<PublishOptions>;
+  if (!Array.isArray(fields))
+    throw new SchemaError(
+      'invalid_options',
+      "publish must list the fields that consumers of the topic may read, such as publish: { fields: ['status'] }; the list can be empty",
+    );
+  for (const name of fields as readonly unknown[])
+    if (typeof name !== 'string' || !Object.hasOwn(declared, name))
+      throw new SchemaError(
+        'invalid_options',
+        `publish.fields: the type has no field '${String(name)}'; its fields are: ${Object.keys(declared).join(', ')}`,
+      );
   if (Number.isInteger(valueBytesMax) && valueBytesMax >= 0 && valueBytesMax <= valueBytesLimit)
-    return publish;
+    return { fields: [...new Set<string>(fields)], valueBytesMax };
   throw new SchemaError(
     'invalid_options',
     `publish.valueBytesMax must be a whole number from 0 to ${valueBytesLimit}`,

@@ -52,7 +52,7 @@ export default defineAtoll({
       fields,
       indexes: { byTag: { by: ['tags'], orderBy: 'best' } },
       events: { Placed: z.object({ total: z.int() }) },
-      publish: true,
+      publish: { fields: Object.keys(fields) as (keyof typeof fields)[] },
     }),
     archive: entity({ fields, onDelete: 'delete-wins', historyDays: 7 }),
     visit: entity({ fields: { likes: counter() }, historyDays: 7, expires: true }),

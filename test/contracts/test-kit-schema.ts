@@ -9,7 +9,7 @@ export default defineAtoll({
       consistency: 'strong',
       fields: { status: lastWriterWins(z.string()) },
       events: { OrderPlaced: z.object({ total: z.int() }) },
-      publish: true,
+      publish: { fields: ['status'] },
     }),
   },
 });

@@ -104,7 +104,7 @@ export function testKitContract(kit: () => Kit): void {
         { type: 'OrderPlaced', subject: '1', data: { eventData: { total: 990 } } },
         { type: 'updated', subject: '1', data: { value: { status: 'sent' } } },
       ]);
-    await expect(kit().published('us', 'cart')).rejects.toThrow('declare it with publish: true');
+    await expect(kit().published('us', 'cart')).rejects.toThrow('declare it with publish: { fields');
   });
 
   it('are empty and without faults after a reset, and reject earlier sessions and positions', async () => {

@@ -18,7 +18,7 @@ const schema = defineAtoll({
       indexes: { byEmail: { by: ['email'], orderBy: 'logins' } },
     }),
     // Play has a situation for this type.
-    cart: entity({ fields: { lines: addWinsMap(counter()) }, publish: true }),
+    cart: entity({ fields: { lines: addWinsMap(counter()) }, publish: { fields: ['lines'] } }),
     invoice: entity({ fields: { cents: lastWriterWins(z.int()) }, consistency: 'strong' }),
     visit: entity({ fields: { seconds: counter() } }),
   },

@@ -48,7 +48,7 @@ const cart = `
 import { addWinsMap, counter, entity, lastWriterWins } from '@atoll/schema';
 import { z } from 'zod';
 
-export const cart = entity({ fields: { lines: addWinsMap(counter()), coupon: lastWriterWins(z.string()) }, publish: true });
+export const cart = entity({ fields: { lines: addWinsMap(counter()), coupon: lastWriterWins(z.string()) }, publish: { fields: ['lines', 'coupon'] } });
 `;
 
 const typedClient = `

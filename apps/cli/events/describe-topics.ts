@@ -25,12 +25,13 @@ export function describeTopics(types: readonly EntityType[], deployment: string 
     schemas[name] = embed(schema, $ref);
     return { $ref };
   };
-  for (const { name: type, fields, events = [] } of types) {
+  for (const { name: type, fields, events = [], publish } of types) {
     const properties: Record<string, Json> = {};
     for (const [name, { policy }] of fields)
-      properties[name] = valueSchemaOf(definitionOf(policy.description), (schema) =>
-        define(`${type}.fields.${name}`, schema),
-      );
+      if (publish?.fields.includes(name))
+        properties[name] = valueSchemaOf(definitionOf(policy.description), (schema) =>
+          define(`${type}.fields.${name}`, schema),
+        );
     schemas[type] = { type: 'object', properties };
     const value = { $ref: `#/components/schemas/${type}` };
     const messages: Record<string, Json> = {};

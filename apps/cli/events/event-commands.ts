@@ -25,7 +25,8 @@ export function addEventCommands(cli: Command, invocation: Invocation): void {
         const { loadSchema, requireSchema } = await import('../dev/schema.js');
         const { describeTopics } = await import('./describe-topics.js');
         const types = (await loadSchema(requireSchema(given))).types.filter((type) => type.publish);
-        if (types.length === 0) throw usage('the schema publishes no type; add publish: true to one');
+        if (types.length === 0)
+          throw usage('the schema publishes no type; add publish: { fields: […] } to one');
         const document = describeTopics(types, deployment);
         output.answer(document, () => output.say(JSON.stringify(document, null, 2)));
         return exitCodes.ok;

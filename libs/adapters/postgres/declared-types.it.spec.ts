@@ -30,7 +30,7 @@ async function open(types?: EntityTypes): Promise<PostgresEventLog> {
 
 const fields = { note: lastWriterWins(z.string()), tags: addWinsSet() };
 
-function declared(options: Partial<EntityOptions<Fields>> = {}): EntityTypes {
+function declared(options: Partial<Omit<EntityOptions<Fields>, 'publish'>> = {}): EntityTypes {
   return defineAtoll({ entities: { cart: entity({ fields, ...options }) } }).entityTypes;
 }
 

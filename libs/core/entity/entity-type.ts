@@ -59,7 +59,7 @@ export interface EntityType {
   /** By name: the value schemas of the domain events that the code of this process declares. */
   readonly events?: ReadonlyMap<string, ValueSchema>;
   /** Present if this region publishes the changes (PROTOCOL §19). Other regions do not learn it. */
-  readonly publish?: { readonly valueBytesMax: number };
+  readonly publish?: { readonly fields: readonly string[]; readonly valueBytesMax: number };
 }
 
 /** No younger event is compacted, so that a region can catch up from a backup of this age. */

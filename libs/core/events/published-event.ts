@@ -31,11 +31,12 @@ export interface PublishedChange<Data = unknown, Value = unknown> {
   readonly user: string | null;
   /** `schemaVersion` of the type in the release that has executed the write; `null` for other causes. */
   readonly schemaVersion: number | null;
+  /** Only fields of `publish.fields`. */
   readonly changedFields: readonly string[];
   /** The data of the named event; `null` without a name. */
   readonly eventData: Data;
   readonly metadata: Metadata;
-  /** After the commit, which may have applied further changes. `null` if the entity does not exist. Absent with `valueOmitted`. */
+  /** The fields of `publish.fields` after the commit, which may have applied further changes. `null` if the entity does not exist. Absent with `valueOmitted`. */
   readonly value?: Value | null;
   /** The value is too large: read the entity in this region. */
   readonly valueOmitted?: true;

@@ -70,7 +70,7 @@ export function outboxRecords(
 }
 
 export function repairRecord(entity: PublishedEntity, context: RecordContext): OutboxRecord {
-  const change = changeWithoutWrite('correction', shownFields(entity.type), context);
+  const change = changeWithoutWrite('correction', listedFields(entity.type), context);
   return recordOf(entity, change, valueJson(entity, context));
 }
 
@@ -87,9 +87,9 @@ function changesOf(entity: PublishedChanges, context: RecordContext): Change[] {
     else if (isLater || isInternal(type, event) || isDiscarded(type, state, event.dot)) mayDiffer = true;
     else changes.push(writeOf(type, event, idOf(event, context)));
   }
-  const corrected = mayDiffer ? correctedFields(entity, changes) : [];
-  if (corrected.length > 0) changes.push(changeWithoutWrite('correction', corrected, context));
-  if (entity.needsSnapshot) changes.push(changeWithoutWrite('snapshot', shownFields(type), context));
+  const corrected = mayDiffer ? correctedFields(entity, changes) : undefined;
+  if (corrected) changes.push(changeWithoutWrite('correction', corrected, context));
+  if (entity.needsSnapshot) changes.push(changeWithoutWrite('snapshot', listedFields(type), context));
   return changes;
 }
 
@@ -103,6 +103,7 @@ function idOf({ caller = '', mutation, entity }: Event, { hashing }: RecordConte
 }
 
 function writeOf(type: EntityType, event: Event, id: string | undefined): Change {
+  const written = new Set(event.changes.map(({ field }) => field));
   return {
     id,
     type: nameOf(event),
@@ -114,7 +115,7 @@ function writeOf(type: EntityType, event: Event, id: string | undefined): Change
       caller: event.caller ?? null,
       user: event.user ?? null,
       schemaVersion: event.schemaVersion,
-      changedFields: shownFields(type, new Set(event.changes.map(({ field }) => field))),
+      changedFields: listedFields(type).filter((name) => written.has(name)),
       eventData: event.domainEvent?.data ?? null,
       metadata: event.metadata ?? {},
     },
@@ -145,44 +146,53 @@ function changeWithoutWrite(
   return { id: undefined, type: 'updated', timeMillis: nowMillis, data };
 }
 
-function shownFields({ fields }: EntityType, names: Iterable<string> = fields.keys()): readonly string[] {
-  return [...names].filter((name) => !fields.get(name)?.isRemoved).sort();
+function listedFields({ publish }: EntityType): readonly string[] {
+  return publish?.fields.toSorted() ?? [];
 }
 
-/** The changed fields that no write of the commit names. The earlier value of an outdated state is unknown. */
+/**
+ * The changed fields that no write of the commit names. The earlier value of an outdated state is unknown.
+ *
+ * @returns `undefined` if no correction is needed. A type that lists no field needs one when the entity appears or disappears
+ */
 function correctedFields(
   { type, before, state }: PublishedChanges,
   writes: readonly Change[],
-): readonly string[] {
-  if (before.isOutdated) return shownFields(type);
+): readonly string[] | undefined {
+  if (before.isOutdated) return listedFields(type);
   const [earlier, present] = [publishedValue(type, before), publishedValue(type, state)];
-  if (!earlier || !present) return earlier === present || writes.length > 0 ? [] : shownFields(type);
+  if (!earlier || !present) return earlier === present || writes.length > 0 ? undefined : listedFields(type);
   const written = new Set(writes.flatMap(({ data }) => data.changedFields));
-  return shownFields(type).filter(
+  const corrected = listedFields(type).filter(
     (name) => !written.has(name) && !sameValue(earlier[name] ?? null, present[name] ?? null),
   );
+  return corrected.length > 0 ? corrected : undefined;
 }
 
-/** As reads show it, but without escrow, which regions move among themselves. */
+/** The listed fields as reads show them, but without escrow, which regions move among themselves. */
 function publishedValue(type: EntityType, state: EntityState): JsonObject | undefined {
-  let value = entityValue(type, state);
+  const listed = new Set(type.publish?.fields);
+  const fields = new Map([...type.fields].filter(([name]) => listed.has(name)));
+  let value = entityValue({ ...type, fields }, state);
   if (!value) return undefined;
   for (const name of boundedFields(type)) {
+    if (!listed.has(name)) continue;
     const { escrow: _escrow, ...units }: JsonObject = value[name] as JsonObject;
     value = { ...value, [name]: units };
   }
   return shownValue(type, value);
 }
 
-/** @returns `undefined` if it is too large. The row shows that for most large values, which are then not computed */
+/** @returns `undefined` if it is too large. If all fields are listed, the row shows that for most large values, which are then not computed */
 function valueJson(
   { type, state, valueLength = 0 }: PublishedEntity,
   { hashing }: RecordContext,
 ): string | undefined {
-  const bytesMax = type.publish?.valueBytesMax ?? 0;
-  if (valueLength > bytesMax) return undefined;
+  const { fields = [], valueBytesMax: bytesMax = 0 } = type.publish ?? {};
+  if (valueLength > bytesMax && fields.length === type.fields.size) return undefined;
   const value = publishedValue(type, state);
   if (!value) return 'null';
+  if (fields.length === 0) return '{}';
   const json = JSON.stringify(value);
   return 3 * json.length <= bytesMax || hashing.utf8(json).length <= bytesMax ? json : undefined;
 }

@@ -21,7 +21,7 @@ function published(more: Partial<EntityType> = {}, extra?: AnyPolicy): EntityTyp
     ...likes.get('likes')!,
     fields: new Map(policies.map(([name, policy]) => [name, { policy }])),
     events: new Map([['Liked', { description: {}, check: (value) => ({ kind: 'valid', value }) }]]),
-    publish: { valueBytesMax: 100 },
+    publish: { fields: policies.map(([name]) => name), valueBytesMax: 100 },
     ...more,
   };
   return new Map([[type.name, type]]);
@@ -58,6 +58,25 @@ async function likeAtOnce(ids: readonly string[]): Promise<void> {
   );
 }
 
+/** In us, the second attempt changes the title back. */
+async function retryAroundAnotherWrite(): Promise<void> {
+  const retried = { ...liked, ...title('retried'), mutationId: world.newMutationId('us') };
+  world.links.isolate('us', ['eu', 'ap']);
+  await like(world, 'us', 'a', retried);
+  await world.clock.advance(10);
+  await like(world, 'eu', 'a', title('between'));
+  const resume = world.pauseReads('eu');
+  const attempt = world
+    .region('eu')
+    .commands.handle({ entity, kind: 'update', operations: [], ...retried }, { maxWaitMillis: 30_000 });
+  await world.clock.advance(100);
+  world.links.healAll();
+  await world.clock.until(() => world.storedOf('us', 'eu', 'likes', 'a') === 1, 'us has the other write');
+  resume();
+  await world.run(attempt);
+  await world.converged();
+}
+
 async function heal(): Promise<void> {
   world.links.healAll();
   await world.converged();
@@ -67,6 +86,44 @@ async function publishAll(region: string): Promise<readonly string[]> {
   const page = await world.run(world.region(region).publish({ type: 'likes', dryRun: false }));
   return page.damaged;
 }
+
+describe('a field that the type does not list', () => {
+  const listing = (...fields: string[]) => ({
+    types: published({ publish: { fields, valueBytesMax: 100 } }),
+  });
+
+  it('is in no write and no snapshot, and does not count for the size of the value', async () => {
+    await start(listing('count'));
+    await like(world, 'us', 'a', liked);
+    await like(world, 'us', 'a', title('secret'));
+    await like(world, 'us', 'a', title('secret'.repeat(100)));
+    await publishAll('us');
+    expect(
+      (await topicIn('us')).map(({ cause, changedFields, value }) => [cause, changedFields, value]),
+    ).toEqual([
+      ['write', ['count'], { count: 1 }],
+      ['write', [], { count: 1 }],
+      ['write', [], { count: 1 }],
+      ['snapshot', ['count'], { count: 1 }],
+    ]);
+  });
+
+  it('causes no correction', async () => {
+    await start(listing('count'));
+    await retryAroundAnotherWrite();
+    expect((await topicIn('us')).map(({ cause }) => cause)).toEqual(['write', 'write']);
+  });
+
+  it('leaves the value {} with an empty list, and null after a delete', async () => {
+    await start({ types: published({ publish: { fields: [], valueBytesMax: 0 } }) });
+    await like(world, 'us', 'a', title('secret'));
+    await like(world, 'us', 'a', { kind: 'delete', operations: [] });
+    expect((await topicIn('us')).map(({ changedFields, value }) => [changedFields, value])).toEqual([
+      [[], {}],
+      [[], null],
+    ]);
+  });
+});
 
 describe('a public topic', () => {
   it('has each write of each region, with the same id everywhere', async () => {
@@ -103,21 +160,7 @@ describe('a public topic', () => {
 
   it('names a retried command once per region, under one id, and corrects the value', async () => {
     await start();
-    const retried = { ...liked, ...title('retried'), mutationId: world.newMutationId('us') };
-    world.links.isolate('us', ['eu', 'ap']);
-    await like(world, 'us', 'a', retried);
-    await world.clock.advance(10);
-    await like(world, 'eu', 'a', title('between'));
-    const resume = world.pauseReads('eu');
-    const attempt = world
-      .region('eu')
-      .commands.handle({ entity, kind: 'update', operations: [], ...retried }, { maxWaitMillis: 30_000 });
-    await world.clock.advance(100);
-    world.links.healAll();
-    await world.clock.until(() => world.storedOf('us', 'eu', 'likes', 'a') === 1, 'us has the other write');
-    resume();
-    await world.run(attempt);
-    await world.converged();
+    await retryAroundAnotherWrite();
     const records = await topicIn('us');
     expect(records).toMatchObject([
       { type: 'Liked' },
@@ -253,7 +296,11 @@ describe('a public topic', () => {
   });
 
   it('does not repeat values without a bound when one commit applies many writes in several shards', async () => {
-    await start({ regions: ['us'], shards: 16, types: published({ publish: { valueBytesMax: 250_000 } }) });
+    await start({
+      regions: ['us'],
+      shards: 16,
+      types: published({ publish: { fields: ['count', 'title'], valueBytesMax: 250_000 } }),
+    });
     const ids = [...'abcdef'];
     for (const id of ids) await like(world, 'us', id, title('a'.repeat(200_000)));
     await likeAtOnce(ids.flatMap((id) => Array<string>(25).fill(id)));

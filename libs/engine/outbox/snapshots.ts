@@ -81,6 +81,6 @@ export async function publishInShard(
 
 function requirePublished({ userTypes }: RegionContext, type: string): void {
   if (typeNamed(type, userTypes).publish) return;
-  const detail = `${type} is not published; declare it with publish: true in all processes of this region`;
+  const detail = `${type} is not published; declare it with publish: { fields: […] } in all processes of this region`;
   throw new OperatingError('precondition_failed', detail);
 }

@@ -30,7 +30,10 @@ async function start(
     regions,
     shards: 1,
     types: new Map([
-      ['likes', { ...likes.get('likes')!, consistency, fields, publish: { valueBytesMax: 100 } }],
+      [
+        'likes',
+        { ...likes.get('likes')!, consistency, fields, publish: { fields: ['count'], valueBytesMax: 100 } },
+      ],
     ]),
     observe: (_region, { clock, ...ports }) => ({
       ...ports,

@@ -42,7 +42,7 @@ const indexed = entity({
   },
   indexes: { byValue: { by: ['value'] } },
   events: { revealed: z.string() },
-  publish: true,
+  publish: { fields: ['value', 'length', `siblings${marker}`] },
 });
 const schema = defineAtoll({
   entities: { note: entity({ fields }), ledger: strong, secret: indexed, vault: strong },

@@ -114,6 +114,9 @@ describe('the name and the metadata of a write', { timeout: 60_000 }, () => {
   it('have the types of the schema, which cannot declare a built-in name', () => {
     type Placed = Extract<PublishedEvent<typeof schema.entities.order>, { type: 'OrderPlaced' }>;
     expectTypeOf<Placed['data']['eventData']>().toEqualTypeOf<{ total: number; currency: string }>();
+    expectTypeOf<keyof NonNullable<Placed['data']['value']>>().toEqualTypeOf<
+      'title' | 'lines' | 'tags' | 'extras' | 'place' | 'units'
+    >();
     // @ts-expect-error the event belongs to another type
     expectTypeOf(() => client('us').session().draft.delete('1', { event: placed })).toBeFunction();
     const type = entity({ fields: { count: counter() }, events: { erased: z.null() } });
@@ -146,6 +149,7 @@ it('records are CloudEvents, and fit the document that the parser of AsyncAPI ac
     ]);
 
   const { out } = await atoll('asyncapi', join(import.meta.dirname, 'schema.ts'), '--deployment', 'staging');
+  expect(out + JSON.stringify(topic('order', id))).not.toContain('cardNumber');
   const { document, diagnostics } = await new Parser().parse(out);
   expect(diagnostics.filter(({ severity }) => Number(severity) <= 1)).toEqual([]);
   expect(

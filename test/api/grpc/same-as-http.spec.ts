@@ -24,7 +24,7 @@ const entities = {
     fields: { views: counter() },
     consistency: 'strong',
     partitionBy: { idBefore: ':' },
-    publish: true,
+    publish: { fields: ['views'] },
   }),
   stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
   log: entity({ fields: { views: counter() } }),

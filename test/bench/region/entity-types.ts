@@ -29,6 +29,6 @@ const schema = defineAtoll({
 export default schema;
 
 /** Only for `publish`. The services of the other benchmarks publish nothing. */
-const publishedDocument = entity({ fields: schema.entities.document.fields, publish: true });
+const publishedDocument = entity({ fields: schema.entities.document.fields, publish: { fields: ['body'] } });
 
 export const benchTypes = defineAtoll({ entities: { ...schema.entities, publishedDocument } }).entityTypes;

@@ -1,7 +1,7 @@
 import { dotKey, regionOf } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
-import type { Json } from '@atoll/core/encoding/json.js';
+import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { decodeEntity, entityValue } from '@atoll/core/entity/entity-state.js';
 import { isBookkeeping } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type Event } from '@atoll/core/events/event.js';
@@ -10,7 +10,7 @@ import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
 import { isDiscarded } from '@atoll/engine/shard/escrow-fields.js';
 import { testHashing } from '../harness/memory-auth.js';
 import { findSeq, type MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
-import { typesOfRelease } from '../world/entity-types.js';
+import { typesOfRelease, unlistedFields } from '../world/entity-types.js';
 import { check, readEvent, storedEntities, withoutErased } from './commit-checks.js';
 import { logOf } from './erasure-checks.js';
 import type { ObservedWorld } from './observed-world.js';
@@ -40,7 +40,12 @@ export function checkOutbox(
       `${name} keeps records of the erased ${entityKey(entity)}`,
     );
   for (const { entity, body } of outbox) {
-    const { mutationId } = (JSON.parse(body) as PublishedRecord).data.metadata;
+    const { metadata, changedFields, value } = (JSON.parse(body) as PublishedRecord).data;
+    check(
+      ![...changedFields, ...Object.keys(value ?? {})].some((field) => unlistedFields.has(field)),
+      `${name} publishes a field of ${entityKey(entity)} that is not listed`,
+    );
+    const { mutationId } = metadata;
     if (mutationId === undefined) continue;
     const erasedBy = [...table.erasures.values()].filter(
       ({ event }) => entityKey(event.entity) === entityKey(entity),
@@ -59,6 +64,10 @@ export function checkOutbox(
   }
 }
 
+export function listedPart(value: JsonObject | undefined): JsonObject | undefined {
+  return value && Object.fromEntries(Object.entries(value).filter(([field]) => !unlistedFields.has(field)));
+}
+
 export function textWithoutEscrow(value: Json | undefined): string {
   return canonicalText(value ?? null).replaceAll(/"escrow":\{[^}]*\},/g, '');
 }
@@ -74,7 +83,9 @@ export function checkValuesPublished(
     const [key, type] = [entityKey(row.entity), typesOfRelease.first.get(row.entity.type)];
     if (!type || published.has(key)) continue;
     const [before, after] = [rowsBefore.get(key), row].map((one) =>
-      textWithoutEscrow(one && entityValue(type, decodeEntity(type, JSON.parse(one.state) as Json))),
+      textWithoutEscrow(
+        one && listedPart(entityValue(type, decodeEntity(type, JSON.parse(one.state) as Json))),
+      ),
     );
     check(
       before === after,

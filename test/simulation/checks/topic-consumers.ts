@@ -10,7 +10,7 @@ import { addedField, typesOfRelease } from '../world/entity-types.js';
 import type { SimWorld } from '../world/sim-world.js';
 import type { Swarm } from '../world/swarm.js';
 import { storedEntities } from './commit-checks.js';
-import { checkPublishedCommands, textWithoutEscrow } from './publishing-checks.js';
+import { checkPublishedCommands, listedPart, textWithoutEscrow } from './publishing-checks.js';
 
 type Eventually = (whyNot: () => Promise<string | undefined> | string | undefined) => Promise<void>;
 
@@ -57,7 +57,7 @@ export class TopicConsumers {
         if (!typesOfRelease[this.world.releaseOf(region)].has(entity.type)) continue;
         const { value = null, valueOmitted } = projection.get(entityKey(entity)) ?? {};
         projection.delete(entityKey(entity));
-        const stored = entityValue(type, state) ?? null;
+        const stored = listedPart(entityValue(type, state)) ?? null;
         // The projection reads such an entity from its region.
         if (valueOmitted && stored) continue;
         const [found, expected] = comparable(value as JsonObject | null, stored);

@@ -402,12 +402,18 @@ export function drawFieldOperation(
 /** Its data is the mutation id of the command. */
 export const eventName = 'Commanded';
 
+/** Some types list all their fields, some a part, and some none. */
+export const unlistedFields: ReadonlySet<string> = new Set(['coupon', 'tags', 'owner', 'held', 'email']);
+
 /** A few values exceed the limit. */
 export function withPublishing(types: EntityTypes): EntityTypes {
   const events: EntityType['events'] = new Map([
     [eventName, { description: {}, check: (value) => ({ kind: 'valid', value }) }],
   ]);
   return new Map(
-    [...types].map(([name, type]) => [name, { ...type, events, publish: { valueBytesMax: 400 } }]),
+    [...types].map(([name, type]) => {
+      const fields = [...type.fields.keys()].filter((field) => !unlistedFields.has(field));
+      return [name, { ...type, events, publish: { fields, valueBytesMax: 400 } }];
+    }),
   );
 }
