@@ -7,6 +7,7 @@ import type { Browser, Frame, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, it, type TestContext } from 'vitest';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { descendants, identify, waitUntilGone } from '@atoll/devstack/processes/processes.js';
+import { freePort } from '../api/free-port.js';
 import { launchChromium, violations } from '../integration/console-browser.js';
 import { repositoryRoot } from '../paths.js';
 
@@ -22,13 +23,15 @@ let url: string;
 let regions: readonly RegionClient[] = [];
 let services: { readonly us: string; readonly eu: string };
 let browser: Browser | undefined;
+let earlyResponse: Promise<Response> | undefined;
 const pageErrors: string[] = [];
 
 beforeAll(async () => {
+  const port = await freePort();
   // Vite would build for the NODE_ENV of the tests. Regions in containers would require a token from this test.
   const env = {
     ...process.env,
-    PORT: '0',
+    PORT: String(port),
     NODE_ENV: undefined,
     ATOLL_REGION_IMAGE: undefined,
     ATOLL_TEST_SERVERS: 'true',
@@ -37,7 +40,11 @@ beforeAll(async () => {
   ended = once(program, 'close');
   const started = new Promise<void>((resolve) => {
     for (const stream of [program.stdout, program.stderr])
-      stream?.on('data', (text) => (output += text).includes('Ctrl-C') && resolve());
+      stream?.on('data', (text) => {
+        output += text;
+        if (output.includes('Starting the regions')) earlyResponse ??= fetch(`http://127.0.0.1:${port}`);
+        if (output.includes('Ctrl-C')) resolve();
+      });
   });
   await Promise.race([started, ended]);
   expect(output).toMatch(/Open http/);
@@ -158,6 +165,10 @@ async function takePicture(page: Page, name: string): Promise<void> {
   await page.locator('header').click({ position: { x: 0, y: 0 } });
   await page.screenshot({ path: join(folder, name) });
 }
+
+it('answers a request that arrives while the regions start', async () => {
+  expect((await earlyResponse)?.status).toBe(503);
+});
 
 describe('the service of the board', () => {
   it('rejects what would get around the sign-in, the team or the quota', async () => {

@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
-import { createServer } from 'node:http';
+import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -13,8 +13,13 @@ import { startService } from '../service/start-service.js';
 const quota = 12;
 const source = (path: string) => join(import.meta.dirname, '../..', path);
 
-// First, so that a port in use is reported at once.
-const server = createServer().listen(Number(process.env.PORT ?? 3000), '127.0.0.1');
+// First, so that a port in use is reported at once. Until the regions run, a browser asks again each second.
+let respond: RequestListener = (_request, response) =>
+  response
+    .writeHead(503, { 'retry-after': '1', refresh: '1', 'content-type': 'text/plain' })
+    .end('The regions are starting.\n');
+const server = createServer((request, response) => respond(request, response));
+server.listen(Number(process.env.PORT ?? 3000), '127.0.0.1');
 await once(server, 'listening');
 
 console.log('Starting the regions us and eu …');
@@ -47,7 +52,7 @@ const [us, eu] = await Promise.all(services.map((service) => service.getUrl()));
 const html = await readFile(source('demo/index.html'), 'utf8');
 
 let isCut = false;
-server.on('request', ({ method, url }, response) => {
+respond = ({ method, url }, response) => {
   if (method === 'PUT') {
     isCut = url === '/cut';
     void (isCut ? atoll.cut('eu') : atoll.heal()).then(() => response.end());
@@ -58,7 +63,7 @@ server.on('request', ({ method, url }, response) => {
       .replace('{checked}', isCut ? 'checked' : '');
     response.setHeader('content-type', 'text/html').end(body);
   }
-});
+};
 console.log(`\nFor the atoll CLI: --endpoint us=${atoll.regions.us} eu=${atoll.regions.eu}`);
 console.log(`Open http://127.0.0.1:${(server.address() as AddressInfo).port}. Ctrl-C stops everything.`);
 
