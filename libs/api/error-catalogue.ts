@@ -466,7 +466,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'DEADLINE_EXCEEDED',
     title: 'The response was not ready in time',
     meaning:
-      '`Atoll-Max-Wait` has passed before the work was done, or the request took more than 15 s to arrive; `detail` says what was waited for. It is unknown whether a write took effect.',
+      '`Atoll-Max-Wait` has passed before the work was done, or the request was incomplete, and less than 60 kB of it arrived in 15 s; `detail` says what was waited for. It is unknown whether a write took effect.',
     whatToDo:
       'Retry, a write with the same mutation id: it is executed at most once. Allow a longer `Atoll-Max-Wait`, or send less work in one request.',
   },

@@ -51,8 +51,13 @@ export const tokenLengthMax = 48 * 1024;
 /** `Atoll-Max-Wait`: the highest value, and the value without the header. Load balancers time out soon after the former. */
 export const maxWaitMillisMax = 30_000;
 export const maxWaitMillisDefault = 5_000;
-/** A connection is closed if its request is not complete by then, so that slow senders cannot exhaust connections. */
+/**
+ * A connection is closed if its request is not complete by then, so that slow senders cannot exhaust connections. A body gets this
+ * time again and again while it arrives at the speed of the slowest link.
+ */
 export const requestReceiveMillisMax = 15_000;
+/** The slowest link of a client: 32 kbit/s. */
+export const slowestBytesPerMillis = 4;
 /**
  * A connection is closed if nothing is sent or received for this long, so that a client that does not read its responses cannot
  * fill the memory with them. Longer than any request takes, and than the pause between two comments of an idle feed.

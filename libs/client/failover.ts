@@ -218,6 +218,7 @@ export class Failover {
 
   private async sendCheck(target: Target): Promise<boolean> {
     const sentMillis = this.clock.monotonicMillis();
+    const progress = target.client.progress?.();
     let isReady: boolean | undefined;
     try {
       isReady = await target.client.isReady(this.options.connectMillis);
@@ -229,7 +230,9 @@ export class Failover {
     }
     if (isReady === true) target.readyMillis = this.clock.monotonicMillis();
     // In a region that is slow under load, health requests are late as well. It responds to other calls in the meantime.
-    const isSilent = isReady === undefined && target.respondedMillis < sentMillis;
+    // They are also late on a slow link that a large response fills.
+    const isSilent =
+      isReady === undefined && target.respondedMillis < sentMillis && target.client.progress?.() === progress;
     target.isDown = isReady === false || isSilent;
     return !target.isDown;
   }

@@ -8,6 +8,7 @@ import {
 import { Agent as TlsAgent, request as httpsRequest } from 'node:https';
 import { isIP, type Socket } from 'node:net';
 import { checkServerIdentity, TLSSocket, type ConnectionOptions } from 'node:tls';
+import { slowestBytesPerMillis } from '@atoll/api/limits.js';
 import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import { notSent } from './api-call.js';
 import { NoResponse, RequestRejected } from './errors.js';
@@ -20,10 +21,12 @@ export interface HttpCall {
   readonly headers?: Readonly<Record<string, string>>;
   /** Sent as JSON. */
   readonly body?: unknown;
-  /** For the complete response. */
+  /** Until the response begins, and between two of its parts. The time to upload the body on the slowest link is added. */
   readonly timeoutMillis: number;
   /** The call fails if its connection carries nothing for this time. The wait for a free connection does not count. */
   readonly silenceMillis?: number;
+  /** Called for each part of a response that arrives in several. */
+  readonly onProgress?: () => void;
   readonly signal?: AbortSignal | undefined;
   /** The call needs no token, so it does not wait for one. */
   readonly isPublic?: boolean;
@@ -113,6 +116,10 @@ export function connectHttp(
       ...call.headers,
     };
     checkHeaders(headers);
+    // The kernel and proxies take megabytes at once, so the progress of an upload is not visible.
+    const uploadMillis = Math.floor((body?.length ?? 0) / slowestBytesPerMillis);
+    const timeoutMillis = call.timeoutMillis + uploadMillis;
+    const silenceMillis = call.silenceMillis === undefined ? undefined : call.silenceMillis + uploadMillis;
     return new Promise((resolve, reject) => {
       const outgoing = send({
         agent: useAgent ? agent : false,
@@ -121,7 +128,7 @@ export function connectHttp(
         method: call.method,
         path: prefix + call.path,
         headers,
-        timeout: call.silenceMillis,
+        timeout: silenceMillis,
         ...(call.signal ? { signal: call.signal } : {}),
       });
       const fail = (error: Error): void => {
@@ -140,13 +147,13 @@ export function connectHttp(
         reject(new NoResponse(`${name}: ${message}`, wasSent, { cause: error }));
       };
       const timer = setTimeout(
-        () => outgoing.destroy(new Error(`no response within ${call.timeoutMillis} ms`)),
-        call.timeoutMillis,
+        () => outgoing.destroy(new Error(`no response within ${timeoutMillis} ms`)),
+        timeoutMillis,
       );
       outgoing.on('error', fail);
       outgoing.once('timeout', () => {
-        if (call.silenceMillis === undefined) return;
-        outgoing.destroy(new Error(`no response within ${call.silenceMillis} ms`));
+        if (silenceMillis === undefined) return;
+        outgoing.destroy(new Error(`no response within ${silenceMillis} ms`));
         // Behind a load balancer, idle connections may lead to the same process.
         for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
       });
@@ -157,7 +164,7 @@ export function connectHttp(
       });
       if (target) outgoing.once('socket', (socket) => watchSocket(socket, target));
       outgoing.once('response', (response) => {
-        if (!useAgent) clearTimeout(timer);
+        clearTimeout(timer);
         const rejection = expected && checkSender(response, expected, name);
         if (rejection === undefined) return resolve(response);
         reject(rejection);
@@ -179,7 +186,8 @@ export function connectHttp(
     async call(call) {
       const response = await open(call);
       try {
-        return { status: response.statusCode ?? 0, headers: response.headers, text: await readAll(response) };
+        const text = await readAll(response, call);
+        return { status: response.statusCode ?? 0, headers: response.headers, text };
       } catch (error) {
         throw new NoResponse(`${name}: ${(error as Error).message}`, true, { cause: error });
       }
@@ -331,8 +339,19 @@ function encodeBody(body: unknown): Buffer {
   }
 }
 
-async function readAll(response: IncomingMessage): Promise<string> {
+async function readAll(response: IncomingMessage, { timeoutMillis, onProgress }: HttpCall): Promise<string> {
   const chunks: Buffer[] = [];
-  for await (const chunk of response) chunks.push(chunk as Buffer);
+  const stopped = () => response.destroy(new Error(`the response has stopped for ${timeoutMillis} ms`));
+  // Most responses arrive together with their headers.
+  const timer = response.complete ? undefined : setTimeout(stopped, timeoutMillis);
+  try {
+    for await (const chunk of response) {
+      chunks.push(chunk as Buffer);
+      timer?.refresh();
+      if (!response.complete) onProgress?.();
+    }
+  } finally {
+    clearTimeout(timer);
+  }
   return Buffer.concat(chunks).toString('utf8');
 }

@@ -29,6 +29,8 @@ export interface RegionClient extends RegionCalls {
    * @throws RequestRejected `wrong_region`
    */
   isReady(withinMillis?: number): Promise<boolean | undefined>;
+  /** A count that grows while a large response arrives. */
+  readonly progress?: () => number;
   close(): void;
 }
 
@@ -43,7 +45,7 @@ export interface RegionClientOptions {
   readonly otherUrls?: readonly string[];
   /** Bearer token, if the region requires one. */
   readonly token?: TokenSource | undefined;
-  /** Time for a response, in addition to the maximum wait in the region. Default 10 s. */
+  /** Time until a response begins or continues, in addition to the maximum wait in the region. Default 10 s. */
   readonly timeoutMillis?: number;
   /**
    * Calls for an entity go to the process that owns it, where that can be reached. The caller must retry those that fail with
@@ -89,10 +91,17 @@ export function createRegionClient({
         ),
     });
 
+  let progress = 0;
+  const onProgress = (): void => void (progress += 1);
   const send = async (to: HttpConnection, one: ApiCall): Promise<HttpResponse> => {
     const { maxWaitMillis = regionWaitMillisDefault } = one;
     const silenceMillis = maxWaitMillis + Math.max(timeoutMillis / 2, silenceMillisMin);
-    const response = await to.call({ ...one, timeoutMillis: timeoutMillis + maxWaitMillis, silenceMillis });
+    const response = await to.call({
+      ...one,
+      timeoutMillis: timeoutMillis + maxWaitMillis,
+      silenceMillis,
+      onProgress,
+    });
     router?.noteResponse(response);
     if (response.status >= 400) throw errorOf(response, to.name);
     return response;
@@ -111,6 +120,7 @@ export function createRegionClient({
   return {
     ...calls,
     url,
+    progress: () => progress,
     ...(router && {
       readMany: readByOwner(router, calls.readMany),
       groupByOwner: (items, entityOf) => router.groupByOwner(items, entityOf),

@@ -25,7 +25,7 @@ const constants: Readonly<Record<string, string>> = {
   'Levels of JSON': 'core/encoding/text-limits jsonDepthMax',
   'Values in JSON': 'api/limits jsonValuesMax',
   'Properties of an object': 'api/limits jsonPropertiesMax',
-  'Time to send a request': 'api/limits requestReceiveMillisMax',
+  'Time to send 60 kB': 'api/limits requestReceiveMillisMax',
   '`Atoll-Max-Wait`': 'api/limits maxWaitMillisMax',
   'Operations of a change': 'core/events/event operationsMax',
   'Changes of a batch': 'api/limits batchChangesMax',

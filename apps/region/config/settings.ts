@@ -369,7 +369,7 @@ export const settingDefinitions = {
     env: 'ATOLL_KAFKA_DRIVER',
     example: 'platformatic',
     schema: z.enum(['platformatic', 'kafkajs']).default('platformatic'),
-    description: 'Kafka client library: `platformatic` or `kafkajs`',
+    description: 'Kafka client library that reads the events: `platformatic` or `kafkajs`',
   },
   mutationRetentionHours: {
     env: 'ATOLL_MUTATION_RETENTION_HOURS',

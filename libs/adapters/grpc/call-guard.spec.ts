@@ -23,6 +23,7 @@ function methodOf(path: string): ServiceDefinition {
 
 const responseBytes = 100_000;
 let handled = 0;
+let receivedBytes = 0;
 const implementation = {
   converse: (call: ServerDuplexStream<Buffer, Buffer>) => {
     call.on('data', () => {
@@ -34,8 +35,12 @@ const implementation = {
 };
 const openRules: ServiceRules = {
   accept: () => ({
-    ticket: { addBytes: () => undefined, bodyReceived: () => undefined, end: () => undefined },
-    messageBytesMax: 100,
+    ticket: {
+      addBytes: (bytes) => void (receivedBytes += bytes),
+      bodyReceived: () => undefined,
+      end: () => undefined,
+    },
+    messageBytesMax: 1_000_000,
   }),
   statusOf: plainStatus,
 };
@@ -77,6 +82,25 @@ describe('the call guard', () => {
     expect(await ended).toBe(status.OK);
     expect(handled).toBe(requests);
     expect(received).toBe(requests * (responseBytes + 5));
+  });
+
+  it('receives a large message for as long as a slow link needs', async () => {
+    const { stream, status: ended } = raw.open('/test.Open/Converse');
+    const partBytes = 100_000;
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    try {
+      receivedBytes = 0;
+      stream.resume().write(messageStart(3 * partBytes, 0));
+      for (let parts = 1; parts <= 2; parts += 1) {
+        stream.write(Buffer.alloc(partBytes));
+        await vi.waitUntil(() => receivedBytes > parts * partBytes || stream.closed, { timeout: 20_000 });
+        vi.advanceTimersByTime(requestReceiveMillisMax);
+      }
+    } finally {
+      vi.useRealTimers();
+    }
+    stream.end(Buffer.alloc(partBytes));
+    expect(await ended).toBe(status.OK);
   });
 
   it('closes a stalled call, although its status waits behind responses that the client does not read', async () => {

@@ -9,7 +9,7 @@ import {
   type ServerListener,
 } from '@grpc/grpc-js';
 import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
-import { requestReceiveMillisMax } from '@atoll/api/limits.js';
+import { tooSlow, watchArrival } from '@atoll/api/watch-arrival.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { widenReceiveWindows } from './receive-windows.js';
 
@@ -97,6 +97,7 @@ class GuardedCall {
   private readonly messages = new MessagePrefixes();
   private ticket: CallTicket | undefined;
   private timer: NodeJS.Timeout | undefined;
+  private receivedBytes = 0;
   private isHalfClosed = false;
   private isRejected = false;
   private hasEnded = false;
@@ -175,6 +176,7 @@ class GuardedCall {
   private receive(chunk: Uint8Array, { ticket, messageBytesMax, mayPause }: AcceptedCall): void {
     if (this.isRejected) return;
     try {
+      this.receivedBytes += chunk.length;
       ticket.addBytes(chunk.length);
       const completed = this.messages.read(chunk, messageBytesMax);
       if (!this.method.requestStream) return; // one time limit for the whole request
@@ -196,14 +198,10 @@ class GuardedCall {
   }
 
   private startTimer(): void {
-    this.timer ??= setTimeout(() => {
-      this.reject(
-        new OperatingError(
-          'deadline_exceeded',
-          `The request did not arrive within ${requestReceiveMillisMax} ms.`,
-        ),
-      );
-    }, requestReceiveMillisMax);
+    this.timer ??= watchArrival(
+      () => this.receivedBytes,
+      () => this.reject(tooSlow()),
+    );
   }
 
   private stopTimer(): void {

@@ -1,6 +1,7 @@
 import { status, type ServiceError } from '@grpc/grpc-js';
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { assert } from '@atoll/core/encoding/assert.js';
+import { limitsDefault } from '@atoll/engine/ports/limits.js';
 import {
   PeerUnavailable,
   type Ack,
@@ -13,6 +14,7 @@ import {
   type ShardCursors,
   type LocalProcesses,
 } from '@atoll/engine/ports/peers.js';
+import { MessageSize } from '../system/message-size.js';
 import { MessageStream } from './message-stream.js';
 import {
   decodePayload,
@@ -48,6 +50,7 @@ interface Peer {
   readonly endpoints: PeerEndpoint[];
   /** The same addresses, over connections that only fetch events. */
   readonly fetchEndpoints: PeerEndpoint[];
+  readonly fetchSize: MessageSize;
   readonly heartbeats: readonly MessageStream[];
   readonly acks: readonly MessageStream[];
   readonly notifications: readonly MessageStream[];
@@ -108,17 +111,20 @@ export class GrpcPeers implements Peers, LocalProcesses {
             bufferedMax: bufferedNotificationsMax,
           }),
       );
-      this.peers.set(region, { endpoints, fetchEndpoints, heartbeats, acks, notifications });
+      const fetchSize = new MessageSize(limitsDefault.fetchBytesMax);
+      this.peers.set(region, { endpoints, fetchEndpoints, fetchSize, heartbeats, acks, notifications });
     }
   }
 
   async fetch(region: string, range: FetchedRange): Promise<ProvenEvents> {
-    const { events, proof } = await callAny<ProvenEvents>(this.peer(region).fetchEndpoints, {
-      region,
-      method: 'FetchEvents',
-      request: range,
-      millisMaxEach: this.options.fetchMillisMax ?? fetchMillisMax,
-    });
+    const { fetchEndpoints, fetchSize } = this.peer(region);
+    const millisMaxEach = this.options.fetchMillisMax ?? fetchMillisMax;
+    const request = { ...range, bytesMax: Math.min(range.bytesMax, fetchSize.bytesMax) };
+    const { events, proof } = await fetchSize.measure(
+      millisMaxEach,
+      () => callAny<ProvenEvents>(fetchEndpoints, { region, method: 'FetchEvents', request, millisMaxEach }),
+      (page) => page.events.reduce((sum, { length }) => sum + length, 0),
+    );
     // Copies, because a view would keep the whole response in memory.
     return { events: events.map((event) => Buffer.from(event)), proof: Buffer.from(proof) };
   }

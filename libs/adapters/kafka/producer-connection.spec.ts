@@ -119,6 +119,17 @@ describe('ProducerConnection', () => {
     expect(log).toEqual(['1 sends abcx', '1 sends ab', '1 sends a', '1 sends b']);
   });
 
+  it('sends smaller requests over a link that is too slow for large ones', async () => {
+    const { connection } = connect((_sender, keys) => (keys.length > 1 ? never : Promise.resolve()));
+    const records = [...'abcd'].map((name) => record(name, 200_000));
+    const publish = () =>
+      connection.publish(records).then(
+        () => 'sent',
+        () => 'failed',
+      );
+    expect([await publish(), await publish(), await publish()]).toEqual(['failed', 'failed', 'sent']);
+  });
+
   it('fails when the topic is not ready in time, and opens no sender later', async () => {
     let prepared: () => void = () => undefined;
     const { connection, log } = connect(

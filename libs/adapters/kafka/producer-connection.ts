@@ -3,6 +3,7 @@ import { PartitionsUnavailable, TransportUnavailable } from '@atoll/engine/ports
 import type { Sender, SentRecord } from './driver.js';
 import { codesOf, messageOf } from './error-message.js';
 import { limits } from './settings.js';
+import { MessageSize } from '../system/message-size.js';
 import { withTimeout } from '../system/with-timeout.js';
 
 export interface ProducerConnectionOptions {
@@ -34,6 +35,7 @@ export class ProducerConnection {
   private sender: Sender | undefined;
   private isBusy = false;
   private attempt = 0;
+  private readonly requestSize = new MessageSize(limits.requestBytesMax);
 
   constructor(private readonly options: ProducerConnectionOptions) {}
 
@@ -53,7 +55,7 @@ export class ProducerConnection {
     const { unacknowledged, failed } = progress;
     let cause: unknown;
     try {
-      for (const [index, request] of splitIntoRequests(records).entries()) {
+      for (const [index, request] of splitIntoRequests(records, this.requestSize.bytesMax).entries()) {
         // A quota mutes the connection after a request. If the publisher began again, it would never get past the first one.
         if (index > 0)
           await this.sendWhatFits(request, { unacknowledged, failed: new Map(failed) }).catch(
@@ -122,7 +124,11 @@ export class ProducerConnection {
       );
     };
     try {
-      await withTimeout(publishMillisMax, `publishing to ${cluster}`, send());
+      await this.requestSize.measure(
+        publishMillisMax,
+        () => withTimeout(publishMillisMax, `publishing to ${cluster}`, send()),
+        () => records.reduce((sum, { value }) => sum + value.byteLength + envelopeBytes, 0),
+      );
       if ([...errors.values()].some((error) => !isTooLarge(error))) this.discardSender();
     } catch (error) {
       this.discardSender();
@@ -163,7 +169,10 @@ const envelopeBytes = 512;
  * larger than `batchBytesMax` has a batch of its own. The order in each partition is kept when the requests are sent one
  * after the other.
  */
-export function splitIntoRequests(records: readonly SentRecord[]): SentRecord[][] {
+export function splitIntoRequests(
+  records: readonly SentRecord[],
+  bytesMax: number = limits.requestBytesMax,
+): SentRecord[][] {
   const requests: SentRecord[][] = [];
   let request: SentRecord[] = [];
   let requestBytes = 0;
@@ -171,8 +180,7 @@ export function splitIntoRequests(records: readonly SentRecord[]): SentRecord[][
   for (const record of records) {
     const bytes = record.value.byteLength + envelopeBytes;
     const batch = batchBytes.get(record.shard) ?? 0;
-    const isFull =
-      requestBytes + bytes > limits.requestBytesMax || (batch > 0 && batch + bytes > limits.batchBytesMax);
+    const isFull = requestBytes + bytes > bytesMax || (batch > 0 && batch + bytes > limits.batchBytesMax);
     if (isFull && request.length > 0) {
       requests.push(request);
       request = [];

@@ -31,10 +31,16 @@ export function antiEntropyHandlers(
       const limit = Math.min(range.limit, limits.fetchEventsMax);
       const bytesMax = Math.min(range.bytesMax, limits.fetchBytesMax);
       const events = await log.events.rangeBytes({ ...range, limit, bytesMax });
-      const proven = proofs.withProof(range.actor, events);
-      if (proven.events.length > 0 || events.length === 0) return proven;
-      const more = { limit: limit * distantProofFactor, bytesMax: bytesMax * distantProofFactor };
-      return proofs.withProof(range.actor, await log.events.rangeBytes({ ...range, ...more }));
+      let proven = proofs.withProof(range.actor, events);
+      // A caller on a slow link asks for few bytes. The search for a proof reaches as far as for any other caller.
+      for (let bytes = bytesMax; proven.events.length === 0 && events.length > 0;) {
+        const isLast = bytes <= 0 || bytes >= limits.fetchBytesMax;
+        bytes = Math.min(bytes * distantProofFactor, limits.fetchBytesMax * distantProofFactor);
+        const more = { limit: limit * distantProofFactor, bytesMax: bytes };
+        proven = proofs.withProof(range.actor, await log.events.rangeBytes({ ...range, ...more }));
+        if (isLast) break;
+      }
+      return proven;
     },
     async cursors(shard) {
       // From the database, because this process may have lost the shard without knowing it.

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import type { ServerOptions, ServerResponse } from 'node:http';
+import type { IncomingMessage, ServerOptions, ServerResponse } from 'node:http';
 import type { Server } from 'node:https';
 import type { Socket } from 'node:net';
 import type { FastifyError, FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
@@ -9,11 +9,13 @@ import {
   connectionIdleMillisMax,
   headerBytesMax,
   requestReceiveMillisMax,
+  slowestBytesPerMillis,
 } from '@atoll/api/limits.js';
 import type { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import { operations } from '@atoll/api/operations.js';
 import type { OperationDefinition } from '@atoll/api/operations/definition.js';
 import { problemMediaType, problemOf, type Problem } from '@atoll/api/problem.js';
+import { tooSlow, watchArrival } from '@atoll/api/watch-arrival.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { ApiAdapter } from './api-adapter.js';
 import type { RouteRules } from './route-rules.js';
@@ -36,7 +38,8 @@ export function createFastifyAdapter(region: string, usesTls: boolean): ApiAdapt
   };
   const adapter = new ApiAdapter({
     genReqId: () => randomUUID(),
-    requestTimeout: requestReceiveMillisMax,
+    // Ends a body without an end. `limitSlowBodies` ends the slow ones.
+    requestTimeout: requestReceiveMillisMax + batchBodyBytesMax / slowestBytesPerMillis,
     connectionTimeout: connectionIdleMillisMax,
     bodyLimit: batchBodyBytesMax,
     ...(usesTls
@@ -56,6 +59,7 @@ export function createFastifyAdapter(region: string, usesTls: boolean): ApiAdapt
     },
   });
   const fastify = adapter.getInstance() as unknown as FastifyInstance;
+  limitSlowBodies(fastify, region);
   rejectUnsupportedHttp(fastify, region);
   fastify.addHook('onRoute', (route) => {
     const { operation } = (route.config ?? {}) as Partial<RouteRules>;
@@ -66,6 +70,23 @@ export function createFastifyAdapter(region: string, usesTls: boolean): ApiAdapt
       route.handler = (_request, reply) => reply.callNotFound();
   });
   return adapter;
+}
+
+function limitSlowBodies({ server }: FastifyInstance, region: string): void {
+  const watch = (request: IncomingMessage, response: ServerResponse): void => {
+    const { socket, headers } = request;
+    if (headers['content-length'] === undefined && headers['transfer-encoding'] === undefined) return;
+    const timer = watchArrival(
+      // The rest of a rejected request is discarded, and gets no more time.
+      () => (response.writableEnded ? 0 : socket.bytesRead),
+      () => {
+        if (!request.complete)
+          respondOnSocket(socket, problemOf(tooSlow(), { requestId: randomUUID(), region }));
+      },
+    ).unref();
+    request.once('close', () => clearTimeout(timer));
+  };
+  server.on('request', watch).on('checkExpectation', watch);
 }
 
 function rejectUnsupportedHttp({ server }: FastifyInstance, region: string): void {
@@ -119,12 +140,8 @@ function parserError(code: string | undefined): OperatingError {
   switch (code) {
     case 'HPE_HEADER_OVERFLOW':
       return new OperatingError('too_large', `The headers may have ${headerBytesMax} bytes together.`);
-    // Retryable: a valid request is late too if the network or the kernel drops its packets.
     case 'ERR_HTTP_REQUEST_TIMEOUT':
-      return new OperatingError(
-        'deadline_exceeded',
-        `The request did not arrive within ${requestReceiveMillisMax} ms.`,
-      );
+      return tooSlow();
     case 'HPE_INVALID_METHOD':
       return new OperatingError('invalid_request', 'The method must be GET, HEAD, POST, PATCH or DELETE.');
     default:

@@ -1,0 +1,76 @@
+import { once } from 'node:events';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { systemClock } from './clock.js';
+import { Failover } from './failover.js';
+import { createRegionClient, type RegionClient } from './region-client.js';
+
+const server = createServer();
+let client: RegionClient;
+beforeEach(async () => {
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  client = createRegionClient({ region: 'eu', url });
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+});
+afterEach(async () => {
+  vi.useRealTimers();
+  client.close();
+  await once(server.close(), 'close');
+});
+
+async function nextResponse(): Promise<ServerResponse> {
+  const [request, response] = (await once(server, 'request')) as [IncomingMessage, ServerResponse];
+  await once(request.resume(), 'end');
+  return response;
+}
+
+/** Resolves when the client has read the part. */
+async function send(response: ServerResponse, part: string): Promise<void> {
+  await new Promise((resolve) => response.write(part, resolve));
+  for (let turn = 0; turn < 3; turn += 1) await nextTurn();
+}
+
+const outcomeOf = (call: Promise<unknown>) => call.catch((error: Error) => error.message);
+
+it('waits for a response as long as its parts arrive', async () => {
+  const outcome = outcomeOf(client.text('/metrics'));
+  const response = await nextResponse();
+  for (const part of 'a long response') {
+    await send(response, part);
+    vi.advanceTimersByTime(4_000);
+  }
+  response.end();
+  expect(await outcome).toBe('a long response');
+});
+
+it('does not count a region as down while a response fills the link, and delays the health request', async () => {
+  const failover = new Failover([client], { connectMillis: 300, timeoutMillis: 15_000 }, systemClock);
+  const outcome = outcomeOf(client.text('/metrics'));
+  const response = await nextResponse();
+  const serves = failover.check(client);
+  await nextResponse();
+  await send(response, 'a');
+  vi.advanceTimersByTime(300);
+  expect(await serves).toBe(true);
+  response.end();
+  await outcome;
+});
+
+it('gives up a response that has stopped', async () => {
+  const outcome = outcomeOf(client.text('/metrics'));
+  await send(await nextResponse(), 'a');
+  vi.advanceTimersByTime(15_000);
+  expect(await outcome).toContain('the response has stopped for 15000 ms');
+});
+
+it('gives a large request the time that a slow link needs', async () => {
+  const operations = [{ field: 'body', op: 'set', value: 'a'.repeat(1_000_000) }];
+  const outcome = outcomeOf(client.batch([{ type: 'post', id: '1', operations } as never]));
+  const response = await nextResponse();
+  vi.advanceTimersByTime(200_000);
+  response.end('{"outcomes":[]}');
+  expect(await outcome).toMatchObject({ outcomes: [] });
+});
