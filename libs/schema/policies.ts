@@ -135,7 +135,7 @@ export function growOnlyCounter(): FieldSchema<
 }
 
 export type BoundedOperation =
-  | { readonly op: 'increment' | 'spend'; readonly by: number }
+  | { readonly op: 'increment' | 'spend' | 'refund'; readonly by: number }
   | {
       readonly op: 'transfer';
       /** Name of the receiving region. */
@@ -155,6 +155,7 @@ export type BoundedOperation =
 export type BoundedUpdate =
   | { readonly increment: number }
   | { readonly spend: number }
+  | { readonly refund: number }
   | { readonly transfer: { readonly to: string; readonly by: number; readonly of?: 'spend' | 'increment' } }
   | { readonly reserve: { readonly by: number; readonly forMillis: number } }
   | { readonly confirm: string }

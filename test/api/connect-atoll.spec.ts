@@ -875,6 +875,21 @@ describe('taking units', () => {
     ]);
   });
 
+  it('does not revive an item that a partitioned region deletes before its units are given back', async () => {
+    const tea = await stocked(10);
+    const declined = client('us')
+      .session()
+      .take('an order', units(tea), async () => {
+        expect(await left(tea)).toEqual([9, 9]);
+        servers.cut();
+        await client('eu').session().stock.delete(tea);
+        throw new Error('declined');
+      });
+    await expect(declined).rejects.toThrow('declined');
+    servers.heal();
+    expect(await left(tea)).toEqual([undefined, undefined]);
+  });
+
   /** Number of requests that the first region still answers. */
   it.each([0, 1, 2, 3, 4])(
     'completes in another region after an interruption, and counts once (%i requests answered)',

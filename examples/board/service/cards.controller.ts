@@ -45,7 +45,7 @@ export class CardsController {
     // A retried request finds the card deleted. It sends the same change, and gets the answer of its first attempt.
     const toggles = (card.toggles ?? 0) + (isDeleted(card) ? 0 : 1);
     const { changed } = await toggle(session, id, toggles);
-    if (changed) await this.once(id, toggles, user).team.update(user.team, { cardsLeft: { increment: 1 } });
+    if (changed) await this.once(id, toggles, user).team.update(user.team, { cardsLeft: { refund: 1 } });
   }
 
   @Post(':id/restore')

@@ -25,6 +25,7 @@ const operators = {
   add: 'element',
   increment: 'by',
   spend: 'by',
+  refund: 'by',
   raise: 'value',
   lower: 'value',
   advance: 'to',

@@ -354,7 +354,7 @@ async function write(
   step: 'spend' | 'return',
   note: string,
 ): Promise<WriteResult> {
-  const op = step === 'spend' ? 'spend' : 'increment';
+  const op = step === 'spend' ? 'spend' : 'refund';
   const ifMatch = op === 'spend' ? undefined : '*';
   const change = { operations: [{ field, op, by }], note };
   return context.write(type, {}, (region, call) =>

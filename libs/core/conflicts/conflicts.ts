@@ -75,7 +75,7 @@ function conflictsWithDeletes(
 export function conflictsMetBy(
   type: EntityType,
   state: EntityState,
-  event: Pick<Event, 'kind' | 'changes' | 'erasure'>,
+  event: Pick<Event, 'kind' | 'changes' | 'erasure' | 'noop'>,
 ): readonly Conflict[] {
   if (event.erasure !== undefined) return [];
   if (event.kind === 'delete') return openConflicts(type, state);

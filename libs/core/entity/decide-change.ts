@@ -117,6 +117,7 @@ export function decideChange(
     hasObserved: command.hasObserved,
     cluster,
     isStrong,
+    isEntityAbsent: !exists,
   };
   const commandStamp = stampOfEvent(stamp, state.attempts);
   /** Field states after the previous operations, for later operations on the same field. */

@@ -94,10 +94,10 @@ export function hasStrongType(types: EntityTypes): boolean {
 
 /**
  * Whether an update adds something. One that only takes something away creates no entity, and does not bring a deleted one back
- * (PROTOCOL §11).
+ * (PROTOCOL §11). Neither does an update without changes of an entity that existed, such as a note.
  */
-export function addsSomething(type: EntityType, { changes }: Pick<Event, 'changes'>): boolean {
-  if (changes.length === 0) return true;
+export function addsSomething(type: EntityType, { changes, noop }: Pick<Event, 'changes' | 'noop'>): boolean {
+  if (changes.length === 0) return noop !== true;
   return changes.some(({ field, change: json }) => {
     const { policy } = fieldOf(type, field);
     const change: unknown = policy.readChange(json);

@@ -87,7 +87,7 @@ function applyCommands(
       type,
       command.attempts.map((one) => replacements.get(one) ?? one),
     );
-    if (!isLater && addsSomething(type, { changes: counted })) {
+    if (!isLater && addsSomething(type, { ...command.canonical, changes: counted })) {
       updates.push(stampFor(command));
       if (effect === 'applied') liveUpdates.push(command.canonical);
     }

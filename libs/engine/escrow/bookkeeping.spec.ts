@@ -81,6 +81,37 @@ describe('the bookkeeping of a bounded counter', () => {
       expect([row(region)?.value, row(region)?.conflicts]).toEqual([null, undefined]);
   });
 
+  it.each(
+    ['refund', 'confirm', 'cancel', 'note'].flatMap((op) => ['stock', 'article'].map((type) => [op, type])),
+  )('leaves a concurrently deleted entity deleted when a sale ends (%s, %s)', async (op, type) => {
+    const { world, send, change, isolate, row } = await start(type);
+    await change('us', add(30));
+    const { dot, shard } = await change('us', reserve(1, 60_000));
+    await change('us', spend(1));
+    await world.converged();
+    const heals = regions.map(isolate);
+    await send('eu', { kind: 'delete' });
+    const argument = op === 'refund' ? { by: 1 } : { reservation: formatDot(dot, shard) };
+    const operations = op === 'note' ? [] : [{ field: 'units', op, ...argument }];
+    // Two attempts make each region replay the log.
+    for (const region of op === 'refund' || op === 'note' ? ['us', 'ap'] : ['us'])
+      await send(region, { operations, ifMatch: 'exists', mutationId: 'end-of-sale' });
+    for (const heal of heals) heal();
+    await world.converged();
+    for (const region of regions)
+      expect([row(region)?.value, row(region)?.conflicts]).toEqual([null, undefined]);
+  });
+
+  it('adds the units of a refund, within the bounds and only to an entity that exists', async () => {
+    const { change, unitsIn } = await start('quota');
+    const refund = (by: number) => change('eu', { field: 'units', op: 'refund', by });
+    await expect(refund(1)).rejects.toMatchObject({ code: 'precondition_failed' });
+    const { session } = await change('us', add(10));
+    await change('eu', { field: 'units', op: 'refund', by: 5 }, { session });
+    await expect(refund(86)).rejects.toMatchObject(insufficient);
+    expect(await unitsIn('eu')).toMatchObject({ value: 15 });
+  });
+
   it('lets a client create an entity whose initial escrow has to be claimed', async () => {
     const { change, unitsIn } = await start('quota');
     await change('us', add(10), { ifMatch: 'absent' });

@@ -589,6 +589,6 @@ function neededBy(
 /** The side that an operation takes escrow from, if any. */
 function sideOf({ op, of }: FieldOperation): EscrowSide | undefined {
   if (op === 'spend' || op === 'reserve') return 'spend';
-  if (op === 'increment') return 'increment';
+  if (op === 'increment' || op === 'refund') return 'increment';
   return op === 'transfer' ? (of === 'increment' ? 'increment' : 'spend') : undefined;
 }

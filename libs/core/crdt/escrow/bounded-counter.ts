@@ -116,7 +116,7 @@ export function boundedCounter(
     removeWhere: () => emptyEscrow,
     rebuild: (log, start) => rebuild(log, options, start),
     scopeOf: ({ action }) => ({ path: [], removes: action.kind === 'revoke' ? 'unaware' : 'nothing' }),
-    onlyRemoves: (change) => change.action.kind === 'cancel' || isBookkeeping(change),
+    onlyRemoves: (change) => endsSale(change) || isBookkeeping(change),
     isBookkeeping,
 
     // Every operation moves units.
@@ -142,6 +142,12 @@ export function boundedCounter(
 /** Recognizes a bounded counter by its name, which a custom policy cannot have. */
 export function isBoundedCounter(policy: { readonly name: string }): policy is BoundedCounterPolicy {
   return policy.name === 'bounded-counter';
+}
+
+/** The earlier `spend` or `reserve` is the write. If a delete has removed that, its end must not bring the entity back. */
+function endsSale({ action }: BoundedCounterChange): boolean {
+  if (action.kind === 'increment') return action.isRefund === true;
+  return action.kind === 'confirm' || action.kind === 'cancel';
 }
 
 function isBookkeeping({ action }: BoundedCounterChange): boolean {

@@ -11,12 +11,13 @@ export type EscrowSide = 'spend' | 'increment';
  * An action of a bounded counter. The actor of the event executes it.
  *
  * - `claim`: claims the initial escrow of the counter.
+ * - `increment` with `isRefund`: returns units that were spent.
  * - `transfer`: moves escrow of the event's actor to another actor.
  * - `reserve`: sets units aside. `confirm` spends them, `cancel` returns them; both name the event that reserved.
  */
 export type CounterAction =
   | { readonly kind: 'claim' }
-  | { readonly kind: 'increment'; readonly by: number }
+  | { readonly kind: 'increment'; readonly by: number; readonly isRefund?: true }
   | { readonly kind: 'spend'; readonly by: number }
   | { readonly kind: 'transfer'; readonly to: Actor; readonly by: number; readonly side: EscrowSide }
   | { readonly kind: 'reserve'; readonly by: number; readonly untilMillis: number }
@@ -102,6 +103,8 @@ function readAction(json: JsonObject): CounterAction | undefined {
       return names === '' ? { kind } : undefined;
     case 'increment':
     case 'spend':
+      if (kind === 'increment' && names === 'by,isRefund' && rest.isRefund === true && by !== undefined)
+        return { kind, by, isRefund: true };
       return names === 'by' && by !== undefined ? { kind, by } : undefined;
     case 'transfer': {
       const { side } = rest;

@@ -45,7 +45,7 @@ interface Context extends CounterState {
 /** The longest reservation: 30 days. */
 const reservationMillisMax = 30 * 24 * 3_600_000;
 
-const clientOperations = ['increment', 'spend', 'transfer', 'reserve', 'confirm', 'cancel'];
+const clientOperations = ['increment', 'spend', 'transfer', 'reserve', 'confirm', 'cancel', 'refund'];
 const strongOperations = clientOperations.filter((op) => op !== 'transfer');
 
 /** Decides an operation. A region can use only its own escrow, and the leader of a strong type all units. */
@@ -76,6 +76,8 @@ function decideAction(context: Context, operation: Operation): CounterAction | R
     case 'increment':
     case 'spend':
       return decideMove(context, operation, operation.op);
+    case 'refund':
+      return decideRefund(context, operation);
     case 'transfer':
       return decideTransfer(context, operation);
     case 'reserve':
@@ -111,6 +113,13 @@ function decideMove(context: Context, operation: Operation, kind: EscrowSide): C
     return outOfRange('/by', 'The value would leave ±(2^53−1).');
   }
   return { kind, by };
+}
+
+/** A refund creates no entity, so its units would stay hidden in one that does not exist. */
+function decideRefund(context: Context, operation: Operation): CounterAction | Rejection {
+  if (context.stamp.isEntityAbsent) return precondition('A refund needs an entity that exists.');
+  const action = decideMove(context, operation, 'increment');
+  return action.kind === 'increment' ? { ...action, isRefund: true } : action;
 }
 
 /** The value is the minimum plus all escrow to spend. Reserved units count too, because they may be returned. */
