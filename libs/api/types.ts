@@ -32,6 +32,9 @@ export type BatchChange = RequestOf<'Batch'>['body']['changes'][number] & { read
 /** One outcome per change, in the order of the request. `session` covers all writes. */
 export type BatchResult = ResponseOf<'Batch'>;
 export type BatchOutcome = BatchResult['outcomes'][number];
+/** An entity, and the changes that a dry run decides one after another. */
+export type DryRunEntity = RequestOf<'DryRun'>['body']['entities'][number];
+export type DryRunResult = ResponseOf<'DryRun'>;
 /** Part of an atomic change that concerns one entity. */
 export type TransactionChange = RequestOf<'Transact'>['body']['changes'][number];
 export type TransactionResult = ResponseOf<'Transact'>;

@@ -9,6 +9,8 @@ import type {
   ConflictCount,
   ConflictPage,
   ConflictQuery,
+  DryRunEntity,
+  DryRunResult,
   EntitiesById,
   EntityPage,
   EntityQuery,
@@ -71,6 +73,8 @@ export interface RegionCalls {
   remove(entity: EntityRef, options: WriteOptions): Promise<WriteResult>;
   /** Not atomic. One outcome per change, in the same order. */
   batch(changes: readonly BatchChange[], options?: AcksOptions): Promise<BatchResult>;
+  /** Decides the changes as a write does, and stores nothing. One outcome per entity, in the same order. */
+  dryRun(entities: readonly DryRunEntity[], options?: CallOptions): Promise<DryRunResult>;
   /** Atomic. At most 100 entities of strong types that share a partition key. */
   transact(
     changes: readonly TransactionChange[],
@@ -135,6 +139,7 @@ export function createRegionCalls(region: string, send: (call: ApiCall) => Promi
       request('POST /v1/entities/:type/:id/changes', { path: entity, body }, options, entity),
     remove: (entity, options) => request('DELETE /v1/entities/:type/:id', { path: entity }, options, entity),
     batch: (changes, options) => request('POST /v1/batch', { body: { changes } }, options, changes[0]),
+    dryRun: (entities, options) => request('POST /v1/dry-run', { body: { entities } }, options, entities[0]),
     transact: (changes, options) =>
       request('POST /v1/transactions', { body: { changes, note: options.note } }, options, changes[0]),
     readAt: (entity, moment, options) =>

@@ -249,6 +249,7 @@ describe('a field is renamed, and fields, a nested property and a type are remov
     expect((await atoll('clear', 'customer')).out).toContain('customer.phone: in 2 entities');
     expect((await atoll('clear', 'customer', '--apply')).code).toBe(2);
     expect(await atoll('clear', 'customer', ...fields, '--apply')).toMatchObject({ code: 0 });
+    expect((await atoll('clear', 'customer', 'age')).out).toContain('0 entities would be cleared\nrejected');
     expect(await atoll('clear', 'customer', 'age', '--apply')).toMatchObject({ code: 1 });
     expect(await atoll('clear', 'survey', '--apply')).toEqual({
       code: 0,

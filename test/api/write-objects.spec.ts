@@ -570,6 +570,23 @@ describe('a required field', () => {
     ]);
   });
 
+  it('does not hinder the restore of an edit whose entity was deleted since', async () => {
+    const { draft } = sessionIn('us');
+    const values = () => everywhere(async (session) => (await session.draft.read('3')).value);
+    await draft.create('3', complete);
+    await values();
+    servers.cut();
+    await draft.delete('3');
+    await sessionIn('eu').draft.update('3', { tags: { add: ['a'] } });
+    servers.heal();
+    await values();
+    await draft.delete('3');
+    const conflict = (await draft.conflicts({ id: '3', state: 'past' })).conflicts[0]!;
+    const edit = conflict.sides.find(({ kind }) => kind === 'update')!;
+    await draft.restore(conflict, edit, { basedOn: await draft.read('3') });
+    expect(await values()).toEqual(Array(2).fill({ title: null, language: 'en', tags: ['a'] }));
+  });
+
   it('does not hinder the bookkeeping that comes before the first units of a counter', async () => {
     const { room } = sessionIn('eu');
     await room.create('1', { ...complete, seats: { increment: 2 } });

@@ -265,7 +265,7 @@ export const mutants = [
     rule: 'INV-11',
     name: 'a leader shows undecided events',
     file: 'libs/engine/batch/shard-batch.ts',
-    find: 'if (event.epoch !== undefined) this.strong.addUndecided(event);',
+    find: 'if (event.epoch !== undefined && !this.outer) this.strong.addUndecided(event);',
     replace: "if (event.epoch === '') this.strong.addUndecided(event);",
     spec: 'libs/engine/consensus/strong.spec.ts',
     test: 'discards what only the old leader has stored, lists it, and executes a retry again',

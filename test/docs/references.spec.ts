@@ -126,6 +126,7 @@ const client: Reference = {
           'Basis',
           'WaitOptions',
           'Note',
+          'Restoring',
           'Annotated',
           'Written',
           'EntityChange',

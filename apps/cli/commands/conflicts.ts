@@ -198,7 +198,7 @@ async function resolve(regions: readonly RegionClient[], ref: EntityRef, flags: 
   };
   const written = await (plan.kind === 'delete'
     ? writer.remove(ref, options)
-    : writer.change(ref, { operations: plan.operations, observed }, options));
+    : writer.change(ref, { operations: plan.operations, observed, restoring: true }, options));
   return { ...written, left: plan.left };
 }
 

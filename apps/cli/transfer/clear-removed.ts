@@ -5,6 +5,7 @@ import { newMutationId, RequestRejected } from '@atoll/client';
 import { readTopology, type RegionClient } from '@atoll/client/admin';
 import { pagesOf, retryCall } from '@atoll/client/internal';
 import { chunksOf } from '@atoll/core/encoding/collections.js';
+import { groupSizeMax } from '@atoll/core/events/event.js';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import { difference } from './difference.js';
 
@@ -65,7 +66,7 @@ export async function requireRemovedEverywhere(
  * @throws RequestRejected, NoResponse
  */
 export async function clearRemoved(options: ClearOptions): Promise<ClearResult> {
-  const { region, typeName, type, fields, applies } = options;
+  const { region, typeName, type, fields } = options;
   const session = await retryCall(() => region.barrier());
   const result = {
     found: 0,
@@ -81,7 +82,7 @@ export async function clearRemoved(options: ClearOptions): Promise<ClearResult> 
     result.found += 1;
     for (const name of names) result.byField[name] = (result.byField[name] ?? 0) + 1;
     try {
-      if (applies) await clearEntity(options, entity, names);
+      await clearEntity(options, entity, names);
     } catch (error) {
       if (!(error instanceof RequestRejected) || error.retryable) throw error;
       if (error.code === 'precondition_failed') return;
@@ -99,11 +100,13 @@ export async function clearRemoved(options: ClearOptions): Promise<ClearResult> 
 }
 
 async function clearEntity(
-  { region, type }: ClearOptions,
+  { region, type, applies }: ClearOptions,
   entity: ListedEntity,
   names: readonly string[],
 ): Promise<void> {
-  const { value, removed = {}, version } = entity;
+  const { version } = entity;
+  const changes = type === undefined ? [undefined] : changesToClear(type, entity, names);
+  if (!applies) return dryRun(region, entity, changes);
   let ifMatch = version;
   const send = (operations?: readonly FieldOperation[]) => {
     const options = { mutationId: newMutationId(region.region), ifMatch };
@@ -113,13 +116,35 @@ async function clearEntity(
         : region.remove(entity, options),
     );
   };
-  if (type === undefined) return void (await send());
+  for (const operations of changes) ifMatch = (await send(operations)).version;
+}
+
+function changesToClear(
+  type: EntityTypeDescription,
+  { value, removed = {} }: ListedEntity,
+  names: readonly string[],
+): readonly (readonly FieldOperation[])[] {
   // A declared field is written again as reads show it.
   const declared = names.filter((name) => Object.hasOwn(type.fields, name));
   const wanted = Object.fromEntries(declared.map((name) => [name, value?.[name] ?? null]));
-  const changes = [
+  return [
     ...difference(type, removed, wanted).changes,
     ...names.filter((name) => !declared.includes(name)).map((field) => [{ field, op: 'set', value: null }]),
   ];
-  for (const operations of changes) ifMatch = (await send(operations)).version;
+}
+
+/** @param planned the operations of each change; `undefined` is a delete. @throws RequestRejected as the changes would */
+async function dryRun(
+  region: RegionClient,
+  { type, id, version }: ListedEntity,
+  planned: readonly (readonly FieldOperation[] | undefined)[],
+): Promise<void> {
+  if (planned.length === 0) return;
+  const changes = planned
+    .slice(0, groupSizeMax)
+    .map((operations) => (operations ? { operations, observed: version } : { kind: 'delete' as const }));
+  await retryCall(async () => {
+    const [outcome] = (await region.dryRun([{ type, id, changes }])).outcomes;
+    if (outcome?.ok === false) throw new RequestRejected(outcome.error);
+  });
 }

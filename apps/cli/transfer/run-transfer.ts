@@ -19,6 +19,7 @@ export interface ImportFlags extends EndpointFlags {
   readonly csv?: boolean;
   readonly update?: boolean;
   readonly existing?: boolean;
+  readonly restoring?: boolean;
   readonly ignore?: readonly string[];
   readonly rejected?: string;
   readonly alone?: boolean;
@@ -52,7 +53,8 @@ export async function runImport(
     const input = file?.createReadStream({ autoClose: false }) ?? process.stdin;
     const readLines = flags.csv === true ? readCsvLines : readJsonLines;
     const isAlone = flags.alone === true;
-    const writer = new ValueWriter({ region, type, isAlone, maxWaitMillis: flags.maxWait });
+    const isRestoring = flags.restoring === true;
+    const writer = new ValueWriter({ region, type, isAlone, isRestoring, maxWaitMillis: flags.maxWait });
     const counts = { created: 0, changed: 0, unchanged: 0, rejected: 0 };
     const progress = (): string =>
       describeCounts(counts) + (writer.waitingFor === undefined ? '' : `; waiting: ${writer.waitingFor}`);
@@ -114,7 +116,14 @@ export async function runUndo(
   const { since, until, caller, apply: applies = false, alone: isAlone = false } = flags;
   const region = await connectRegion(flags);
   const type = await requireType(region, typeName);
-  const writer = new ValueWriter({ region, type, isAlone, maxWaitMillis: flags.maxWait });
+  const writer = new ValueWriter({
+    region,
+    type,
+    isAlone,
+    isRestoring: true,
+    isDryRun: !applies,
+    maxWaitMillis: flags.maxWait,
+  });
   const selection = { since, until, caller, id };
   const counts = { restored: 0, reverted: 0, deleted: 0, unchanged: 0, skipped: 0 };
   let withLeft = 0;
@@ -128,7 +137,7 @@ export async function runUndo(
     summary() + (writer.waitingFor === undefined ? '' : `; waiting: ${writer.waitingFor}`);
   if (!applies) output.say('with --apply, the result would be:');
   await withProgress(output, progress, async () => {
-    for await (const entities of undoChanges({ region, type, writer, selection, applies })) {
+    for await (const entities of undoChanges({ region, type, writer, selection })) {
       for (const entity of entities) {
         counts[entity.result] += 1;
         if (entity.left.length > 0) withLeft += 1;
@@ -185,9 +194,10 @@ export async function runClear(
     for (const [name, count] of Object.entries(byField))
       output.say(`${typeName}.${name}: in ${entities(count)}`);
     const done = type === undefined ? 'deleted' : 'cleared';
-    if (!applies) return output.say(`${entities(found)} would be ${done}\n${dryRunNote}`);
-    output.say(`${entities(Math.max(0, found - last.found))} ${done}, ${last.found} left`);
+    if (applies) output.say(`${entities(Math.max(0, found - last.found))} ${done}, ${last.found} left`);
+    else output.say(`${entities(found - first.rejected)} would be ${done}`);
     if (last.rejection !== null) output.say(`rejected: ${last.rejection}`);
+    if (!applies) output.say(dryRunNote);
   });
   if (!applies || last.found === 0) return exitCodes.ok;
   return last.rejected > 0 ? exitCodes.failedCheck : exitCodes.notConverged;

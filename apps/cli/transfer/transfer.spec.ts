@@ -64,6 +64,7 @@ const types = schema.defineAtoll({
     }),
     setting: entity({ fields: { value: lastWriterWins() } }),
     old: entity({ fields: { votes: counter(), units: boundedCounter({ min: 0 }) }, historyDays: 7 }),
+    task: entity({ fields: { title: lastWriterWins(z.string(), { required: true }), votes: counter() } }),
     hit: entity({ fields: { count: counter() } }),
   },
 });
@@ -159,6 +160,16 @@ describe('atoll import', () => {
     expect(await importInto('card', lines)).toMatchObject({ code: 0, out: summary(0, 0, 3, 0) });
     const values = await Promise.all(['a', '17', 'empty'].map((id) => valueOf('card', id)));
     expect(values).toMatchObject([{ votes: 5 }, { votes: 2, tags: [] }, { votes: 0 }]);
+  });
+
+  it('writes an entity without its required fields only with --restoring', async () => {
+    const lines = [
+      { id: 'voted', value: { title: null, votes: 3 } },
+      { id: 'empty', value: { title: null, votes: 0 } },
+    ];
+    expect(await importInto('task', lines)).toMatchObject({ out: summary(0, 0, 0, 2) });
+    expect(await importInto('task', lines, '--restoring')).toMatchObject({ out: summary(2, 0, 0, 0) });
+    for (const { id, value } of lines) expect(await valueOf('task', id)).toEqual(value);
   });
 
   it('reports each bad line, writes it to the rejected file, and imports the others', async () => {

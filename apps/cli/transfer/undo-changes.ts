@@ -11,7 +11,6 @@ import { pagesOf } from '@atoll/client/internal';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { undoNote } from '@atoll/core/entity/period-changes.js';
 import type { LeftField } from '@atoll/core/policies/steps-between.js';
-import { difference } from './difference.js';
 import type { Outcome, Target, ValueWriter } from './value-writer.js';
 
 export interface UndoOptions {
@@ -19,8 +18,6 @@ export interface UndoOptions {
   readonly type: EntityTypeDescription;
   readonly writer: ValueWriter;
   readonly selection: Pick<ChangedQuery, 'since' | 'until' | 'caller' | 'id'>;
-  /** False: only report what would happen. */
-  readonly applies: boolean;
 }
 
 /** What an undo does to one entity. */
@@ -47,9 +44,7 @@ export async function* undoChanges(options: UndoOptions): AsyncGenerator<readonl
     listChanged(options, { after, limit: batchChangesMax }),
   )) {
     const open = entities.filter((entity) => reasonToSkip(entity) === undefined);
-    const outcomes = options.applies
-      ? await options.writer.write(open.map((entity) => targetOf(entity, options)))
-      : open.map((entity) => expectedOutcome(entity, options.type));
+    const outcomes = await options.writer.write(open.map((entity) => targetOf(entity, options)));
     const outcomeOf = new Map(open.map((entity, index) => [entity, outcomes[index]]));
     yield entities.map((entity) =>
       report(entity, outcomeOf.get(entity) ?? { kind: 'rejected', reason: reasonToSkip(entity) ?? '' }),
@@ -98,13 +93,6 @@ function targetOf(listed: ChangedInPeriod, options: UndoOptions): Target {
 }
 
 const changedMeanwhile = 'it was changed during the undo; retry the command';
-
-function expectedOutcome(entity: ChangedInPeriod, type: EntityTypeDescription): Outcome {
-  const { value: present, restorable } = entity;
-  if (restorable === null) return { kind: present === null ? 'unchanged' : 'deleted', left: [] };
-  const { changes, left } = difference(type, present, restorable);
-  return { kind: changes.length === 0 ? 'unchanged' : present === null ? 'created' : 'changed', left };
-}
 
 const results = {
   created: 'restored',

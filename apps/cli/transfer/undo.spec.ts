@@ -37,6 +37,8 @@ const releaseWith = (size: z.ZodType<string, string>) =>
         },
       }),
       card: entity({ fields }),
+      task: entity({ fields: { title: lastWriterWins(z.string(), { required: true }), votes: counter() } }),
+      quota: entity({ fields: { units: boundedCounter({ min: 0, max: 10 }) } }),
       page: entity({ fields, onDelete: 'delete-wins' }),
       account: entity({
         fields: { title: lastWriterWins(), tags: addWinsSet(), votes: counter() },
@@ -369,6 +371,47 @@ describe('atoll undo', () => {
       tags: ['S'],
       byUser: { ann: 'S' },
     });
+  });
+
+  it('restores an entity that has lost a required field to a concurrent delete', async () => {
+    await write(client('app'), 'task/1', [title('Plan')]);
+    await converged();
+    servers.cut();
+    await write(client('app'), 'task/1', 'delete');
+    await write(client('app', 'eu'), 'task/1', [vote]);
+    servers.heal();
+    expect(await valueOf('task/1')).toEqual({ title: null, votes: 1 });
+    for (const mistake of ['delete', [title('x')]] as const) {
+      const since = await now();
+      await write(client('script'), 'task/1', mistake);
+      const planned = await undo(`task --since ${since}`);
+      expect(await undo(`task --since ${since} --apply`)).toEqual(planned);
+      expect(await valueOf('task/1')).toEqual({ title: null, votes: 1 });
+    }
+  });
+
+  it('shows in a dry run that the region rejects a change', async () => {
+    // Concurrent writes can take an entity beyond its size limit.
+    servers.cut();
+    for (const region of ['us', 'eu'] as const)
+      for (const letter of 'abcdef')
+        await write(client('app', region), 'card/large', [tag(region + letter.repeat(190_000))]);
+    servers.heal();
+    await converged();
+    const since = await now();
+    await write(client('script'), 'card/large', 'delete');
+    const skipped = { large: { result: 'skipped', reason: expect.stringContaining('the entity has') } };
+    expect(await undo(`card large --since ${since}`)).toMatchObject(skipped);
+    expect(await undo(`card large --since ${since} --apply`)).toMatchObject(skipped);
+  });
+
+  it('restores a counter whose escrow has to be claimed first, and the dry run says the same', async () => {
+    await write(client('app'), 'quota/1', [units('increment', 7)]);
+    const since = await now();
+    await write(client('script'), 'quota/1', 'delete');
+    const planned = await undo(`quota --since ${since}`);
+    expect(planned['1']?.result).toBe('restored');
+    expect(await undo(`quota --since ${since} --apply`)).toEqual(planned);
   });
 
   it('restores an expired entity, which a feed tells from one that a client has deleted', async () => {

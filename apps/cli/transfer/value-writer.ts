@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { batchBodyBytesMax, batchChangesMax } from '@atoll/api/limits.js';
 import type {
   BatchChange,
+  DryRunEntity,
   EntityTypeDescription,
   FieldOperation,
   JsonObject,
@@ -13,6 +14,7 @@ import { newMutationId, RequestRejected } from '@atoll/client';
 import type { CallOptions, RegionClient } from '@atoll/client/admin';
 import { backoffMillis, isAboutBody, retryCall } from '@atoll/client/internal';
 import { chunksOf } from '@atoll/core/encoding/collections.js';
+import { groupSizeMax } from '@atoll/core/events/event.js';
 import type { LeftField } from '@atoll/core/policies/steps-between.js';
 import { describeLeft, difference, hasSplice, type Difference } from './difference.js';
 
@@ -49,6 +51,10 @@ export interface ValueWriterOptions {
   readonly isAlone: boolean;
   /** How long a request is retried while it makes no progress. */
   readonly maxWaitMillis: number;
+  /** True: the values were stored before, so required fields may be missing. */
+  readonly isRestoring?: boolean;
+  /** True: the region decides the changes, and stores none. */
+  readonly isDryRun?: boolean;
 }
 
 /** The work on one target. */
@@ -138,7 +144,7 @@ export class ValueWriter {
   }
 
   private async planChanges(job: Job, present: ListedEntity): Promise<void> {
-    const { region, type } = this.options;
+    const { region, type, isRestoring } = this.options;
     const { id, value, creates, note, findObjection } = job.target;
     if (present.quarantined) return reject(job, 'an event of the entity is quarantined');
     if (present.value === null && !creates) return finish(job);
@@ -168,6 +174,7 @@ export class ValueWriter {
       type: type.name,
       id,
       ...(value === null ? { kind: 'delete' } : { operations: change, observed: version }),
+      ...(isRestoring && { restoring: true }),
       ifMatch: version,
       mutationId: key && !change.some(hasLease) ? `${key}:${index}` : newMutationId(region.region),
       note,
@@ -179,7 +186,9 @@ export class ValueWriter {
     for (;;) {
       const sending = jobs.filter(({ changes }) => changes.length > 0);
       if (sending.length === 0) return;
-      await this.inHalves(sending, (some) => this.retry(() => this.sendNext(some)));
+      await this.inHalves(sending, (some) =>
+        this.retry(() => (this.options.isDryRun ? this.sendDryRun(some) : this.sendNext(some))),
+      );
     }
   }
 
@@ -190,19 +199,23 @@ export class ValueWriter {
    */
   private async sendNext(jobs: readonly Job[]): Promise<void> {
     const changes = jobs.map((job) => job.changes[0] as BatchChange);
-    // A region may close the connection instead of answering so large a request.
-    if (Buffer.byteLength(JSON.stringify({ changes })) > batchBodyBytesMax) throw new BatchTooLarge();
+    checkSize({ changes });
     const { outcomes, session } = await this.options.region.batch(changes, { session: this.session });
     this.session = session ?? this.session;
-    const transient: Problem[] = [];
-    for (const [index, outcome] of outcomes.entries()) {
-      const job = jobs[index] as Job;
-      if (outcome.ok) advance(job, outcome.write);
-      else if (outcome.error.retryable) transient.push(outcome.error);
-      else if (outcome.error.code === 'precondition_failed') job.changes = [];
-      else reject(job, reasonOf(outcome.error, job));
-    }
-    if (transient.length === jobs.length) throw new RequestRejected(transient[0] as Problem);
+    recordOutcomes(jobs, outcomes, (job, { write }) => advance(job, write));
+  }
+
+  /** Sends all changes of each job together, because the region forgets the earlier ones. @throws as `sendNext` */
+  private async sendDryRun(jobs: readonly Job[]): Promise<void> {
+    const { region, type } = this.options;
+    const entities = jobs.map((job) => dryRunOf(job, type));
+    checkSize({ entities });
+    const { outcomes } = await region.dryRun(entities);
+    recordOutcomes(jobs, outcomes, (job, { changed }) => {
+      recordEffect(job, changed);
+      job.changes = [];
+      finish(job);
+    });
   }
 
   /** A region rejects a whole request that is too large, or has one malformed part or quarantined entity. Halving finds it. */
@@ -234,6 +247,47 @@ export class ValueWriter {
 
 class BatchTooLarge extends Error {}
 
+/** A region may close the connection instead of answering so large a request. */
+function checkSize(body: object): void {
+  if (Buffer.byteLength(JSON.stringify(body)) > batchBodyBytesMax) throw new BatchTooLarge();
+}
+
+/** A change has up to 1 MiB, and an entity accepts few of that size. So the first changes decide the outcome. */
+const dryRunBytesMax = batchBodyBytesMax / 2;
+
+/** The versions after the first change are unknown. Without `observed`, the region takes that of the change before. */
+function dryRunOf({ target, changes: all }: Job, { name, consistency }: EntityTypeDescription): DryRunEntity {
+  const changes: DryRunEntity['changes'][number][] = [];
+  let bytes = 0;
+  for (const { kind, operations = [], observed, ifMatch, restoring } of all.slice(0, groupSizeMax)) {
+    if (bytes > dryRunBytesMax) break;
+    const keepsBasis = consistency !== 'strong' && !hasSplice(operations);
+    const basis = changes.length === 0 ? { observed, ifMatch } : keepsBasis && { observed };
+    changes.push({ kind, operations, restoring, ...basis });
+    bytes += Buffer.byteLength(JSON.stringify(operations));
+  }
+  return { type: name, id: target.id, changes };
+}
+
+/** @throws RequestRejected if all outcomes are transient errors */
+function recordOutcomes<
+  Result extends { readonly ok: true } | { readonly ok: false; readonly error: Problem },
+>(
+  jobs: readonly Job[],
+  outcomes: readonly Result[],
+  accept: (job: Job, outcome: Extract<Result, { readonly ok: true }>) => void,
+): void {
+  const transient: Problem[] = [];
+  for (const [index, outcome] of outcomes.entries()) {
+    const job = jobs[index] as Job;
+    if (outcome.ok) accept(job, outcome as Extract<Result, { readonly ok: true }>);
+    else if (outcome.error.retryable) transient.push(outcome.error);
+    else if (outcome.error.code === 'precondition_failed') job.changes = [];
+    else reject(job, reasonOf(outcome.error, job));
+  }
+  if (transient.length === jobs.length) throw new RequestRejected(transient[0] as Problem);
+}
+
 function newJob(target: Target): Job {
   return {
     target,
@@ -251,12 +305,16 @@ function advance(
   job: Job,
   { version, changed }: { readonly version: string; readonly changed: boolean },
 ): void {
-  if (changed && job.effect === 'unchanged')
-    job.effect = job.target.value === null ? 'deleted' : job.wasAbsent ? 'created' : 'changed';
+  recordEffect(job, changed);
   const [, next, ...later] = job.changes;
   const basis = hasSplice(next?.operations ?? []) && { observed: version };
   job.changes = next === undefined ? [] : [{ ...next, ifMatch: version, ...basis }, ...later];
   if (next === undefined) finish(job);
+}
+
+function recordEffect(job: Job, changed: boolean): void {
+  if (changed && job.effect === 'unchanged')
+    job.effect = job.target.value === null ? 'deleted' : job.wasAbsent ? 'created' : 'changed';
 }
 
 function finish(job: Job): void {
@@ -273,9 +331,11 @@ function reject(job: Job, reason: string): void {
 }
 
 /** Names the field of the operation that the problem is about. */
-function reasonOf({ detail, errors: [error] }: Problem, { changes: [change] }: Job): string {
+function reasonOf({ detail, errors: [error] }: Problem, { changes }: Job): string {
+  // Only a dry run sends several changes of a job.
+  const [, position = 0] = /^\/entities\/\d+\/changes\/(\d+)/.exec(error?.path ?? '') ?? [];
   const [, index] = /\/operations\/(\d+)/.exec(error?.path ?? '') ?? [];
-  const field = change?.operations?.[Number(index)]?.field;
+  const field = changes[Number(position)]?.operations?.[Number(index)]?.field;
   if (error === undefined || field === undefined) return detail;
   return describeLeft({ field, reason: error.detail.replace(`Field '${field}': `, '') });
 }

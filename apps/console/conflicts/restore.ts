@@ -47,7 +47,7 @@ export async function sendRestoration(
   const options = { ifMatch: version, mutationId };
   const write = await (kind === 'delete'
     ? client.remove({ type, id }, options)
-    : client.change({ type, id }, { operations, observed: version }, options));
+    : client.change({ type, id }, { operations, observed: version, restoring: true }, options));
   return {
     write,
     warning: left

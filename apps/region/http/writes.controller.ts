@@ -29,6 +29,11 @@ export class WritesController {
     return this.api.handlers.Batch(call);
   }
 
+  @Operation('DryRun')
+  dryRun(@Valid() call: Call<'DryRun'>) {
+    return this.api.handlers.DryRun(call);
+  }
+
   @Operation('Transact')
   transact(@Valid() call: Call<'Transact'>) {
     return this.api.handlers.Transact(call);

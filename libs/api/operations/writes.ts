@@ -65,6 +65,10 @@ const annotations = {
     .meta({ description: 'Strings such as a correlation id. A retry can have other metadata' }),
 };
 
+const restoring = z.boolean().optional().meta({
+  description: 'The change writes stored data again: required fields may be missing or null',
+});
+
 const changeRequest = z
   .strictObject({
     kind: z.enum(['update', 'delete']).optional().meta({
@@ -72,6 +76,7 @@ const changeRequest = z
     }),
     operations: z.array(fieldOperation).max(operationsMax),
     observed: sentVersion.optional(),
+    restoring,
     note: sentNote.optional(),
     ...annotations,
   })
@@ -98,6 +103,7 @@ const batchChange = z
     kind: z.enum(['update', 'delete']).default('update'),
     operations: z.array(fieldOperation).max(operationsMax).default([]),
     observed: sentVersion.optional(),
+    restoring,
     ifMatch: sentVersion.optional().meta({ description: 'As the header If-Match' }),
     ifNoneMatch: z.literal('*').optional().meta({ description: 'The entity must not exist' }),
     mutationId: z
@@ -127,6 +133,28 @@ const transactionRequest = z
     description:
       'All changes are made or none. The entities belong to strong types, share a partition key, and are each named once. Every `ifMatch` and `ifNoneMatch` must hold',
   });
+
+const dryRunChange = transactionChange.omit({ type: true, id: true }).meta({
+  id: 'DryRunChange',
+  description: 'It follows the earlier changes of its entity. Without `observed`, it has observed them',
+});
+
+const dryRunEntity = z
+  .strictObject({ type: typeName, id: entityId, changes: z.array(dryRunChange).min(1).max(groupSizeMax) })
+  .meta({ id: 'DryRunEntity' });
+
+const dryRunRequest = z
+  .strictObject({
+    entities: z
+      .array(dryRunEntity)
+      .min(1)
+      .max(batchChangesMax)
+      .refine(
+        (entities) => entities.reduce((sum, { changes }) => sum + changes.length, 0) <= batchChangesMax,
+        `A dry run has at most ${batchChangesMax} changes.`,
+      ),
+  })
+  .meta({ id: 'DryRunRequest', description: 'Each item starts from the stored state of its entity' });
 
 const changed = z.boolean().meta({
   description: 'False if the entity had the same values before, in the region that executed the write',
@@ -185,6 +213,22 @@ const batch = z
     session: session.nullable(),
   })
   .meta({ id: 'Batch', description: 'One outcome per change, in the order of the request' });
+
+const dryRun = z
+  .strictObject({
+    outcomes: z.array(
+      z.union([
+        z.strictObject({ ok: z.literal(true), changed }),
+        z.strictObject({ ok: z.literal(false), error: problem }),
+      ]),
+    ),
+    region,
+  })
+  .meta({
+    id: 'DryRun',
+    description:
+      'One outcome per entity, in the order of the request. An error is that of the first rejected change',
+  });
 
 const writeState = z.enum([
   'stored',
@@ -300,6 +344,17 @@ export const writeOperations = {
     bodyBytesMax: batchBodyBytesMax,
     response: batch,
     headers: ['Atoll-Session', 'Atoll-Consistency', 'Atoll-Acks', 'Atoll-Max-Wait', 'Atoll-User'],
+  },
+  DryRun: {
+    route: 'POST /v1/dry-run',
+    tag: 'entities',
+    summary: 'Decide changes as a write does, and store nothing; one outcome per entity',
+    role: 'write',
+    permission: { needs: 'write', on: 'items' },
+    body: dryRunRequest,
+    bodyBytesMax: batchBodyBytesMax,
+    response: dryRun,
+    headers: ['Atoll-Session', 'Atoll-Max-Wait', 'Atoll-User'],
   },
   Transact: {
     route: 'POST /v1/transactions',

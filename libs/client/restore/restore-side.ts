@@ -44,8 +44,8 @@ interface Write extends Plan {
 export type Restoration = Write | { readonly kind: 'outdated' | 'impossible'; readonly reason: string };
 
 /**
- * The ordinary write that brings back one side of a conflict. Send it with `present.version` as `observed` and as `If-Match`. It
- * then replaces no value that the user has not seen, and a region does not execute it twice.
+ * The ordinary write that brings back one side of a conflict. Send it with `restoring`, and `present.version` as `observed` and as
+ * `If-Match`. It then replaces no value that the user has not seen, and a region does not execute it twice.
  *
  * @param conflict from a query that names its entity. Other queries do not return what a delete removed
  */
@@ -136,9 +136,7 @@ export function keepPresent(type: EntityTypeDescription, { value }: Present): Re
   if (value === null) return { kind: 'delete', operations: [], left: [] };
   // A register without a value comes last: its write could replace a concurrent first value, or store the default.
   const rank = ([field, one]: [string, Json]): number => Number(writtenValue(type, field, one) === null);
-  const entries = Object.entries(value)
-    .filter(([field, one]) => one !== null || !type.fields[field]?.required)
-    .sort((a, b) => rank(a) - rank(b));
+  const entries = Object.entries(value).sort((a, b) => rank(a) - rank(b));
   const { operations } = planFields(type, entries, (definition, one) => {
     const touch = definition.touch(one ?? definition.initial);
     return touch ? [touch] : [];

@@ -44,6 +44,11 @@ export interface Note {
   readonly note?: string;
 }
 
+export interface Restoring {
+  /** The change writes stored data again: required fields may be missing or `null`, as a concurrent delete can leave them. */
+  readonly restoring?: boolean;
+}
+
 /** The history, the feed and the public topic show both. An erasure removes them. */
 export interface Annotated<Event> {
   /** What the change means: one of the `events` of the type, with its data. A retry must send the same. */
@@ -66,7 +71,8 @@ export type EntityChange<Type extends string, E> = { readonly type: Type; readon
 type Without<Name extends string> = Readonly<Partial<Record<Name, never>>>;
 
 /** An `EntityChange` of any schema. */
-export interface AnyChange extends EntityRef, Conditions<Basis | undefined>, Note, Annotated<unknown> {
+export interface AnyChange
+  extends EntityRef, Conditions<Basis | undefined>, Note, Restoring, Annotated<unknown> {
   readonly create?: unknown;
   readonly update?: unknown;
   readonly change?: unknown;
@@ -126,6 +132,7 @@ export function encodeChange(change: AnyChange): EncodedChange {
     operations,
     ...(basedOn && { observed: basedOn.version }),
     ...(change.event !== undefined && { event: change.event as EncodedChange['event'] }),
+    ...(change.restoring && { restoring: true }),
     ...(change.metadata && { metadata: change.metadata as EncodedChange['metadata'] }),
     ...(create !== undefined ? { ifNoneMatch: '*' } : ifMatch !== undefined && { ifMatch }),
   };

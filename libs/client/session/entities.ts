@@ -20,6 +20,7 @@ import {
   type Conditions,
   type Note,
   type Operations,
+  type Restoring,
   type WaitOptions,
   type Written,
 } from './changes.js';
@@ -49,7 +50,7 @@ import type { FieldList, QueryArguments, Select, Selected } from './selection.js
 import type { SessionContext } from './session-context.js';
 import { regionOfReservation } from './with-reservation.js';
 
-type ChangeOptions<E, B = Basis> = Conditions<B> & WaitOptions & Note & Annotated<EventInput<E>>;
+type ChangeOptions<E, B = Basis> = Conditions<B> & WaitOptions & Note & Restoring & Annotated<EventInput<E>>;
 type CreateOptions<E> = Partial<Inputs> & WaitOptions & Note & Annotated<EventInput<E>>;
 type DeleteOptions<E> = Omit<Conditions, 'basedOn'> & WaitOptions & Note & Annotated<EventInput<E>>;
 type StrongReadOptions = ReadOptions & { readonly consistency: 'strong' };
@@ -395,7 +396,7 @@ export class Entities<E> implements EntityApi<E> {
       const detail = `this restore must go to the region ${region}; add it to the client, or name another one in the option 'region'`;
       throw new AtollError('invalid_request', detail, { retryable: false });
     }
-    const change = plan.kind === 'delete' ? { delete: true } : { change: plan.operations };
+    const change = plan.kind === 'delete' ? { delete: true } : { change: plan.operations, restoring: true };
     const write = { ...propertiesOf(options), ...change, type, id: conflict.entityId };
     const given = { mutationId: plan.mutationId, region };
     const written = await this.write({ ...write, ifUnchanged: present }, given).catch(

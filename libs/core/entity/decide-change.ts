@@ -39,6 +39,9 @@ export interface EntityCommand {
   readonly hasObserved: boolean;
   /** The precondition, which the caller has checked. */
   readonly ifMatch?: 'absent' | 'exists' | readonly VersionVector[] | undefined;
+  /** The command writes stored data again. A concurrent delete may have removed required fields from it. */
+  readonly isRestoring?: boolean;
+  readonly isDryRun?: boolean;
 }
 
 export interface EntityStamp {
@@ -118,6 +121,7 @@ export function decideChange(
     cluster,
     isStrong,
     isEntityAbsent: !exists,
+    isDryRun: command.isDryRun === true,
   };
   const commandStamp = stampOfEvent(stamp, state.attempts);
   /** Field states after the previous operations, for later operations on the same field. */
@@ -169,7 +173,7 @@ export function decideChange(
       };
     }
     // The value schema can turn a value into null.
-    if (field.isRequired && (decided.change as RegisterChange).value === null) {
+    if (field.isRequired && !command.isRestoring && (decided.change as RegisterChange).value === null) {
       const detail = `Field '${name}' is required, so it cannot be null.`;
       return { kind: 'rejected', code: 'invalid_value', path: `/operations/${at}/value`, detail };
     }
@@ -189,6 +193,7 @@ export function decideChange(
     }
     changes.push({ field: name, policyVersion: policy.version, change: policy.writeChange(decided.change) });
   }
+  if (command.isRestoring) return { kind: 'accepted', changes, hasEffect };
   return (exists ? undefined : checkRequired(type, changes)) ?? { kind: 'accepted', changes, hasEffect };
 }
 

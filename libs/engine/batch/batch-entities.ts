@@ -12,13 +12,17 @@ export class BatchEntities {
   readonly erasures: Event[] = [];
   private readonly working = new Map<string, WorkingEntity>();
   private readonly changedEntities = new Set<WorkingEntity>();
-  private readonly missingForCommands = new Map<WorkingEntity, MissingHistory>();
+  private readonly missingForCommands: Map<WorkingEntity, MissingHistory>;
 
+  /** @param outer for a dry run: the entities of its batch, which load the histories that are missing here */
   constructor(
     private readonly shard: number,
     private readonly context: BatchContext,
     private readonly counts: BatchCounts,
-  ) {}
+    outer?: BatchEntities,
+  ) {
+    this.missingForCommands = outer?.missingForCommands ?? new Map();
+  }
 
   of(entity: EntityRef, key = entityKey(entity)): WorkingEntity {
     const known = this.working.get(key);
@@ -48,9 +52,10 @@ export class BatchEntities {
     return this.missingForCommands.size > 0;
   }
 
-  /** The changed entities that need `rebuild`. */
+  /** The entities that need `rebuild`. */
   toRebuild(): readonly WorkingEntity[] {
-    return this.changed().filter((entity) => entity.needsRebuild || this.missingForCommands.has(entity));
+    const changed = this.changed().filter(({ needsRebuild }) => needsRebuild);
+    return [...new Set([...changed, ...this.missingForCommands.keys()])];
   }
 
   /** @returns the history that is missing for the rebuild, or for a command */

@@ -302,7 +302,7 @@ export function toStored(hashing: Hashing, event: Event): StoredEvent {
 }
 
 /** Adds to the error which part of an atomic change it is about, as a path in the request's list of changes. */
-function withPathOf({ error }: RejectedDecision, index: number): RejectedDecision {
+export function withPathOf({ error }: RejectedDecision, index: number): RejectedDecision {
   const { code, message, properties } = error;
   const path = `/changes/${index}`;
   const fields =

@@ -236,6 +236,7 @@ export class StrongCommands {
     await this.untilServing(state, deadlineMillis);
     const epoch = state.strong.consensus.promised;
     const outcome = await decider.decide(state.shard, { ...command, isStrong: true }, deadlineMillis);
+    if (command.isDryRun) return { ...outcome, epoch };
     const isAnswered = (): boolean => {
       this.checkOwned(state);
       const status = state.strong.statusOf(lastDot(outcome));

@@ -91,7 +91,7 @@ describe('the bookkeeping of a bounded counter', () => {
     await world.converged();
     const heals = regions.map(isolate);
     await send('eu', { kind: 'delete' });
-    const argument = op === 'refund' ? { by: 1 } : { reservation: formatDot(dot, shard) };
+    const argument: object = op === 'refund' ? { by: 1 } : { reservation: formatDot(dot, shard) };
     const operations = op === 'note' ? [] : [{ field: 'units', op, ...argument }];
     // Two attempts make each region replay the log.
     for (const region of op === 'refund' || op === 'note' ? ['us', 'ap'] : ['us'])

@@ -1,5 +1,6 @@
 import type { Dot } from '@atoll/core/clocks/dot.js';
 import { union } from '@atoll/core/clocks/version-vector.js';
+import { assert } from '@atoll/core/encoding/assert.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Event } from '@atoll/core/events/event.js';
 import type { CommittedCommand } from '../executor/work-items.js';
@@ -43,6 +44,11 @@ export class CommandDecider {
    */
   async decide(shard: number, command: PreparedCommand, deadlineMillis: number): Promise<DecidedCommand> {
     const { workQueue, transfers, leasedWrites } = this.parts;
+    if (command.isDryRun) {
+      const tried = await workQueue.submit(shard, command, deadlineMillis);
+      assert(isComplete(tried), 'a dry run is never replayed');
+      return tried;
+    }
     transfers.checkGrant(shard, command);
     transfers.pauseShares(command);
     const committed = await workQueue.submit(shard, command, deadlineMillis);
@@ -60,6 +66,9 @@ export class CommandDecider {
     leftMillis: number,
   ): Promise<void> | undefined {
     const { clock, progress } = this.context;
+    // The steps for these errors store events.
+    if (command.isDryRun && (error.code === 'escrow_lapsed' || error.code === 'insufficient_escrow'))
+      return undefined;
     switch (error.code) {
       case 'not_caught_up':
         return progress.next(leftMillis);

@@ -32,12 +32,19 @@ export interface CommandPart extends Annotations {
   readonly observed?: VersionVector;
   readonly ifMatch?: Precondition;
   readonly conditions?: Conditions;
+  /** The change writes stored data again, so required fields are not checked. */
+  readonly isRestoring?: boolean;
 }
 
 /** An atomic change of one entity, or of several strong entities with the same partition key. */
 export interface Command extends CommandPart {
   /** Changes of further entities; all of them are made or none (PROTOCOL §8). */
   readonly also?: readonly CommandPart[];
+  /**
+   * The command is decided, and nothing is stored. `also` then has later changes of the same entity. Only `changed` of the outcome
+   * has a meaning.
+   */
+  readonly isDryRun?: boolean;
   /** Makes a retry safe: a command with the same id is executed once. Absent: the service creates one. */
   readonly mutationId?: string;
   /** Session token as the client sent it. */

@@ -89,6 +89,7 @@ const part = {
   operations: list(operation, operationsMax),
   observed: optional(vector),
   ifMatch: optional(precondition),
+  isRestoring: optional(flag),
   domainEvent: optional(object({ name: text(typeNameLengthMax), data: anyJson(jsonDepthMax) })),
   metadata: optional(metadataCodec),
   conditions: optional(conditionsCodec),
@@ -112,6 +113,7 @@ const sentCommand = object({
   needsAcks: flag,
   acks: optional(oneOf('local', '1', 'majority', 'all')),
   isAnsweredEarly: optional(flag),
+  isDryRun: optional(flag),
   consistency: optional(oneOf('causal')),
   trace: optional(text(traceLengthMax)),
   caller: optional(text(callerLengthMax)),
@@ -126,19 +128,8 @@ export const preparedCommand = mapped(sentCommand, {
 });
 
 function prepared(sent: TypeOf<typeof sentCommand>): PreparedCommand {
-  const {
-    entity,
-    kind,
-    operations,
-    observed,
-    ifMatch,
-    domainEvent,
-    metadata,
-    conditions,
-    also,
-    bytes,
-    ...shared
-  } = sent;
+  const { entity, kind, operations, observed, ifMatch, isRestoring, domainEvent, metadata, ...rest } = sent;
+  const { conditions, also, bytes, ...shared } = rest;
   const prepare = (one: TypeOf<typeof sentPart>): PreparedCommand => ({
     ...shared,
     ...one,
@@ -148,6 +139,7 @@ function prepared(sent: TypeOf<typeof sentCommand>): PreparedCommand {
   });
   return {
     ...prepare({ entity, kind, operations, ...(observed && { observed }), ...(ifMatch && { ifMatch }) }),
+    ...(isRestoring && { isRestoring }),
     ...(domainEvent && { domainEvent }),
     ...(metadata && { metadata }),
     ...(conditions && { conditions }),

@@ -97,7 +97,17 @@ interface SharedValues {
 }
 
 function prepare(
-  { entity, kind, operations, observed, ifMatch, conditions, domainEvent, metadata }: CommandPart,
+  {
+    entity,
+    kind,
+    operations,
+    observed,
+    ifMatch,
+    conditions,
+    isRestoring,
+    domainEvent,
+    metadata,
+  }: CommandPart,
   { command, preparation, digest }: SharedValues,
   bytes: number,
 ): Writable<PreparedCommand> {
@@ -116,6 +126,8 @@ function prepare(
   };
   if (observed) prepared.observed = observed;
   if (ifMatch) prepared.ifMatch = ifMatch;
+  if (isRestoring) prepared.isRestoring = true;
+  if (command.isDryRun) prepared.isDryRun = true;
   if (domainEvent) prepared.domainEvent = domainEvent;
   if (metadata) prepared.metadata = metadata;
   if (preparation.acks) prepared.acks = preparation.acks;

@@ -92,7 +92,7 @@ export class CommandHandler {
           await this.parts.router.waitForMajority(write.shard, write.prepared, write);
           await this.waitForSession(write);
           const decided = await this.parts.router.decide(write.shard, write.prepared, write);
-          const confirmed = await this.waitForAcks(write, decided);
+          const confirmed = command.isDryRun ? [] : await this.waitForAcks(write, decided);
           return this.outcomeOf(write, decided, confirmed);
         };
         if (this.isSimple(write)) this.decideInNextBatch(write, answer, complete);
@@ -249,6 +249,7 @@ class Answer {
 
   succeed(outcome: WriteOutcome): void {
     this.admission.endCommand(this.command.caller ?? '', undefined, this.heldBytes);
+    if (this.command.isDryRun) return this.resolve(outcome);
     this.count(outcome.replayed ? 'replayed' : 'executed', '');
     const { clock, telemetry } = this.context;
     telemetry.observe('command_millis', clock.monotonicMillis() - this.beganMillis, {
@@ -260,7 +261,8 @@ class Answer {
   fail(cause: unknown): void {
     const error = toClientError(cause);
     this.admission.endCommand(this.command.caller ?? '', error, this.heldBytes);
-    this.count('failed', error instanceof OperatingError ? error.code : 'internal');
+    if (!this.command.isDryRun)
+      this.count('failed', error instanceof OperatingError ? error.code : 'internal');
     this.reject(error);
   }
 

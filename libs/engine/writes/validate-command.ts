@@ -60,6 +60,9 @@ const partsOf = (command: Command): readonly CommandPart[] =>
 
 function validateParts(command: Command, { types, leasedWrites }: CommandRules): void {
   const parts = partsOf(command);
+  const isAtomic = !command.isDryRun;
+  if (!isAtomic && parts.some(({ entity }) => entityKey(entity) !== entityKey(command.entity)))
+    throw new OperatingError('invalid_request', 'the changes of a dry run must have one entity');
   for (const { entity } of parts)
     if (!isEntityRef(entity))
       throw new OperatingError(
@@ -67,12 +70,12 @@ function validateParts(command: Command, { types, leasedWrites }: CommandRules):
         `an entity id has at most ${entityIdLengthMax} UTF-16 code units`,
       );
   for (const [index, part] of parts.entries()) {
-    const isWithOthers = parts.length > 1 && leasedWrites.usesLease(part);
+    const isWithOthers = isAtomic && parts.length > 1 && leasedWrites.usesLease(part);
     if (!isWithOthers && !leasedWrites.mixesFields(part)) continue;
     const detail = 'a bounded counter with an escrow lease changes alone, or with others of its entity';
     throw rejection('invalid_value', `${pathOf(command, index)}/operations`, detail);
   }
-  if (command.also) checkAtomicChange(parts, types);
+  if (command.also && isAtomic) checkAtomicChange(parts, types);
 }
 
 /**

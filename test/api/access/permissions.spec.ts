@@ -169,6 +169,7 @@ const requests: Record<OperationName, () => ApiRequest[]> = {
       },
     },
   ],
+  DryRun: () => [{ body: { entities: [{ ...secret, changes: [set('x'), { kind: 'delete' }] }] } }],
   Transact: () => [
     { body: { changes: ['ledger', 'vault'].map((type) => ({ type, id: 'a:1', ...set('x') })) } },
   ],
@@ -260,6 +261,12 @@ describe('a token with types', () => {
   it('makes the changes of a batch that it may make', async () => {
     const changes = [secret, note('batch')].map((one) => ({ ...one, ...set('x') }));
     const { outcomes } = await send('service', 'Batch', { body: { changes } });
+    expect(outcomes).toMatchObject([{ error: { code: 'permission_denied' } }, { ok: true }]);
+  });
+
+  it('needs the permission write for a dry run', async () => {
+    const entities = [secret, note('dry')].map((one) => ({ ...one, changes: [set('x')] }));
+    const { outcomes } = await send('service', 'DryRun', { body: { entities } });
     expect(outcomes).toMatchObject([{ error: { code: 'permission_denied' } }, { ok: true }]);
   });
 

@@ -189,6 +189,14 @@ const requests: Partial<Record<OperationName, () => ApiRequest[] | Promise<ApiRe
     ];
     return [{ body: { changes }, headers: everywhere }];
   },
+  DryRun: () => {
+    const entities = [
+      { ...cart('dry'), changes: [{ ...view, restoring: true }, { kind: 'delete' }] },
+      { ...cart('dry'), changes: [{ kind: 'delete' }] },
+      { ...cart('dry'), changes: [view, { operations: [{ field: 'size', op: 'set', value: 1 }] }] },
+    ];
+    return [{ body: { entities } }];
+  },
   Transact: () => {
     const changes = ['a', 'b'].map((id) => ({ ...account(id), ...view }));
     return [{ body: { changes, note: 'both' }, headers: once('transact') }];

@@ -1,6 +1,6 @@
 import { batchTokensMax } from '@atoll/api/limits.js';
 import type { writeOperations } from '@atoll/api/operations/writes.js';
-import type { BatchOutcome, Change, TransactionResult, WriteResult } from '@atoll/api/types.js';
+import type { BatchOutcome, Change, DryRunResult, TransactionResult, WriteResult } from '@atoll/api/types.js';
 import { problemOf, type Problem } from '@atoll/api/problem.js';
 import { formatDot } from '@atoll/core/clocks/dot.js';
 import type { Json } from '@atoll/core/encoding/json.js';
@@ -35,6 +35,7 @@ import {
 import { toAtollError } from '../to-atoll-error.js';
 
 type BatchChange = Call<'Batch'>['body']['changes'][number];
+type DryRunEntity = Call<'DryRun'>['body']['entities'][number];
 type TransactionChange = Call<'Transact'>['body']['changes'][number];
 
 export function writeHandlers(context: ApiContext): Handlers<keyof typeof writeOperations> {
@@ -78,7 +79,9 @@ export function writeHandlers(context: ApiContext): Handlers<keyof typeof writeO
           'A batch takes no Idempotency-Key or If-Match: give each change its mutationId or ifMatch.',
         );
       checkTokenCount(changes);
-      const attempts = await attemptAll(context, request, changes);
+      const attempts = await attemptAll(context, changes, (change, index) =>
+        attemptChange(context, request, change, index),
+      );
       const written = attempts.flatMap((attempt) => (attempt.ok ? [attempt.outcome.after] : []));
       const previous = request.session === undefined ? [] : [request.session];
       const session =
@@ -89,6 +92,18 @@ export function writeHandlers(context: ApiContext): Handlers<keyof typeof writeO
         return { ok: true, write: writeResponse(context, entity, outcome, session ?? outcome.session) };
       });
       return { body: { outcomes, region, session: session ?? null }, ...omitUndefined({ session }) };
+    },
+
+    async DryRun({ request, body: { entities } }) {
+      if (request.mutationId !== undefined || request.ifMatch !== undefined)
+        throw new OperatingError(
+          'invalid_request',
+          'A dry run takes no Idempotency-Key or If-Match: give each change its ifMatch.',
+        );
+      const outcomes = await attemptAll(context, entities, (entity, index) =>
+        attemptDryRun(context, request, entity, index),
+      );
+      return { body: { outcomes, region } };
     },
 
     async Transact({ request, body: { changes, note } }) {
@@ -148,10 +163,10 @@ function commandHeaders(request: RequestContext): CommandHeaders {
 }
 
 function readChange(change: Change, { ifMatch }: RequestContext): Omit<CommandWithoutHeaders, 'entity'> {
-  const { kind = 'update', operations, note } = change;
+  const { kind = 'update', operations, note, restoring: isRestoring } = change;
   const observed = readVersion(change.observed, '/observed');
   if (kind === 'update' && operations.length === 0 && !ifMatch) throw missingOperations('/operations');
-  return { kind, operations, ...omitUndefined({ observed, note }), ...readAnnotations(change) };
+  return { kind, operations, ...omitUndefined({ observed, note, isRestoring }), ...readAnnotations(change) };
 }
 
 function readAnnotations({ event, metadata }: Pick<Change, 'event' | 'metadata'>): Annotations {
@@ -166,12 +181,16 @@ async function submit(
   request: RequestContext,
   command: CommandWithoutHeaders,
 ): Promise<WriteOutcome> {
-  if (command.kind === 'delete') assertKnownType(context, command.entity.type);
-  else assertType(context, command.entity.type);
+  assertWritable(context, command);
   const { maxWaitMillis, failsFast, acks } = request;
   return context.service.commands
     .handle({ ...command, ...commandHeaders(request) }, { maxWaitMillis, failsFast, acks })
     .catch(throwIncompleteWrite);
+}
+
+function assertWritable(context: ApiContext, { kind, entity }: Pick<CommandPart, 'kind' | 'entity'>): void {
+  if (kind === 'delete') assertKnownType(context, entity.type);
+  else assertType(context, entity.type);
 }
 
 /** Adds what is known of the stored write to the problem `acks_incomplete`. */
@@ -259,16 +278,16 @@ type BatchAttempt =
 /** Changes with so much JSON start in one turn of the event loop, so they share commits, and messages to peer processes. */
 const charactersAtOnce = 128 * 1024;
 
-async function attemptAll(
+async function attemptAll<Item, Attempt>(
   context: ApiContext,
-  request: RequestContext,
-  changes: readonly BatchChange[],
-): Promise<readonly BatchAttempt[]> {
-  const attempts: Promise<BatchAttempt>[] = [];
+  changes: readonly Item[],
+  attempt: (change: Item, index: number) => Promise<Attempt>,
+): Promise<readonly Attempt[]> {
+  const attempts: Promise<Attempt>[] = [];
   const startSome = (): void => {
     let characters = 0;
     for (const change of changes.slice(attempts.length)) {
-      attempts.push(attemptChange(context, request, change, attempts.length));
+      attempts.push(attempt(change, attempts.length));
       characters += JSON.stringify(change).length;
       if (characters >= charactersAtOnce) return;
     }
@@ -288,10 +307,41 @@ async function attemptChange(
     requirePermission(context, request.caller, 'write', change.type);
     return { ok: true, entity, outcome: await submitChange(context, request, change) };
   } catch (thrown) {
-    const error = withPaths(toAtollError(thrown, context.report), (path) => `/changes/${index}${path}`);
-    const { requestId } = request;
-    return { ok: false, error: problemOf(error, { requestId, region: context.region }) };
+    return failureAt(`/changes/${index}`, thrown, context, request);
   }
+}
+
+async function attemptDryRun(
+  context: ApiContext,
+  request: RequestContext,
+  { type, id, changes }: DryRunEntity,
+  index: number,
+): Promise<DryRunResult['outcomes'][number]> {
+  try {
+    requirePermission(context, request.caller, 'write', type);
+    const parts = changes.map((change, at) => commandPart({ ...change, type, id }, `/changes/${at}`));
+    for (const part of parts) assertWritable(context, part);
+    const [first, ...also] = parts as [CommandPart, ...CommandPart[]];
+    const { maxWaitMillis, failsFast } = request;
+    const outcome = await context.service.commands.handle(
+      { ...first, also, isDryRun: true, ...commandHeaders(request) },
+      { maxWaitMillis, failsFast },
+    );
+    return { ok: true, changed: [outcome, ...(outcome.also ?? [])].some(({ changed }) => changed) };
+  } catch (thrown) {
+    return failureAt(`/entities/${index}`, thrown, context, request);
+  }
+}
+
+/** The outcome of the item of a request that has this path. */
+function failureAt(
+  itemPath: string,
+  thrown: unknown,
+  { report, region }: ApiContext,
+  { requestId }: RequestContext,
+): { readonly ok: false; readonly error: Problem } {
+  const error = withPaths(toAtollError(thrown, report), (path) => itemPath + path);
+  return { ok: false, error: problemOf(error, { requestId, region }) };
 }
 
 function submitChange(
@@ -345,7 +395,7 @@ function commandPart(
     entity: { type, id },
     kind,
     operations,
-    ...omitUndefined({ observed, ifMatch, conditions }),
+    ...omitUndefined({ observed, ifMatch, conditions, isRestoring: change.restoring }),
     ...readAnnotations(change),
   };
 }

@@ -265,7 +265,7 @@ function usableBalance({ escrow, initial, cluster, stamp }: Context, side: Escro
 
 /** Rejects an amount that exceeds the usable escrow of this region. */
 function checkBalance(context: Context, side: EscrowSide, by: number): Rejection | undefined {
-  if (context.stamp.isStrong) return checkBounds(context, side, by);
+  if (context.stamp.isStrong || context.stamp.isDryRun) return checkBounds(context, side, by);
   const usable = usableBalance(context, side);
   if (by <= usable) return undefined;
   const { escrow, initial, stamp } = context;
