@@ -27,6 +27,7 @@ const operatorSteps = z.array(
       'revoke',
       'take-out',
       'deploy',
+      'resolve',
       'change-voters',
       'move',
     ]),

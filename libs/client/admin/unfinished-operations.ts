@@ -12,13 +12,16 @@ export function withSettingsCompared(topology: Topology, all: readonly Topology[
 export function unfinishedOperations(all: readonly Topology[]): readonly UnfinishedOperation[] {
   const silent = ({ forward }: UnfinishedOperation): number =>
     forward.filter(({ action }) => action === 'start').length;
+  const waits = ({ forward }: UnfinishedOperation): number =>
+    forward.filter(({ action }) => action === 'resolve').length;
   const reports = all
     .flatMap((topology) => withSettingsCompared(topology, all).operations)
     .toSorted(
       (a, b) =>
         Number(b.harmful) - Number(a.harmful) ||
         silent(a) - silent(b) ||
-        b.pendingIn.length - a.pendingIn.length,
+        b.pendingIn.length - a.pendingIn.length ||
+        waits(b) - waits(a),
     );
   return reports.filter((one) => one === reports.find(({ summary }) => summary === one.summary));
 }

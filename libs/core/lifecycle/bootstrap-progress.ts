@@ -110,6 +110,11 @@ export function describeBootstrap({ progress, problem }: BootstrapStatus): strin
     `This region bootstraps its database from ${source}, because other regions have compacted events that it is missing.`,
     ...(progress?.source === undefined ? [] : [describeProgress(progress)]),
     ...(problem === undefined ? [] : [`The last step has failed, and is retried: ${problem}.`]),
+    ...(problem === undefined || progress?.source === undefined
+      ? []
+      : [
+          `If ${source} fails and cannot be repaired, stop it, and run: atoll region remove ${source}. The bootstrap then uses another region.`,
+        ]),
   ];
   return sentences.join(' ');
 }

@@ -16,7 +16,7 @@ import { earlierActors } from './replacement-records.js';
  *     asking      accept        every other region has responded,
  *        ▼
  *     receiving                 and has accepted the database in place of the earlier ones
- *        │        read-kafka    the shard stores what the region's own Kafka cluster had
+ *        │        read-kafka    the shard stores what the region's own Kafka cluster had, or has given up the rest
  *        │        fetch         it stores what the other regions had stored
  *        │        end-streams   it has saved where the earlier databases end
  *        │        promise       it has promised the highest epoch that another region had promised

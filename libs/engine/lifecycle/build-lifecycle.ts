@@ -18,13 +18,14 @@ import { RegionLifecycle } from './region-lifecycle.js';
 import { Removals } from './removals.js';
 import { ShardRemovals } from './shard-removals.js';
 import { ReplacementRecords } from './replacement-records.js';
+import { Waits } from './waits.js';
 
 /** Lets the database of this region join, accepts the new databases of other regions, and continues without removed regions. */
 export function buildLifecycle(
   context: RegionContext,
   {
     owned: { owners, workQueue },
-    replication: { acceptedActors, consumer, missing, peerTracker, proofs, receiver },
+    replication: { acceptedActors, consumer, peerTracker, proofs, receiver },
     antiEntropy: { antiEntropy, dependencies },
     escrow: { bookkeeping },
     consensus: { leaders, memberships },
@@ -43,7 +44,8 @@ export function buildLifecycle(
   },
 ) {
   const actorChanges = new ActorChanges(context, { receiver, dependencies });
-  const kafkaBacklog = new KafkaBacklog(context, { receiver, consumer, missing });
+  const waits = new Waits(context);
+  const kafkaBacklog = new KafkaBacklog(context, { receiver, consumer, workQueue, waits });
   const replacementRecords = new ReplacementRecords(context, { actorChanges, kafkaBacklog, peerTracker });
   const shardRemovals = new ShardRemovals(context, { actorChanges, kafkaBacklog, peerTracker });
   const joining = new Joining(context, {
@@ -53,6 +55,8 @@ export function buildLifecycle(
     acceptedActors,
     actorChanges,
     kafkaBacklog,
+    receiver,
+    waits,
     requests,
     memberships,
     leaders,
@@ -62,12 +66,23 @@ export function buildLifecycle(
       bookkeeping.acquired();
     },
   });
-  const removals = new Removals(context, { workQueue, antiEntropy, shardRemovals, requests });
+  const removals = new Removals(context, {
+    workQueue,
+    antiEntropy,
+    shardRemovals,
+    requests,
+    receiver,
+    waits,
+  });
   const runnable: Runnable = {
-    start: () => removals.start(),
+    start() {
+      waits.start();
+      removals.start();
+    },
     async stop() {
       await joining.stop();
       await removals.stop();
+      await waits.stop();
     },
   };
   const lifecycle = new RegionLifecycle(context, { joining });

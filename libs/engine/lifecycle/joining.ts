@@ -35,8 +35,10 @@ import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { noteJoinFact, settledVector, storedVector, type ShardState } from '../shard/shard-state.js';
 import type { ActorChanges } from './actor-changes.js';
+import { joinWaitOf, type StreamFacts } from './describe-waits.js';
 import type { KafkaBacklog } from './kafka-backlog.js';
 import { isValidReplacementRecord } from './replacement-records.js';
+import { joinSubject, type Waits } from './waits.js';
 
 export interface JoiningParts {
   readonly workQueue: WorkQueue;
@@ -45,6 +47,8 @@ export interface JoiningParts {
   readonly acceptedActors: Pick<AcceptedActors, 'reported'>;
   readonly actorChanges: ActorChanges;
   readonly kafkaBacklog: KafkaBacklog;
+  readonly receiver: StreamFacts;
+  readonly waits: Pick<Waits, 'note'>;
   readonly requests: PeerRequests;
   readonly memberships: KnownMemberships;
   readonly leaders: Pick<LeaderTracker, 'ackOf' | 'learnDecided'>;
@@ -145,6 +149,7 @@ export class Joining {
       } catch (error) {
         if (!isTransient(error)) throw error;
       }
+      this.noteWait(state);
       if (serves(state.joinState)) break;
       if (this.isCurrent(state)) await sleep(clock, pauseMillis);
     }
@@ -152,6 +157,16 @@ export class Joining {
     telemetry.log('info', 'a shard has joined with a new database', { shard: state.shard });
     this.parts.onJoined(state.shard);
     this.parts.owners.refresh();
+  }
+
+  private noteWait(state: ShardState): void {
+    const { clock, identity, peers } = this.context;
+    const { receiver, waits } = this.parts;
+    // At a first start, the other regions may not run yet.
+    const isEarly = clock.monotonicMillis() - this.startedMillis < silenceMillisMax;
+    const isWaiting = !isEarly && !serves(state.joinState) && this.isCurrent(state);
+    const wait = isWaiting ? joinWaitOf(state, peers.regions, receiver) : undefined;
+    waits.note(joinSubject(identity.region), state.shard, 'regions', wait);
   }
 
   /** Does the steps of one round, until the shard has joined or has to pause. */
@@ -187,8 +202,6 @@ export class Joining {
       case 'fetch':
         for (const [region, { stored }] of reports) antiEntropy.fetchUpTo(region, state.shard, stored);
         await this.untilCovered(state, storedVector, round);
-        // The fetched events can have closed a gap, behind which Kafka has more.
-        if (!kafkaBacklog.isReadForReplacement(state, claim)) return postponed;
         return { kind: 'fetched', claim, shard: state, stored: storedVector(state) };
       case 'end-streams': {
         const removed = removedByAll(reports);

@@ -173,7 +173,7 @@ it('a removal waits for a gap that another region can close, and keeps the event
   expect([await likesIn(world, 'us'), await likesIn(world, 'ap')]).toEqual([55, 55]);
 });
 
-it('a removal waits while a quarantine pauses the stream, and then keeps its events', async () => {
+it('a removal keeps the events of a paused stream if the quarantine ends in time', async () => {
   const other = new Map(
     [...likes].map(([name, type]) => [name, { ...type, onDelete: 'delete-wins' as const }]),
   );

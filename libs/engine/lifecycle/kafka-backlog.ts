@@ -1,44 +1,70 @@
-import { regionOf } from '@atoll/core/clocks/dot.js';
+import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { receives } from '@atoll/core/lifecycle/join-state.js';
 import type { ReplacementRecord } from '@atoll/core/lifecycle/shard-actors.js';
+import type { WorkQueue } from '../executor/work-queue.js';
 import type { Consumer } from '../replication/consumer.js';
-import type { MissingRanges } from '../replication/missing-ranges.js';
 import type { DeferredStream, Receiver } from '../replication/receiver.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardState } from '../shard/shard-state.js';
+import { blockRemedy, pauseRemedy } from './describe-waits.js';
+import { joinSubject, removalSubject, type Wait, type Waits } from './waits.js';
 
 export interface KafkaBacklogParts {
-  readonly receiver: Pick<Receiver, 'hasBuffered' | 'deferredStreams' | 'forgetDeferred'>;
+  readonly receiver: Pick<Receiver, 'deferredStreams' | 'forgetDeferred'>;
   readonly consumer: Pick<Consumer, 'readAgain'>;
-  readonly missing: Pick<MissingRanges, 'offerOf'>;
+  readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
+  readonly waits: Pick<Waits, 'note' | 'noteGivenUp'>;
+}
+
+type Cause = 'disconnected' | 'unread' | Exclude<DeferredStream['cause'], 'dropped'>;
+
+/** Why Kafka may have events that the shard does not store. */
+interface Obstacle {
+  readonly cause: Cause;
+  readonly reason: string;
 }
 
 /** What was read of the local Kafka cluster since the first question about a subject. */
 interface Reading {
   /** The new database of a region, or the name of a region that is removed. */
   readonly subject: string;
-  readonly sinceMillis: number;
+  sinceMillis: number;
   /** The last question. */
   askedMillis: number;
-  /** The first of the latest questions at which the cluster did not respond. */
-  disconnectedMillis?: number | undefined;
-  /** The last question at which another region offered to close a gap. */
-  offeredMillis?: number;
   /** Regions whose topics may have records that were there at `sinceMillis`. */
-  readonly unread: Set<string>;
-  isPauseLogged?: true;
+  unread: Set<string>;
+  /** How many events of the earlier databases this process stored at the last question. */
+  stored: number;
+  /** How long each cause has lasted since `stored` changed. */
+  readonly stalledMillis: Map<Cause, number>;
+  /** Why the shard has given up, if that is reported. */
+  givenUp?: Cause;
 }
 
 /** Each fetch from Kafka reports the end of a partition. This is longer than the pause between two of them. */
 const kafkaMillisMin = 1_000;
-/** How long a Kafka cluster, or a region that can close a gap, is awaited if it does not respond. */
-const silenceMillisMax = 10_000;
 /** After so long without a question, the region may have returned and written more. */
 const idleMillisMax = 10_000;
 
+/** How long each cause is awaited without progress, and what saves the events meanwhile. */
+const causes: Readonly<Record<Cause, { readonly millisMax: number; readonly remedy: string }>> = {
+  disconnected: { millisMax: 10_000, remedy: 'start the Kafka cluster of this region' },
+  gap: { millisMax: 10_000, remedy: 'start a region that stores the missing event' },
+  unread: { millisMax: 30_000, remedy: 'follow the runbook atoll-isolated' },
+  uncompared: { millisMax: 30_000, remedy: 'start the region of the events' },
+  paused: { millisMax: 30_000, remedy: pauseRemedy },
+  stopped: { millisMax: 0, remedy: blockRemedy },
+};
+
+const ownJoin: Wait = {
+  problem: 'it waits for Kafka, which this region reads only when all others have responded to its own join',
+  remedy: 'start the regions that its join waits for, or remove them',
+};
+
 /**
- * Says whether a shard has stored everything that the local Kafka cluster had when a replacement or a removal began (PROTOCOL §9).
- * Events that only this cluster has would be lost otherwise. The first question marks the beginning; the caller repeats it.
+ * Says whether a shard is done with what the local Kafka cluster had when a replacement or a removal began (PROTOCOL §9). Events
+ * that only this cluster has are a best effort: the shard gives them up after a time without progress, and reports that. The first
+ * question marks the beginning; the caller repeats it.
  *
  * The receiver drops events for which it has no room, and expects to fetch them. Their database is gone now, so they are read again.
  */
@@ -53,11 +79,13 @@ export class KafkaBacklog {
 
   /** True at once for the first database of a region. */
   isReadForReplacement(state: ShardState, { actor, replaces }: ReplacementRecord): boolean {
-    return replaces.length === 0 || this.isRead(state, this.readingOf(state, actor));
+    return (
+      replaces.length === 0 || this.isRead(state, this.readingOf(state, actor), joinSubject(regionOf(actor)))
+    );
   }
 
   isReadForRemoval(state: ShardState, region: string): boolean {
-    return this.isRead(state, this.readingOf(state, region));
+    return this.isRead(state, this.readingOf(state, region), removalSubject(region));
   }
 
   /** Whether the latest question about this region concerned its removal. */
@@ -72,52 +100,76 @@ export class KafkaBacklog {
     const known = readings.get(regionOf(subject));
     const now = clock.monotonicMillis();
     if (known?.subject === subject && now - known.askedMillis <= idleMillisMax) return known;
-    const reading = { subject, sinceMillis: now, askedMillis: now, unread: new Set(allRegions) };
+    const start = { sinceMillis: now, askedMillis: now, unread: new Set(allRegions) };
+    const stored = this.countStored(subject);
+    // The times add up. Otherwise a command that is shorter than a limit would never reach it.
+    if (known?.subject === subject && known.stored === stored) return Object.assign(known, start);
+    const reading: Reading = { subject, ...start, stored, stalledMillis: new Map() };
     this.readings.set(state, readings.set(regionOf(subject), reading));
     return reading;
   }
 
-  private isRead(state: ShardState, reading: Reading): boolean {
-    const { shard, joinState } = state;
+  private isRead(state: ShardState, reading: Reading, operation: string): boolean {
     const { clock, transport } = this.context;
+    const { waits } = this.parts;
+    const { shard, joinState } = state;
+    const { stalledMillis } = reading;
     const now = clock.monotonicMillis();
+    const passedMillis = now - reading.askedMillis;
     reading.askedMillis = now;
-    reading.disconnectedMillis = transport.isConnected() ? undefined : (reading.disconnectedMillis ?? now);
-    if (reading.disconnectedMillis !== undefined) return now - reading.disconnectedMillis >= silenceMillisMax;
-    if (now - reading.sinceMillis < kafkaMillisMin || !receives(joinState)) return false;
+    const isConnected = transport.isConnected();
+    if (isConnected) {
+      const stored = this.countStored(reading.subject);
+      if (stored !== reading.stored) stalledMillis.clear();
+      reading.stored = stored;
+      if (now - reading.sinceMillis < kafkaMillisMin) return false;
+      if (!receives(joinState)) {
+        waits.note(operation, shard, 'kafka', ownJoin);
+        return false;
+      }
+    }
+    const obstacles: readonly Obstacle[] = isConnected
+      ? this.obstaclesOf(state, reading)
+      : [{ cause: 'disconnected', reason: 'the cluster does not respond' }];
+    const awaited = obstacles.find(({ cause }) => (stalledMillis.get(cause) ?? 0) < causes[cause].millisMax);
+    waits.note(operation, shard, 'kafka', awaited && describeObstacle(awaited));
+    if (awaited) {
+      stalledMillis.set(awaited.cause, (stalledMillis.get(awaited.cause) ?? 0) + passedMillis);
+      return false;
+    }
+    const [first] = obstacles;
+    if (first && first.cause !== reading.givenUp) {
+      reading.givenUp = first.cause;
+      waits.noteGivenUp(operation, shard, obstacles.map(({ reason }) => reason).join('; '));
+    }
+    return true;
+  }
+
+  /** All shards count, because they share one consumer: a shard can get no records while the backlog of another one is read. */
+  private countStored(subject: string): number {
+    const { workQueue } = this.parts;
+    let count = 0;
+    for (const shard of workQueue.owned())
+      for (const [actor, { stored }] of workQueue.stateOf(shard)?.cursors ?? [])
+        if (actor !== subject && regionOf(actor) === regionOf(subject)) count += stored;
+    return count;
+  }
+
+  /** Also begins to read dropped events again. */
+  private obstaclesOf(state: ShardState, reading: Reading): readonly Obstacle[] {
+    const { shard } = state;
     // Under load new records arrive all the time, so it is enough that each topic was read to its end once.
     for (const origin of reading.unread)
-      if (!transport.isBehind(origin, shard)) reading.unread.delete(origin);
-    if (reading.unread.size > 0) return false;
-    // They wait until the policies of their region are compared.
-    if (this.parts.receiver.hasBuffered(shard)) return false;
-    return this.recoverDeferred(state, reading);
-  }
-
-  /** @returns whether Kafka cannot continue any stream of the subject's region */
-  private recoverDeferred(state: ShardState, reading: Reading): boolean {
-    const { missing, receiver } = this.parts;
-    const { shard } = state;
-    const { ending = [], others = [] } = Object.groupBy(receiver.deferredStreams(state), ({ actor }) =>
-      regionOf(actor) === regionOf(reading.subject) ? 'ending' : 'others',
-    );
-    this.readDropped(state, ending);
-    if (ending.some(({ cause }) => cause === 'paused')) {
-      this.logPause(shard, reading);
-      // Its pending events can wait for dropped events of other regions.
-      const unfetchable = others.filter((stream) => missing.offerOf(shard, stream) !== 'live');
-      this.readDropped(state, unfetchable);
-    }
-    return ending.every((stream) => stream.cause === 'gap' && !this.waitsAtGap(shard, stream, reading));
-  }
-
-  private waitsAtGap(shard: number, stream: DeferredStream, reading: Reading): boolean {
-    // A new database fetches these gaps in the next step of its join, and then asks again.
-    if (regionOf(stream.actor) === this.context.identity.region) return false;
-    const offer = this.parts.missing.offerOf(shard, stream);
-    if (offer === 'none') return false;
-    if (offer === 'live' || reading.offeredMillis === undefined) reading.offeredMillis = reading.askedMillis;
-    return reading.askedMillis - reading.offeredMillis < silenceMillisMax;
+      if (!this.context.transport.isBehind(origin, shard)) reading.unread.delete(origin);
+    const deferred = this.parts.receiver.deferredStreams(state);
+    const ending = deferred.filter(({ actor }) => regionOf(actor) === regionOf(reading.subject));
+    // The pending events of a paused stream can wait for dropped events of other regions.
+    if (reading.unread.size === 0)
+      this.readDropped(state, ending.some(({ cause }) => cause === 'paused') ? deferred : ending);
+    const streams = ending.flatMap((stream) => obstacleOf(stream, shard) ?? []);
+    if (reading.unread.size === 0) return streams;
+    const reason = `the topics of ${[...reading.unread].sort().join(', ')} are not read to their end`;
+    return [{ cause: 'unread', reason }, ...streams];
   }
 
   private readDropped(state: ShardState, streams: readonly DeferredStream[]): void {
@@ -131,18 +183,32 @@ export class KafkaBacklog {
       this.context.telemetry.count('kafka_rereads_total');
     }
   }
+}
 
-  private logPause(shard: number, reading: Reading): void {
-    if (reading.isPauseLogged) return;
-    reading.isPauseLogged = true;
-    this.context.telemetry.log(
-      'warn',
-      'a join or a removal waits: too many events are pending or quarantined',
-      {
-        shard,
-        origin: regionOf(reading.subject),
-        remedy: 'If it does not continue, resolve the quarantine, or give the process more memory',
-      },
-    );
+function obstacleOf(stream: DeferredStream, shard: number): Obstacle | undefined {
+  const { cause } = stream;
+  const next = formatDot(stream, shard);
+  switch (cause) {
+    case 'gap':
+      return { cause, reason: `${next} is missing, and later events follow it` };
+    case 'paused':
+      return {
+        cause,
+        reason: `a stream is paused at ${next}, because too many events are pending or quarantined`,
+      };
+    case 'uncompared':
+      return { cause, reason: `the policies of ${next} are not compared yet` };
+    case 'stopped':
+      return { cause, reason: `a stream is blocked before ${next}` };
+    case 'dropped':
+      return undefined;
   }
+}
+
+function describeObstacle({ cause, reason }: Obstacle): Wait {
+  const { millisMax, remedy } = causes[cause];
+  return {
+    problem: `it waits for Kafka: ${reason}`,
+    remedy: `${remedy}. After ${millisMax / 1_000} s without progress, it gives up the events that only Kafka has`,
+  };
 }

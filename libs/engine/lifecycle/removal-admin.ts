@@ -5,6 +5,7 @@ import type { RequestRouter } from '../protocol/request-router.js';
 import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedActorsOf } from '../shard/stored-actors.js';
+import { removalSubject } from './waits.js';
 
 /** What a region knows about the removal of another region (PROTOCOL §9). */
 export interface RemovalReport {
@@ -71,17 +72,22 @@ export class RemovalAdmin {
         if (response.kind === 'joined' && response.isAccepted) open.delete(shard);
       }
       if (open.size === 0) break;
-      if (clock.monotonicMillis() > deadlineMillis)
-        throw new OperatingError(
-          'unavailable',
-          `${open.size} shards have not removed the region yet; try again`,
-        );
+      if (clock.monotonicMillis() > deadlineMillis) throw this.unfinished(region, open.size);
       await sleep(clock, pauseMillis);
     }
     const removals = (await log.ownership.owners()).map(({ actors }) => actors.removed.get(region));
     const isBegun = removals.every((removal) => removal !== undefined);
     const isComplete = removals.every((removal) => removal?.isComplete === true);
     return { state: isComplete ? 'removed' : isBegun ? 'removing' : 'not_removed', isApplied: apply };
+  }
+
+  private unfinished(region: string, shards: number): OperatingError {
+    const wait = this.context.telemetry.problems().find(({ subject }) => subject === removalSubject(region));
+    const advice = wait ? `${wait.problem}; ${wait.remedy}` : 'atoll status names what they wait for';
+    return new OperatingError(
+      'unavailable',
+      `${shards} shards have not removed the region yet: ${advice}. Try again`,
+    );
   }
 
   private async actorsOf(region: string): Promise<readonly Actor[]> {

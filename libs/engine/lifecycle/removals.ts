@@ -1,20 +1,24 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
-import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { isTransient } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { storedVector, type ShardState } from '../shard/shard-state.js';
+import type { ShardState } from '../shard/shard-state.js';
 import { askAboutDatabases } from './ask-about-databases.js';
+import { fetchWaitOf, silenceOf, type StreamFacts } from './describe-waits.js';
 import type { ShardRemovals } from './shard-removals.js';
+import { removalSubject, type Wait, type Waits } from './waits.js';
 
 export interface RemovalsParts {
   readonly workQueue: WorkQueue;
   readonly antiEntropy: Pick<AntiEntropy, 'fetchUpTo'>;
   readonly shardRemovals: Pick<ShardRemovals, 'completeRemoval'>;
   readonly requests: PeerRequests;
+  readonly receiver: StreamFacts;
+  readonly waits: Pick<Waits, 'note'>;
 }
 
 const pauseMillis = 500;
@@ -58,7 +62,12 @@ export class Removals {
         if (region === this.context.identity.region) continue;
         if (isComplete || workQueue.stateOf(state.shard) !== state || this.interval.isStopping) continue;
         try {
-          await this.complete(state, region);
+          this.parts.waits.note(
+            removalSubject(region),
+            state.shard,
+            'regions',
+            await this.complete(state, region),
+          );
         } catch (error) {
           if (!isTransient(error)) throw error;
         }
@@ -77,25 +86,38 @@ export class Removals {
     return (await askAboutDatabases(this.parts.requests, open, requestMillisMax)).size > 0;
   }
 
-  private async complete(state: ShardState, region: string): Promise<void> {
+  /** @returns what the shard waits for, unless that is a removal in another region: the status shows that as an unfinished operation */
+  private async complete(state: ShardState, region: string): Promise<Wait | undefined> {
     const { peers } = this.context;
-    const { antiEntropy, requests, shardRemovals } = this.parts;
+    const { antiEntropy, receiver, requests, shardRemovals } = this.parts;
     const { shard, actors } = state;
     const others = peers.regions.filter((other) => !actors.removed.has(other));
     const skipped = peers.regions.filter((other) => actors.removed.has(other));
-    const stored: VersionVector[] = [];
+    const stored = new Map<string, VersionVector>();
     const request = { kind: 'removal', shard, region } as const;
     const expected = { kind: 'joined', millisMax: requestMillisMax } as const;
     for (const other of others) {
-      const response = await requests.one(other, request, expected);
-      if (!response.isAccepted) return;
+      const response = await requests.one(other, request, expected).catch((error: unknown) => {
+        if (!isTransient(error)) throw error;
+      });
+      if (!response) return silenceOf(other);
+      if (!response.isAccepted)
+        return response.removed.some(([removed]) => removed === region) ? joinIn(other) : undefined;
       // A region that is not asked may have more events, and pass them on to one that has not removed it.
-      if (!skipped.every((one) => response.removed.some(([removed]) => removed === one))) return;
+      if (!skipped.every((one) => response.removed.some(([removed]) => removed === one))) return undefined;
       const ofRemoved = new Map([...response.stored].filter(([actor]) => regionOf(actor) === region));
-      stored.push(ofRemoved);
+      stored.set(other, ofRemoved);
       antiEntropy.fetchUpTo(other, shard, ofRemoved);
     }
-    if (stored.every((vector) => covers(storedVector(state), vector)))
-      await shardRemovals.completeRemoval(state, region);
+    const wait = fetchWaitOf(state, stored, receiver);
+    if (!wait) await shardRemovals.completeRemoval(state, region);
+    return wait;
   }
+}
+
+function joinIn(region: string): Wait {
+  return {
+    problem: `it waits until the new database of ${region} has joined`,
+    remedy: `apply the remedy that the status of ${region} names`,
+  };
 }

@@ -10,8 +10,9 @@ export type OperatorStep =
        * - `revoke`: `atoll escrow revoke --from`.
        * - `take-out`: deploy the other regions with settings that do not name it.
        * - `deploy`: give it the same release as all other regions.
+       * - `resolve`: apply the remedy of the wait that it reports among its problems.
        */
-      readonly action: 'start' | 'stop' | 'join' | 'remove' | 'revoke' | 'take-out' | 'deploy';
+      readonly action: 'start' | 'stop' | 'join' | 'remove' | 'revoke' | 'take-out' | 'deploy' | 'resolve';
       readonly region: string;
     }
   | { readonly action: 'change-voters'; readonly change: VoterChange }

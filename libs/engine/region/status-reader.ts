@@ -32,6 +32,7 @@ import type { ProcessRow } from '../ports/stores/ownership-store.js';
 import type { LinkStatus, ProcessReport } from '../protocol/process-report.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { OperationsReader } from './operations-reader.js';
+import { withReportedWait } from './unfinished-operations.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import type { LargeEntities } from '../shard/large-entities.js';
 
@@ -86,7 +87,7 @@ export class StatusReader {
     ]);
     return {
       ...status,
-      operations: found,
+      operations: found.map((operation) => withReportedWait(operation, status)),
       outbox: outbox instanceof Error ? null : outbox,
       problems: [...status.problems, ...drain],
     };

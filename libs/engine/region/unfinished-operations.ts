@@ -4,6 +4,8 @@ import type { VoterChange, Membership } from '@atoll/core/consensus/membership.j
 import type { VoterStatus } from '../consensus/membership-admin.js';
 import type { TypeModes } from '../consensus/type-admin.js';
 import { hasCurrentRemovals, hasRemoved, type DatabaseResponses } from '../lifecycle/ask-about-databases.js';
+import { joinSubject, removalSubject } from '../lifecycle/waits.js';
+import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import type { ShardOwner } from '../ports/stores/ownership-store.js';
 import type { OperatorStep, UnfinishedOperation } from '../ports/unfinished-operation.js';
 import type { LinkStatus } from '../protocol/process-report.js';
@@ -42,6 +44,22 @@ export function unfinishedOperations(known: OperationFacts): readonly Unfinished
     ...facts.types.flatMap((modes) => moveOf(modes, facts) ?? []),
     ...deploys(facts),
   ];
+}
+
+/** A join or a removal that reports a wait does not end by itself, and a retry of the removal does not help once all have begun it. */
+export function withReportedWait(
+  unfinished: UnfinishedOperation,
+  { region, problems }: { readonly region: string; readonly problems: readonly DeploymentProblem[] },
+): UnfinishedOperation {
+  const { operation, subject, pendingIn, forward } = unfinished;
+  if (operation !== 'join-region' && operation !== 'remove-region') return unfinished;
+  const waiting = operation === 'join-region' ? joinSubject(subject) : removalSubject(subject);
+  const hasEarlierStep =
+    forward.some(({ action }) => action === 'start') ||
+    (operation === 'remove-region' && pendingIn.length > 0);
+  if (hasEarlierStep || !problems.some((problem) => problem.subject === waiting)) return unfinished;
+  const steps = forward.filter(({ action }) => action !== 'remove');
+  return { ...unfinished, forward: [...steps, { action: 'resolve', region }] };
 }
 
 /** Whether this region continues without another region, in all shards. */

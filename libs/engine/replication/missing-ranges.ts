@@ -1,4 +1,4 @@
-import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
+import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import type { Limits } from '../ports/limits.js';
 import { Signal } from '../runtime/signal.js';
 import { streamKey } from '../runtime/stream-key.js';
@@ -98,14 +98,6 @@ export class MissingRanges {
     const origin = regionOf(actor);
     if (!isRequested && this.parts.isReporting(origin, shard)) return sources.get(origin) ?? 0;
     return Math.max(0, ...sources.values());
-  }
-
-  /** `live`: a region that reports the shard now claims to store the event. `silent`: only a third region has claimed that earlier. */
-  offerOf(shard: number, { actor, seq }: Dot): 'live' | 'silent' | 'none' {
-    const sources = [...(this.byStream.get(streamKey(shard, actor))?.sources ?? [])];
-    const regions = sources.flatMap(([region, upTo]) => (upTo >= seq ? region : []));
-    if (regions.some((region) => this.parts.isReporting(region, shard))) return 'live';
-    return regions.some((region) => region !== regionOf(actor)) ? 'silent' : 'none';
   }
 
   /** The region has not delivered an event that it claims to store. Its claims are ignored for a while. */

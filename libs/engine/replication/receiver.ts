@@ -40,12 +40,13 @@ export interface DeferredStream {
   /** Of its next event. */
   readonly seq: number;
   /**
+   * - `stopped`: an event cannot be stored.
    * - `paused`: it has too many unapplied events.
    * - `uncompared`: the policies of its region are not compared yet.
    * - `gap`: its next event has not arrived.
    * - `dropped`: its next event may have been dropped, and would be queued now.
    */
-  readonly cause: 'paused' | 'uncompared' | 'gap' | 'dropped';
+  readonly cause: 'stopped' | 'paused' | 'uncompared' | 'gap' | 'dropped';
 }
 
 /** Of the events of a stream that were buffered or dropped. */
@@ -253,23 +254,14 @@ export class Receiver {
     return actors !== undefined && isLost(actors.lastSeqs, dot);
   }
 
-  /** Whether the next event of any stream has arrived and is not queued yet. */
-  hasBuffered(shard: number): boolean {
-    return this.reorderBuffer
-      .streamsHeld()
-      .some(
-        (held) =>
-          held.shard === shard && this.reorderBuffer.has(shard, held.actor, this.nextSeq(shard, held.actor)),
-      );
-  }
-
-  /** The streams of the shard that Kafka may be able to continue, although it has delivered their records already. */
+  /** The streams of the shard with events that have arrived, and are not queued. */
   deferredStreams({ shard, actors, stoppedStreams }: ShardState): readonly DeferredStream[] {
     return [...(this.deferred.get(shard) ?? [])].flatMap(
       ([actor, { last, firstDropped }]): DeferredStream | [] => {
         const seq = this.nextSeq(shard, actor);
         const isTaken = takesFromKafka(actors, this.context.identity.region, { actor, seq });
-        if (seq > last || !isTaken || stoppedStreams.has(actor)) return [];
+        if (seq > last || !isTaken) return [];
+        if (stoppedStreams.has(actor)) return { actor, seq, cause: 'stopped' };
         if (this.isPaused(shard, actor)) return { actor, seq, cause: 'paused' };
         if (!this.parts.policies.isCompared(actor)) return { actor, seq, cause: 'uncompared' };
         return { actor, seq, cause: seq < firstDropped ? 'gap' : 'dropped' };

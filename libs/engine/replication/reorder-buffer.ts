@@ -39,10 +39,6 @@ export class ReorderBuffer {
     return stored;
   }
 
-  has(shard: number, actor: Actor, seq: number): boolean {
-    return this.streams.get(streamKey(shard, actor))?.has(seq) === true;
-  }
-
   /** The buffered event with the same dot and another hash, if there is one. */
   conflictWith({ event: { shard, dot }, hash }: StoredEvent): StoredEvent | undefined {
     if (this.streams.size === 0) return undefined;

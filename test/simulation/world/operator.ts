@@ -293,10 +293,11 @@ export class Operator {
         return void (await this.run(from, `voter ${step.change.kind} ${step.change.region}`, ({ process }) =>
           process.membershipAdmin.change(step.change, options),
         ));
-      // `remove` stops the region, faults start it, and `finishDeploys` deploys. No region stays away.
+      // `remove` stops the region, faults start it and end its waits, and `finishDeploys` deploys. No region stays away.
       case 'stop':
       case 'start':
       case 'deploy':
+      case 'resolve':
       case 'take-out':
       case 'revoke':
         return;

@@ -66,6 +66,8 @@ function describeStep(step: OperatorStep): Step {
       return byHand(`take ${step.region} out of the settings of all regions`);
     case 'deploy':
       return byHand(`give ${step.region} the release that all regions are to have`);
+    case 'resolve':
+      return byHand(`end the wait that ${step.region} reports as a warning`);
     case 'join':
       return run(`let ${step.region} join with a new identity`, `region join ${step.region}`);
     case 'remove':

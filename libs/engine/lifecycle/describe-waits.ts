@@ -1,0 +1,140 @@
+import { formatDot, type Dot } from '@atoll/core/clocks/dot.js';
+import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { awaitedRegions, requiredVector } from '@atoll/core/lifecycle/join-state.js';
+import { storedLostEvents } from '@atoll/core/lifecycle/shard-actors.js';
+import { causeOf } from '../ports/stores/pending-rows.js';
+import type { Receiver } from '../replication/receiver.js';
+import { settledVector, storedVector, type ShardState } from '../shard/shard-state.js';
+import type { Wait } from './waits.js';
+
+/* The waits of a join and of a removal that have no time limit, because they protect events that a region stores (PROTOCOL §9). */
+
+export type StreamFacts = Pick<Receiver, 'isPaused' | 'blockedAt'>;
+
+export const pauseRemedy =
+  'resolve the quarantine (runbook atoll-events-quarantined), or give the process more memory';
+export const blockRemedy = 'follow the runbook atoll-stream-blocked';
+
+export function silenceOf(region: string): Wait {
+  return {
+    problem: `it waits for a response of ${region}`,
+    remedy: `start ${region}, or repair the connection to it. If it runs, finish or undo each removal that the status shows. ${removalRemedy(region)}`,
+  };
+}
+
+/**
+ * The first event that another region stores and the shard does not; `undefined` if there is none.
+ *
+ * @param required by region: the events that it stores
+ */
+export function fetchWaitOf(
+  state: ShardState,
+  required: ReadonlyMap<string, VersionVector>,
+  receiver: StreamFacts,
+): Wait | undefined {
+  const { shard, stoppedStreams } = state;
+  const stored = storedVector(state);
+  // The order of the responses differs between rounds.
+  for (const [region, vector] of [...required].sort(([a], [b]) => a.localeCompare(b))) {
+    const next = firstMissing(stored, vector);
+    if (!next) continue;
+    const waits = `it waits for ${formatDot(next, shard)}, which ${region} stores`;
+    if (stoppedStreams.has(next.actor) || receiver.blockedAt(shard).some(({ actor }) => actor === next.actor))
+      return { problem: `${waits}, but its stream is blocked here`, remedy: blockRemedy };
+    if (receiver.isPaused(shard, next.actor))
+      return {
+        problem: `${waits}, but its stream is paused here, because too many events are pending or quarantined`,
+        remedy: pauseRemedy,
+      };
+    return {
+      problem: `${waits} and does not deliver`,
+      remedy: `look for the cause in the log of ${region}, check that large responses of it arrive here, and run: atoll verify. ${removalRemedy(region)}`,
+    };
+  }
+  return undefined;
+}
+
+/** Why the last round of a join has ended; `undefined` if `KafkaBacklog` names the wait. */
+export function joinWaitOf(
+  state: ShardState,
+  others: readonly string[],
+  receiver: StreamFacts,
+): Wait | undefined {
+  const { joinState, shard } = state;
+  const { step, reports } = joinState;
+  const [lost] = storedLostEvents(state);
+  if (lost)
+    return {
+      problem: `its database has ${formatDot(lost, shard)}, which the other regions have given up`,
+      remedy: 'keep this database, and start the region with an empty one',
+    };
+  switch (step) {
+    case 'accept':
+    case 'report': {
+      const awaited = awaitedRegions(joinState, others, storedVector(state)).toSorted();
+      const silent = awaited.find((region) => !reports.has(region));
+      if (silent !== undefined) return silenceOf(silent);
+      const [region] = awaited;
+      if (region === undefined) return undefined;
+      return {
+        problem: `it waits for ${region}, which responds and has not done its part of the step '${step}'`,
+        remedy: `apply the remedy that the status of ${region} names`,
+      };
+    }
+    case 'read-kafka':
+      return undefined;
+    case 'fetch':
+      return fetchWaitOf(
+        state,
+        new Map([...reports].map(([region, { stored }]) => [region, stored])),
+        receiver,
+      );
+    case 'apply':
+      return applyWaitOf(state);
+    case 'promise':
+    case 'membership':
+      return {
+        problem: 'it waits for the record of the current voters',
+        remedy: 'start a majority of the voters, and end the other waits that the status names',
+      };
+    case 'end-streams':
+    case 'save':
+      return {
+        problem: 'it waits for a commit of its database',
+        remedy: 'follow the runbook atoll-not-ready',
+      };
+  }
+}
+
+function applyWaitOf(state: ShardState): Wait {
+  const { shard, joinState, unapplied } = state;
+  const next = firstMissing(settledVector(state), requiredVector(joinState));
+  if (!next)
+    return {
+      problem: 'it waits for a round in which it applies the last events within a second',
+      remedy: 'reduce the writes of the other regions, or give this region more CPU time',
+    };
+  const row = [...unapplied.rows()].find(({ dot }) => dot.actor === next.actor && dot.seq === next.seq);
+  const cause = row && causeOf(row);
+  const waits = `it waits until ${formatDot(next, shard)} is applied`;
+  if (cause?.kind === 'predecessor' || cause?.kind === 'dependency')
+    return {
+      problem: `${waits}, which needs ${formatDot(cause.dot, cause.kind === 'dependency' ? cause.shard : shard)}`,
+      remedy:
+        'start the region of the needed event, or remove it if it is lost for good. After a fork, follow the runbook atoll-fork',
+    };
+  return {
+    problem: cause ? `${waits}, which is pending with the cause '${cause.kind}'` : waits,
+    remedy:
+      'finish each deploy and each move of a type that the status shows, and start a majority of the voters',
+  };
+}
+
+function firstMissing(has: VersionVector, required: VersionVector): Dot | undefined {
+  const [actor] = [...required].flatMap(([one, seq]) => (seqOf(has, one) < seq ? one : [])).sort();
+  return actor === undefined ? undefined : { actor, seq: seqOf(has, actor) + 1 };
+}
+
+function removalRemedy(region: string): string {
+  return `If ${region} cannot be repaired, stop it, and give up what only it stores: atoll region remove ${region}. If no other region serves, take it out of ATOLL_PEERS and ATOLL_KAFKA instead`;
+}

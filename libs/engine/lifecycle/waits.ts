@@ -1,0 +1,102 @@
+import { getOrPut } from '@atoll/core/encoding/collections.js';
+import type { DeploymentProblem } from '../ports/deployment-problems.js';
+import { Interval } from '../runtime/interval.js';
+import type { RegionContext } from '../runtime/region-context.js';
+
+/** What a shard waits for, and the step of an operator that ends the wait. */
+export type Wait = Pick<DeploymentProblem, 'problem' | 'remedy'>;
+
+/** The subjects of the problems in the status. */
+export const joinSubject = (region: string): string => `join of ${region}`;
+export const removalSubject = (region: string): string => `removal of ${region}`;
+
+/** The subject of a report about events that were given up. Nothing waits for them. */
+const givenUpSubject = 'events in Kafka';
+
+interface Entry extends Wait {
+  readonly subject: string;
+  /** It is reported in this period (monotonic clock). */
+  readonly fromMillis: number;
+  readonly untilMillis: number;
+}
+
+const pauseMillis = 1_000;
+/** Each join and removal has shorter waits. */
+const usualMillisMax = 5_000;
+/** Longer than a round of a join. A wait that is not noted again has ended: the shard has moved, or the requests have stopped. */
+const notedMillisMax = 15_000;
+const givenUpReportMillis = 3_600_000;
+
+/** Reports the waits of joins and removals as warnings, which the status, the log and a metric show (PROTOCOL §9). */
+export class Waits {
+  private readonly entries = new Map<string, Entry>();
+  private readonly interval: Interval;
+
+  constructor(private readonly context: Pick<RegionContext, 'clock' | 'telemetry'>) {
+    this.interval = new Interval(context.clock, pauseMillis, () => this.report());
+  }
+
+  start(): void {
+    this.interval.start();
+  }
+
+  async stop(): Promise<void> {
+    await this.interval.stop();
+    this.entries.clear();
+    this.report();
+  }
+
+  /**
+   * Call this after each attempt. A wait is reported when its text has not changed for some time, so it should name the next event.
+   *
+   * @param wait `undefined` ends it
+   */
+  note(subject: string, shard: number, part: 'kafka' | 'regions', wait: Wait | undefined): void {
+    const key = `${subject} ${shard} ${part}`;
+    if (!wait) return void this.entries.delete(key);
+    const now = this.context.clock.monotonicMillis();
+    const known = this.entries.get(key);
+    const fromMillis = known?.problem === wait.problem ? known.fromMillis : now + usualMillisMax;
+    this.entries.set(key, { subject, ...wait, fromMillis, untilMillis: now + notedMillisMax });
+  }
+
+  /** A shard continues without events that only Kafka has. */
+  noteGivenUp(subject: string, shard: number, reason: string): void {
+    const { clock, telemetry } = this.context;
+    const now = clock.monotonicMillis();
+    const problem = `the ${subject} gave up the events that only Kafka has: ${reason}`;
+    telemetry.log('warn', 'a join or a removal gave up the events that only Kafka has', {
+      subject,
+      shard,
+      reason,
+    });
+    this.entries.set(`${subject} ${shard} given up`, {
+      subject: givenUpSubject,
+      problem,
+      remedy: `after the ${subject}, check the last writes of that region, and repeat those that are missing. Events that another region stores are kept`,
+      fromMillis: now,
+      untilMillis: now + givenUpReportMillis,
+    });
+    this.report();
+  }
+
+  /** Shards with the same remedy are one problem. */
+  private report(): void {
+    const { clock, telemetry } = this.context;
+    const now = clock.monotonicMillis();
+    const groups = new Map<string, { readonly first: Entry; shards: number }>();
+    for (const [key, entry] of this.entries) {
+      if (now > entry.untilMillis) this.entries.delete(key);
+      else if (now >= entry.fromMillis)
+        getOrPut(groups, `${entry.subject}\n${entry.remedy}`, () => ({ first: entry, shards: 0 })).shards +=
+          1;
+    }
+    const problems = [...groups.values()].map(({ first: { subject, problem, remedy }, shards }) => ({
+      subject,
+      severity: 'warning' as const,
+      problem: shards > 1 ? `${problem} (one of ${shards} shards)` : problem,
+      remedy,
+    }));
+    telemetry.report('joins and removals', problems);
+  }
+}
