@@ -50,7 +50,9 @@ export function strongAcks(
   const majority = majorityOf(regionCount) - 1;
   const needed = requested === undefined ? majority : othersNeeded(requested, regionCount);
   if (needed === undefined) return undefined;
-  if (needed >= majority) return { needed: needed > majority ? needed : 0, isEarly: false };
+  // Of two regions, one may be the only voter. The decision then says nothing about the other region.
+  const needsAll = requested === 'all' || (requested === '1' && regionCount === 2);
+  if (needed >= majority) return { needed: needsAll ? needed : 0, isEarly: false };
   const floor = othersNeeded(declared ?? 'majority', regionCount) ?? majority;
   return needed < floor ? undefined : { needed, isEarly: true };
 }

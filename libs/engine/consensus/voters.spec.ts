@@ -117,6 +117,23 @@ describe('a voter in strong shards', () => {
     for (const id of harness.ids) expect(await harness.read('ap', id)).toBe('third');
   });
 
+  it.each(['all', '1'] as const)(
+    'is awaited by acks=%s after its removal, if it is the only other region',
+    async (acks) => {
+      const harness = await Harness.started(['us', 'eu']);
+      await harness.change('us', remove('eu'));
+      await harness.settled('us');
+      const { world } = harness;
+      const operations = [{ field: 'state', op: 'set', value: 'paid' }];
+      const command = { entity: { type: 'payment', id: 'p0' }, kind: 'update', operations } as const;
+      const write = () =>
+        world.run(world.region('us').commands.handle(command, { maxWaitMillis: 2_000, acks }));
+      expect(await write()).toMatchObject({ confirmed: ['eu'] });
+      harness.isolate('eu');
+      await expect(write()).rejects.toMatchObject({ code: 'acks_incomplete' });
+    },
+  );
+
   it('no longer counts for a majority after it was removed', async () => {
     const harness = await Harness.started(['us', 'eu', 'ap']);
     await harness.change('us', remove('ap'));
