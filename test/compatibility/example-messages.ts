@@ -182,6 +182,7 @@ export const responses: {
     kind: 'database',
     isStopped: true,
     isJoining: true,
+    isChecking: true,
     compacted: [{ shard: 0, ...dot }],
     streams: [{ shard: 0, ...dot, hash: 'h', end: 1 }],
     renewals: { actor: 'eu~1', count: 1, signature: 's' },

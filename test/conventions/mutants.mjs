@@ -1035,6 +1035,15 @@ export const mutants = [
   },
   {
     rule: '§9',
+    name: 'an empty database votes against stopping a removed region',
+    file: 'libs/engine/lifecycle/database-guard.ts',
+    find: 'return !response || isWitness(response) || agreeing.includes(region);',
+    replace: 'return !response || isWitness(response) || agreeing.length >= 0;',
+    spec: 'libs/engine/lifecycle/removed-region.spec.ts',
+    test: 'does not serve after another region has lost its database',
+  },
+  {
+    rule: '§9',
     name: 'a region joins although two others hold different branches of its events',
     file: 'libs/engine/lifecycle/join-command.ts',
     find: 'await this.requireOneBranch(responses);',

@@ -14,7 +14,7 @@ const nothing: Findings = {
   nowMillis: 0,
   regions: ['us', 'ap'],
   responses: new Map(),
-  stopped: [],
+  incomplete: [],
   isTopicRead: false,
   heartbeat: undefined,
   process: { renewals: 0, wasPaused: false },

@@ -50,7 +50,7 @@ export interface Check {
   /** The database has never served, and may have replaced the real one. */
   readonly isFirst: boolean;
   readonly beganMillis: number;
-  /** The regions that have not responded or have stopped, and are not removed. */
+  /** The regions that have not responded, have stopped or join, and are not removed. */
   readonly silent: readonly string[];
   /** The last events in the region's own topic were compared with the database. */
   readonly isTopicRead: boolean;
@@ -72,8 +72,8 @@ export interface Findings {
   readonly regions: readonly string[];
   /** By region that has responded in this round, and has no event that the database is missing: the renewals that it remembers. */
   readonly responses: ReadonlyMap<string, number>;
-  /** The regions that have responded in this round that they have stopped. They may have been restored together with this region. */
-  readonly stopped: readonly string[];
+  /** The regions that have responded in this round that they have stopped or join. They may have lost what this region has lost. */
+  readonly incomplete: readonly string[];
   readonly isTopicRead: boolean;
   readonly heartbeat: LastHeartbeat | undefined;
   /** The last renewal of this process; 0 for none. `wasPaused`: since then, so other processes may have continued without it. */
@@ -192,9 +192,10 @@ function newCheck({ database, nowMillis, regions }: Findings): Check {
 }
 
 function withFindings(check: Check, findings: Findings): Check {
-  const { regions, responses, stopped, nowMillis } = findings;
+  const { regions, responses, incomplete, nowMillis } = findings;
   const isSilent = (region: string): boolean =>
-    (check.silent.includes(region) && !responses.has(region)) || (!check.isFirst && stopped.includes(region));
+    (check.silent.includes(region) && !responses.has(region)) ||
+    (!check.isFirst && incomplete.includes(region));
   return {
     ...check,
     silent: regions.filter(isSilent),
@@ -311,7 +312,7 @@ function describeCheck(region: string, state: RegionState): string {
     check.isTopicRead && check.heartbeat !== undefined
       ? 'has no recent heartbeat of this database'
       : 'does not respond';
-  const waits = `${checks} It has no evidence: its Kafka cluster ${kafka}, and these regions are silent or have stopped: ${check.silent.join(', ')}. It continues when they respond. If they run, ATOLL_PEERS must have their admin addresses, which also lead to processes that are not ready.`;
+  const waits = `${checks} It has no evidence: its Kafka cluster ${kafka}, and these regions are silent, have stopped or join: ${check.silent.join(', ')}. It continues when they respond. If they run, ATOLL_PEERS must have their admin addresses, which also lead to processes that are not ready.`;
   const join = `atoll region join ${region}`;
   const remove = 'remove them (atoll region remove)';
   if (check.isFirst) return `${waits} If they are lost for good, ${remove}, and run: ${join}`;

@@ -176,6 +176,57 @@ it('stops when the other regions continue without it, which none of them can sta
   expect(lifecycle.rejection).toEqual(stopped('it was removed'));
 });
 
+describe.each<Partial<DatabaseResponse>>([{ isJoining: true }, { isStopped: true }, { isChecking: true }])(
+  'a database that may have forgotten something (%o)',
+  (state) => {
+    const answer = (more: Partial<DatabaseResponse>): Answer => ({ ...state, ...more });
+    const removal = (region: string, actor: string) => ({ removed: [[region, [actor]] as const] });
+
+    it('is no vote against the removal of this region', async () => {
+      const { guard, lifecycle, world } = guarded({ us: removal('eu', identity.actor), ap: state });
+      await guard.start();
+      expect(world.isServing).toBe(false);
+      expect(lifecycle.rejection).toEqual(stopped('it was removed'));
+    });
+
+    it('stops this region if it remembers its removal, and no other database knows better', async () => {
+      const { guard, lifecycle } = guarded({ us: answer(removal('eu', identity.actor)), ap: state });
+      await guard.start();
+      expect(lifecycle.rejection).toEqual(stopped('it was removed'));
+    });
+
+    it('does not excuse a silent region, which may have returned', async () => {
+      const answers = { us: 'silent', ap: answer(removal('us', 'us~1')) } as const;
+      const { guard, lifecycle, clock, world } = guarded(answers, restartedServer);
+      world.removed = new Map([['us', { actors: ['us~1'], isComplete: true }]]);
+      await guard.start();
+      await clock.advance(10_000);
+      expect(lifecycle.standing).toMatchObject({
+        state: 'checking',
+        waitsFor: expect.arrayContaining(['us']) as unknown,
+      });
+    });
+  },
+);
+
+it('stops if the only region with a complete database has compacted an event that it is missing', async () => {
+  const compacted = [{ shard: 0, actor: 'us~1', seq: 5 }];
+  const { guard, lifecycle, clock } = guarded({ us: { compacted }, ap: { isJoining: true } });
+  await guard.start();
+  await clock.advance(6_000);
+  expect(lifecycle.rejection).toEqual(stopped('too old'));
+});
+
+it('after a start of the database server: a region that joins is no evidence', async () => {
+  const { guard, lifecycle, clock, world } = guarded({ us: { isJoining: true } }, restartedServer);
+  await guard.start();
+  await clock.advance(10_000);
+  expect(lifecycle.standing).toMatchObject({ state: 'checking', waitsFor: ['us'] });
+  world.answers['us'] = nothing;
+  await clock.advance(1_000);
+  expect(world.isServing).toBe(true);
+});
+
 it('stays stopped after a restart, until the region has another actor', async () => {
   const { guard, lifecycle, clock, world } = guarded({ us: nothing }, { loss: 'it was restored' });
   await guard.start();

@@ -24,7 +24,7 @@ import type { PeerRequests } from '../protocol/peer-requests.js';
 import { isSignedRenewals, isSignedReplacementRecord, namedActors } from '../protocol/replacement-record.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
-import { askAboutDatabases, hasRemoved, type DatabaseResponses } from './ask-about-databases.js';
+import { askAboutDatabases, hasRemoved, isWitness, type DatabaseResponses } from './ask-about-databases.js';
 import type { DatabaseBootstrap } from './bootstrap/database-bootstrap.js';
 import { describeGone, findMissingHistory } from './bootstrap/missing-history.js';
 import type { Forks } from './forks.js';
@@ -62,9 +62,9 @@ export interface DatabaseGuardParts {
 }
 
 /** What the witnesses have said in one round. */
-type Answers = Pick<Findings, 'responses' | 'stopped' | 'isTopicRead' | 'heartbeat'>;
+type Answers = Pick<Findings, 'responses' | 'incomplete' | 'isTopicRead' | 'heartbeat'>;
 
-const noAnswers: Answers = { responses: new Map(), stopped: [], isTopicRead: false, heartbeat: undefined };
+const noAnswers: Answers = { responses: new Map(), incomplete: [], isTopicRead: false, heartbeat: undefined };
 
 const roundMillis = 250;
 /** Pause between two questions whether this database was replaced. */
@@ -137,6 +137,12 @@ export class DatabaseGuard {
     await Promise.all([this.stopComponents(), ignoreStorageErrors(() => this.stayStopped())]);
   }
 
+  /** A region has said what it knows about the databases of this region, to any component of this process. */
+  noteResponse(region: string, response: DatabaseResponse): void {
+    this.responded.set(region, { ...response, atMillis: this.parts.clock.monotonicMillis() });
+    this.rejectIfRemovedByMost(this.parts.regions);
+  }
+
   private async run(): Promise<void> {
     const { clock, lifecycle } = this.parts;
     while (!this.isStopping) {
@@ -188,10 +194,12 @@ export class DatabaseGuard {
    * stop a region that serves.
    */
   private async rejectIfTooOld(responses: DatabaseResponses): Promise<void> {
-    const { lifecycle, log, regions } = this.parts;
+    const { lifecycle, log } = this.parts;
     const gone = (await findMissingHistory(log, responses))?.gone;
-    if (!gone || !(await this.remainingRegions()).every((region) => responses.has(region))) return;
-    if (lifecycle.state.name === 'joining' || gone.compactedIn.length > regions.length / 2)
+    if (!gone) return;
+    const regions = await this.remainingRegions();
+    if (!regions.every((region) => responses.has(region))) return;
+    if (lifecycle.state.name === 'joining' || this.areMost(gone.compactedIn, regions))
       this.noteLoss(describeGone(gone));
   }
 
@@ -218,10 +226,11 @@ export class DatabaseGuard {
 
   private async askWitnesses(check: Check): Promise<Answers> {
     const responses = new Map<string, number>();
-    const stopped: string[] = [];
+    const incomplete: string[] = [];
     const ask = async (region: string): Promise<void> => {
       const response = await this.ask(region);
-      if (response?.isStopped === true) stopped.push(region);
+      // A region that only checks its database counts. Otherwise all regions would wait for each other after a power failure.
+      if (response?.isStopped === true || response?.isJoining === true) incomplete.push(region);
       if (response && check.silent.includes(region) && (await this.hasNoLaterEvent(region, response)))
         responses.set(region, this.renewalsIn(response));
     };
@@ -234,7 +243,7 @@ export class DatabaseGuard {
       Promise.all((check.isFirst ? check.silent : this.parts.regions).map(ask)),
     ]);
     this.rejectIfRemoved();
-    return { responses, stopped, isTopicRead: isTopicRead === true, heartbeat };
+    return { responses, incomplete, isTopicRead: isTopicRead === true, heartbeat };
   }
 
   /** Reads the database after the answers, which can only name renewals that it has had. */
@@ -266,15 +275,15 @@ export class DatabaseGuard {
   }
 
   /**
-   * The other regions, without those that this database and all responding regions have removed. The database alone may be older
+   * The other regions, without those that this database and all witnesses have removed. The database alone may be older
    * than the return of a region, and the other regions may have removed one that still has events for this region.
    */
   private async remainingRegions(): Promise<readonly string[]> {
     const owners = await this.parts.log.ownership.owners();
-    const responses = [...this.responded.values()];
+    const witnesses = [...this.responded.values()].filter(isWitness);
     const isRemoved = (region: string): boolean =>
-      responses.length > 0 &&
-      responses.every((response) => hasRemoved(response, region)) &&
+      witnesses.length > 0 &&
+      witnesses.every((response) => hasRemoved(response, region)) &&
       owners.every(({ actors }) => actors.removed.get(region)?.isComplete === true);
     return this.parts.regions.filter((region) => !isRemoved(region));
   }
@@ -311,17 +320,39 @@ export class DatabaseGuard {
     await this.rejectIfTooOld(responses);
   }
 
-  /** One faulty region of several cannot stop this region. Regions that were removed too, and are silent, do not count. */
+  /** After a round of questions, regions that were removed too, and are silent, do not count. */
   private rejectIfRemoved(): void {
-    const { clock, identity, regions } = this.parts;
-    const removing = [...this.responded.values()].filter(({ removed }) =>
-      removed.some(([, actors]) => actors.includes(identity.actor)),
-    );
+    const { clock, regions } = this.parts;
+    const removers = [...this.removers().values()];
     const isGone = (region: string): boolean =>
       clock.monotonicMillis() - (this.responded.get(region)?.atMillis ?? -Infinity) > goneMillis &&
-      removing.every((response) => hasRemoved(response, region));
-    if (removing.length > regions.filter((region) => !isGone(region)).length / 2)
+      removers.every((response) => hasRemoved(response, region));
+    this.rejectIfRemovedByMost(regions.filter((region) => !isGone(region)));
+  }
+
+  private rejectIfRemovedByMost(regions: readonly string[]): void {
+    if (this.areMost([...this.removers().keys()], regions))
       this.noteLoss('it was removed, and the other regions continue without its database');
+  }
+
+  /** The last responses that name this database as removed. */
+  private removers(): DatabaseResponses {
+    const { actor } = this.parts.identity;
+    return new Map(
+      [...this.responded].filter(([, { removed }]) => removed.some(([, actors]) => actors.includes(actor))),
+    );
+  }
+
+  /**
+   * Whether more than half of `regions` give a reason to stop, so one faulty region of several cannot stop this region. A database that
+   * is no witness counts only if it gives that reason too: otherwise it may have forgotten it.
+   */
+  private areMost(agreeing: readonly string[], regions: readonly string[]): boolean {
+    const counts = (region: string): boolean => {
+      const response = this.responded.get(region);
+      return !response || isWitness(response) || agreeing.includes(region);
+    };
+    return agreeing.length > regions.filter(counts).length / 2;
   }
 
   private async confirm(serverStart: string, skippedEpochs: number): Promise<void> {
@@ -359,7 +390,7 @@ export class DatabaseGuard {
 
   /** Asks a region what it knows about the databases of this region. @returns `undefined` if it does not respond */
   private async ask(region: string): Promise<DatabaseResponse | undefined> {
-    const { clock, identity, requests } = this.parts;
+    const { identity, requests } = this.parts;
     const response = (await askAboutDatabases(requests, [region], requestMillisMax)).get(region);
     if (!response) return undefined;
     const { replacementRecord } = response;
@@ -368,7 +399,7 @@ export class DatabaseGuard {
       isSignedReplacementRecord(replacementRecord, this.parts)
     )
       this.noteLoss('it has joined with another database in the meantime');
-    this.responded.set(region, { ...response, atMillis: clock.monotonicMillis() });
+    this.noteResponse(region, response);
     // Only the first response of each region counts, so none can stop this region later without a signature.
     if (this.unheard?.delete(region) === true)
       for (const actor of namedActors(response, this.parts))

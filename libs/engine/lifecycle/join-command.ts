@@ -14,8 +14,8 @@ import { namedActors } from '../protocol/replacement-record.js';
 import { streamKey } from '../runtime/stream-key.js';
 import {
   askAboutDatabases,
-  hasCurrentRemovals,
-  hasRemoved,
+  haveAllRemoved,
+  isWitness,
   type DatabaseResponses,
 } from './ask-about-databases.js';
 import type { DatabaseBootstrap } from './bootstrap/database-bootstrap.js';
@@ -174,8 +174,7 @@ export class JoinCommand {
     const isRemover = (response: DatabaseResponse): boolean =>
       response.removed.some(
         ([one, actors]) =>
-          one === identity.region &&
-          (actors.includes(identity.actor) || (!isJoining && hasCurrentRemovals(response))),
+          one === identity.region && (actors.includes(identity.actor) || (!isJoining && isWitness(response))),
       );
     const responses = [...(await askAboutDatabases(requests, regions, requestMillisMax))];
     return responses.flatMap(([region, response]) => (isRemover(response) ? [region] : [])).sort();
@@ -217,11 +216,7 @@ export class JoinCommand {
     const { regions, requests } = this.parts;
     const responses = await askAboutDatabases(requests, regions, requestMillisMax);
     // A stopped region cannot remove a region, and one that joins first waits for this region. The join of each shard asks them again.
-    const current = [...responses.values()].filter(hasCurrentRemovals);
-    const counted = current.length > 0 ? current : [...responses.values()];
-    const isRemoved = (region: string): boolean =>
-      counted.length > 0 && counted.every((response) => hasRemoved(response, region));
-    const silent = regions.find((region) => !responses.has(region) && !isRemoved(region));
+    const silent = regions.find((region) => !responses.has(region) && !haveAllRemoved(responses, region));
     if (silent === undefined) return responses;
     const detail = `region '${silent}' does not respond, so it is not certain that the earlier database is out of use. If ${silent} runs, ATOLL_PEERS must have its admin address, which also leads to processes that are not ready. If ${silent} is lost for good, run: atoll region remove ${silent}. If no region serves, take it out of ATOLL_PEERS and ATOLL_KAFKA instead`;
     throw new OperatingError('unavailable', detail);

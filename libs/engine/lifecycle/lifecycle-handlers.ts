@@ -17,7 +17,7 @@ export interface LifecycleHandlersParts {
   readonly replacementRecords: Pick<ReplacementRecords, 'handle'>;
   readonly shardRemovals: Pick<ShardRemovals, 'remove' | 'removal'>;
   readonly peerTracker: Pick<PeerTracker, 'renewalsOf' | 'renewalsAgeMillis'>;
-  readonly lifecycle: Pick<RegionLifecycle, 'isStopped'>;
+  readonly lifecycle: Pick<RegionLifecycle, 'isStopped' | 'state'>;
 }
 
 /** The requests of regions that check their database, join, or remove another region. */
@@ -29,7 +29,8 @@ export function lifecycleHandlers(
     database: {
       async serve(_request, region) {
         const known = await mapStorageErrors(() => databaseOf(region, log, peerTracker));
-        return lifecycle.isStopped ? { ...known, isStopped: true } : known;
+        if (lifecycle.isStopped) return { ...known, isStopped: true };
+        return lifecycle.state.check ? { ...known, isChecking: true } : known;
       },
     },
     join: {

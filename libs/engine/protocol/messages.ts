@@ -232,12 +232,13 @@ const response = variants({
   /**
    * `streams`: the last stored event of each stream that a database of the asking region has created, or that has ended. `end`: the
    * last one that any region had when they continued without that database. `replacementRecord`: the latest one that was accepted.
-   * `isStopped`: the database of the responding region is missing commits itself. `isJoining`: it may be missing events. `compacted`: the last
-   * compacted event of each stream.
+   * `isStopped`: the database of the responding region is missing commits itself. `isJoining`: it may be missing events. `isChecking`: it
+   * may have been restored. `compacted`: the last compacted event of each stream.
    */
   database: {
     isStopped: optional(flag),
     isJoining: optional(flag),
+    isChecking: optional(flag),
     compacted: optional(list(object({ shard, actor, seq: count() }), actorsMax * shardsMax)),
     streams: list(
       object({ shard, actor, seq: count(), hash: text(64), end: optional(count()) }),

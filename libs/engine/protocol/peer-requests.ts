@@ -12,7 +12,14 @@ function isOfKind<K extends Response['kind']>(
 
 /** Sends requests to other regions. */
 export class PeerRequests {
+  private readonly handlers: ((region: string, response: Response) => void)[] = [];
+
   constructor(private readonly parts: { readonly peers: Peers; readonly hashing: Hashing }) {}
+
+  /** The handler sees each response before the sender of the request does. */
+  onResponse(handler: (region: string, response: Response) => void): void {
+    this.handlers.push(handler);
+  }
 
   /**
    * Sends a request to one region, and returns the response of the expected kind.
@@ -28,8 +35,10 @@ export class PeerRequests {
     const { peers, hashing } = this.parts;
     const payload = await peers.request(region, encodeRequest(request, hashing), expected.millisMax);
     const response = decodeResponse(payload, hashing);
-    if (isOfKind(response, expected.kind)) return response;
-    throw new PeerUnavailable(`${region} responded with '${response.kind}', expected '${expected.kind}'`);
+    if (!isOfKind(response, expected.kind))
+      throw new PeerUnavailable(`${region} responded with '${response.kind}', expected '${expected.kind}'`);
+    for (const handler of this.handlers) handler(region, response);
+    return response;
   }
 
   /**

@@ -351,6 +351,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   ];
 
   const components = {
+    requests,
     identity: { processId: context.processId, shards: context.identity.shards },
     /** The types that clients can name. The map grows while the process learns from other regions. */
     types: context.userTypes,

@@ -2,7 +2,6 @@ import { DatabaseBootstrap } from '../lifecycle/bootstrap/database-bootstrap.js'
 import { DatabaseGuard } from '../lifecycle/database-guard.js';
 import { JoinCommand, type JoinReport, type JoinStatement } from '../lifecycle/join-command.js';
 import type { GuardedPorts, RegionProcessConfig } from '../ports/region-ports.js';
-import { PeerRequests } from '../protocol/peer-requests.js';
 import { createRegionProcess, type RegionProcess } from './region-process.js';
 
 /** One process of a region, with the guard of its database. */
@@ -20,12 +19,12 @@ export interface Region {
 export function buildRegion(ports: GuardedPorts, config: RegionProcessConfig): Region {
   const { log, peers } = ports;
   const process = createRegionProcess(ports, config, ports.restart);
-  const { lifecycle, lostCommits } = process;
+  const { lifecycle, lostCommits, requests } = process;
   const shared = {
     ...ports,
     identity: log.identity,
     regions: peers.regions,
-    requests: new PeerRequests(ports),
+    requests,
     lifecycle,
     lostCommits,
   };
@@ -42,6 +41,9 @@ export function buildRegion(ports: GuardedPorts, config: RegionProcessConfig): R
     renewals: () => process.owners.renewals,
     start: () => process.start(),
     stop: () => process.stop(),
+  });
+  requests.onResponse((region, response) => {
+    if (response.kind === 'database') guard.noteResponse(region, response);
   });
   const joinCommand = new JoinCommand({ ...shared, bootstrap, guard });
   return {

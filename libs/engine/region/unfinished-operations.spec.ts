@@ -468,3 +468,14 @@ it('a deploy shows while the releases do not work together', async () => {
     ['the protocol version', 'ap', 'us'],
   ]);
 });
+
+it('does not wait for a removed region in a further removal because an empty database does not know the first one', async () => {
+  const world = await started({ regions: [...regions, 'sa'] });
+  await stop(world, 'sa');
+  await removeIn(world, regions, 'sa');
+  await stop(world, 'eu');
+  await remove(world, 'eu', 'us');
+  await world.restore('ap', world.emptyDatabase('ap'));
+  const removal = (await operationsIn(world, 'us')).find(({ subject }) => subject === 'eu');
+  expect(removal).toMatchObject({ operation: 'remove-region', pendingIn: ['ap'] });
+});

@@ -3,7 +3,7 @@ import { noEpoch, sameEpoch } from '@atoll/core/consensus/epoch.js';
 import type { VoterChange, Membership } from '@atoll/core/consensus/membership.js';
 import type { VoterStatus } from '../consensus/membership-admin.js';
 import type { TypeModes } from '../consensus/type-admin.js';
-import { hasCurrentRemovals, hasRemoved, type DatabaseResponses } from '../lifecycle/ask-about-databases.js';
+import { hasRemoved, isWitness, type DatabaseResponses } from '../lifecycle/ask-about-databases.js';
 import { joinSubject, removalSubject } from '../lifecycle/waits.js';
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import type { ShardOwner } from '../ports/stores/ownership-store.js';
@@ -74,7 +74,7 @@ export function isRemovalComplete(shards: readonly ShardOwner[], region: string)
 function withoutOutdatedRemovals(facts: OperationFacts): OperationFacts {
   const { shards, responses } = facts;
   const isOwnCurrent = !facts.isStopped && shards.every(({ actors }) => actors.isJoined);
-  const current = [...responses.values()].filter(hasCurrentRemovals);
+  const current = [...responses.values()].filter(isWitness);
   if (!isOwnCurrent && current.length === 0) return facts;
   const isRemoved = (region: string): boolean =>
     (isOwnCurrent && shards.some(({ actors }) => actors.removed.has(region))) ||
@@ -314,11 +314,11 @@ function removersOf(subject: string, facts: OperationFacts): ReadonlyMap<string,
   return removers;
 }
 
-/** Whether a region is silent, and all that respond have removed it. */
+/** Whether a region is silent, and all witnesses have removed it. */
 function isRemovedByAll(subject: string, facts: OperationFacts): boolean {
   if (subject === facts.region || facts.responses.has(subject)) return false;
   const removers = removersOf(subject, facts);
-  const informed = [...facts.responses.keys()];
+  const informed = [...facts.responses].flatMap(([one, response]) => (isWitness(response) ? one : []));
   // A database that joins does not know the removals of the others.
   const isInformed = informed.length === 0 || facts.shards.every(({ actors }) => actors.isJoined);
   return [...informed, ...(isInformed ? [facts.region] : [])].every((one) => removers.has(one));

@@ -181,3 +181,15 @@ it('gives up a page that its source never ends', async () => {
   await world.clock.until(() => sent(world, 'bootstrap-tables').length > 2, 'eu has asked again');
   expect(world.region('eu').lifecycle.rejection?.message).toContain('a page without an end');
 });
+
+it('gives up a removed source, although a region with an empty database does not know the removal', async () => {
+  const { world } = await afterCompaction({ regions: [...regions, 'sa'] });
+  await loseDatabase(world);
+  await untilTables(world);
+  await world.run(world.guarded('ap').stop());
+  for (const peers of world.network.of('ap')) peers.crash();
+  await world.restore('sa', world.emptyDatabase('sa'));
+  await world.clock.advance(4_000);
+  await world.run(world.region('us').removalAdmin.remove('ap', { apply: true, waitMillis: 15_000 }));
+  await world.clock.until(() => progressOf(world)?.source === 'us~1', 'eu copies the database of us');
+});

@@ -20,7 +20,7 @@ import type { PeerRequests } from '../../protocol/peer-requests.js';
 import { namedActors } from '../../protocol/replacement-record.js';
 import { isTransient } from '../../runtime/errors.js';
 import { Signal } from '../../runtime/signal.js';
-import { askAboutDatabases, hasRemoved, type DatabaseResponses } from '../ask-about-databases.js';
+import { askAboutDatabases, haveAllRemoved, type DatabaseResponses } from '../ask-about-databases.js';
 import type { RegionLifecycle } from '../region-lifecycle.js';
 
 export interface DatabaseBootstrapParts {
@@ -253,8 +253,7 @@ export class DatabaseBootstrap {
   private async isGone(region: string): Promise<boolean> {
     if (!this.parts.regions.includes(region)) return true;
     const responses = await this.askAll();
-    if (responses.size === 0 || responses.has(region)) return false;
-    return [...responses.values()].every((response) => hasRemoved(response, region));
+    return !responses.has(region) && haveAllRemoved(responses, region);
   }
 
   private askAll(): Promise<DatabaseResponses> {
