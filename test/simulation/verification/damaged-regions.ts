@@ -60,6 +60,8 @@ export class DamagedRegions {
   private readonly causes = new Map<string, Cause>();
   /** By entity and part: the correct text, and the damaged ones. */
   private readonly allowed = new Map<string, string[]>();
+  /** Correct entities, by region, that are named too: of two regions with different replays, none is a majority. */
+  private readonly suspected = new Set<string>();
   private isWriting = true;
   private busyWrites = 0;
 
@@ -262,6 +264,8 @@ export class DamagedRegions {
       plant({ database, entity, type, field: visitsField, earlier: earlier! });
       allow(database);
       this.causes.set(`${one} ${key}`, cause);
+      if (cause === 'result' && world.regions.length === 2)
+        this.suspected.add(`${world.others(one)[0]} ${key}`);
       world.note(`damage in ${one}: ${key}, ${kind}`);
     }
     world.tally(kind);
@@ -299,6 +303,7 @@ export class DamagedRegions {
       `§18: ${words.size} orders, and ${inOrder.length} regions are named`,
     );
     for (const [name, cause] of inOrder) wanted.set(name, cause);
+    for (const name of this.suspected) wanted.set(name, 'result');
     for (const name of new Set([...named.keys(), ...wanted.keys()]))
       check(
         named.get(name) === wanted.get(name),
@@ -323,8 +328,12 @@ export class DamagedRegions {
     const repairIn = async (region: string): Promise<void> => {
       for (const { entity, event } of findings.filter((finding) => finding.region === region)) {
         const events = event === undefined ? [] : [event];
+        const isSuspected = entity && this.suspected.has(`${region} ${entityKey(entity)}`);
+        // The runbook atoll-regions-differ: one other region is no proof, so the operator names it if it is correct.
+        const isOtherCorrect = world.regions.length === 2 && !isSuspected && !world.changeResponse;
+        const from = isOtherCorrect ? world.others(region)[0] : undefined;
         const result = await command(world, region, (service) =>
-          service.repair({ entity, events, from: undefined, dryRun: false }),
+          service.repair({ entity, events, from, dryRun: false }),
         );
         world.note(
           `repair of ${entity && entityKey(entity)} in ${region}: ${result instanceof Error ? result.message : JSON.stringify(result)}`,

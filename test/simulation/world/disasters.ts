@@ -86,13 +86,23 @@ async function destroy({ world, operator, random, region }: Scene): Promise<void
   start();
 }
 
-/** A region is silent for so long that the operator begins to remove it. Then it returns with its data. */
+/**
+ * A region is silent for so long that the operator begins to remove it. Then it returns with its data. Sometimes another region has just
+ * lost its database, and the removal with it.
+ */
 async function beGivenUp({ world, operator, random, region }: Scene): Promise<void> {
   const end = random.chance(0.7)
     ? world.switchOff(region)
     : world.links.separate(region, world.others(region));
   world.note(`${region} is silent`);
   await operator.giveUp(region, { isDestroyed: false, forMillis: random.between(3_500, 7_000) });
+  const loss = random.branch('loss');
+  if (loss.chance(0.4)) {
+    const other = loss.pick(world.others(region));
+    const start = world.switchOff(other);
+    world.replaceVolume(other);
+    start();
+  }
   world.note(`${region} returns`);
   end();
 }

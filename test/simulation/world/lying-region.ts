@@ -82,7 +82,9 @@ export class LyingRegion {
   writeRecord(shard: number): void {
     const { clusters } = this.world;
     const victim = this.random.pick(this.others);
-    const cluster = clusters.cluster(this.random.pick(this.others.filter((other) => other !== victim)));
+    const readers = this.others.filter((other) => other !== victim);
+    if (readers.length === 0) return;
+    const cluster = clusters.cluster(this.random.pick(readers));
     const last = unpackEvents(cluster.partition(victim, shard).records.at(-1)?.value ?? new Uint8Array())?.at(
       -1,
     );

@@ -8,6 +8,8 @@ import { accounts, mergedTypes } from './entity-types.js';
  * simulation, name it here, and follow the steps in CONTRIBUTING.md.
  */
 const featureShares = {
+  // The most common deployment. The other runs have three to five regions.
+  twoRegions: 0.3,
   sessions: 0.7,
   causal: 0.5,
   levels: 0.6,
@@ -140,7 +142,8 @@ export function drawSwarm(random: SeededRandom): Swarm {
     .filter((feature) => feature !== 'archives' || !others.includes('expiry'));
   const kept = drawn.filter((feature) => drawn.includes('retention') || !needWatermarks.includes(feature));
   const has = (feature: Feature): boolean => kept.includes(feature);
-  const regions = allRegions.slice(0, random.pick([3, 3, 3, 3, 3, 3, 4, 4, 5]));
+  const several = random.pick([3, 3, 3, 3, 3, 3, 4, 4, 5]);
+  const regions = allRegions.slice(0, has('twoRegions') ? 2 : several);
   const types = [
     ...Array.from({ length: random.between(1, 3) }, () => random.pick(mergedTypes)),
     ...(has('escrow') ? ['stock'] : []),
