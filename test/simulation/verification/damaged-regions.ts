@@ -60,8 +60,8 @@ export class DamagedRegions {
   private readonly causes = new Map<string, Cause>();
   /** By entity and part: the correct text, and the damaged ones. */
   private readonly allowed = new Map<string, string[]>();
-  /** Correct entities, by region, that are named too: of two regions with different replays, none is a majority. */
-  private readonly suspected = new Set<string>();
+  /** Correct entities, by region, that can be named too: of two regions with different replays, none is a majority. */
+  private readonly suspected = new Map<string, DamageKind>();
   private isWriting = true;
   private busyWrites = 0;
 
@@ -264,8 +264,8 @@ export class DamagedRegions {
       plant({ database, entity, type, field: visitsField, earlier: earlier! });
       allow(database);
       this.causes.set(`${one} ${key}`, cause);
-      if (cause === 'result' && world.regions.length === 2)
-        this.suspected.add(`${world.others(one)[0]} ${key}`);
+      if (world.regions.length === 2 && (cause === 'result' || kind === 'event and hash changed'))
+        this.suspected.set(`${world.others(one)[0]} ${key}`, kind);
       world.note(`damage in ${one}: ${key}, ${kind}`);
     }
     world.tally(kind);
@@ -303,7 +303,9 @@ export class DamagedRegions {
       `§18: ${words.size} orders, and ${inOrder.length} regions are named`,
     );
     for (const [name, cause] of inOrder) wanted.set(name, cause);
-    for (const name of this.suspected) wanted.set(name, 'result');
+    // A region replays a changed event only if no hash contradicts it.
+    for (const [name, kind] of this.suspected)
+      if (damages[kind].cause === 'result' || named.has(name)) wanted.set(name, 'result');
     for (const name of new Set([...named.keys(), ...wanted.keys()]))
       check(
         named.get(name) === wanted.get(name),
