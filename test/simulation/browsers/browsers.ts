@@ -118,9 +118,9 @@ export class Browsers {
     const other = random.pick(world.others(away));
     await eventually(() => this.whyNotEqual());
     for (const { browser } of this.users) this.move(browser, away);
-    // With fewer voters, a strong type may have no majority without that region.
+    // With two regions or fewer voters, a strong type may have no majority without that region.
     const mayBeStrong = this.entity.type === 'account' || this.swarm.has('moves');
-    const isNeeded = mayBeStrong && this.swarm.has('voters');
+    const isNeeded = mayBeStrong && (this.swarm.has('voters') || world.regions.length === 2);
     const reconnect = world.links.separate(away, isNeeded ? [] : world.others(away));
     this.change(user, user.tabs[0]!);
     this.type(user, user.tabs[0]!, 0);
