@@ -316,7 +316,7 @@ function describeCheck(region: string, state: RegionState): string {
   const join = `atoll region join ${region}`;
   const remove = 'remove them (atoll region remove)';
   if (check.isFirst) return `${waits} If they are lost for good, ${remove}, and run: ${join}`;
-  return `${waits} If the database was restored, or may have been, start them or ${remove}, and run: ${join} --apply. If you are certain that it was not, run: ${join} --not-restored --apply`;
+  return `${waits} If they were removed, take them out of ATOLL_PEERS. If the database was restored, or may have been, start them or ${remove}, and run: ${join} --apply. If you are certain that it was not, run: ${join} --not-restored --apply`;
 }
 
 /** What each step waits for. The awaited regions follow after a colon. */

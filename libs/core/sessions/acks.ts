@@ -50,9 +50,9 @@ export function strongAcks(
   const majority = majorityOf(regionCount) - 1;
   const needed = requested === undefined ? majority : othersNeeded(requested, regionCount);
   if (needed === undefined) return undefined;
-  // Of two regions, one may be the only voter. The decision then says nothing about the other region.
-  const needsAll = requested === 'all' || (requested === '1' && regionCount === 2);
-  if (needed >= majority) return { needed: needsAll ? needed : 0, isEarly: false };
+  // The leader may be the only voter. The decision then says nothing about other regions.
+  const isDecisionEnough = requested === undefined || requested === 'majority';
+  if (needed >= majority) return { needed: isDecisionEnough ? 0 : needed, isEarly: false };
   const floor = othersNeeded(declared ?? 'majority', regionCount) ?? majority;
   return needed < floor ? undefined : { needed, isEarly: true };
 }

@@ -134,6 +134,20 @@ describe('a voter in strong shards', () => {
     },
   );
 
+  it('is awaited by acks=1 after its removal, if the leader is the only voter of three regions', async () => {
+    const harness = await Harness.started(['us', 'eu', 'ap']);
+    for (const region of ['eu', 'ap']) {
+      await harness.change('us', remove(region));
+      await harness.settled('us');
+    }
+    harness.isolate('us');
+    const { world } = harness;
+    const operations = [{ field: 'state', op: 'set', value: 'paid' }];
+    const command = { entity: { type: 'payment', id: 'p0' }, kind: 'update', operations } as const;
+    const write = world.region('us').commands.handle(command, { maxWaitMillis: 2_000, acks: '1' });
+    await expect(world.run(write)).rejects.toMatchObject({ code: 'acks_incomplete' });
+  });
+
   it('no longer counts for a majority after it was removed', async () => {
     const harness = await Harness.started(['us', 'eu', 'ap']);
     await harness.change('us', remove('ap'));

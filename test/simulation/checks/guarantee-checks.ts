@@ -76,10 +76,9 @@ export class GuaranteeChecks {
     const needed = { local: 0, '1': 1, majority: majorityOf(regionCount) - 1, all: regionCount - 1 }[
       asked.acks
     ];
-    const needsAll = asked.acks !== 'majority' && needed === regionCount - 1;
     check(
       // The epoch of a strong write stands for a majority of the voters.
-      confirmed.length >= needed || (epoch !== undefined && !needsAll),
+      confirmed.length >= needed || (epoch !== undefined && asked.acks === 'majority'),
       `INV-9: ${name} has acks=${asked.acks}, by ${confirmed.join()} alone`,
     );
     if (confirmed.length + 1 < majorityOf(regionCount)) return;
