@@ -131,6 +131,22 @@ test('a duplicate of a command needs a rebuild, in which only the canonical even
   expect(state.seen).toEqual(vectorOf('us:1 eu:1'));
 });
 
+test.for(['eu', 'us'])(
+  'a retried update without changes creates the entity if one attempt did (id of %s)',
+  (region) => {
+    const mutation = `${region}.01900000-0000-7000-8000-000000000001`;
+    const created = eventOf('ap:1', { changes: [like(1)] });
+    const deleted = eventOf('us:1', { kind: 'delete', context: 'ap:1' });
+    const noop: Event = { ...eventOf('eu:1', { mutation, context: 'ap:1' }), noop: true };
+    const retry = eventOf('us:2', { mutation, context: 'ap:1 us:1' });
+    for (const type of [updateWins, deleteWins]) {
+      const shown = entityValue(type, applied(type, [created, deleted, retry]));
+      expect(shown).toMatchObject({ likes: 0 });
+      expect(entityValue(type, rebuildFromLog(type, [created, deleted, noop, retry]))).toEqual(shown);
+    }
+  },
+);
+
 test('a duplicate that is stored but not applied needs no rebuild', () => {
   expect(outcome(updateWins, [], eventOf('us:1', { changes: [like(2)] }), [dotOf('eu:1')])).toBe('applied');
 });

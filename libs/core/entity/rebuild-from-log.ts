@@ -87,7 +87,9 @@ function applyCommands(
       type,
       command.attempts.map((one) => replacements.get(one) ?? one),
     );
-    if (!isLater && addsSomething(type, { ...command.canonical, changes: counted })) {
+    // An attempt without changes can have created the entity, although another one found it.
+    const { noop } = command.attempts.find((attempt) => attempt.noop !== true) ?? command.canonical;
+    if (!isLater && addsSomething(type, { changes: counted, ...(noop && { noop }) })) {
       updates.push(stampFor(command));
       if (effect === 'applied') liveUpdates.push(command.canonical);
     }
