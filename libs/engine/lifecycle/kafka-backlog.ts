@@ -11,7 +11,7 @@ import { joinSubject, removalSubject, type Wait, type Waits } from './waits.js';
 
 export interface KafkaBacklogParts {
   readonly receiver: Pick<Receiver, 'deferredStreams' | 'forgetDeferred'>;
-  readonly consumer: Pick<Consumer, 'readAgain'>;
+  readonly consumer: Pick<Consumer, 'readAgain' | 'offsetOf'>;
   readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
   readonly waits: Pick<Waits, 'note' | 'noteGivenUp'>;
 }
@@ -33,9 +33,13 @@ interface Reading {
   askedMillis: number;
   /** Regions whose topics may have records that were there at `sinceMillis`. */
   unread: Set<string>;
+  /** The reader's offset at the last question, by region. Only until the topic was read to its end once: later records never end. */
+  readonly backlog: Map<string, string | undefined>;
+  /** `KafkaBacklog.advances` at the last question. */
+  advances: number;
   /** How many events of the earlier databases this process stored at the last question. */
   stored: number;
-  /** How long each cause has lasted since `stored` changed. */
+  /** How long each cause has lasted since `stored` changed. `unread` also begins again when the reader advances. */
   readonly stalledMillis: Map<Cause, number>;
   /** Why the shard has given up, if that is reported. */
   givenUp?: Cause;
@@ -71,6 +75,8 @@ const ownJoin: Wait = {
 export class KafkaBacklog {
   /** By shard and region. */
   private readonly readings = new WeakMap<ShardState, Map<string, Reading>>();
+  /** How often the reader was seen to advance in the backlog of any shard. The shards share one consumer. */
+  private advances = 0;
 
   constructor(
     private readonly context: RegionContext,
@@ -104,7 +110,17 @@ export class KafkaBacklog {
     const stored = this.countStored(subject);
     // The times add up. Otherwise a command that is shorter than a limit would never reach it.
     if (known?.subject === subject && known.stored === stored) return Object.assign(known, start);
-    const reading: Reading = { subject, ...start, stored, stalledMillis: new Map() };
+    const backlog = new Map(
+      allRegions.map((origin) => [origin, this.parts.consumer.offsetOf(origin, state.shard)]),
+    );
+    const reading: Reading = {
+      subject,
+      ...start,
+      backlog,
+      advances: this.advances,
+      stored,
+      stalledMillis: new Map(),
+    };
     this.readings.set(state, readings.set(regionOf(subject), reading));
     return reading;
   }
@@ -123,6 +139,7 @@ export class KafkaBacklog {
       if (stored !== reading.stored) stalledMillis.clear();
       reading.stored = stored;
       if (now - reading.sinceMillis < kafkaMillisMin) return false;
+      if (this.hasReaderAdvanced(reading, shard)) stalledMillis.delete('unread');
       if (!receives(joinState)) {
         waits.note(operation, shard, 'kafka', ownJoin);
         return false;
@@ -143,6 +160,21 @@ export class KafkaBacklog {
       waits.noteGivenUp(operation, shard, obstacles.map(({ reason }) => reason).join('; '));
     }
     return true;
+  }
+
+  /** Since the last question. Stored events do not show this, because fetches also bring them while a partition delivers nothing. */
+  private hasReaderAdvanced(reading: Reading, shard: number): boolean {
+    for (const [origin, before] of reading.backlog) {
+      const offset = this.parts.consumer.offsetOf(origin, shard);
+      if (!this.context.transport.isBehind(origin, shard)) reading.backlog.delete(origin);
+      else if (offset !== before) {
+        reading.backlog.set(origin, offset);
+        this.advances += 1;
+      }
+    }
+    const hasAdvanced = reading.advances !== this.advances;
+    reading.advances = this.advances;
+    return hasAdvanced;
   }
 
   /** All shards count, because they share one consumer: a shard can get no records while the backlog of another one is read. */

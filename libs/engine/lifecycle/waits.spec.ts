@@ -10,7 +10,7 @@ const otherLikes = new Map(
 
 /** @param releases with `otherLikes`, a region quarantines the events of eu */
 async function started(regions: readonly string[], releases = new Map<string, typeof otherLikes>()) {
-  const faults = { failsFetches: false };
+  const faults = { failsFetches: false, unreadTopic: '' };
   const world = await MemoryWorld.started({
     regions,
     shards: 1,
@@ -20,6 +20,8 @@ async function started(regions: readonly string[], releases = new Map<string, ty
       const fetch = ports.peers.fetch.bind(ports.peers);
       ports.peers.fetch = (to, range) =>
         faults.failsFetches ? Promise.reject(new PeerUnavailable('no response')) : fetch(to, range);
+      const isBehind = ports.transport.isBehind.bind(ports.transport);
+      ports.transport.isBehind = (origin, shard) => origin === faults.unreadTopic || isBehind(origin, shard);
       return ports;
     },
   });
@@ -124,6 +126,41 @@ describe.for([removal, join])('the $subject', ({ subject, fetcher, begin }) => {
     expect(endIn(world, 'us')).toBe(2);
     expect(await problemsIn(world, 'us')).toMatch(/gave up .* the topics of eu are not read/);
   });
+
+  it('gives up nothing while the reader works through the backlog of a third region', async () => {
+    const { world, faults } = await started(['us', 'eu', 'ap']);
+    await writeInEu(world, 2);
+    await destroyEu(world);
+    faults.unreadTopic = 'ap';
+    await begin(world, ['us', 'ap']);
+    for (let round = 0; round < 8; round += 1) {
+      await like(world, 'ap');
+      await world.clock.advance(5_000);
+    }
+    expect(await problemsIn(world, 'us')).not.toMatch('gave up');
+    expect(endIn(world, 'us')).toBeUndefined();
+
+    faults.unreadTopic = '';
+    await untilEnded(world, 'us');
+    expect(await problemsIn(world, 'us')).not.toMatch('gave up');
+  });
+
+  it.for(['eu', 'ap'])(
+    'gives up a silent partition of %s, although events of ap arrive in other ways',
+    async (silent) => {
+      const { world, faults } = await started(['us', 'eu', 'ap']);
+      await writeInEu(world, 2);
+      await destroyEu(world);
+      faults.unreadTopic = silent;
+      world.loseRecordsTo('us', silent === 'ap');
+      await begin(world, ['us', 'ap']);
+      for (let round = 0; round < 8; round += 1) {
+        await like(world, 'ap');
+        await world.clock.advance(5_000);
+      }
+      expect(await problemsIn(world, 'us')).toMatch(`only Kafka has: the topics of ${silent} are not read`);
+    },
+  );
 
   it('names a region whose fetches fail, and waits for the events that it stores', async () => {
     const { world, faults } = await started(['us', 'eu', 'ap']);

@@ -16,6 +16,8 @@ export interface ConsumerParts {
  */
 export class Consumer {
   private subscription: Subscription | undefined;
+  /** The offset of the latest delivered record, by origin and shard. */
+  private readonly offsets = new Map<string, string>();
 
   constructor(
     private readonly context: RegionContext,
@@ -25,7 +27,10 @@ export class Consumer {
   start(): void {
     const { receiver, workQueue } = this.parts;
     this.subscription = this.context.transport.subscribe({
-      deliver: (records) => receiver.receive(records),
+      deliver: (records) => {
+        for (const { origin, shard, offset } of records) this.offsets.set(`${origin} ${shard}`, offset);
+        return receiver.receive(records);
+      },
       isMissing: (record) => receiver.isMissing(record),
     });
     for (const shard of workQueue.owned()) {
@@ -36,6 +41,11 @@ export class Consumer {
 
   async stop(): Promise<void> {
     await this.subscription?.stop();
+  }
+
+  /** Changes while the reader advances in the partition. */
+  offsetOf(origin: string, shard: number): string | undefined {
+    return this.offsets.get(`${origin} ${shard}`);
   }
 
   /** Reads every partition again from its start. */
