@@ -890,6 +890,22 @@ describe('taking units', () => {
     expect(await left(tea)).toEqual([undefined, undefined]);
   });
 
+  it('gives no units back to an item that was deleted and created again', async () => {
+    const [tea, cup] = [await stocked(10), await stocked(10)];
+    const declined = client('us')
+      .session()
+      .take('an order', units(tea, cup), async () => {
+        const { stock } = client('us').session();
+        await stock.delete(tea);
+        const restock = () => stock.change(tea, { field: 'units', op: 'increment', by: 5 });
+        await expect.poll(restock).toMatchObject({ changed: true });
+        throw new Error('declined');
+      });
+    await expect(declined).rejects.toThrow('declined');
+    expect(await left(tea)).toEqual([5, 5]);
+    expect(await left(cup)).toEqual([10, 10]);
+  });
+
   /** Number of requests that the first region still answers. */
   it.each([0, 1, 2, 3, 4])(
     'completes in another region after an interruption, and counts once (%i requests answered)',

@@ -31,8 +31,14 @@ interface Part extends Units {
   readonly note: string;
 }
 
+interface Taken extends Part {
+  readonly isByEarlierAttempt: boolean;
+  /** The entity's version after the spend. A region rejects the return after a delete outside of it. */
+  readonly seen: WriteResult['seen'];
+}
+
 /** An error: the units were not taken. */
-type Spent = 'taken' | 'taken before' | AtollError;
+type Spent = Taken | AtollError;
 
 /** Time for a region to receive the earlier writes of the request. A partitioned region then continues without them. */
 const catchUpMillis = 1_000;
@@ -49,7 +55,7 @@ const catchUpMillis = 1_000;
  * ```
  *
  * Every step is a write with an id of its own, so a request that was interrupted anywhere can be retried. Spend 1 and return 1 come
- * before the others. The note of a return has the failure. A deleted entity gets no return.
+ * before the others. The note of a return has the failure. A deleted entity gets no return, also if it was created again.
  *
  * Units can arrive while two attempts run, so that only one is rejected. As in Dekker's algorithm, that attempt announces the
  * shortage in every region before it looks for spends again, and the other looks for an announcement after its spends. So no
@@ -93,11 +99,11 @@ export async function takeUnits<T>(
   const rejection = rejectionAmong(spent);
   if (rejection?.code === 'mutation_reused') throw otherUnits(purpose, rejection);
   if (spent[0] instanceof AtollError) throw spent[0];
-  await holdAllOrNone(context, first, parts, spent);
+  const taken = await holdAllOrNone(context, first, parts, spent);
   try {
     return await work();
   } catch (failure) {
-    throw await giveBack(context, parts, failure);
+    throw await giveBack(context, taken, failure);
   }
 }
 
@@ -124,27 +130,28 @@ async function holdAllOrNone(
   first: Part,
   parts: readonly Part[],
   spent: readonly Spent[],
-): Promise<void> {
+): Promise<readonly Taken[]> {
   const rejection = rejectionAmong(spent);
-  const taken = takenAmong(parts, spent);
+  const taken = takenAmong(spent);
   if (rejection && (rejection.retryable || !context.canBeRetried))
     throw await giveBack(context, taken, rejection);
   const [{ earlier: returned }, announced] = await Promise.all([
-    findAny(context, spent.includes('taken before') ? parts : [first], 'return'),
+    findAny(context, taken.some((part) => part.isByEarlierAttempt) ? parts : [first], 'return'),
     findAny(context, parts.length > 1 ? [first] : [], 'announce'),
   ]);
   if (returned) throw await giveBack(context, taken, failureIn(returned.note));
   const { names } = context.failover;
-  if (!rejection && !announced.earlier && announced.silentCount < names.length) return;
+  if (!rejection && !announced.earlier && announced.silentCount < names.length) return taken;
 
   if (rejection)
     for (const region of names)
       await storeNote(context, parts, { step: 'announce', region, note: `not all ${first.note}` });
   const spentAgain = await Promise.all(
-    parts.map(async (part): Promise<Spent> => (taken.includes(part) ? 'taken' : spend(context, part))),
+    parts.map(async (part) => taken.find(({ ids }) => ids === part.ids) ?? spend(context, part)),
   );
   const failure = await decide(context, first, parts, rejectionAmong(spentAgain));
-  if (failure) throw await giveBack(context, takenAmong(parts, spentAgain), failure);
+  if (failure) throw await giveBack(context, takenAmong(spentAgain), failure);
+  return takenAmong(spentAgain);
 }
 
 /** Proposes to fail with the rejection, or without one to keep the units. Returns the failure of the first proposal. */
@@ -212,8 +219,8 @@ async function storeNote(
   });
 }
 
-function takenAmong(parts: readonly Part[], spent: readonly Spent[]): readonly Part[] {
-  return parts.filter((_part, index) => !(spent[index] instanceof AtollError));
+function takenAmong(spent: readonly Spent[]): readonly Taken[] {
+  return spent.filter((one): one is Taken => !(one instanceof AtollError));
 }
 
 /** Prefers the errors after which no units may be given back. */
@@ -288,28 +295,31 @@ async function spend(
   part: Part,
   options: SpendOptions = { holdsUnits: true },
 ): Promise<Spent> {
+  let taken: Taken;
   try {
-    if (!(await write(context, part, 'spend', part.note)).replayed) return 'taken';
+    const { replayed, seen } = await write(context, part, 'spend', part.note);
+    taken = { ...part, isByEarlierAttempt: replayed, seen };
   } catch (error) {
     if (!(error instanceof AtollError)) throw error;
     if (!context.canBeRetried || error.retryable || isRejectedEverywhere(error)) return error;
     if (!options.holdsUnits && error.code !== 'insufficient_escrow') return error;
-    return findSpend(context, part, options, error);
+    // The version of another attempt's spend is unknown here. So any delete prevents the return, which cannot oversell.
+    return findSpend(context, { ...part, isByEarlierAttempt: true, seen: {} }, options, error);
   }
-  return findSpend(context, part, options);
+  return taken.isByEarlierAttempt ? findSpend(context, taken, options) : taken;
 }
 
 /** Asks all regions whether another attempt took the units. The region that rejected them may not have received that write. */
 async function findSpend(
   context: SessionContext,
-  part: Part,
+  part: Taken,
   { holdsUnits }: SpendOptions,
   rejection?: AtollError,
 ): Promise<Spent> {
   const { earlier, silent } = await findWrite(context.failover, part.ids.spend);
   if (earlier !== undefined && earlier.note !== part.note)
     return new AtollError('mutation_reused', 'an earlier attempt took other units', { retryable: false });
-  if (earlier !== undefined || rejection === undefined) return 'taken before';
+  if (earlier !== undefined || rejection === undefined) return part;
   if (!holdsUnits || silent.length === 0) return rejection;
   // An earlier attempt may have taken all units there and done the work, even if no other region has an event of it.
   const detail = `it is unknown whether an earlier attempt of the request took ${part.by} of ${part.type}/${part.id} in ${silent.join(' or ')}, which does not respond`;
@@ -328,11 +338,17 @@ function isRejectedEverywhere(error: AtollError): boolean {
  *
  * @returns the error to throw
  */
-async function giveBack(context: SessionContext, parts: readonly Part[], failure: unknown): Promise<unknown> {
+async function giveBack(
+  context: SessionContext,
+  parts: readonly Taken[],
+  failure: unknown,
+): Promise<unknown> {
   if (failure instanceof AtollError && failure.retryable && context.canBeRetried) return failure;
   try {
     for (const part of parts)
-      await write(context, part, 'return', noteOf(failure)).catch(ignore('precondition_failed'));
+      await write(context, part, 'return', noteOf(failure), { seen: part.seen }).catch(
+        ignore('precondition_failed'),
+      );
     return failure;
   } catch (cause) {
     const taken = parts.map(({ type, id, by }) => `${by} of ${type}/${id}`).join(', ');
@@ -353,11 +369,12 @@ async function write(
   { type, id, field, by, ids }: Part,
   step: 'spend' | 'return',
   note: string,
+  conditions?: Pick<Taken, 'seen'>,
 ): Promise<WriteResult> {
   const op = step === 'spend' ? 'spend' : 'refund';
   const ifMatch = op === 'spend' ? undefined : '*';
   const change = { operations: [{ field, op, by }], note };
   return context.write(type, {}, (region, call) =>
-    region.change({ type, id }, change, { ...call, mutationId: ids[step], ifMatch }),
+    region.change({ type, id }, change, { ...call, mutationId: ids[step], ifMatch, conditions }),
   );
 }

@@ -45,7 +45,8 @@ export function findUnseenEffects(
     const hasUnseenUpdate = [...state.liveUpdates].some(([actor, seq]) => isUnseen({ actor, seq }));
     return type.onDelete === 'update-wins' && hasUnseenUpdate ? [entityWrite] : [];
   }
-  const hasUnseenDelete = type.onDelete === 'delete-wins' && state.deletes.some(isUnseen);
+  const doesDeleteWin = type.onDelete === 'delete-wins' || returnsUnits(type, event);
+  const hasUnseenDelete = doesDeleteWin && state.deletes.some(isUnseen);
   const overridesDelete = hasUnseenDelete && (state.liveUpdates.size > 0 || addsSomething(type, event));
   const unseen = { write: new Map<string, Effect>(), removal: new Map<string, Effect>() };
   for (const { field, change: json } of event.changes) {
@@ -62,4 +63,12 @@ export function findUnseenEffects(
     unseen[kind === 'write' ? 'removal' : 'write'].delete(JSON.stringify(path));
   }
   return [...(overridesDelete ? [entityRemoval] : []), ...unseen.removal.values(), ...unseen.write.values()];
+}
+
+/** A delete resets a bounded counter under both rules. Units that were taken before it do not belong to the entity after it. */
+function returnsUnits(type: EntityType, { changes }: Changes): boolean {
+  return changes.some(({ field, change: json }) => {
+    const { policy } = fieldOf(type, field);
+    return policy.resetsOnDelete === true && onlyRemoves(policy, policy.readChange(json));
+  });
 }
