@@ -15,8 +15,12 @@ const fields = {
   votes: counter(),
   units: boundedCounter({ min: 0, max: 10 }),
 };
+const publish = { fields: ['title'] } as const;
 const types = defineAtoll({
-  entities: { task: entity({ fields }), account: entity({ fields, consistency: 'strong' }) },
+  entities: {
+    task: entity({ fields, publish }),
+    account: entity({ fields, publish, consistency: 'strong' }),
+  },
 });
 const title = { field: 'title', op: 'set', value: 'Plan' };
 const vote = { field: 'votes', op: 'increment', by: 1 };
@@ -54,7 +58,12 @@ describe.each(['task', 'account'])('a dry run of a %s', (type) => {
     await write('old', { operations: [title, vote] });
     await converged();
     const stored = () =>
-      [...servers.databases.values()].map(({ entities }) => JSON.stringify([...entities.values()]));
+      [...servers.databases.values()].map(({ entities, mutations, outboxSequence }) => ({
+        entities: JSON.stringify([...entities.values()]),
+        mutations: [...mutations].map(([key, attempts]) => [key, ...attempts.keys()]),
+        // It grows with each record for a public topic.
+        outboxSequence,
+      }));
     const before = stored();
     for (const id of ['old', 'new']) {
       const changes = [{ operations: [title] }, units('increment', 7), units('spend', 7)];
@@ -74,6 +83,8 @@ describe.each(['task', 'account'])('a dry run of a %s', (type) => {
       expect((await client.history({ type, id: 'old' }, {})).entries).toHaveLength(2);
       expect((await client.history({ type, id: 'new' }, {})).entries).toEqual([]);
     }
+    for (const region of ['us', 'eu'])
+      await expect.poll(() => servers.clusters.cluster(region).published.get(type)).toHaveLength(2);
   });
 
   it('checks required fields as a write does, unless the change is restoring', async () => {
