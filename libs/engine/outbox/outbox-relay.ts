@@ -3,7 +3,7 @@ import { serves } from '@atoll/core/lifecycle/join-state.js';
 import { cloudEventOf } from '../batch/outbox-records.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
-import type { OutboxRecord } from '../ports/stores/outbox-store.js';
+import type { OutboxPosition, OutboxRecord } from '../ports/stores/outbox-store.js';
 import { partialFailureOf, TransportUnavailable } from '../ports/transport.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -42,6 +42,8 @@ interface Progress {
   readonly due: Set<number>;
   /** By shard: no record up to this one waits. Postgres need not pass the deleted rows again. */
   readonly after: Map<number, number>;
+  /** By shard: the records that Kafka has acknowledged, until Postgres has deleted them. */
+  readonly acknowledged: Map<number, OutboxPosition & { readonly upTo: number }>;
   /** The shards whose last request has failed, in the order of their turns. */
   readonly failed: Set<number>;
   /** Retries that have failed since `failed` was empty. */
@@ -107,6 +109,7 @@ export class OutboxRelay {
     return getOrPut(this.byType, type, () => ({
       due: new Set(),
       after: new Map(),
+      acknowledged: new Map(),
       failed: new Set(),
       failures: 0,
       retryAtMillis: -Infinity,
@@ -207,6 +210,8 @@ export class OutboxRelay {
     connection: number,
   ): Promise<Outcome> {
     const { log, transport, hashing, identity, telemetry } = this.context;
+    // The last deletion may have failed. Those records must not be read again.
+    await this.removeAcknowledged(type, progress, shards);
     const positions = shards.flatMap((shard) => {
       const state = this.workQueue.stateOf(shard);
       // A restored database has to receive the erasures first.
@@ -231,16 +236,31 @@ export class OutboxRelay {
     );
     telemetry.count('outbox_records_sent_total', { type }, accepted.length);
     const last = new Map(accepted.map(({ shard, sequence }) => [shard, sequence]));
-    await log.outbox.remove(
-      type,
-      positions.map(({ shard, after }) => ({ shard, after, upTo: last.get(shard) ?? after })),
-    );
-    for (const [shard, sequence] of last) progress.after.set(shard, sequence);
+    for (const { shard, after } of positions) {
+      const upTo = last.get(shard);
+      if (upTo !== undefined) progress.acknowledged.set(shard, { shard, after, upTo });
+    }
+    await this.removeAcknowledged(type, progress, shards);
     const behind = [...Map.groupBy(records, ({ shard }) => shard)].flatMap(([shard, sent]) => {
       const bytes = sent.reduce((sum, { value }) => sum + value.length, 0);
       return !failed.has(shard) && (sent.length === limit || bytes >= bytesMax) ? shard : [];
     });
     return { behind, failed: [...failed], error };
+  }
+
+  /** @throws LogUnavailable */
+  private async removeAcknowledged(
+    type: string,
+    progress: Progress,
+    shards: readonly number[],
+  ): Promise<void> {
+    const ranges = shards.flatMap((shard) => progress.acknowledged.get(shard) ?? []);
+    if (ranges.length === 0) return;
+    await this.context.log.outbox.remove(type, ranges);
+    for (const { shard, upTo } of ranges) {
+      progress.after.set(shard, upTo);
+      progress.acknowledged.delete(shard);
+    }
   }
 }
 

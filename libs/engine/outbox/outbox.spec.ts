@@ -7,6 +7,7 @@ import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulat
 import { like, returnTo, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 import { expectCloudEvent } from '@atoll/test/api/events/expect-cloud-event.js';
 import type { Command } from '../ports/commands.js';
+import { LogUnavailable } from '../ports/event-log.js';
 import { TransportUnavailable } from '../ports/transport.js';
 
 const regions = ['us', 'eu', 'ap'];
@@ -435,6 +436,28 @@ describe('the outbox', () => {
       expect(await world.run(world.region('us').status.read())).toMatchObject({ problems: [] });
     },
   );
+
+  it('sends no record again while Postgres rejects its deletion', async () => {
+    let isLocked = true;
+    await start({
+      regions: ['us'],
+      observe(_region, ports) {
+        const remove = ports.log.outbox.remove.bind(ports.log.outbox);
+        ports.log.outbox.remove = (...request) =>
+          isLocked ? Promise.reject(new LogUnavailable('lock timeout')) : remove(...request);
+        return ports;
+      },
+    });
+    await like(world, 'us', 'a');
+    await world.clock.advance(20_000);
+    expect(kafkaOf('us').published.get('likes')).toHaveLength(1);
+    expect(await world.run(world.region('us').status.read())).toMatchObject({
+      problems: [{ subject: 'outbox', problem: expect.stringContaining('lock timeout') }],
+    });
+    await like(world, 'us', 'b');
+    isLocked = false;
+    expect((await topicIn('us')).map(({ subject }) => subject)).toEqual(['a', 'b']);
+  });
 
   it('gives a busy shard more than its share of a request', async () => {
     let requests = 0;
