@@ -26,6 +26,48 @@ import { limits } from './settings.js';
 const broker = new HarnessBroker('ap');
 beforeAll(() => broker.warmUp('platformatic'));
 
+describe('a public topic with two partitions for four shards', () => {
+  async function createTopic() {
+    const harness = broker.open('platformatic');
+    const region = harness.reader;
+    const settings = { ...harness.settings(region), deployment: region, publishedTypes: ['order'] };
+    const topic = publicTopicOf('order', region);
+    const configEntries = [{ name: 'max.message.bytes', value: '1000' }];
+    await broker.asAdmin((admin) =>
+      admin.createTopics({ topics: [{ topic, numPartitions: 2, configEntries }], waitForLeaders: false }),
+    );
+    const transport = new KafkaTransport(settings);
+    onTestFinished(() => transport.close());
+    const write = (connection: number, shard: number, text = '{}') =>
+      transport.writePublicRecords('order', connection, [{ shard, key: 'a', value: Buffer.from(text) }]);
+    await vi.waitFor(() => write(0, 0), { timeout: 30_000 });
+    const remove = () => broker.asAdmin((admin) => admin.deleteTopics({ topics: [topic] }));
+    return { settings, topic, write, remove };
+  }
+
+  it('has a warning after it gets one partition per shard, until it is created again', async () => {
+    const { settings, topic, write, remove } = await createTopic();
+    const fewestPartitions = new Map<string, number>();
+    const problems = async () =>
+      (await checkCluster(settings, settings.region, fewestPartitions)).findings
+        .filter(({ cause }) => cause === 'public-partitions')
+        .map(({ problem }) => problem);
+    const untilFourPartitions = () =>
+      expect.poll(() => broker.asAdmin((admin) => admin.fetchTopicOffsets(topic))).toHaveLength(4);
+    expect(await problems()).toEqual([expect.stringContaining('2 partitions for 4 shards')]);
+
+    await broker.asAdmin((admin) => admin.createPartitions({ topicPartitions: [{ topic, count: 4 }] }));
+    await untilFourPartitions();
+    expect(await problems()).toEqual([expect.stringContaining('has grown from 2 to 4 partitions')]);
+
+    await remove();
+    await expect.poll(problems).toEqual([]);
+    await vi.waitFor(() => write(0, 0), { timeout: 30_000 });
+    await untilFourPartitions();
+    expect(await problems()).toEqual([]);
+  });
+});
+
 describe.each(driverNames)('topics with %s', (driver) => {
   let harness: KafkaHarness;
   beforeEach(() => void (harness = broker.open(driver)));

@@ -57,11 +57,19 @@ export function findingsOf(region: string, reports: ReadonlyMap<string, ClusterR
   return sharing[0] === region ? [shared, ...others] : others;
 }
 
-/** Checks the cluster of one region, as this region uses it. It writes and creates nothing, and never rejects. */
-export async function checkCluster(settings: KafkaSettings, region: string): Promise<ClusterReport> {
+/**
+ * Checks the cluster of one region, as this region uses it. It writes and creates nothing, and never rejects.
+ *
+ * @param fewestPartitions by public topic: the lowest number in earlier checks, which Kafka does not keep. This check updates it
+ */
+export async function checkCluster(
+  settings: KafkaSettings,
+  region: string,
+  fewestPartitions = new Map<string, number>(),
+): Promise<ClusterReport> {
   const cluster = clusterOf(settings, region);
   try {
-    return await asAdmin(settings, region, (admin) => inspect(admin, settings, region));
+    return await asAdmin(settings, region, (admin) => inspect(admin, settings, region, fewestPartitions));
   } catch (error) {
     return { findings: [await connectionFinding(settings.clientId, cluster, error)] };
   }
@@ -108,7 +116,12 @@ async function asAdmin<T>(
 }
 
 /** Only the first request has to succeed. Managed services do not support all others, and what is unknown is no finding. */
-async function inspect(admin: AdminClient, settings: KafkaSettings, region: string): Promise<ClusterReport> {
+async function inspect(
+  admin: AdminClient,
+  settings: KafkaSettings,
+  region: string,
+  fewestPartitions: Map<string, number>,
+): Promise<ClusterReport> {
   const shapes = topicsIn(settings, region);
   const publishedTypes = region === settings.region ? (settings.publishedTypes ?? []) : [];
   const publicShapes = publishedTypes.map((type) => publicTopicShape(settings, type));
@@ -123,9 +136,7 @@ async function inspect(admin: AdminClient, settings: KafkaSettings, region: stri
     Promise.all(metadata.brokers.map((broker) => checkAddress(admin, broker, metadata, ownTopic))),
     region === settings.region ? checkGroup(admin, settings) : [],
   ]);
-  const publicTopics = publicTopicFindings(
-    publicShapes.map((shape) => ({ shape, found: topicOf(metadata, shape.name)?.partitions.length ?? 0 })),
-  );
+  const publicTopics = publicShapes.flatMap((shape) => checkPublicTopic(shape, metadata, fewestPartitions));
   const misdirected = addresses.filter((finding) => finding !== undefined).slice(0, 1);
   const traffic = misdirected.length > 0 ? [] : await checkTraffic(admin, settings, region, metadata);
   // Clusters from one container image can have the same id.
@@ -134,6 +145,20 @@ async function inspect(admin: AdminClient, settings: KafkaSettings, region: stri
     identity: `${metadata.clusterId} ${mark}`,
     findings: [...misdirected, ...topics, ...publicTopics, ...group, ...traffic],
   };
+}
+
+function checkPublicTopic(
+  shape: TopicShape,
+  metadata: ClusterMetadata,
+  fewestPartitions: Map<string, number>,
+): readonly Finding[] {
+  const found = topicOf(metadata, shape.name)?.partitions.length ?? 0;
+  if (found === 0) return [];
+  // A topic that is created again has another id.
+  const key = topicIdOf(metadata, shape.name) ?? shape.name;
+  const fewest = Math.min(found, fewestPartitions.get(key) ?? found);
+  fewestPartitions.set(key, fewest);
+  return publicTopicFindings(shape, found, fewest);
 }
 
 /** Positions in the bits of `topicAuthorizedOperations`. */

@@ -14,6 +14,7 @@ const failingCheckMillis = 2_000;
 export class ClusterWatch {
   private readonly states: ReadonlyMap<string, ClusterState>;
   private readonly reports = new Map<string, ClusterReport>();
+  private readonly fewestPartitions = new Map<string, number>();
   private readonly timers = new Map<string, NodeJS.Timeout>();
   private isStopped = false;
 
@@ -51,7 +52,7 @@ export class ClusterWatch {
   }
 
   private async check(region: string, state: ClusterState): Promise<void> {
-    this.reports.set(region, await checkCluster(this.settings, region));
+    this.reports.set(region, await checkCluster(this.settings, region, this.fewestPartitions));
     state.checked(findingsOf(region, this.reports), performance.now());
     this.report(region);
     this.schedule(region, state, performance.now() + checkMillis);

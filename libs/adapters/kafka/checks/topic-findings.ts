@@ -112,22 +112,33 @@ export function topicFindings(topics: readonly TopicFacts[], brokers: number): r
   return findings;
 }
 
-/** @param topics `found`: the number of partitions, 0 if the topic does not exist */
+/**
+ * @param found the number of partitions
+ * @param fewest the lowest number that this topic has had in a check
+ */
 export function publicTopicFindings(
-  topics: readonly { readonly shape: TopicShape; readonly found: number }[],
+  { name, partitions: shards }: TopicShape,
+  found: number,
+  fewest: number,
 ): readonly Finding[] {
-  return topics
-    .filter(({ shape, found }) => found > 0 && found !== shape.partitions)
-    .map(({ shape: { name, partitions }, found }) => ({
-      cause: 'public-partitions',
-      severity: 'warning',
-      problem: `${name}: ${found} partitions for ${partitions} shards. ${
-        found < partitions
-          ? 'Each added partition moves entities to another partition, and consumers then read their records out of order'
-          : 'The further partitions stay empty. If the topic had fewer partitions than shards before, consumers read the records of an entity out of order'
-      }`,
-      remedy: `do not add partitions. Stop the processes of this region, and let the consumers catch up. Then delete the topic, and create it with ${partitions} partitions`,
-    }));
+  const recreate = `stop the processes of this region, and let the consumers catch up. Then delete the topic, and create it with ${shards} partitions`;
+  const warn = (problem: string, remedy: string): readonly Finding[] => [
+    { cause: 'public-partitions', severity: 'warning', problem, remedy },
+  ];
+  if (fewest < Math.min(found, shards))
+    return warn(
+      `${name} has grown from ${fewest} to ${found} partitions. Entities have moved to other partitions, and consumers can read their records out of order until Kafka has deleted the older ones`,
+      `let consumers compare data.sequence, or ${recreate}`,
+    );
+  if (found === shards) return [];
+  return warn(
+    `${name}: ${found} partitions for ${shards} shards. ${
+      found < shards
+        ? 'Each added partition moves entities to another partition, and consumers then read their records out of order'
+        : 'The further partitions stay empty. If the topic had fewer partitions than shards before, consumers read the records of an entity out of order'
+    }`,
+    `do not add partitions. Nothing else has to be done if none were added. To end this warning, ${recreate}`,
+  );
 }
 
 export function recordSizeFinding(problem: string, setting: string): Finding {
