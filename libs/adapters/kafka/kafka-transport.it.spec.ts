@@ -45,6 +45,15 @@ describe('a public topic with two partitions for four shards', () => {
     return { settings, topic, write, remove };
   }
 
+  it('needs no new connection for one partition after the other has failed', async () => {
+    const { write } = await createTopic();
+    await expect(write(1, 1, 'a'.repeat(2_000))).rejects.toThrow();
+    const connect = vi.spyOn(Socket.prototype, 'connect');
+    onTestFinished(() => connect.mockRestore());
+    await write(0, 0);
+    expect(connect.mock.calls.length).toBe(0);
+  });
+
   it('has a warning after it gets one partition per shard, until it is created again', async () => {
     const { settings, topic, write, remove } = await createTopic();
     const fewestPartitions = new Map<string, number>();

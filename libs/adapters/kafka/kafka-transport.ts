@@ -2,6 +2,7 @@ import { assert } from '@atoll/core/encoding/assert.js';
 import { publicTopicOf } from '@atoll/core/lifecycle/deployment-name.js';
 import {
   eventTopicOf,
+  PartitionsUnavailable,
   TransportUnavailable,
   type IncomingRecord,
   type OutgoingRecord,
@@ -45,7 +46,7 @@ export class KafkaTransport implements Transport {
   private readonly preparing = new Map<string, Promise<void>>();
   /** By region: its brokers, beginning with the one that was chosen last. */
   private readonly chosen = new Map<string, Cluster['brokers']>();
-  /** By type: the number of partitions of its public topic, until a request to it fails. */
+  /** By type: the number of partitions of its public topic, until a whole request to it fails. */
   private readonly publicPartitions = new Map<string, number>();
   private subscription: KafkaSubscription | undefined;
   private watch: ClusterWatch | undefined;
@@ -119,7 +120,8 @@ export class KafkaTransport implements Transport {
     try {
       await producer.publish(records.map((record) => ({ ...record, shard: record.shard % partitions })));
     } catch (error) {
-      this.publicPartitions.delete(type);
+      // If the topic is gone or has fewer partitions, the retry fails as a whole.
+      if (!(error instanceof PartitionsUnavailable)) this.publicPartitions.delete(type);
       throw error;
     }
   }
