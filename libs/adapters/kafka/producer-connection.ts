@@ -56,7 +56,8 @@ export class ProducerConnection {
     let cause: unknown;
     try {
       for (const [index, request] of splitIntoRequests(records, this.requestSize.bytesMax).entries()) {
-        // A quota mutes the connection after a request. If the publisher began again, it would never get past the first one.
+        // A quota mutes the connection after a request. So each further request gets an extra attempt, whose failures do not count.
+        // The second call sends only the records that are still unacknowledged.
         if (index > 0)
           await this.sendWhatFits(request, { unacknowledged, failed: new Map(failed) }).catch(
             () => undefined,
