@@ -40,30 +40,81 @@ export interface InputFormat {
 
 /** Four times the limit of an entity. Without a limit, a file without line breaks would fill the memory. */
 const lineBytesMax = 16 * 1024 * 1024;
+/** The limit of an entity. The end of a broken row is searched for in this much input. */
+const brokenRowBytesMax = 4 * 1024 * 1024;
 const [lineFeed, quote, comma] = [0x0a, 0x22, 0x2c];
-const cellEnds = Buffer.from(',\r\n');
 const whitespace = Buffer.from(' \t\r\n');
 const beforeValue = Buffer.from('[,:');
 const byteOrderMark = Buffer.from('\ufeff');
 
 class BadLine extends Error {}
 
+/** A line, and whether it may be the first or the last one of a broken row. */
+interface Candidate {
+  readonly line: InputLine;
+  readonly mayBegin: boolean;
+  readonly mayEnd: boolean;
+}
+
+/**
+ * The lines within a broken row can look like rows:
+ *
+ * ```
+ * nail,"size 5"                 may begin a broken row
+ * 12,Main Street,Springfield
+ * USA",b                        may end one
+ * ```
+ *
+ * So this rejects all lines between a possible beginning and a possible end. Without such an end, only the first line is broken.
+ */
+async function* rejectBrokenRows(candidates: AsyncIterable<Candidate>): AsyncGenerator<InputLine> {
+  /** A queue, from the index `first` on. `Array.shift` is slow for long arrays. */
+  const held = new Map<number, Candidate>();
+  let [first, heldBytes, lastEnd] = [0, 0, 0];
+  let broken = { from: 0, to: 0 };
+  function* release(bytesToKeep: number): Generator<InputLine> {
+    for (let next = held.get(first); next; next = held.get(first)) {
+      const { number, bytes } = next.line;
+      if (next.mayBegin && heldBytes <= bytesToKeep) return;
+      held.delete(first);
+      first += 1;
+      heldBytes -= bytes.length;
+      if (number <= broken.to) {
+        const reason = `the line may be a part of line ${broken.from}, which seems to end in line ${broken.to}`;
+        yield { number, bytes, kind: 'bad', reason };
+      } else if (!isBlank(next.line)) yield next.line;
+      if (next.mayBegin && lastEnd > broken.to) broken = { from: number, to: lastEnd };
+    }
+  }
+  for await (const candidate of candidates) {
+    held.set(first + held.size, candidate);
+    heldBytes += candidate.line.bytes.length;
+    if (candidate.mayEnd) lastEnd = candidate.line.number;
+    yield* release(brokenRowBytesMax);
+  }
+  yield* release(0);
+}
+
 /**
  * Reads one JSON object per line: `{ id, value }`, or `id` beside the fields. Skips empty lines.
  *
  * @throws CommandFailed if the input has another format, or a line is too long
  */
-export async function* readJsonLines(
+export function readJsonLines(input: AsyncIterable<Buffer>, format: InputFormat): AsyncGenerator<InputLine> {
+  return rejectBrokenRows(readJsonCandidates(input, format));
+}
+
+async function* readJsonCandidates(
   input: AsyncIterable<Buffer>,
   { type, ignored }: InputFormat,
-): AsyncGenerator<InputLine> {
+): AsyncGenerator<Candidate> {
   let previous: RawLine | undefined;
   for await (const line of splitLines(input)) {
     if (isBlank(line)) continue;
     if (previous === undefined) rejectOtherFormats(line);
     const unfinished = previous && expectsValue(previous) ? previous.number : undefined;
     previous = line;
-    yield readLine(line, (text) => {
+    const read = readLine(line, (text) => {
       const json = readJson(text);
       if (json instanceof SyntaxError)
         throw new BadLine(`not JSON: ${text.includes('{') ? json.message : 'for CSV, add --csv'}`);
@@ -81,7 +132,24 @@ export async function* readJsonLines(
       for (const [field, value] of fields) checkNumbers(field, value, lossy.includes(field));
       return entityOf(Number.isSafeInteger(id) && !lossy.includes('id') ? String(id) : id, fields);
     });
+    const broken = read.kind === 'bad' ? textIfNotJson(line) : '';
+    yield { line: read, mayBegin: broken.includes('{'), mayEnd: closesEarlierObject(broken) };
   }
+}
+
+/** Empty if the line is JSON. */
+function textIfNotJson({ bytes }: RawLine): string {
+  const text = bytes.toString().trim();
+  try {
+    JSON.parse(text);
+    return '';
+  } catch {
+    return text;
+  }
+}
+
+function closesEarlierObject(text: string): boolean {
+  return text.startsWith('{') ? text.split('}').length > text.split('{').length : text.includes('}');
 }
 
 /** Whether a line ends where JSON continues with a value. The next line can then be a nested object, and no entity. */
@@ -116,21 +184,25 @@ function rejectOtherFormats({ number, bytes }: RawLine): void {
  *
  * @throws CommandFailed if the header does not fit the type, or a row is too long
  */
-export async function* readCsvLines(
+export function readCsvLines(input: AsyncIterable<Buffer>, format: InputFormat): AsyncGenerator<InputLine> {
+  return rejectBrokenRows(readCsvCandidates(input, format));
+}
+
+async function* readCsvCandidates(
   input: AsyncIterable<Buffer>,
   format: InputFormat,
-): AsyncGenerator<InputLine> {
+): AsyncGenerator<Candidate> {
   let columns: readonly string[] | undefined;
-  for await (const { cells, number, lastNumber, bytes } of joinBrokenRows(splitRows(input))) {
+  for await (const { cells, number, lastNumber, bytes } of splitRows(input)) {
     const line = { number, bytes };
-    if (isBlank(line)) continue;
     if (columns === undefined) {
+      if (isBlank(line)) continue;
       columns = readHeader(cells, format);
-      yield { ...line, kind: 'header' };
+      yield { line: { ...line, kind: 'header' }, mayBegin: false, mayEnd: false };
       continue;
     }
     const names = columns;
-    yield readLine(line, (text) => {
+    const read = readLine(line, (text) => {
       const extent = lastNumber > number ? `. The row extends to line ${lastNumber}` : '';
       if (cells instanceof CsvError) throw new BadLine(describeCsvError(cells) + extent);
       if (cells.length !== names.length)
@@ -146,7 +218,17 @@ export async function* readCsvLines(
       });
       return entityOf(cells[names.indexOf('id')], fields);
     });
+    yield {
+      line: read,
+      mayBegin: (cells instanceof CsvError || cells.length !== names.length) && bytes.includes(quote),
+      mayEnd: cells instanceof CsvError && closesEarlierCell(bytes.toString()),
+    };
   }
+}
+
+/** Whether a quote ends a cell that began with none, as in `USA",b`. */
+function closesEarlierCell(row: string): boolean {
+  return /" *(?:,|\r?\n|$)/.test(row.replace(/(?:^|,) *(?:"[^"]*")+/g, ''));
 }
 
 /** `null` is an empty cell without quotes, which is how Postgres writes NULL. */
@@ -155,86 +237,36 @@ type Cells = readonly (string | null)[] | CsvError;
 interface Row extends RawLine {
   readonly lastNumber: number;
   readonly cells: Cells;
-  /** Whether a cell begins with a quote. Only such a cell can contain a line break. */
-  readonly hasQuotedCell: boolean;
 }
 
 /** Each row is parsed by itself: a stray quote would end a parser of the whole stream. */
 async function* splitRows(input: AsyncIterable<Buffer>): AsyncGenerator<Row> {
   const growing = new GrowingLine();
-  let [number, lastNumber, isOpen, hasQuotedCell] = [1, 0, false, false];
+  let [number, lastNumber, isOpen] = [1, 0, false];
   const take = (): Row => {
     const bytes = growing.take();
-    return { number, lastNumber, bytes, cells: parseRow(bytes), hasQuotedCell };
+    return { number, lastNumber, bytes, cells: parseRow(bytes) };
   };
   for await (const line of splitLines(input)) {
     growing.add(line.bytes, number);
     lastNumber = line.number;
-    const quotes = scanQuotes(line.bytes, isOpen);
-    isOpen = quotes === 'open';
-    hasQuotedCell ||= quotes !== 'none';
+    isOpen = endsInQuotedCell(line.bytes, isOpen);
     if (isOpen) continue;
     yield take();
-    [number, hasQuotedCell] = [lastNumber + 1, false];
+    number = lastNumber + 1;
   }
   if (isOpen) yield take();
 }
 
-/**
- * The state of the last quoted cell at the end of a line. A quote opens a cell only at its start, and closes it only before a comma or
- * the end of the line. So a stray quote does not hide the line breaks in later cells.
- */
-function scanQuotes(line: Buffer, startsOpen: boolean): 'none' | 'open' | 'closed' {
-  let state: 'none' | 'open' | 'closed' = startsOpen ? 'open' : 'none';
+/** A quote opens a cell only at its start. The next quote that is not doubled closes it. */
+function endsInQuotedCell(line: Buffer, startsOpen: boolean): boolean {
+  let isOpen = startsOpen;
   for (let at = line.indexOf(quote); at >= 0; at = line.indexOf(quote, at + 1)) {
-    if (state !== 'open') {
-      if (at === 0 || line[at - 1] === comma) state = 'open';
-    } else if (line[at + 1] === quote) at += 1;
-    else if (cellEnds.includes(line[at + 1] ?? lineFeed)) state = 'closed';
+    if (!isOpen) isOpen = at === 0 || line[at - 1] === comma;
+    else if (line[at + 1] === quote) at += 1;
+    else isOpen = false;
   }
-  return state;
-}
-
-/**
- * A stray quote can also close a cell too early. The further lines of that cell then look like rows, up to its real closing quote:
- *
- * ```
- * nail,"size 5"
- * 12,Main Street,Springfield
- * USA",b
- * ```
- *
- * So the rows after a broken row with a quoted cell wait for the next quote. If that one is misplaced too, they are part of the broken row.
- */
-async function* joinBrokenRows(rows: AsyncIterable<Row>): AsyncGenerator<Row> {
-  let columnCount: number | undefined;
-  let broken: Row | undefined;
-  /** The bytes of `broken`, which can grow. */
-  let parts: Buffer[] = [];
-  let waiting: Row[] = [];
-  let heldBytes = 0;
-  function* release(): Generator<Row> {
-    if (broken) yield { ...broken, bytes: Buffer.concat(parts) };
-    yield* waiting;
-    [broken, parts, waiting] = [undefined, [], []];
-  }
-  for await (const row of rows) {
-    const { cells, bytes, lastNumber } = row;
-    heldBytes += bytes.length;
-    if (broken && heldBytes <= lineBytesMax && (cells instanceof CsvError || !bytes.includes(quote))) {
-      waiting.push(row);
-      if (!(cells instanceof CsvError)) continue;
-      for (const one of waiting.splice(0)) parts.push(one.bytes);
-      broken = { ...broken, lastNumber };
-      continue;
-    }
-    if (broken) yield* release();
-    if (!(cells instanceof CsvError) && !isBlank(row)) columnCount ??= cells.length;
-    if (row.hasQuotedCell && (cells instanceof CsvError || cells.length !== columnCount))
-      [broken, parts, heldBytes] = [row, [bytes], bytes.length];
-    else yield row;
-  }
-  yield* release();
+  return isOpen;
 }
 
 function parseRow(bytes: Buffer): Cells {
