@@ -1,5 +1,5 @@
 import { Body, ConflictException, Controller, Get, Headers, Param, Post, Query, Sse } from '@nestjs/common';
-import { serverTime, type AtollClient, type Session } from '@atoll/client';
+import { AtollError, serverTime, type AtollClient, type Session } from '@atoll/client';
 import { AtollSession, InjectAtoll, sse } from '@atoll/nestjs';
 import type schema from '../atoll.config';
 
@@ -13,6 +13,11 @@ interface Line {
 interface Checkout {
   /** Absent for a guest. */
   readonly customer?: string;
+}
+
+/** A deleted product takes no units back. */
+function ignoreDeleted(error: unknown): void {
+  if (!(error instanceof AtollError) || error.code !== 'precondition_failed') throw error;
 }
 
 @Controller()
@@ -66,7 +71,7 @@ export class ShopController {
     if (changed) {
       const lines = (await clerk.order.read(id)).value?.lines ?? {};
       for (const [sku, by] of Object.entries(lines))
-        await clerk.stock.update(sku, { units: { increment: by } });
+        await clerk.stock.update(sku, { units: { refund: by } }).catch(ignoreDeleted);
     }
     return { refunded: changed };
   }

@@ -94,6 +94,21 @@ test('a cart that is checked out twice is sold once, and its order is refunded o
   expect(await post('us', '/orders/unknown/refund')).toBe(412);
 });
 
+test('a refund does not bring a deleted product back, and returns the other units', async () => {
+  for (const sku of ['fan', 'hat']) {
+    await atoll.in.eu.stock.update(sku, { units: { increment: 10 } });
+    await add('eu', '48', sku, 2);
+  }
+  await atoll.converged();
+  expect(await post('eu', '/carts/48/checkout')).toBe(201);
+  await atoll.in.eu.stock.delete('fan');
+  await atoll.converged();
+  expect(await post('eu', '/orders/48/refund')).toBe(201);
+  await atoll.converged();
+  expect(await unitsOf('fan')).toEqual([undefined, undefined, undefined]);
+  expect(await unitsOf('hat')).toEqual([10, 10, 10]);
+});
+
 test('a customer finds the own orders, newest first, also in the other region', async () => {
   await atoll.in.eu.stock.update('tin', { units: { increment: 10 } });
   const checkouts = [
