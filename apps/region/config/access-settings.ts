@@ -136,8 +136,13 @@ export const issuerList = z
 
 /** `d` is part of a private key, and `k` is a shared secret. */
 const publicKey = z.looseObject({ kty: text }).refine((key) => !('d' in key || 'k' in key));
-/** An issuer withdraws all of its keys with an empty list, which Go writes as `null`. */
-const keySet = z.object({ keys: z.array(z.unknown()).nullable() });
+/**
+ * An issuer withdraws all of its keys with an empty list, which Go writes as `null` or omits. An object with only other
+ * properties can be an error message.
+ */
+const keySet = z
+  .object({ keys: z.array(z.unknown()).nullable() })
+  .or(z.strictObject({ keys: z.undefined().optional() }));
 
 /** A JSON Web Key Set (RFC 7517). */
 export interface KeySet {

@@ -4,7 +4,7 @@ import { isObject, type Json } from '@atoll/core/encoding/json.js';
 export type RequiredClaims = Readonly<Record<string, string>>;
 
 /** Claims whose string is a list, separated by spaces (RFC 8693). In other claims, a space is part of the value. */
-const scopeClaims: ReadonlySet<string> = new Set(['scope', 'scp']);
+const scopeClaim = /(?:^|\.)(?:scope|scp)$/;
 
 export function hasClaims(claims: object, required: RequiredClaims): boolean {
   return Object.entries(required).every(([path, value]) => {
@@ -40,6 +40,6 @@ export function textOf(claim: unknown): string | undefined {
 }
 
 function valuesOf(path: string, claim: unknown): readonly (string | undefined)[] {
-  if (scopeClaims.has(path) && typeof claim === 'string') return claim.trim().split(/ +/);
+  if (scopeClaim.test(path) && typeof claim === 'string') return claim.trim().split(/ +/);
   return [claim].flat().map(textOf);
 }

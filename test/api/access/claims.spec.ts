@@ -25,6 +25,7 @@ describe('the claims of an entry', () => {
     [{ scope: 'atoll:write' }, { scope: 'openid atoll:write' }],
     [{ scp: 'atoll:write' }, { scp: 'atoll:write openid' }],
     [{ scp: 'atoll:write' }, { scp: ['openid', 'atoll:write'] }],
+    [{ 'ext.scope': 'atoll:write' }, { ext: { scope: 'openid atoll:write' } }],
     [{ scope: 'b a' }, { scope: 'a openid b' }],
     [{ 'realm_access.roles': 'sre' }, { realm_access: { roles: ['all', 'sre'] } }],
     [
@@ -42,6 +43,7 @@ describe('the claims of an entry', () => {
     [{ scope: 'atoll:write' }, { scope: 'openid atoll:write-all' }],
     [{ scope: 'a b' }, { scope: 'a' }],
     [{ sub: 'shop' }, { sub: 'not shop' }],
+    [{ telescope: 'a' }, { telescope: 'a b' }],
     [{ groups: 'Admins' }, { groups: 'Former Admins' }],
     [{ 'realm_access.roles': 'sre' }, { realm_access: null, roles: ['sre'] }],
     [{ 'a.b': 'nested' }, { 'a.b': 'literal', a: { b: 'nested' } }],

@@ -276,6 +276,7 @@ describe('the keys of an issuer', () => {
   it.each([
     ['no key', []],
     ['null for its keys', null],
+    ['no property', undefined],
     ['only a shared secret', [{ kty: 'oct', k: 'c2VjcmV0' }]],
     ['the private key', [{ ...key.privateKey.export({ format: 'jwk' }), kid: key.kid }]],
   ])('are withdrawn by a set with %s, also from open feeds and verified tokens', async (_case, keys) => {
