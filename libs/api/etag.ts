@@ -86,6 +86,11 @@ export function tagIn(text: string): string {
   return /^(?:W\/)?"([^"]*)"$/.exec(text.trim())?.[1] ?? text.trim();
 }
 
+/** Whether `If-None-Match` names this whole entity tag, also as a compressing proxy returns it. */
+export function namesTag(list: string, tag: string): boolean {
+  return list.split(',').some((one) => one.trim() === '*' || tagIn(one).replace(encodingSuffix, '') === tag);
+}
+
 /** Reads a list of entity tags, as `If-Match` has it (RFC 9110). `undefined` if one of them is not an entity tag of Atoll. */
 export function parseETags(text: string): readonly VersionVector[] | undefined {
   const tags = text.split(',').filter((tag) => tag.trim() !== ''); // recipients ignore empty elements

@@ -455,7 +455,8 @@ describe('atoll conflicts resolve', () => {
     const { version } = await json('get', ...order);
     const resolve = ['conflicts', 'resolve', ...order, '--keep', dot, '--observed', version];
     expect((await atoll(resolve, endpoints.slice(0, 1))).err).toContain('must go to the region eu');
-    expect((await json(...resolve)).dot).toMatch(/^eu/);
+    const compressedTag = `"${version}-gzip"`;
+    expect((await json(...resolve.with(-1, compressedTag))).dot).toMatch(/^eu/);
   }, 60_000);
 });
 

@@ -1,5 +1,5 @@
 import { Option, type Command } from 'commander';
-import { parseETag, tagIn } from '@atoll/api/etag.js';
+import { encodeVersion, parseETag, tagIn } from '@atoll/api/etag.js';
 import type { Conflict, ConflictCount, ConflictSide, EntityRead, EntityRef } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
 import { fieldsOfRestore, restoreSide, type RegionClient } from '@atoll/client/admin';
@@ -174,8 +174,9 @@ async function resolve(regions: readonly RegionClient[], ref: EntityRef, flags: 
   );
   const observedOpen = conflicts.filter((conflict) => isOpenAsObserved(conflict, observed));
   const isKeptObserved = observedOpen.some(({ sides }) => sides.some(({ dot }) => dot === flags.keep));
-  // The ETag of a read has a hash after its version.
-  if (entity.version !== observed.split('.')[0] && !hasBookkeeping && !isKeptObserved)
+  const observedVector = parseETag(observed);
+  const isSameVersion = observedVector !== undefined && encodeVersion(observedVector) === entity.version;
+  if (!isSameVersion && !hasBookkeeping && !isKeptObserved)
     throw new CommandFailed(
       exitCodes.rejected,
       'the entity has another version than --observed; run atoll conflicts show again',

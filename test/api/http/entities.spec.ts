@@ -151,7 +151,11 @@ describe('an entity over HTTP', () => {
     const { app } = apiServers.at('us');
     const read = (etag: string) =>
       app.inject({ method: 'GET', url: '/v1/entities/cart/cached', headers: { 'if-none-match': etag } });
-    for (const etag of [String(headers.etag), `"-", W/${headers.etag}`]) {
+    for (const etag of [
+      String(headers.etag),
+      `"-", W/${headers.etag}`,
+      String(headers.etag).replace(/"$/, '-gzip"'),
+    ]) {
       const { statusCode, body, headers: sent } = await read(etag);
       expect([statusCode, body, sent.etag]).toEqual([304, '', headers.etag]);
     }

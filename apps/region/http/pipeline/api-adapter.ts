@@ -1,5 +1,6 @@
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
+import { namesTag } from '@atoll/api/etag.js';
 import { TimeSlices } from '@atoll/engine/runtime/time-slices.js';
 import type { Result } from '../../operations/result.js';
 import { headerOf, type ApiReply } from './request.js';
@@ -19,9 +20,8 @@ export class ApiAdapter extends FastifyAdapter {
     if (stalenessMs !== undefined) void reply.header('atoll-staleness-ms', String(stalenessMs));
     if (session !== undefined) void reply.header('atoll-session', session);
     if (version !== undefined) {
-      const etag = `"${version}"`;
-      void reply.header('etag', etag);
-      if (hasTag(reply, etag)) return reply.code(304).send('');
+      void reply.header('etag', `"${version}"`);
+      if (hasTag(reply, version)) return reply.code(304).send('');
     }
     if (typeof body === 'string') return reply.send(body);
     void reply.type('application/json; charset=utf-8');
@@ -46,8 +46,8 @@ async function stringifyInSlices({ entities, ...rest }: BodyWithEntities): Promi
 }
 
 /** Whether a read asks only for an entity tag other than the one in the response (RFC 9110 §13.1.2). */
-function hasTag({ request }: ApiReply, etag: string): boolean {
+function hasTag({ request }: ApiReply, tag: string): boolean {
   const known = headerOf(request, 'if-none-match');
   if (known === undefined || (request.method !== 'GET' && request.method !== 'HEAD')) return false;
-  return known.split(',').some((one) => one.trim() === '*' || one.trim().replace(/^W\//, '') === etag);
+  return namesTag(known, tag);
 }
