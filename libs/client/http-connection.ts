@@ -21,7 +21,7 @@ export interface HttpCall {
   readonly headers?: Readonly<Record<string, string>>;
   /** Sent as JSON. */
   readonly body?: unknown;
-  /** Until the response begins, and between two of its parts. The time to upload the body on the slowest link is added. */
+  /** Until the response begins, and between two of its parts. A large body gets further time when the process begins to read it. */
   readonly timeoutMillis: number;
   /** The call fails if its connection carries nothing for this time. The wait for a free connection does not count. */
   readonly silenceMillis?: number;
@@ -77,6 +77,9 @@ export const misdirectedStatus = 421;
 /** Further requests queue in the client. More connections would only move the queue to the region. */
 const socketsMax = 64;
 
+/** The timeouts have room for an upload that is shorter than this on the slowest link. */
+const uploadMillisMin = 1_000;
+
 /**
  * @param url for example `http://127.0.0.1:7410`; a path in it is a prefix of all requests
  * @param name of the connection in error messages
@@ -107,19 +110,18 @@ export function connectHttp(
     useAgent: boolean,
   ): Promise<IncomingMessage> => {
     const body = call.body === undefined ? undefined : encodeBody(call.body);
+    const uploadMillis = Math.floor((body?.length ?? 0) / slowestBytesPerMillis);
     const headers = {
       accept: 'application/json, application/problem+json, text/event-stream',
       ...(body ? { 'content-type': 'application/json', 'content-length': String(body.length) } : {}),
+      ...(uploadMillis >= uploadMillisMin && { expect: '100-continue' }),
       ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
       ...(expected && { 'atoll-expect-region': expected.region }),
       ...(expected?.deployment.name !== undefined && { 'atoll-expect-deployment': expected.deployment.name }),
       ...call.headers,
     };
     checkHeaders(headers);
-    // The kernel and proxies take megabytes at once, so the progress of an upload is not visible.
-    const uploadMillis = Math.floor((body?.length ?? 0) / slowestBytesPerMillis);
-    const timeoutMillis = call.timeoutMillis + uploadMillis;
-    const silenceMillis = call.silenceMillis === undefined ? undefined : call.silenceMillis + uploadMillis;
+    let { timeoutMillis, silenceMillis } = call;
     return new Promise((resolve, reject) => {
       const outgoing = send({
         agent: useAgent ? agent : false,
@@ -146,10 +148,15 @@ export function connectHttp(
           call.signal?.aborted === true ? (call.signal.reason as Error).message : describeFailure(error);
         reject(new NoResponse(`${name}: ${message}`, wasSent, { cause: error }));
       };
-      const timer = setTimeout(
-        () => outgoing.destroy(new Error(`no response within ${timeoutMillis} ms`)),
-        timeoutMillis,
-      );
+      const late = () => outgoing.destroy(new Error(`no response within ${timeoutMillis} ms`));
+      let timer = setTimeout(late, timeoutMillis);
+      // The kernel and proxies take megabytes at once, so the progress of an upload is not visible. A process that is reading gets
+      // the time that the slowest link needs. One that hangs sends no `100 Continue`. The body does not wait for that.
+      outgoing.once('continue', () => {
+        clearTimeout(timer);
+        timer = setTimeout(late, (timeoutMillis += uploadMillis));
+        if (silenceMillis !== undefined) outgoing.setTimeout((silenceMillis += uploadMillis));
+      });
       outgoing.on('error', fail);
       outgoing.once('timeout', () => {
         if (silenceMillis === undefined) return;

@@ -92,15 +92,17 @@ export function createRegionClient({
     });
 
   let progress = 0;
-  const onProgress = (): void => void (progress += 1);
-  const send = async (to: HttpConnection, one: ApiCall): Promise<HttpResponse> => {
+  const send = async (to: HttpConnection, one: ApiCall, onProgress?: () => void): Promise<HttpResponse> => {
     const { maxWaitMillis = regionWaitMillisDefault } = one;
     const silenceMillis = maxWaitMillis + Math.max(timeoutMillis / 2, silenceMillisMin);
     const response = await to.call({
       ...one,
       timeoutMillis: timeoutMillis + maxWaitMillis,
       silenceMillis,
-      onProgress,
+      onProgress() {
+        progress += 1;
+        onProgress?.();
+      },
     });
     router?.noteResponse(response);
     if (response.status >= 400) throw errorOf(response, to.name);
@@ -108,7 +110,9 @@ export function createRegionClient({
   };
   const call = (one: ApiCall): Promise<HttpResponse> => {
     const owner = one.entity && router?.ownerOf(one.entity);
-    return owner ? owner.call((to) => send(to, one), one.signal) : send(connection, one);
+    return owner
+      ? owner.call((to, onProgress) => send(to, one, onProgress), one.signal)
+      : send(connection, one);
   };
   const isRetried = (one: ApiCall): boolean =>
     isIdempotentAdminCall(one) ||

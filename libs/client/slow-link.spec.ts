@@ -70,7 +70,20 @@ it('gives a large request the time that a slow link needs', async () => {
   const operations = [{ field: 'body', op: 'set', value: 'a'.repeat(1_000_000) }];
   const outcome = outcomeOf(client.batch([{ type: 'post', id: '1', operations } as never]));
   const response = await nextResponse();
+  await nextTurn();
   vi.advanceTimersByTime(200_000);
   response.end('{"outcomes":[]}');
   expect(await outcome).toMatchObject({ outcomes: [] });
+});
+
+it('gives a large request no further time if the process does not begin to read it', async () => {
+  const operations = [{ field: 'body', op: 'set', value: 'a'.repeat(1_000_000) }];
+  const outcome = outcomeOf(client.batch([{ type: 'post', id: '1', operations } as never]));
+  // A listener for `checkContinue` keeps Node from responding.
+  const ended = new AbortController();
+  await Promise.race(['checkContinue', 'request'].map((event) => once(server, event, ended)));
+  ended.abort();
+  vi.advanceTimersByTime(15_000);
+  server.closeAllConnections();
+  expect(await outcome).toContain('no response within 15000 ms');
 });

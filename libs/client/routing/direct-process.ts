@@ -69,13 +69,13 @@ export class DirectProcess {
    * @throws ProcessFailed if another process of the region might serve the call; else what `send` throws
    */
   async call(
-    send: (connection: HttpConnection) => Promise<HttpResponse>,
+    send: (connection: HttpConnection, onProgress: () => void) => Promise<HttpResponse>,
     signal?: AbortSignal,
   ): Promise<HttpResponse> {
     this.pendingCalls += 1;
     this.watchdog ??= this.startWatchdog();
     try {
-      const response = await send(this.calls);
+      const response = await send(this.calls, () => void (this.hasResponded = true));
       this.noteServed();
       if (isAboutToStop(response)) this.distrust();
       return response;
@@ -147,7 +147,7 @@ export class DirectProcess {
     this.nextProbeMillis = performance.now() + backoffMillis(this.failures, pauseMillisMax);
   }
 
-  /** Ends the calls of a process that hangs, or whose packets are dropped. A slow one responds to other calls, or to a probe. */
+  /** Ends the calls of a process that hangs, or whose packets are dropped. A slow one sends parts of responses, or responds to a probe. */
   private startWatchdog(): NodeJS.Timeout {
     const { connectMillis } = this.options;
     let silentTicks = 0;

@@ -1,7 +1,14 @@
 import { once } from 'node:events';
-import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http';
+import {
+  createServer,
+  type IncomingMessage,
+  type RequestListener,
+  type Server,
+  type ServerResponse,
+} from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { afterEach, describe, expect, it } from 'vitest';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { connectAtoll, type AtollClient, type AtollOptions } from '../connect-atoll.js';
 
 const servers: Server[] = [];
@@ -93,6 +100,25 @@ describe('a client that is given the address of a process', () => {
     await expect.poll(read).toBe('owner');
     hangs = true;
     expect(await read()).toBe('loadBalancer');
+  });
+
+  it('stays with a process whose response fills the link, and delays the probe', async () => {
+    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
+    onTestFinished(() => void vi.useRealTimers());
+    let respond = asProcess('owner');
+    const owner = await serve((request, response) => respond(request, response));
+    const { read } = await clientOf(owner.address);
+    await expect.poll(read).toBe('owner');
+    const sendSlowly = async (response: ServerResponse): Promise<void> => {
+      for (const part of '{"version":"slow"}') {
+        await new Promise((resolve) => response.write(part, resolve));
+        for (let turn = 0; turn < 3; turn += 1) await nextTurn();
+        vi.advanceTimersByTime(60_000);
+      }
+      response.end();
+    };
+    respond = ({ url }, response) => void (url === '/livez' || sendSlowly(response));
+    expect(await read()).toBe('slow');
   });
 
   it('leaves a process that is about to stop', async () => {
