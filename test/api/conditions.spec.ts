@@ -68,3 +68,54 @@ describe('a safeguard without its argument', { timeout: 60_000 }, () => {
     });
   });
 });
+
+describe('a safeguard that a write would ignore', { timeout: 60_000 }, () => {
+  it.each([{ ifMatch: '-' }, { ifUnchange: { version: '-' } }, { ack: 'all' }] as object[])(
+    'is rejected as an unknown option: %o',
+    async (options) => {
+      const { session, id, expectUnwritten } = await newUser();
+      const change = { type: 'user', id, update: { email: 'other' } } as const;
+      for (const write of [
+        () => session.user.create('u:unknown', change.update, options),
+        () => session.user.update(id, change.update, options),
+        () => session.user.delete(id, options),
+        () => session.batch([{ ...change, ...options }]),
+        () => session.batch([change], options),
+        () => session.transact([{ ...change, ...options }]),
+        () => session.transact([change], options),
+        () => session.unique(unique).update(id, change.update, options),
+      ])
+        await expect(write(), String(write)).rejects.toMatchObject(invalid);
+      await expectUnwritten();
+    },
+  );
+
+  it.each([{ delete: 1 }, { update: {}, restoring: 'false' }, { update: {}, acks: 'all' }])(
+    'is rejected in a change: %o',
+    async (change) => {
+      const { session, id } = await newUser();
+      const write = session.batch([{ type: 'user', id, ifExists: true, ...change } as never]);
+      await expect(write).rejects.toMatchObject(invalid);
+    },
+  );
+
+  it.each([
+    ['ifExists', { email: 'a' }, { ifExists: true }, 'precondition_failed'],
+    ['an update without a field', {}, {}, 'invalid_request'],
+  ])('holds beside the read of a missing entity: %s', async (_name, fields, options, code) => {
+    const { session, id } = await newUser();
+    const strong = { consistency: 'strong' } as const;
+    await session.user.update(id, fields, { ...options, ifUnchanged: await session.user.read(id, strong) });
+    await session.user.delete(id);
+    const read = await session.user.read(id, strong);
+    for (const basis of [{ ifUnchanged: read }, { inputs: [read] }])
+      await expect(session.user.update(id, fields, { ...options, ...basis })).rejects.toMatchObject({ code });
+    await expect(
+      session.user.update('u:never', fields, { ...options, ifUnchanged: { version: '-' } }),
+    ).rejects.toMatchObject({ code });
+    await expect(
+      session.user.update(id, fields, { ifExists: true, ifUnchanged: { version: read.version } }),
+    ).rejects.toMatchObject(invalid);
+    expect((await session.user.read(id, strong)).value).toBeNull();
+  });
+});

@@ -178,6 +178,15 @@ describe('an object as a write', () => {
     expect((await card.read('instance')).value).toMatchObject({ title: 'Plan', labels: ['bug'], rank: 3 });
   });
 
+  it('has the getters that are not enumerable, and names a getter that is no field', async () => {
+    const withGetter = (name: string) => Object.defineProperty({ rank: 1 }, name, { get: () => 'Plan' });
+    const { card } = sessionIn('us');
+    await card.update('computed', withGetter('title'));
+    expect((await card.read('computed')).value).toMatchObject({ title: 'Plan', rank: 1 });
+    await expect(card.update('computed', { any: { set: withGetter('city') } })).rejects.toThrow('getter');
+    await expect(card.update('computed', withGetter('isDirty'))).rejects.toThrow('getters count as fields');
+  });
+
   it('is rejected if a part of it would not be written', async () => {
     class Address {
       get city() {

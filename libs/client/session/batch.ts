@@ -5,15 +5,17 @@ import { passesInSameRegion, regionsNamedIn } from '../retry-decision.js';
 import {
   checkWholeValues,
   encodeChange,
-  explainEmptyUpdate,
+  explainRejection,
   isBasedOnSyncing,
   subjectOf,
+  waitOptionNames,
   writtenOf,
   type AnyChange,
   type EncodedChange,
   type WaitOptions,
   type Written,
 } from './changes.js';
+import { checkOptionNames } from './guard.js';
 import type { WriteStep } from './request-steps.js';
 import { WriteAttempts, type SessionContext } from './session-context.js';
 
@@ -36,6 +38,7 @@ export async function batch(
   changes: readonly AnyChange[],
   options: WaitOptions = {},
 ): Promise<readonly BatchOutcome[]> {
+  checkOptionNames(options, waitOptionNames);
   const entries = changes.map((change): Entry => {
     const { note } = change;
     const encoded = encodeChange(change);
@@ -58,7 +61,7 @@ export async function batch(
   for (const { step, outcome } of entries) if (outcome?.ok === false) step.failed(outcome.error);
   return entries.map(({ outcome }, index) => {
     if (outcome?.ok) return outcome;
-    const error = outcome ? explainEmptyUpdate(changes.slice(index, index + 1), outcome.error) : notSent();
+    const error = outcome ? explainRejection(changes.slice(index, index + 1), outcome.error) : notSent();
     return { ok: false, error };
   });
 }

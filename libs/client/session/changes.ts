@@ -1,11 +1,12 @@
 import type { EntityRef, FieldOperation, TransactionChange, WriteResult } from '@atoll/api/types.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { hiddenNames } from '@atoll/core/encoding/exact-json.js';
 import { isObject, propertyOf, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { needsResolution } from '@atoll/core/policies/resolve-operation.js';
 import type { EntityOperation, EntityUpdate, EventInput, NewEntity } from '@atoll/schema';
 import { AtollError, invalidRequest, RequestRejected } from '../errors.js';
-import { checkConditions, requiredVersion, type Inputs } from './guard.js';
+import { checkConditions, checkOptionNames, requiredVersion, type Inputs } from './guard.js';
 import { operationsOf, propertiesOf } from './operations-of.js';
 import type { SessionContext } from './session-context.js';
 
@@ -102,9 +103,20 @@ export interface EncodedChange extends TransactionChange {
   readonly operations: readonly FieldOperation[];
 }
 
-/** The change as the API takes it, without its note. @throws AtollError `unvalidated_input`, `invalid_request` */
+export const waitOptionNames = ['consistency', 'acks', 'maxWaitMillis'] satisfies (keyof WaitOptions)[];
+
+const changeNames = [
+  ...(['type', 'id', 'create', 'update', 'change', 'delete'] as const),
+  ...(['ifUnchanged', 'ifExists', 'basedOn', 'inputs', 'note', 'restoring', 'event', 'metadata'] as const),
+] satisfies (keyof AnyChange)[];
+
+/** The change as the API takes it, without its note. @throws AtollError `unvalidated_input`, `invalid_request`, `precondition_failed` */
 export function encodeChange(change: AnyChange): EncodedChange {
   const { type, id, create, update, basedOn, ifUnchanged, ifExists, inputs = [] } = change;
+  checkOptionNames(change, changeNames);
+  for (const name of ['delete', 'restoring'] as const)
+    if (change[name] !== undefined && typeof change[name] !== 'boolean')
+      throw invalidRequest(`${name}: expected true or false`);
   const kinds = [create, update, change.change, change.delete || undefined].filter(
     (one) => one !== undefined,
   );
@@ -124,7 +136,9 @@ export function encodeChange(change: AnyChange): EncodedChange {
         );
   // An update without a field creates nothing.
   const mustExist = ifExists || (update !== undefined && operations.length === 0);
-  const ifMatch = requiredVersion(change, inputs, ifUnchanged?.version) ?? (mustExist ? '*' : undefined);
+  const version = requiredVersion(change, inputs, ifUnchanged?.version);
+  if (mustExist && version !== undefined) checkExistence(change, version);
+  const ifMatch = version ?? (mustExist ? '*' : undefined);
   return {
     type,
     id,
@@ -138,20 +152,45 @@ export function encodeChange(change: AnyChange): EncodedChange {
   };
 }
 
+/** A request can require a version or the existence, not both. So the read of that version must show that the entity exists. */
+function checkExistence(change: AnyChange, version: string): void {
+  const { type, id, ifExists, ifUnchanged, inputs = [] } = change;
+  const reads = [ifUnchanged, ...inputs.filter((input) => input.type === type && input.id === id)];
+  const values = reads.map((read: Basis | undefined) => read?.value).filter((value) => value !== undefined);
+  if (version === versionOfNoEvents || values.includes(null))
+    throw ifExists
+      ? new AtollError('precondition_failed', `${type}/${id} did not exist in the read (ifExists)`, {
+          retryable: false,
+        })
+      : invalidRequest(describeEmptyUpdate(change));
+  if (ifExists && values.length === 0)
+    throw invalidRequest('ifExists beside ifUnchanged needs a read with its value; give the whole read');
+}
+
+const versionOfNoEvents = '-';
+
+function describeEmptyUpdate({ type, id }: EntityRef): string {
+  return `the update has no field to write, and ${type}/${id} does not exist; give a field a value, or use create`;
+}
+
 /**
- * An update without a field is sent with a condition that its caller did not ask for. If that fails, the error names the cause.
+ * Names the cause of an error about something that the caller has not spelled out: a getter that counts as a field, or the
+ * condition of an update without a field.
  *
  * @param changes those of one command
  */
-export function explainEmptyUpdate<Thrown>(
-  changes: readonly AnyChange[],
-  error: Thrown,
-): Thrown | AtollError {
-  if (!(error instanceof RequestRejected) || error.code !== 'precondition_failed') return error;
+export function explainRejection<Thrown>(changes: readonly AnyChange[], error: Thrown): Thrown | AtollError {
+  if (!(error instanceof RequestRejected)) return error;
   const [, index = 0] = /^\/changes\/(\d+)/.exec(error.problem.errors[0]?.path ?? '') ?? [];
   const change = changes[changes.length === 1 ? 0 : Number(index)];
-  if (!change || change.ifExists || change.basedOn || encodeChange(change).ifMatch !== '*') return error;
-  const detail = `the update has no field to write, and ${change.type}/${change.id} does not exist; give a field a value, or use create`;
+  if (!change) return error;
+  if (error.code === 'unknown_field') {
+    const getters = hiddenNames(Object(change.create ?? change.update) as object);
+    if (getters.length > 0) error.message += ` (getters count as fields: ${getters.join(', ')})`;
+  }
+  if (error.code !== 'precondition_failed') return error;
+  if (change.ifExists || change.basedOn || encodeChange(change).ifMatch !== '*') return error;
+  const detail = describeEmptyUpdate(change);
   const { requestId, region } = error;
   return new AtollError('invalid_request', detail, { retryable: false, requestId, region });
 }
@@ -223,6 +262,7 @@ export async function transact(
   changes: readonly AnyChange[],
   given: WaitOptions & Note = {},
 ): Promise<readonly Written[]> {
+  checkOptionNames(given, [...waitOptionNames, 'note']);
   const { note, ...options } = propertiesOf(given);
   const encoded = changes.map(encodeChange);
   const [first] = encoded;
@@ -238,6 +278,6 @@ export async function transact(
     return result.changes.map((change) => writtenOf({ ...result, ...change }));
   } catch (error) {
     step.failed(error);
-    throw explainEmptyUpdate(changes, error);
+    throw explainRejection(changes, error);
   }
 }

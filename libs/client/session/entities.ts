@@ -10,7 +10,7 @@ import { unchangedFields } from '../unchanged-fields.js';
 import {
   checkWholeValues,
   encodeChange,
-  explainEmptyUpdate,
+  explainRejection,
   isBasedOnSyncing,
   subjectOf,
   writtenOf,
@@ -384,20 +384,20 @@ export class Entities<E> implements EntityApi<E> {
       throw new AtollError('invalid_request', `expected a conflict of the type ${type}`, {
         retryable: false,
       });
-    const { basedOn } = options;
+    const { basedOn, region: named, ...rest } = propertiesOf(options);
     checkConditions({ basedOn });
     // Bookkeeping changes the version too. Only the region can tell it from a write, by If-Match.
     const version = commonVersion(basedOn.version, conflict.version ?? basedOn.version);
     const present = { value: basedOn.value as JsonObject | null, version };
     const plan = restoreSide(description, { ...(conflict as AnyConflict), version }, side, present);
     if ('reason' in plan) throw new AtollError('invalid_request', plan.reason, { retryable: false });
-    const region = options.region ?? plan.region;
+    const region = named ?? plan.region;
     if (region !== undefined && !context.failover.names.includes(region)) {
       const detail = `this restore must go to the region ${region}; add it to the client, or name another one in the option 'region'`;
       throw new AtollError('invalid_request', detail, { retryable: false });
     }
     const change = plan.kind === 'delete' ? { delete: true } : { change: plan.operations, restoring: true };
-    const write = { ...propertiesOf(options), ...change, type, id: conflict.entityId };
+    const write = { ...rest, basedOn, ...change, type, id: conflict.entityId };
     const given = { mutationId: plan.mutationId, region };
     const written = await this.write({ ...write, ifUnchanged: present }, given).catch(
       async (error: unknown) => {
@@ -421,7 +421,7 @@ export class Entities<E> implements EntityApi<E> {
   }
 
   private async write(
-    change: AnyChange & WaitOptions,
+    { consistency, acks, maxWaitMillis, ...change }: AnyChange & WaitOptions,
     given: {
       readonly mutationId?: string | undefined;
       readonly region?: string | undefined;
@@ -429,7 +429,7 @@ export class Entities<E> implements EntityApi<E> {
     } = {},
   ): Promise<Written> {
     const { context } = this;
-    const { note, consistency, acks, maxWaitMillis } = change;
+    const { note } = change;
     const encoded = encodeChange(change);
     const { type, id, ifMatch, ifNoneMatch, ...body } = encoded;
     const onlyRegion = given.region;
@@ -455,7 +455,7 @@ export class Entities<E> implements EntityApi<E> {
       return writtenOf(result);
     } catch (error) {
       step?.failed(error);
-      throw explainEmptyUpdate([change], error);
+      throw explainRejection([change], error);
     }
   }
 }

@@ -1,5 +1,6 @@
 import type { EntityRef } from '@atoll/api/types.js';
 import { AtollError, invalidRequest } from '../errors.js';
+import { propertiesOf } from './operations-of.js';
 
 declare const readAtLevelStrong: unique symbol;
 
@@ -47,6 +48,18 @@ export function checkConditions(options: object): void {
   for (const [name, expected, isValid] of conditionArguments)
     if (name in options && !isValid(Reflect.get(options, name)))
       throw invalidRequest(`${name}: expected ${expected}; to write without this condition, leave it out`);
+}
+
+/**
+ * A misspelled condition must not count as no condition.
+ *
+ * @throws AtollError `invalid_request`
+ */
+export function checkOptionNames(options: object, known: readonly string[]): void {
+  const unknown = Object.keys(propertiesOf(options)).find((name) => !known.includes(name));
+  if (unknown === undefined) return;
+  const advice = unknown === 'ifMatch' ? 'use ifUnchanged: { version }' : 'correct it, or leave it out';
+  throw invalidRequest(`there is no option "${unknown}" here; ${advice}`);
 }
 
 /**

@@ -1,6 +1,6 @@
 /** Turns the objects of `create` and `update` into operations, without a schema (ADR 0028). Browsers load this file too. */
 import type { FieldOperation } from '@atoll/api/types.js';
-import { inheritedNames } from '@atoll/core/encoding/exact-json.js';
+import { hiddenNames } from '@atoll/core/encoding/exact-json.js';
 import type { ServerTime } from '@atoll/schema';
 import { invalidRequest } from '../errors.js';
 
@@ -78,8 +78,8 @@ function sortedEntries(object: unknown): readonly (readonly [string, unknown])[]
 
 /** A copy with all properties that the type of the object shows: also the getters of its class. */
 export function propertiesOf<T extends object>(object: T): T {
-  const inherited = inheritedNames(Object(object) as T).map((name) => [name, object[name as keyof T]]);
-  return { ...object, ...Object.fromEntries(inherited) } as T;
+  const hidden = hiddenNames(Object(object) as T).map((name) => [name, object[name as keyof T]]);
+  return { ...object, ...Object.fromEntries(hidden) } as T;
 }
 
 /** Also for the instance of a class. Not for an array, a date, a `Map` or a promise. */

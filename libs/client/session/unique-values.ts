@@ -101,9 +101,9 @@ export class UniqueValues {
     return this.claimIdOf(field, owner.value?.[field]) === claimId ? owner : null;
   }
 
-  private async write(change: OwnerChange): Promise<void> {
+  private async write({ acks, maxWaitMillis, ...change }: OwnerChange): Promise<void> {
     const { context } = this;
-    const { type, id, note, acks, maxWaitMillis } = change;
+    const { type, id, note } = change;
     if (!id.startsWith(this.options.prefix))
       throw invalidRequest(`the id of a ${type} must begin with "${this.options.prefix}", got "${id}"`);
     const condition = ['ifUnchanged', 'ifExists', 'basedOn', 'inputs'].find((name) => name in change);
@@ -113,7 +113,7 @@ export class UniqueValues {
     const step = context.steps.nextWrite(['unique', ...subjectOf(encoded)], [encoded]);
     const mutationId = context.mutationId(step.name);
     for (let plans = 0; plans < plansMax; plans += 1) {
-      const plan = await this.plan(change);
+      const plan = await this.plan(change, maxWaitMillis);
       if (plan instanceof AtollError)
         return this.throwUnlessApplied(change, mutationId, plan).catch((error: unknown) => {
           step.failed(error);
@@ -139,8 +139,11 @@ export class UniqueValues {
   }
 
   /** The changes of the owner and its claims, each only for the state that was read; or why there are none. */
-  private async plan(change: OwnerChange): Promise<readonly EncodedChange[] | AtollError> {
-    const { type, id, maxWaitMillis } = change;
+  private async plan(
+    change: AnyChange,
+    maxWaitMillis: number | undefined,
+  ): Promise<readonly EncodedChange[] | AtollError> {
+    const { type, id } = change;
     const strong = { consistency: 'strong', ...(maxWaitMillis !== undefined && { maxWaitMillis }) } as const;
     const owner = await this.owners.read(id, { ...strong, select: this.options.fields });
     const moves = this.valuesOf(change).map(([field, value]) => ({

@@ -22,8 +22,8 @@ function findFault(value: unknown): string | undefined {
   if (json !== value) return json === null ? ` is ${String(value)}` : findFault(json);
   const kind = Object.prototype.toString.call(value).slice(8, -1);
   if (kind !== 'Array' && kind !== 'Object') return ` is of the type ${kind}`;
-  const [inherited] = kind === 'Object' ? inheritedNames(value as object) : [];
-  if (inherited !== undefined) return `/${inherited} is a getter or is inherited; use a plain object`;
+  const [hidden] = kind === 'Object' ? hiddenNames(value as object) : [];
+  if (hidden !== undefined) return `/${hidden} is a getter or is inherited; use a plain object`;
   for (const [key, inner] of Array.isArray(value) ? value.entries() : Object.entries(value as object)) {
     const fault = inner === undefined && kind === 'Object' ? undefined : findFault(inner);
     if (fault !== undefined) return `/${key}${fault}`;
@@ -31,9 +31,16 @@ function findFault(value: unknown): string | undefined {
   return undefined;
 }
 
-/** The getters and values in the prototypes of an object, without its methods. A spread and `Object.keys` leave them out. */
-export function inheritedNames(object: object): readonly string[] {
-  const names: string[] = [];
+/**
+ * What a spread and `Object.keys` leave out: the own getters of an object that are not enumerable, and the getters and values in its
+ * prototypes, without methods.
+ */
+export function hiddenNames(object: object): readonly string[] {
+  const names = Object.getOwnPropertyNames(object).filter(
+    (name) =>
+      !Object.prototype.propertyIsEnumerable.call(object, name) &&
+      Object.getOwnPropertyDescriptor(object, name)?.get !== undefined,
+  );
   for (
     let from: unknown = Object.getPrototypeOf(object);
     from && from !== Object.prototype;
