@@ -124,7 +124,7 @@ function headersOf(options: Partial<WriteOptions>): ApiCall['headers'] {
   if (ifNoneMatch !== undefined) headers['if-none-match'] = ifNoneMatch;
   const traceparent = parseTraceparent(options.traceparent);
   if (traceparent !== undefined) headers.traceparent = traceparent;
-  if (options.conditions !== undefined) headers['atoll-conditions'] = JSON.stringify(options.conditions);
+  if (options.conditions !== undefined) headers['atoll-conditions'] = asciiJson(options.conditions);
   if (options.user) headers['atoll-user'] = encodeURIComponent(options.user);
   return headers;
 }
@@ -175,4 +175,10 @@ export function errorOf({ status, text }: ApiResponse, name: string): Error {
     true,
     { proxyStatus: status },
   );
+}
+
+/** A header cannot carry other characters. */
+function asciiJson(value: JsonObject): string {
+  const escape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
+  return JSON.stringify(value).replace(/[^ -~]/g, escape);
 }

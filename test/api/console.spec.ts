@@ -61,6 +61,13 @@ describe('the console', () => {
     for (const response of [written, read, history]) expect(JSON.stringify(response)).not.toContain(token);
   });
 
+  it('forwards the condition of a restore', async () => {
+    const headers = { 'atoll-conditions': '{"open":{"field":"coupon","path":[]}}' };
+    const body = '{"operations":[{"field":"coupon","op":"set","value":"MAY"}],"observed":"-"}';
+    const written = await send('/api/regions/us/v1/entities/cart/decided/changes', { headers, body });
+    expect(JSON.parse(written.text)).toMatchObject({ status: 412, errors: [{ path: '/conditions/open' }] });
+  });
+
   it('reads the state of regions with the role observe, and changes nothing', async () => {
     const onCall = await serveConsole({ port: 0, regions: [{ region: 'us', url: base, token: observer }] });
     try {

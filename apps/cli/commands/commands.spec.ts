@@ -425,6 +425,24 @@ describe('atoll conflicts resolve', () => {
     expect(await resolve('--field', 'slot'), 'the conflict has ended').toMatchObject({ code: 4 });
   }, 60_000);
 
+  it('does not replace the decision of a colleague that only the written region has', async () => {
+    const cart = ['cart', 'decided'];
+    apiServers.cut();
+    for (const region of ['us', 'eu'])
+      await atoll(['change', ...cart, '--set', `coupon=${region}`, '--region', region]);
+    apiServers.heal();
+    await atoll(['wait', '--converged']);
+    const { version } = await json('get', ...cart);
+    const { sides } = (await json('conflicts', 'show', ...cart)).conflicts[0]!;
+    const [kept, lost] = [sides.find((side) => side.kept)!, sides.find((side) => !side.kept)!];
+    const resolve = ['conflicts', 'resolve', ...cart, '--observed', version, '--write-in', 'eu'];
+    apiServers.cut();
+    const colleague = await atoll([...resolve, '--region', 'us', '--keep', kept.dot]);
+    const late = await atoll([...resolve, '--region', 'us', '--keep', lost.dot]);
+    apiServers.heal();
+    expect([colleague.code, late.code]).toEqual([0, 4]);
+  }, 60_000);
+
   it('accepts a version from before a transfer of escrow', async () => {
     const entity = { type: 'stock', id: 'restored' };
     const stock = [entity.type, entity.id];

@@ -2,10 +2,8 @@ import { Option, type Command } from 'commander';
 import { encodeVersion, parseETag, tagIn } from '@atoll/api/etag.js';
 import type { Conflict, ConflictCount, ConflictSide, EntityRead, EntityRef } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
-import { fieldsOfRestore, restoreSide, type RegionClient } from '@atoll/client/admin';
-import { pagesOf, unchangedFields } from '@atoll/client/internal';
-import { parseDot } from '@atoll/core/clocks/dot.js';
-import { includes } from '@atoll/core/clocks/version-vector.js';
+import { conditionOfRestore, restoreSide, type RegionClient } from '@atoll/client/admin';
+import { pagesOf } from '@atoll/client/internal';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
@@ -172,11 +170,12 @@ async function resolve(regions: readonly RegionClient[], ref: EntityRef, flags: 
   const hasBookkeeping = Object.values(type.fields).some(
     ({ policy }) => definitionOf(policy).kind === 'units',
   );
-  const observedOpen = conflicts.filter((conflict) => isOpenAsObserved(conflict, observed));
-  const isKeptObserved = observedOpen.some(({ sides }) => sides.some(({ dot }) => dot === flags.keep));
+  const dependsOnPlace = findSides(conflicts, flags).some(
+    ({ conflict }) => 'conditions' in conditionOfRestore(conflict, observed),
+  );
   const observedVector = parseETag(observed);
   const isSameVersion = observedVector !== undefined && encodeVersion(observedVector) === entity.version;
-  if (!isSameVersion && !hasBookkeeping && !isKeptObserved)
+  if (!isSameVersion && !hasBookkeeping && !dependsOnPlace)
     throw new CommandFailed(
       exitCodes.rejected,
       'the entity has another version than --observed; run atoll conflicts show again',
@@ -190,33 +189,25 @@ async function resolve(regions: readonly RegionClient[], ref: EntityRef, flags: 
     throw usage(
       `this restore must go to the region ${name}; add its endpoint, or name another one in --write-in`,
     );
-  const fields = observedOpen.includes(conflict) ? fieldsOfRestore(conflict, plan, entity.value) : undefined;
-  const options = {
-    mutationId: plan.mutationId ?? newMutationId(name),
-    ...(fields
-      ? { conditions: { unchanged: unchangedFields(entity.value, fields, type.fields) } }
-      : { ifMatch: observed }),
-  };
+  const mutationId = plan.mutationId ?? newMutationId(name);
+  const options = { mutationId, ...conditionOfRestore(conflict, observed) };
   const written = await (plan.kind === 'delete'
     ? writer.remove(ref, options)
     : writer.change(ref, { operations: plan.operations, observed, restoring: true }, options));
   return { ...written, left: plan.left };
 }
 
-/** A write at the place of a conflict ends it or adds a side. So this place is as the user saw it, whatever other fields do. */
-function isOpenAsObserved({ field, metBy, sides }: Conflict, observed: string): boolean {
-  const seen = parseETag(observed);
-  if (seen === undefined || field === '*' || metBy !== null) return false;
-  return sides.map(({ dot }) => parseDot(dot)).every((side) => side && includes(seen, side.dot));
-}
-
-function chooseSide(conflicts: readonly Conflict[], flags: ResolveFlags) {
-  const { keep, field } = flags;
-  const found = conflicts
+function findSides(conflicts: readonly Conflict[], { keep, field }: ResolveFlags) {
+  return conflicts
     .filter((conflict) => field === undefined || placeText(conflict) === field)
     .flatMap((conflict) =>
       conflict.sides.filter(({ dot }) => dot === keep).map((side) => ({ conflict, side })),
     );
+}
+
+function chooseSide(conflicts: readonly Conflict[], flags: ResolveFlags) {
+  const { keep } = flags;
+  const found = findSides(conflicts, flags);
   const places = new Set(found.map(({ conflict }) => placeText(conflict)));
   if (places.size > 1)
     throw usage(`${keep} is in several conflicts; add --field with one of ${[...places].join(', ')}`);

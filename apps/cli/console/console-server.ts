@@ -85,6 +85,7 @@ const requestHeaders = [
   'if-match',
   'if-none-match',
   'atoll-acks',
+  'atoll-conditions',
   'atoll-session',
   'atoll-consistency',
   'atoll-max-wait',

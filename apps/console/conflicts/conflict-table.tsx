@@ -14,7 +14,7 @@ import {
   keyOf,
   sidesOf,
 } from './describe-conflict.js';
-import { readOpen, sendRestoration, versionOfOpenField } from './restore.js';
+import { readOpen, sendRestoration } from './restore.js';
 
 interface ConflictTableProps {
   readonly conflicts: readonly Conflict[];
@@ -211,11 +211,10 @@ async function restore(
     if (conflict === undefined || side === undefined || keyOf(conflict) !== keyOf(listed))
       return { isRestored: false, text: 'It has changed meanwhile. Open the entity to see its value.' };
     const present = shown ?? (await readEntity(region, { type: type.name, id: listed.entityId }));
-    const ofField = await versionOfOpenField(region, conflict);
-    const version = ofField ?? present.version;
-    const current = { ...conflict, version: ofField ?? conflict.version };
-    const restoration = restoreSide(type, current, side, { ...present, version });
-    const { warning } = await sendRestoration(region, conflict, restoration, version);
+    // The sides of an open conflict in a field are what the user saw, whatever other fields do.
+    const version = (conflict.field !== '*' && conflict.version) || present.version;
+    const restoration = restoreSide(type, conflict, side, { ...present, version });
+    const { warning } = await sendRestoration(region, conflict, restoration, version, conflict);
     return { isRestored: true, text: `Restored: ${shorten(describeSide(side, conflict))}. ${warning}` };
   } catch (error) {
     if (!(error instanceof AtollError)) throw error;

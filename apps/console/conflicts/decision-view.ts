@@ -13,7 +13,7 @@ import { hasSeen, newestFirst } from '../entities/merge-histories.js';
 import { formatError } from '../format.js';
 import { readEntity, type EntityHere } from '../region-reads.js';
 import { describeSide, sidesOf, type EntityPlace } from './describe-conflict.js';
-import { readOpen, sendRestoration, versionOfOpenField } from './restore.js';
+import { readOpen, sendRestoration } from './restore.js';
 
 /** One of the results that a user can choose. */
 export interface Choice {
@@ -88,8 +88,9 @@ export class DecisionView {
     this.isDeciding = true;
     try {
       const open = this.decided.value ? undefined : this.loaded.value?.conflict;
-      const required = (open && (await versionOfOpenField(this.region, open))) ?? version;
-      const { write, warning } = await sendRestoration(this.region, this.place, restoration, required);
+      // The choices of a field come from the conflict, which can be older or newer than the entity.
+      const seen = (open?.field !== '*' && open?.version) || version;
+      const { write, warning } = await sendRestoration(this.region, this.place, restoration, seen, open);
       this.decided.value = { text, version: write.version };
       this.problem.value = warning;
     } catch (error) {

@@ -1,8 +1,8 @@
 import type { Conflict, WriteResult } from '@atoll/api/types.js';
-import { AtollError, newMutationId, type Restoration } from '@atoll/client/admin';
+import { AtollError, conditionOfRestore, newMutationId, type Restoration } from '@atoll/client/admin';
 import { clientOf } from '../cli-requests.js';
 import { readConflicts } from '../region-reads.js';
-import { addressOf, keyOf, type EntityPlace } from './describe-conflict.js';
+import { addressOf, type EntityPlace } from './describe-conflict.js';
 
 /** The open conflict of a place. Unlike in a list of many entities, it includes what a delete removed. */
 export async function readOpen(
@@ -17,18 +17,10 @@ export async function readOpen(
 }
 
 /**
- * The version for the restore of an open conflict in one field. Other fields may have changed since the user saw it, so this is
- * the present version while the conflict has the same sides. `undefined` for other conflicts.
- */
-export async function versionOfOpenField(region: string, seen: Conflict): Promise<string | undefined> {
-  if (seen.field === '*' || seen.version === null) return undefined;
-  const open = await readOpen(region, seen);
-  return (open && keyOf(open) === keyOf(seen) && open.version) || seen.version;
-}
-
-/**
- * Writes if the entity still has this version.
+ * Writes unless another write has come first.
  *
+ * @param version what the user saw
+ * @param conflict absent if the user changes an own decision: the entity must then have the version
  * @returns `warning` names the fields that were not restored; it is empty if there are none
  * @throws AtollError also if the restoration has no write
  */
@@ -37,6 +29,7 @@ export async function sendRestoration(
   { type, entityId: id }: EntityPlace,
   restoration: Restoration,
   version: string,
+  conflict: Conflict | undefined,
 ): Promise<{ readonly write: WriteResult; readonly warning: string }> {
   if ('reason' in restoration)
     throw new AtollError('invalid_request', `Nothing was written: ${restoration.reason}.`, {
@@ -44,7 +37,10 @@ export async function sendRestoration(
     });
   const client = clientOf(restoration.region ?? region);
   const { kind, operations, left, mutationId = newMutationId(client.region) } = restoration;
-  const options = { ifMatch: version, mutationId };
+  const options = {
+    mutationId,
+    ...(conflict ? conditionOfRestore(conflict, version) : { ifMatch: version }),
+  };
   const write = await (kind === 'delete'
     ? client.remove({ type, id }, options)
     : client.change({ type, id }, { operations, observed: version, restoring: true }, options));

@@ -44,8 +44,8 @@ interface Write extends Plan {
 export type Restoration = Write | { readonly kind: 'outdated' | 'impossible'; readonly reason: string };
 
 /**
- * The ordinary write that brings back one side of a conflict. Send it with `restoring`, and `present.version` as `observed` and as
- * `If-Match`. It then replaces no value that the user has not seen, and a region does not execute it twice.
+ * The ordinary write that brings back one side of a conflict. Send it with `restoring`, and `present.version` as `observed`, and
+ * `conditionOfRestore`. It then replaces no value that the user has not seen, and a region does not execute it twice.
  *
  * @param conflict from a query that names its entity. Other queries do not return what a delete removed
  */
@@ -69,16 +69,35 @@ export function restoreSide(
   return updateOf(type, conflict, writeAgain(type, side, present.value === null));
 }
 
+/** Of a path as JSON. A header must carry it, with up to six bytes per character. */
+const pathLengthMax = 1_000;
+
 /**
- * The fields on which a restore depends, for the condition `unchanged` in place of `If-Match`. An open conflict must still be open
- * with the same sides. `undefined` if it depends on the whole entity, or if `value` does not have these fields.
+ * The condition of a restore, as options of the write. The region that executes the write checks it, so no decision of another user
+ * can come between the check and the write. An open conflict in a field depends only on its place; all others on the whole entity.
+ *
+ * @param version what the user saw. The write must have it as `observed`
  */
-export function fieldsOfRestore(
-  { field }: Pick<Conflict, 'field'>,
+export function conditionOfRestore(
+  { field, path, metBy, sides }: Conflict,
+  version: string,
+): { readonly conditions: JsonObject } | { readonly ifMatch: string } {
+  const isInField = field !== '*' && sides.every(({ kind }) => kind === 'update');
+  return metBy === null && isInField && JSON.stringify(path).length <= pathLengthMax
+    ? { conditions: { open: { field, path: [...path] } } }
+    : { ifMatch: version };
+}
+
+/**
+ * The fields on which the restore of a past conflict depends, for the condition `unchanged` in place of `If-Match`. `undefined` for
+ * an open conflict, if it depends on the whole entity, or if `value` does not have these fields.
+ */
+export function fieldsOfPastRestore(
+  { field, metBy }: Conflict,
   { kind, operations }: Write,
   value: JsonObject | null,
 ): readonly string[] | undefined {
-  if (field === '*' || kind === 'delete' || value === null) return undefined;
+  if (metBy === null || field === '*' || kind === 'delete' || value === null) return undefined;
   const fields = [...new Set(operations.map((operation) => operation.field))];
   return fields.every((name) => Object.hasOwn(value, name)) ? fields : undefined;
 }

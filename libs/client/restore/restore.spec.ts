@@ -188,6 +188,40 @@ describe('restoring a side of a conflict in a field', () => {
     await doc.expectResolved({ [conflict.field]: 'us', views: 7 });
   });
 
+  it('does not replace the decision of a colleague that only the written region has', async () => {
+    const doc = await conflicting('draft', { us: [[title('us')]], eu: [[title('eu')]] });
+    const { conflict, side, basedOn } = await doc.choose(isLost);
+    servers.cut();
+    await doc.restore(({ kept }) => kept, 'open', 'eu');
+    await expect(doc.at('us').restore(conflict, side, { basedOn, region: 'eu' })).rejects.toMatchObject({
+      code: 'precondition_failed',
+    });
+    await doc.expectResolved({ title: basedOn.value?.title });
+  });
+
+  it('does not replace a side that the user has not seen', async () => {
+    const doc = await conflicting('draft', { us: [[title('us')]], eu: [[title('eu')]] });
+    const { conflict, side } = await doc.choose(isLost);
+    servers.cut();
+    for (const region of ['us', 'eu'] as const) await doc.write(region, [title(region)]);
+    await doc.heal();
+    const basedOn = await doc.at('us').read(doc.id);
+    await expect(doc.at('us').restore(conflict, side, { basedOn })).rejects.toMatchObject({
+      code: 'precondition_failed',
+    });
+  });
+
+  it('succeeds if another key of the map is written before each attempt', async () => {
+    const doc = await conflicting('draft', { us: [[cell('日', 'us')]], eu: [[cell('日', 'eu')]] });
+    const { conflict, side, basedOn } = await doc.choose(isLost);
+    const atoll = client('us', { connectMillis: 60_000 });
+    const us = regionOf(atoll, 'us');
+    const { change } = us;
+    us.change = (...call) => doc.write('us', [cell('b', 'busy')]).then(() => change(...call));
+    await atoll.session().draft.restore(conflict, side, { basedOn });
+    await doc.expectResolved({ cells: { row: { 日: side.region, b: 'busy' } } });
+  });
+
   it('replaces a newer value of a past conflict only if the read has it', async () => {
     const doc = await conflicting('draft', { us: [[title('us')]], eu: [[title('eu')]] });
     await doc.write('us', [title('newer')]);

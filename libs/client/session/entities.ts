@@ -1,11 +1,9 @@
 import { commonVersion } from '@atoll/api/etag.js';
 import type { Conflict as AnyConflict, ConflictSide, JsonObject, Moment } from '@atoll/api/types.js';
-import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import type { EntityValue, IndexName, EntityEvent, EventInput, EntityUpdate, NewEntity } from '@atoll/schema';
 import { AtollError } from '../errors.js';
-import { pagesOf } from '../pages.js';
 import { selectParameter } from '../region-calls.js';
-import { fieldsOfRestore, restoreSide } from '../restore/restore-side.js';
+import { conditionOfRestore, fieldsOfPastRestore, restoreSide } from '../restore/restore-side.js';
 import { unchangedFields } from '../unchanged-fields.js';
 import {
   checkWholeValues,
@@ -176,7 +174,7 @@ export interface EntityApi<E> {
    * Brings back one of the `sides` of a conflict, with an ordinary change or delete. Take the conflict from a query with `id`: only
    * that has what a delete removed.
    *
-   * @throws AtollError `precondition_failed` if the field has changed, or for a delete the entity; `invalid_request` if no operation can write the side again
+   * @throws AtollError `precondition_failed` if another write has come first; `invalid_request` if no operation can write the side again
    */
   restore(conflict: Conflict<E>, side: ConflictSide, options: RestoreOptions<E>): Promise<Restored>;
 }
@@ -397,27 +395,16 @@ export class Entities<E> implements EntityApi<E> {
       throw new AtollError('invalid_request', detail, { retryable: false });
     }
     const change = plan.kind === 'delete' ? { delete: true } : { change: plan.operations, restoring: true };
-    const write = { ...rest, basedOn, ...change, type, id: conflict.entityId };
+    const write = { ...rest, ...change, type, id: conflict.entityId, basedOn: { ...basedOn, version } };
+    const fields = fieldsOfPastRestore(conflict as AnyConflict, plan, present.value);
+    const condition = fields
+      ? { conditions: { unchanged: unchangedFields(present.value, fields, description.fields) } }
+      : conditionOfRestore(conflict as AnyConflict, version);
     const given = { mutationId: plan.mutationId, region };
-    const written = await this.write({ ...write, ifUnchanged: present }, given).catch(
-      async (error: unknown) => {
-        // Perhaps only other fields have changed.
-        const fields = fieldsOfRestore(conflict, plan, present.value);
-        if (!fields || !(error instanceof AtollError) || error.code !== 'precondition_failed') throw error;
-        if (conflict.metBy === null && !(await this.isStillOpen(conflict))) throw error;
-        const unchanged = unchangedFields(present.value, fields, description.fields);
-        return this.write(write, { ...given, conditions: { unchanged } });
-      },
-    );
+    const written = await ('ifMatch' in condition
+      ? this.write({ ...write, ifUnchanged: present }, given)
+      : this.write(write, { ...given, ...condition }));
     return { ...written, left: plan.left };
-  }
-
-  private async isStillOpen(conflict: Conflict<E>): Promise<boolean> {
-    const keyOf = ({ path, sides }: Conflict<E>) => [path, sides.map(({ dot }) => dot).sort()];
-    const { entityId: id, field } = conflict;
-    for await (const { conflicts } of pagesOf((after) => this.conflicts({ id, field, after })))
-      if (conflicts.some((open) => sameValue(keyOf(open), keyOf(conflict)))) return true;
-    return false;
   }
 
   private async write(

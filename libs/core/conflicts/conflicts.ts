@@ -7,8 +7,8 @@
  */
 
 import { sameDot, type Dot } from '../clocks/dot.js';
-import { seqOf } from '../clocks/version-vector.js';
-import { canonicalDotOf } from '../crdt/duplicates.js';
+import { seqOf, type VersionVector } from '../clocks/version-vector.js';
+import { canonicalDotOf, includesAttemptOf } from '../crdt/duplicates.js';
 import { headsThatMissedRemoval, sidesWhereRemovalsWin } from '../crdt/heads.js';
 import { compareUtf8 } from '../encoding/canonical-json.js';
 import { getOrPut } from '../encoding/collections.js';
@@ -45,6 +45,25 @@ export function countConflicts(
     if (length > 0) (counts ??= {})[field] = length;
   }
   return counts;
+}
+
+/**
+ * Whether a place has an open conflict that is as it was in a version. A later write there has ended the conflict or is a side of
+ * it, even if it has changed no value. Writes at other places make no difference.
+ */
+export function isOpenAsObserved(
+  type: EntityType,
+  state: EntityState,
+  place: Place,
+  observed: VersionVector,
+): boolean {
+  // The path comes from a client, so no policy gets it.
+  const found = openConflicts(type, state, [place.field]).filter((conflict) => isWithin(conflict, place));
+  const dots = [...found.flatMap(sidesOf), ...state.deletes];
+  return (
+    found.some((conflict) => comparePlaces(conflict, place) === 0) &&
+    dots.every((dot) => includesAttemptOf(observed, dot, state.attempts))
+  );
 }
 
 /** The open conflicts at a place and below it. */

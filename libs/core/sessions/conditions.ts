@@ -4,6 +4,8 @@ import { digestLengthMax, fieldNameLengthMax } from '../events/event.js';
 
 /** More than the headers of a request can name. */
 const fieldsMax = 20_000;
+/** Keys of a path, and characters of a key. More than a header can carry. */
+const pathMax = 64_000;
 
 /**
  * What must hold in the region that decides a write. The header `Atoll-Conditions` has them as JSON. They are not part of the
@@ -14,6 +16,8 @@ export const conditionsCodec = object({
   unchanged: optional(
     object({ fields: list(text(fieldNameLengthMax), fieldsMax), digest: text(digestLengthMax) }),
   ),
+  /** This place has an open conflict, and the `observed` version of the write has all its sides. See `isOpenAsObserved`. */
+  open: optional(object({ field: text(fieldNameLengthMax), path: list(text(pathMax), pathMax) })),
   /** The version that the client had when it queued the change. See `findUnseenEffects`. */
   seen: optional(custom('a version vector', { write: encodeVector, read: decodeVector })),
 });

@@ -1,3 +1,4 @@
+import { isOpenAsObserved } from '@atoll/core/conflicts/conflicts.js';
 import { findUnseenEffects } from '@atoll/core/conflicts/unseen-effects.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
@@ -12,15 +13,17 @@ import type { Hashing } from '../ports/record-auth.js';
 import { digestOfText, type PreparedCommand } from '../shard/prepared-command.js';
 import type { RejectedDecision } from './batch-result.js';
 
-/** Checks the condition `unchanged` of a command against the state that the command would change. */
+/** Checks the conditions `unchanged` and `open` of a command against the state that the command would change. */
 export function checkUnchanged(
-  { conditions }: PreparedCommand,
+  { conditions, observed }: PreparedCommand,
   type: EntityType,
   state: EntityState,
   hashing: Hashing,
 ): RejectedDecision | undefined {
   if (conditions === undefined) return undefined;
-  const { unchanged } = conditions;
+  const { unchanged, open } = conditions;
+  if (open && !(observed && isOpenAsObserved(type, state, open, observed)))
+    return failure('open', 'the conflict has ended or changed since the observed version; read it again');
   if (unchanged && digestOfText(textOfFields(type, state, unchanged.fields), hashing) !== unchanged.digest)
     return failure('unchanged', 'the entity has other values than the condition names; read it again');
   return undefined;
