@@ -163,6 +163,7 @@ describe('an object as a write', () => {
       readonly remove = ['idea'];
     }
     class Draft {
+      // eslint-disable-next-line eslint-js/no-restricted-syntax -- a user's class keeps its state so
       readonly #title = 'Plan';
       readonly labels = new Labels();
       get title() {

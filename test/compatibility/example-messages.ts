@@ -278,7 +278,11 @@ export const localMessages: {
       user: 'u',
       domainEvent: { name: 'Paid', data: 1 },
       metadata: { a: 'b' },
-      conditions: { unchanged: { fields: ['state'], digest: 'd' }, seen: vector },
+      conditions: {
+        unchanged: { fields: ['state'], digest: 'd' },
+        seen: vector,
+        open: { field: 'state', path: ['a'] },
+      },
     },
     waitMillis: 200,
     failsFast: true,

@@ -141,7 +141,7 @@ async function* readJsonCandidates(
 function textIfNotJson({ bytes }: RawLine): string {
   const text = bytes.toString().trim();
   try {
-    JSON.parse(text);
+    parseJson(text);
     return '';
   } catch {
     return text;
