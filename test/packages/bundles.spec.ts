@@ -62,9 +62,9 @@ describe('the bundle of a region', () => {
       const urls = (await modulesLoadedBy(file)).filter((url) => url.startsWith(pathToFileURL(bundle).href));
       return (await Promise.all(urls.map((url) => readFile(new URL(url), 'utf8')))).join('');
     };
-    const adapters = ['MemoryEventLog', 'PostgresEventLog', 'KafkaTransport'];
+    const adapters = ['MemoryEventLog', 'PostgresShardStore', 'KafkaTransport'];
     const adaptersIn = (code: string) => adapters.filter((name) => code.includes(`${name} = class`));
-    expect(adaptersIn(await codeOf('start-region.js'))).toEqual(['PostgresEventLog', 'KafkaTransport']);
+    expect(adaptersIn(await codeOf('start-region.js'))).toEqual(['PostgresShardStore', 'KafkaTransport']);
     expect(adaptersIn(await codeOf('memory-stack.js'))).toEqual(['MemoryEventLog']);
   });
 
