@@ -87,7 +87,7 @@ function applyCommands(
       type,
       command.attempts.map((one) => replacements.get(one) ?? one),
     );
-    // An attempt without changes can have created the entity, although another one found it.
+    // One attempt without changes can create the entity, although it existed for another attempt.
     const { noop } = command.attempts.find((attempt) => attempt.noop !== true) ?? command.canonical;
     if (!isLater && addsSomething(type, { changes: counted, ...(noop && { noop }) })) {
       updates.push(stampFor(command));

@@ -22,7 +22,7 @@ export interface MemoryControls extends RegionControls {
   restartWith(schemaPath: string): Promise<void>;
   /** The changes by which the schema in this file cannot read stored events. */
   findUnreadable(schemaPath: string): Promise<readonly string[]>;
-  /** The records of a type's public topic in a region, in the order in which they were written. */
+  /** The records of a type's public topic in a region, in the order of writing. */
   published(region: string, type: string): Promise<readonly unknown[]>;
 }
 

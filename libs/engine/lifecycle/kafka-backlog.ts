@@ -177,7 +177,7 @@ export class KafkaBacklog {
     return hasAdvanced;
   }
 
-  /** All shards count, because they share one consumer: a shard can get no records while the backlog of another one is read. */
+  /** All shards count, because they share one consumer. The backlog of one shard can delay the records of all others. */
   private countStored(subject: string): number {
     const { workQueue } = this.parts;
     let count = 0;
