@@ -1,7 +1,7 @@
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import { propertyOf, type JsonObject } from '@atoll/core/encoding/json.js';
 import { comparedValue } from '@atoll/core/policies/compared-value.js';
-import { digestOf } from './request-ids.js';
+import { digestOf } from '../request-ids.js';
 
 /**
  * The condition `unchanged` of a write: these fields have the values that were read. Unlike a version, it holds while other fields
