@@ -307,11 +307,19 @@ describe('an import from psql', () => {
     const psqlArgs = ['--no-psqlrc', '--csv', '--command', query, regions.databaseUrl('us')];
     const { stdout: csv } = await promisify(execFile)(psql, psqlArgs);
 
+    const expected = Array.from({ length: rows }, (_, index) => index + 1)
+      .filter((row) => !badRows.includes(row))
+      .map((row) => ({
+        id: `cart-${row}`,
+        value: { coupon: row === 1 ? '"a",\nb' : null, lines: { tea: row }, returned: {} },
+      }));
+
     for (const row of [2_501, 6_501]) {
-      const { child, printed, ended } = atoll('us', 'import', 'cart', '--csv');
+      const { child, printed, ended } = atoll('us', 'import', 'cart');
       context.onTestFinished(() => void child.kill('SIGKILL'));
-      // The input stays open, so the import cannot end first. The kill breaks the pipe.
-      child.stdin.on('error', () => undefined).write(csv.slice(0, csv.indexOf(`cart-${row + 2_000},`)));
+      // The input stays open, so the import cannot end first. Only JSON is imported before its end. The kill breaks the pipe.
+      const lines = expected.slice(0, row + 2_000).map((entity) => `${JSON.stringify(entity)}\n`);
+      child.stdin.on('error', () => undefined).write(lines.join(''));
       await until(async () => {
         expect(child.exitCode, printed.err).toBeNull();
         return (await clients.us.read({ type: 'cart', id: `cart-${row}` })).value !== null;
@@ -326,12 +334,6 @@ describe('an import from psql', () => {
     expect([code, out]).toEqual([1, expect.stringMatching(/^10000 lines: .* 0 changed, .* 3 rejected/)]);
 
     await awaitConvergence(Object.values(clients), convergenceMillisMax);
-    const expected = Array.from({ length: rows }, (_, index) => index + 1)
-      .filter((row) => !badRows.includes(row))
-      .map((row) => ({
-        id: `cart-${row}`,
-        value: { coupon: row === 1 ? '"a",\nb' : null, lines: { tea: row }, returned: {} },
-      }));
     const unread = atoll('us', 'export', 'cart');
     unread.child.stdout.destroy();
     for (const exported of await Promise.all(names.map((region) => atoll(region, 'export', 'cart').ended))) {

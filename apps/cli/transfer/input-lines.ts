@@ -40,89 +40,49 @@ export interface InputFormat {
 
 /** Four times the limit of an entity. Without a limit, a file without line breaks would fill the memory. */
 const lineBytesMax = 16 * 1024 * 1024;
-/** The limit of an entity. The end of a broken row is searched for in this much input. */
-const brokenRowBytesMax = 4 * 1024 * 1024;
 const [lineFeed, quote, comma] = [0x0a, 0x22, 0x2c];
 const whitespace = Buffer.from(' \t\r\n');
-const beforeValue = Buffer.from('[,:');
 const byteOrderMark = Buffer.from('\ufeff');
 
 class BadLine extends Error {}
 
-/** A line, and whether it may be the first or the last one of a broken row. */
-interface Candidate {
-  readonly line: InputLine;
-  readonly mayBegin: boolean;
-  readonly mayEnd: boolean;
-}
-
 /**
- * The lines within a broken row can look like rows:
+ * The error for a line that is not JSON, or a row that is not CSV with the cells of the header. It ends the import, because the
+ * lines within a broken row can look like rows:
  *
  * ```
- * nail,"size 5"                 may begin a broken row
+ * nail,"size 5"
  * 12,Main Street,Springfield
- * USA",b                        may end one
+ * USA",b
  * ```
- *
- * So this rejects all lines between a possible beginning and a possible end. Without such an end, only the first line is broken.
  */
-async function* rejectBrokenRows(candidates: AsyncIterable<Candidate>): AsyncGenerator<InputLine> {
-  /** A queue, from the index `first` on. `Array.shift` is slow for long arrays. */
-  const held = new Map<number, Candidate>();
-  let [first, heldBytes, lastEnd] = [0, 0, 0];
-  let broken = { from: 0, to: 0 };
-  function* release(bytesToKeep: number): Generator<InputLine> {
-    for (let next = held.get(first); next; next = held.get(first)) {
-      const { number, bytes } = next.line;
-      if (next.mayBegin && heldBytes <= bytesToKeep) return;
-      held.delete(first);
-      first += 1;
-      heldBytes -= bytes.length;
-      if (number <= broken.to) {
-        const reason = `the line may be a part of line ${broken.from}, which seems to end in line ${broken.to}`;
-        yield { number, bytes, kind: 'bad', reason };
-      } else if (!isBlank(next.line)) yield next.line;
-      if (next.mayBegin && lastEnd > broken.to) broken = { from: number, to: lastEnd };
-    }
-  }
-  for await (const candidate of candidates) {
-    held.set(first + held.size, candidate);
-    heldBytes += candidate.line.bytes.length;
-    if (candidate.mayEnd) lastEnd = candidate.line.number;
-    yield* release(brokenRowBytesMax);
-  }
-  yield* release(0);
+function brokenRow(number: number, reason: string): CommandFailed {
+  return new CommandFailed(
+    exitCodes.failedCheck,
+    `line ${number}: ${reason}\nThe lines around it may be parts of the same row. Correct the input, and run the command again`,
+  );
 }
 
 /**
  * Reads one JSON object per line: `{ id, value }`, or `id` beside the fields. Skips empty lines.
  *
- * @throws CommandFailed if the input has another format, or a line is too long
+ * @throws CommandFailed if a line is not JSON, or is too long
  */
-export function readJsonLines(input: AsyncIterable<Buffer>, format: InputFormat): AsyncGenerator<InputLine> {
-  return rejectBrokenRows(readJsonCandidates(input, format));
-}
-
-async function* readJsonCandidates(
+export async function* readJsonLines(
   input: AsyncIterable<Buffer>,
   { type, ignored }: InputFormat,
-): AsyncGenerator<Candidate> {
-  let previous: RawLine | undefined;
+): AsyncGenerator<InputLine> {
+  let isFirst = true;
   for await (const line of splitLines(input)) {
     if (isBlank(line)) continue;
-    if (previous === undefined) rejectOtherFormats(line);
-    const unfinished = previous && expectsValue(previous) ? previous.number : undefined;
-    previous = line;
-    const read = readLine(line, (text) => {
-      const json = readJson(text);
-      if (json instanceof SyntaxError)
-        throw new BadLine(`not JSON: ${text.includes('{') ? json.message : 'for CSV, add --csv'}`);
+    if (isFirst) rejectOtherFormats(line);
+    isFirst = false;
+    const json = tryJson(line.bytes.toString());
+    if (json instanceof SyntaxError)
+      throw brokenRow(line.number, `not JSON: ${json.message}; write one object per line, as jq -c does`);
+    yield readLine(line, (text) => {
+      checkJson(text, json);
       if (!isObject(json)) throw new BadLine(`expected a JSON object, got ${excerpt(json)}`);
-      if (unfinished !== undefined)
-        throw new BadLine(
-          `the object may be a part of line ${unfinished}; write one object per line, as jq -c does`,
-        );
       const { id, $export: isMarked, ...rest } = json;
       const isExported = isExportedLine(type, rest, isMarked);
       const fields = Object.entries(isExported ? (rest.value as JsonObject) : rest).filter(
@@ -132,29 +92,7 @@ async function* readJsonCandidates(
       for (const [field, value] of fields) checkNumbers(field, value, lossy.includes(field));
       return entityOf(Number.isSafeInteger(id) && !lossy.includes('id') ? String(id) : id, fields);
     });
-    const broken = read.kind === 'bad' ? textIfNotJson(line) : '';
-    yield { line: read, mayBegin: broken.includes('{'), mayEnd: closesEarlierObject(broken) };
   }
-}
-
-/** Empty if the line is JSON. */
-function textIfNotJson({ bytes }: RawLine): string {
-  const text = bytes.toString().trim();
-  try {
-    parseJson(text);
-    return '';
-  } catch {
-    return text;
-  }
-}
-
-function closesEarlierObject(text: string): boolean {
-  return text.startsWith('{') ? text.split('}').length > text.split('{').length : text.includes('}');
-}
-
-/** Whether a line ends where JSON continues with a value. The next line can then be a nested object, and no entity. */
-function expectsValue({ bytes }: RawLine): boolean {
-  return beforeValue.includes(bytes.findLast((byte) => !whitespace.includes(byte)) ?? lineFeed);
 }
 
 /** Whether `value` holds the fields. @throws BadLine if the line may be an export from before the type had a field `value` */
@@ -170,7 +108,7 @@ function isExportedLine(type: InputFormat['type'], line: JsonObject, isMarked: u
   return false;
 }
 
-/** Otherwise each line of such a file would be rejected by itself, and the last element of an array would be imported. */
+/** These mistakes get their own advice. */
 function rejectOtherFormats({ number, bytes }: RawLine): void {
   const text = bytes.toString().trim();
   if (text.startsWith('[') && !text.endsWith(']'))
@@ -182,31 +120,29 @@ function rejectOtherFormats({ number, bytes }: RawLine): void {
 /**
  * Reads CSV with a header, as Postgres writes it. Skips empty lines.
  *
- * @throws CommandFailed if the header does not fit the type, or a row is too long
+ * @throws CommandFailed if the header does not fit the type, or a row is broken or too long
  */
-export function readCsvLines(input: AsyncIterable<Buffer>, format: InputFormat): AsyncGenerator<InputLine> {
-  return rejectBrokenRows(readCsvCandidates(input, format));
-}
-
-async function* readCsvCandidates(
+export async function* readCsvLines(
   input: AsyncIterable<Buffer>,
   format: InputFormat,
-): AsyncGenerator<Candidate> {
+): AsyncGenerator<InputLine> {
   let columns: readonly string[] | undefined;
-  for await (const { cells, number, lastNumber, bytes } of splitRows(input)) {
-    const line = { number, bytes };
+  for await (const { cells, lastNumber, ...line } of splitRows(input)) {
+    if (isBlank(line)) continue;
     if (columns === undefined) {
-      if (isBlank(line)) continue;
       columns = readHeader(cells, format);
-      yield { line: { ...line, kind: 'header' }, mayBegin: false, mayEnd: false };
+      yield { ...line, kind: 'header' };
       continue;
     }
     const names = columns;
-    const read = readLine(line, (text) => {
-      const extent = lastNumber > number ? `. The row extends to line ${lastNumber}` : '';
-      if (cells instanceof CsvError) throw new BadLine(describeCsvError(cells) + extent);
-      if (cells.length !== names.length)
-        throw new BadLine(`expected ${names.length} cells, as in the header, got ${cells.length}${extent}`);
+    const extent = lastNumber > line.number ? `. The row extends to line ${lastNumber}` : '';
+    if (cells instanceof CsvError) throw brokenRow(line.number, describeCsvError(cells) + extent);
+    if (cells.length !== names.length)
+      throw brokenRow(
+        line.number,
+        `expected ${names.length} cells, as in the header, got ${cells.length}${extent}`,
+      );
+    yield readLine(line, (text) => {
       // Both come from files that were concatenated.
       if (text.startsWith('\ufeff')) throw new BadLine('the row begins with a byte order mark');
       if (names.every((name, index) => name === (cells[index] ?? '')))
@@ -218,17 +154,7 @@ async function* readCsvCandidates(
       });
       return entityOf(cells[names.indexOf('id')], fields);
     });
-    yield {
-      line: read,
-      mayBegin: (cells instanceof CsvError || cells.length !== names.length) && bytes.includes(quote),
-      mayEnd: cells instanceof CsvError && closesEarlierCell(bytes.toString()),
-    };
   }
-}
-
-/** Whether a quote ends a cell that began with none, as in `USA",b`. */
-function closesEarlierCell(row: string): boolean {
-  return /" *(?:,|\r?\n|$)/.test(row.replace(/(?:^|,) *(?:"[^"]*")+/g, ''));
 }
 
 /** `null` is an empty cell without quotes, which is how Postgres writes NULL. */
@@ -239,7 +165,7 @@ interface Row extends RawLine {
   readonly cells: Cells;
 }
 
-/** Each row is parsed by itself: a stray quote would end a parser of the whole stream. */
+/** Each row is parsed by itself, because a rejected row is written with the bytes that it had. */
 async function* splitRows(input: AsyncIterable<Buffer>): AsyncGenerator<Row> {
   const growing = new GrowingLine();
   let [number, lastNumber, isOpen] = [1, 0, false];
@@ -308,8 +234,9 @@ function readCell(field: string, policy: JsonObject, text: string | null): Json 
   if (text === null || (text === '' && type !== 'string' && type !== 'any')) return undefined;
   if (type === 'string') return text;
   if (type === 'boolean' && (text === 't' || text === 'f')) return text === 't';
-  const json = readJson(text);
+  const json = tryJson(text);
   if (json instanceof SyntaxError) return text;
+  checkJson(text, json);
   checkNumbers(field, json, lossyNumbers(text).next().done !== true);
   return json;
 }
@@ -330,19 +257,20 @@ function readLine(line: RawLine, read: (text: string) => EntityContent): InputLi
   }
 }
 
-function readJson(text: string): Json | SyntaxError {
-  let json: Json;
+function tryJson(text: string): Json | SyntaxError {
   try {
-    json = parseJson(text) as Json;
+    return parseJson(text) as Json;
   } catch (error) {
     return error as SyntaxError;
   }
+}
+
+function checkJson(text: string, json: Json): void {
   if (nestingDepth(text, jsonDepthMax) > jsonDepthMax)
     throw new BadLine(`JSON may nest ${jsonDepthMax} levels deep`);
   // Parsing keeps only the last value of a key, so the region cannot see the others.
   if (countKeys(text) !== countKeys(JSON.stringify(json)))
     throw new BadLine('the JSON repeats a key within one object');
-  return json;
 }
 
 /** @param text valid JSON */

@@ -7,11 +7,11 @@ import { chooseRegion, connectRegion, connectRegions, type EndpointFlags } from 
 import { CommandFailed, exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
 import { withProgress } from '../terminal/progress.js';
+import { checkedLines } from './checked-lines.js';
 import { clearRemoved, requireRemovedEverywhere } from './clear-removed.js';
 import { describeLeft } from './difference.js';
 import { exportEntities, needsMark } from './export-entities.js';
 import { importEntities, type ImportCounts } from './import-entities.js';
-import { readCsvLines, readJsonLines } from './input-lines.js';
 import { describeStamp, undoChanges, type UndoneEntity } from './undo-changes.js';
 import { ValueWriter } from './value-writer.js';
 
@@ -50,8 +50,7 @@ export async function runImport(
   let rejectedFile: FileHandle | undefined;
   try {
     if (flags.rejected !== undefined) rejectedFile = await openRejected(flags.rejected, file?.fd ?? 0);
-    const input = file?.createReadStream({ autoClose: false }) ?? process.stdin;
-    const readLines = flags.csv === true ? readCsvLines : readJsonLines;
+    const input = checkedLines(file, { type, ignored: flags.ignore ?? [], isCsv: flags.csv === true });
     const isAlone = flags.alone === true;
     const isRestoring = flags.restoring === true;
     const writer = new ValueWriter({ region, type, isAlone, isRestoring, maxWaitMillis: flags.maxWait });
@@ -59,7 +58,7 @@ export async function runImport(
     const progress = (): string =>
       describeCounts(counts) + (writer.waitingFor === undefined ? '' : `; waiting: ${writer.waitingFor}`);
     await withProgress(output, progress, () =>
-      importEntities(readLines(input, { type, ignored: flags.ignore ?? [] }), {
+      importEntities(input, {
         region,
         writer,
         updates: flags.update === true,

@@ -149,6 +149,21 @@ const summary = (created: number, changed: number, unchanged: number, rejected: 
     `: ${created} created, ${changed} changed, ${unchanged} unchanged, ${rejected} rejected`,
   );
 
+/** More than one batch, so an import that does not check its input first stores some of them. */
+const manyIds = numbers(501).map((at) => `early${at}`);
+
+async function expectBroken(result: ReturnType<typeof atoll>, line: number): Promise<void> {
+  const { code, err } = await result;
+  for (const id of ['early0', 'nail', '12']) expect(await valueOf('card', id), id).toBeNull();
+  expect([code, err]).toEqual([1, expect.stringContaining(`error: line ${line}: `)]);
+}
+
+function pipeIn(text: string): void {
+  vi.spyOn(process, 'stdin', 'get').mockReturnValue(
+    Readable.from([Buffer.from(text)]) as typeof process.stdin,
+  );
+}
+
 describe('atoll import', () => {
   it('creates entities from exported and flat lines, and changes nothing when it is retried', async () => {
     const lines: Json[] = [
@@ -174,8 +189,6 @@ describe('atoll import', () => {
 
   it('reports each bad line, writes it to the rejected file, and imports the others', async () => {
     const bad: readonly (readonly [string, string])[] = [
-      ['{"id":"b"', 'not JSON'],
-      ['id,votes', 'not JSON: for CSV, add --csv'],
       ['[1]', 'expected a JSON object, got [1]'],
       ['{"votes":1}', 'there is no id'],
       ['{"id":".."}', 'the id "..": An id cannot be'],
@@ -215,23 +228,36 @@ describe('atoll import', () => {
   });
 
   it.each([
-    '{"id":"outer","extra":[\n{"id":"inner"}\n]}\n',
-    '{"id":"outer","extra":[\n1,\n\n{"id":"inner"}\n]}\n',
-    '{"id":"outer","extra":\r\n{"id":"inner"}\r\n}\n',
-    '{"id":"outer","extra":"text\n{"id":"inner"}\nmore"}\n',
-    '{"id":"outer","extra":"text\nand\n{"id":"first"}\n{"id":"inner"}\n{"a":1} more"}\n',
-    '{"id":"outer","votes":1,"id":"inner"}\n',
-    '{"id":"inner","extra":[{"a":1,"\\u0061":2}]}\n',
-  ])('stores nothing of an object with line breaks or a repeated key: %j', async (text) => {
-    const { out } = await importInto(
-      'card',
-      `${text}${jsonLines([{ id: crypto.randomUUID(), title: '":' }])}`,
-    );
-    expect([out, await valueOf('card', 'inner')]).toEqual([
-      expect.stringContaining(': 1 created, 0 changed, 0 unchanged'),
-      null,
-    ]);
+    ['{"id":"nail","extra":[\n{"id":"12"}\n]}\n', 1],
+    ['{"id":"nail","extra":[\n1,\n\n{"id":"12"}\n]}\n', 1],
+    ['{"id":"nail","extra":\r\n{"id":"12"}\r\n}\n', 1],
+    ['{"id":"nail","extra":"text\n{"id":"12"}\nmore"}\n', 1],
+    ['{"id":"nail","extra":"cut off\n{"id":"12"}\n', 1],
+    ['{"id":"nail","extra":"\xe4\n{"id":"12"}\n', 1],
+    ['{"id":"nail","extra":"seems complete"}\n{"id":"12"}\nmore"}\n', 3],
+  ])('stores nothing of a file with an object that has line breaks: %j', async (text, line) => {
+    const input = Buffer.from(jsonLines(manyIds.map((id) => ({ id }))) + text, 'latin1');
+    await expectBroken(importInto('card', input), manyIds.length + line);
   });
+
+  it('stops at the first line of standard input that is not JSON', async () => {
+    pipeIn('{"id":"nail","extra":"cut off\n{"id":"12"}\n');
+    await expectBroken(atoll(['import', 'card']), 1);
+  });
+
+  it.each(['{"id":"outer","votes":1,"id":"inner"}\n', '{"id":"inner","extra":[{"a":1,"\\u0061":2}]}\n'])(
+    'stores nothing of an object with a repeated key: %j',
+    async (text) => {
+      const { out } = await importInto(
+        'card',
+        `${text}${jsonLines([{ id: crypto.randomUUID(), title: '":' }])}`,
+      );
+      expect([out, await valueOf('card', 'inner')]).toEqual([
+        expect.stringContaining(': 1 created, 0 changed, 0 unchanged'),
+        null,
+      ]);
+    },
+  );
 
   it('changes an entity that has other values only with --update, and only in the named fields', async () => {
     await importInto('card', [{ id: 'u', title: 'Old', votes: 5, tags: ['a', 'b'], state: 'closed' }]);
@@ -436,21 +462,17 @@ describe('atoll import --csv', () => {
 
   it('names the lines of the file, also after quoted line breaks, and writes rejected rows as CSV', async () => {
     const [header, good] = ['id,title,votes\n', 'l1,"a\r\n\n""b""\nc",1\n\n'];
-    const bad = ['l2,"a\nb",many\n', 'l3,12" pipe,1\n', 'l4,a\n', 'l5,a,9007199254740993\n', ',a,1\n'];
-    const unclosed = 'l7,"open,1\nl8,a,1\n';
-    const result = await importInto('card', `${header}${good}${bad.join('')}l6,a,1\n${unclosed}`, '--csv');
+    const bad = ['l2,"a\nb",many\n', 'l5,a,9007199254740993\n', ',a,1\n'];
+    const result = await importInto('card', `${header}${good}${bad.join('')}l6,a,1\n`, '--csv');
     expect(result.bad).toEqual(
       [
         'line 7: field "votes": expected a whole number',
-        'line 9: a quote in cell 2 is misplaced',
-        'line 10: expected 3 cells, as in the header, got 2',
-        'line 11: field "votes": a number has more digits',
-        'line 12: there is no id',
-        'line 14: a quote in cell 2 is not closed',
+        'line 9: field "votes": a number has more digits',
+        'line 10: there is no id',
       ].map((start) => expect.stringContaining(start)),
     );
-    expect(result.out).toEqual(summary(2, 0, 0, 6));
-    expect(readFileSync(rejectedPath, 'utf8')).toBe(header + bad.join('') + unclosed);
+    expect(result.out).toEqual(summary(2, 0, 0, 3));
+    expect(readFileSync(rejectedPath, 'utf8')).toBe(header + bad.join(''));
     expect(await valueOf('card', 'l1')).toMatchObject({ title: 'a\r\n\n"b"\nc' });
   });
 
@@ -466,7 +488,43 @@ describe('atoll import --csv', () => {
     ['spaces around the quotes', 'nail, "Ship to\n12,Main,Spring\nUSA" ,b\n'],
     ['a line that looks like a row with a quoted cell', 'nail,"size 5"\n12,"Main",Spring\nUSA",b\n'],
     ['a line that looks like a row with an empty string', 'nail,"size 5"\n12,"",Spring\nUSA",b\n'],
-    ['a very long cell', `nail,x, "Ship to\n${'12,Main,Spring\n'.repeat(300)}USA"\n`],
+    ['a cell of more than 4 MiB', `nail,x, "Ship to\n12,a,b\n${'x'.repeat(4 * 1024 * 1024)}\nUSA"\n`],
+    ['a stray quote, and no end', 'nail,5" nail,"Ship to\n12,Main,Spring\n'],
+    ['a quote that seems to close its cell, and no end', 'nail,"size 5"\n12,Main,Spring\n'],
+    ['a line break without quotes', 'nail,Ship to\n12,Main,Spring\nUSA,b\n'],
+  ])('stores nothing of a file whose row has %s', async (_, row) => {
+    await expectBroken(importInto('card', `id,title,extra\n${row}`, '--csv'), 2);
+  });
+
+  it.each([
+    ['a file', 'nail,a,"size 5"\n12,Main,Spring\nUSA"\n'],
+    ['a file', 'nail,a,Ship to\n12,Main,Spring\nUSA\n'],
+    ['standard input', 'nail,a,"size 5"\n12,Main,Spring\nUSA"\n'],
+  ])('stores nothing of %s whose broken row begins like a complete one: %j', async (source, row) => {
+    const text = `id,title,extra\n${manyIds.map((id) => `${id},a,b\n`).join('')}${row}`;
+    pipeIn(text);
+    const result =
+      source === 'a file' ? importInto('card', text, '--csv') : atoll(['import', 'card', '--csv']);
+    await expectBroken(result, manyIds.length + 4);
+  });
+
+  it('reads standard input', async () => {
+    pipeIn('id,votes\npiped,3\n');
+    expect(await atoll(['import', 'card', '--csv'])).toMatchObject({ code: 0, out: summary(1, 0, 0, 0) });
+    expect(await valueOf('card', 'piped')).toMatchObject({ votes: 3 });
+  });
+
+  it.each([
+    ['l3,12" pipe,1\n', 'line 2: a quote in cell 2 is misplaced'],
+    ['l4,a\n', 'line 2: expected 3 cells, as in the header, got 2'],
+    ['l7,"open,1\nl8,a,1\n', 'line 2: a quote in cell 2 is not closed'],
+  ])('says what is wrong with the row %j, and what to do', async (row, message) => {
+    const { err } = await importInto('card', `id,title,votes\n${row}`, '--csv');
+    expect(err).toContain(message);
+    expect(err).toContain('Correct the input, and run the command again');
+  });
+
+  it.each([
     ['a repeated header', 'id,title,extra\n'],
     ['the byte order mark of a second file', '\ufeff12,Main,Spring\n'],
     ['a repeated key in a cell', 'keys,a,"{""a"":1,""a"":2}"\n'],
@@ -476,38 +534,6 @@ describe('atoll import --csv', () => {
     expect(result.out).toEqual(summary(2, 0, 0, result.bad.length));
     expect(result.bad[0]).toContain('line 2: ');
     expect(readFileSync(rejectedPath, 'utf8')).toBe(header + row);
-  });
-
-  it('stores nothing of a broken row that is cut off, and names its last line', async () => {
-    const result = await importInto(
-      'card',
-      'id,title,extra\nnail,5" nail,"Ship to\n13,Main,Spring\n',
-      '--csv',
-    );
-    expect(result).toMatchObject({ out: summary(0, 0, 0, 1), bad: [expect.stringContaining('to line 3')] });
-  });
-
-  it.each(['n,"Big" Joe,y', 'n,x,"y" ', '"n","Big" Joe,"y"', 'n, "x",y', 'n,"x"', 'n,5" nail,y'])(
-    'rejects only the rows with the typo %s',
-    async (typo) => {
-      const good = () => `${crypto.randomUUID()},a,b\n`;
-      const rows = ['id,title,extra\n', `${typo}\n`, good(), `${typo}\n`, good(), 'm,6" nail,y\n', good()];
-      expect((await importInto('card', rows.join(''), '--csv')).out).toEqual(summary(3, 0, 0, 3));
-    },
-  );
-
-  it('reports and counts each row that may be a part of a broken row', async () => {
-    const rows = 'id,title\nnail,5"\nbetween,a\nscrew,6"\nlast,a\n';
-    const { out, bad } = await importInto('card', rows, '--csv');
-    expect(out).toEqual(summary(1, 0, 0, 3));
-    expect(bad[1]).toContain('line 3: the line may be a part of line 2, which seems to end in line 4');
-  });
-
-  it('takes a closing quote after more than 4 MiB for another typo', async () => {
-    const long = `far,${'x'.repeat(4 * 1024 * 1024)}\n`;
-    const rows = `id,old\nnail,5"\n${long}screw,6"\nnear,a\nbolt,7"\n`;
-    expect((await importInto('card', rows, '--csv --ignore old')).out).toEqual(summary(1, 0, 0, 4));
-    expect(await valueOf('card', 'near')).toBeNull();
   });
 
   it.each([

@@ -1,0 +1,44 @@
+import { randomUUID } from 'node:crypto';
+import { open, unlink, type FileHandle } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { readCsvLines, readJsonLines, type InputFormat, type InputLine } from './input-lines.js';
+
+/**
+ * The lines of a file, or of standard input. The input is read twice, so a broken row is found before the first line is returned.
+ * Such a row can begin like a complete one:
+ *
+ * ```
+ * nail,a,"size 5"
+ * 12,Main Street,Springfield
+ * USA"
+ * ```
+ *
+ * JSON from a pipe is read only once: an object does not end by accident.
+ *
+ * @throws as `readCsvLines` and `readJsonLines`
+ */
+export async function* checkedLines(
+  file: FileHandle | undefined,
+  format: InputFormat & { readonly isCsv: boolean },
+): AsyncGenerator<InputLine> {
+  const readLines = format.isCsv ? readCsvLines : readJsonLines;
+  async function* readTwice(whole: FileHandle): AsyncGenerator<InputLine> {
+    const read = () => readLines(whole.createReadStream({ start: 0, autoClose: false }), format);
+    for await (const _line of read());
+    yield* read();
+  }
+  if (file && (await file.stat()).isFile()) return yield* readTwice(file);
+  const pipe: AsyncIterable<Buffer> = file?.createReadStream({ autoClose: false }) ?? process.stdin;
+  if (!format.isCsv) return yield* readLines(pipe, format);
+  const path = join(tmpdir(), `atoll-import-${randomUUID()}`);
+  const copy = await open(path, 'wx+', 0o600);
+  try {
+    // Without a name, the copy disappears also if the process is killed.
+    await unlink(path);
+    for await (const chunk of pipe) await copy.appendFile(chunk);
+    yield* readTwice(copy);
+  } finally {
+    await copy.close();
+  }
+}
