@@ -23,13 +23,7 @@ function openHarness(): MemoryPeersHarness {
       const peers = network.join({ region, address: address(region, place), handlers });
       return Promise.resolve({ peers, crash: () => Promise.resolve(peers.crash()) });
     },
-    async run(work) {
-      let settled = false;
-      const mark = (): void => void (settled = true);
-      work.then(mark, mark);
-      await clock.until(() => settled, 'the work is done');
-      return work;
-    },
+    run: (work) => clock.run(work),
     async until(condition, what, meanwhile) {
       for (let round = 0; round < 1000 && !condition(); round += 1) {
         meanwhile?.();

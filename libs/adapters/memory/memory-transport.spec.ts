@@ -29,13 +29,7 @@ function openHarness(changes: Partial<MemoryClustersOptions> = {}): MemoryHarnes
     reader: 'eu',
     writers: ['us', 'ap'],
     transport: (region) => new MemoryTransport(clusters, region),
-    async run(work) {
-      let settled = false;
-      const mark = (): void => void (settled = true);
-      work.then(mark, mark);
-      await clock.until(() => settled, 'the work is done');
-      return work;
-    },
+    run: (work) => clock.run(work),
     until: (condition, what) => clock.until(condition, what),
     retryPause: () => sleep(clock, 50),
     crash: () => Promise.resolve(clusters.cluster('eu').crash()),

@@ -46,6 +46,15 @@ export class ManualClock implements Clock {
       throw new Error(`did not happen within ${millisMax} ms of simulated time: ${what}`);
   }
 
+  /** Advances until the promise settles. */
+  async run<T>(work: Promise<T>): Promise<T> {
+    let isSettled = false;
+    const settle = (): void => void (isSettled = true);
+    work.then(settle, settle);
+    await this.until(() => isSettled, 'the work is done');
+    return work;
+  }
+
   /**
    * Runs timers until the condition holds, which is checked after every step. Returns `false` if `millisMax`
    * pass first.

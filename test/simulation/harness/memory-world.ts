@@ -387,14 +387,8 @@ export class MemoryWorld {
   }
 
   /** Advances the clock until the promise settles. */
-  async run<T>(work: Promise<T>): Promise<T> {
-    let done = false;
-    work.then(
-      () => (done = true),
-      () => (done = true),
-    );
-    await this.clock.until(() => done, 'the work is done');
-    return work;
+  run<T>(work: Promise<T>): Promise<T> {
+    return this.clock.run(work);
   }
 
   /** Advances the clock until all regions have stored and applied the same events. */
