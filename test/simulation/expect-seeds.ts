@@ -9,6 +9,7 @@ import type { Feature } from './world/swarm.js';
 const situations = [
   'strong write',
   'atomic group',
+  'dry run',
   'write with acks',
   'acks_incomplete',
   'strong read',

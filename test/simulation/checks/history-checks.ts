@@ -56,7 +56,7 @@ function operationsOn({ command }: SentCommand, entity: EntityRef, field: string
 }
 
 function amountOf(sent: SentCommand, entity: EntityRef, field: string): number {
-  const signs: Readonly<Record<string, number>> = { increment: 1, spend: -1 };
+  const signs: Readonly<Record<string, number>> = { increment: 1, refund: 1, spend: -1 };
   return sum(operationsOn(sent, entity, field).map(({ op, by }) => (signs[op] ?? 0) * Number(by)));
 }
 

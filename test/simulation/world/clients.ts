@@ -180,6 +180,8 @@ export class Client {
 
   private async submit(change: Command, expectedOwner?: string | null): Promise<void> {
     const { world, random, swarm } = this;
+    const hasDryRun = swarm.has('dryRuns') && change.kind !== 'erase' && !change.also;
+    if (hasDryRun && random.chance(0.2)) await this.dryRun(change);
     const session = this.isCausal || (swarm.has('sessions') && random.chance(0.6)) ? this.session : undefined;
     const mutationId = world.mutationId(this.region);
     const command: Command = {
@@ -200,6 +202,18 @@ export class Client {
       await world.pause(random.between(5, 200));
       if (random.chance(0.7)) region = random.pick(world.regions);
     }
+  }
+
+  /** It is not in the history, so any effect that it has fails the checks of counters and events. */
+  private async dryRun(change: Command): Promise<void> {
+    const { world, random, region } = this;
+    const command: Command = { ...change, isDryRun: true, also: random.chance(0.5) ? [change] : [] };
+    const response = await request(world, region, (service) =>
+      service.commands.handle(command, { maxWaitMillis }),
+    );
+    const code = response instanceof OperatingError ? response.code : response ? 'ok' : 'no response';
+    world.note(`dry run in ${region}: ${entityKey(change.entity)}: ${code}`);
+    if (code === 'ok') world.tally('dry run');
   }
 
   /** @returns whether the outcome is final */

@@ -59,7 +59,7 @@ const simRegions = ['eu', 'us', 'ap'];
 /** Requests more units than exist, so that regions must request escrow from each other. */
 const trade: Draw = (random) => {
   const by = random.between(1, 4);
-  if (random.chance(0.4)) return { op: 'increment', by: by + 2 };
+  if (random.chance(0.4)) return { op: random.chance(0.25) ? 'refund' : 'increment', by: by + 2 };
   if (random.chance(0.65)) return { op: 'spend', by };
   if (random.chance(0.5)) return { op: 'reserve', by, forMillis: random.between(50, 800) };
   return { op: 'transfer', to: random.pick(simRegions), by };

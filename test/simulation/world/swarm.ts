@@ -18,6 +18,8 @@ const featureShares = {
   races: 0.5,
   // A client sends its recent commands again in another region.
   outboxes: 0.6,
+  // Clients send some changes as dry runs.
+  dryRuns: 0.4,
   feeds: 0.4,
   // Also point-in-time reads, at the end of the run.
   queries: 0.5,
