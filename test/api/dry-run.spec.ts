@@ -97,3 +97,14 @@ describe.each(['task', 'account'])('a dry run of a %s', (type) => {
       await write(`bare ${index}`, { operations: [vote], restoring: true }, client);
   });
 });
+
+it('does not say that a dry run may still take effect when the leader does not respond', async (context) => {
+  context.onTestFinished(() => servers.heal());
+  servers.cut();
+  const entities = [{ type: 'account', id: 'old', changes: [{ operations: [title] }] }];
+  const results = await Promise.all(clients.map((client) => client.dryRun(entities)));
+  const errors = results.flatMap(({ outcomes }) => outcomes.flatMap((one) => (one.ok ? [] : one.error)));
+  expect(errors.length).toBeGreaterThan(0);
+  for (const error of errors)
+    expect(error).toMatchObject({ retryable: true, detail: expect.not.stringContaining('take effect') });
+});

@@ -81,7 +81,8 @@ export class StrongCommands {
     try {
       return (await requests.one(leader, request, expected)).outcome;
     } catch (error) {
-      throw isUnanswered(error) ? unknownOutcome(error) : error;
+      if (!isUnanswered(error)) throw error;
+      throw command.isDryRun ? unreachableLeader(leader, error) : unknownOutcome(error);
     }
   }
 
