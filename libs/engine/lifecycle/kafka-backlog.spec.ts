@@ -4,6 +4,7 @@ import { like, likesIn, removeIn, returnTo, snapshotOf } from '@atoll/test/simul
 import { injectRecord } from '@atoll/test/simulation/harness/cluster-faults.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { RegionPorts } from '../ports/region-ports.js';
+import type { Transport } from '../ports/transport.js';
 
 const regions = ['us', 'eu'];
 const limits = { reorderBufferBytesMax: 0 };
@@ -226,4 +227,102 @@ it('an empty database keeps the dropped events behind a gap that its join fetche
   world.clock.after(5_000, () => (isFetchFailing = false));
   await replaceEu(world);
   expect(await likesIn(world, 'eu')).toBe(50);
+});
+
+describe('a removal while Kafka is slow', () => {
+  const faults = { isConnected: true, unreadTopic: '' };
+
+  /** us has dropped 50 events of eu, which only its Kafka has. */
+  async function withDropped(
+    more: readonly string[] = [],
+    observe?: (transport: Transport) => void,
+  ): Promise<MemoryWorld> {
+    Object.assign(faults, { isConnected: true, unreadTopic: '' });
+    const world = await started({
+      regions: [...regions, ...more],
+      limits: { ...limits, recordEventsMax: 1 },
+      observe(_, ports) {
+        const { transport } = ports;
+        const isBehind = transport.isBehind.bind(transport);
+        observe?.(transport);
+        transport.isConnected = () => faults.isConnected;
+        transport.isBehind = (origin, shard) => origin === faults.unreadTopic || isBehind(origin, shard);
+        return ports;
+      },
+    });
+    for (const region of ['us', ...more]) await stop(world, region);
+    await write(world, 'eu', 50);
+    await switchToUs(world);
+    return world;
+  }
+
+  const remove = (world: MemoryWorld, waitMillis = 90_000) =>
+    world.run(world.region('us').removalAdmin.remove('eu', { apply: true, waitMillis }));
+
+  const givenUpIn = async (world: MemoryWorld): Promise<readonly string[]> =>
+    (await world.run(world.region('us').status.read())).problems
+      .map(({ problem }) => problem)
+      .filter((problem) => problem.includes('gave up'));
+
+  it('outlasts two failed attempts to open a reader', async () => {
+    const world = await withDropped();
+    faults.isConnected = false;
+    world.clock.after(21_000, () => (faults.isConnected = true));
+    await remove(world);
+    expect(await likesIn(world, 'us')).toBe(50);
+  });
+
+  it('reads dropped events again although the partition of a third region is silent', async () => {
+    const world = await withDropped(['ap']);
+    faults.unreadTopic = 'ap';
+    await remove(world);
+    expect(await likesIn(world, 'us')).toBe(50);
+  });
+
+  it.for([0, 2])('waits while the reader skips stored records, and fails every %d s', async (period) => {
+    const world: MemoryWorld = await withDropped([], (transport) => {
+      const subscribe = transport.subscribe.bind(transport);
+      transport.subscribe = (subscriber) => {
+        const subscription = subscribe(subscriber);
+        const add = subscription.add.bind(subscription);
+        // A long partition: 50 s pass before the reader reaches the first dropped record.
+        subscription.add = (origin, shard, overlapRecords) => {
+          if (overlapRecords < Infinity) return add(origin, shard, overlapRecords);
+          const [stored] = world.clusters.cluster('us').partition(origin, shard).records;
+          const skip = (second: number): void => {
+            faults.unreadTopic = second < 50 ? origin : '';
+            faults.isConnected = second % period !== 1;
+            if (second === 50) return add(origin, shard, overlapRecords);
+            subscriber.isMissing({ ...stored!, origin, shard, offset: String(second) });
+            world.clock.after(1_000, () => skip(second + 1));
+          };
+          skip(0);
+        };
+        return subscription;
+      };
+    });
+    await remove(world);
+    expect(await likesIn(world, 'us')).toBe(50);
+  });
+
+  it('does not count the time before it has found a gap', async () => {
+    const world = await started({ limits: { recordEventsMax: 1 } });
+    await stop(world, 'us');
+    await write(world, 'eu', 50);
+    const cluster = world.clusters.cluster('us');
+    const [late] = cluster.partition('eu', 0).records.splice(-20, 1);
+    await switchToUs(world);
+    await expect(remove(world, 0)).rejects.toThrow('not removed');
+    await world.clock.advance(8_000);
+    world.clock.after(5_000, () => injectRecord(cluster, 'eu', 0, late!));
+    await remove(world);
+    expect(await likesIn(world, 'us')).toBe(50);
+  });
+
+  it('reports dropped events that Kafka has deleted since', async () => {
+    const world = await withDropped();
+    expireRecordsOfEu(world, 'us');
+    await remove(world);
+    expect(await givenUpIn(world)).toEqual([expect.stringContaining('eu~1:0:2 is missing')]);
+  });
 });

@@ -10,13 +10,13 @@ import { blockRemedy, pauseRemedy } from './describe-waits.js';
 import { joinSubject, removalSubject, type Wait, type Waits } from './waits.js';
 
 export interface KafkaBacklogParts {
-  readonly receiver: Pick<Receiver, 'deferredStreams' | 'forgetDeferred'>;
+  readonly receiver: Pick<Receiver, 'deferredStreams' | 'expectDropped'>;
   readonly consumer: Pick<Consumer, 'readAgain' | 'offsetOf'>;
   readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
   readonly waits: Pick<Waits, 'note' | 'noteGivenUp'>;
 }
 
-type Cause = 'disconnected' | 'unread' | Exclude<DeferredStream['cause'], 'dropped'>;
+type Cause = 'unread' | Exclude<DeferredStream['cause'], 'dropped'>;
 
 /** Why Kafka may have events that the shard does not store. */
 interface Obstacle {
@@ -41,6 +41,8 @@ interface Reading {
   stored: number;
   /** How long each cause has lasted since `stored` changed. `unread` also begins again when the reader advances. */
   readonly stalledMillis: Map<Cause, number>;
+  /** What the last question waited for. The time until the next one counts for it. */
+  awaited?: Cause | undefined;
   /** Why the shard has given up, if that is reported. */
   givenUp?: Cause;
 }
@@ -52,9 +54,8 @@ const idleMillisMax = 10_000;
 
 /** How long each cause is awaited without progress, and what saves the events meanwhile. */
 const causes: Readonly<Record<Cause, { readonly millisMax: number; readonly remedy: string }>> = {
-  disconnected: { millisMax: 10_000, remedy: 'start the Kafka cluster of this region' },
   gap: { millisMax: 10_000, remedy: 'start a region that stores the missing event' },
-  unread: { millisMax: 30_000, remedy: 'follow the runbook atoll-isolated' },
+  unread: { millisMax: 30_000, remedy: 'start the Kafka cluster, or follow the runbook atoll-isolated' },
   uncompared: { millisMax: 30_000, remedy: 'start the region of the events' },
   paused: { millisMax: 30_000, remedy: pauseRemedy },
   stopped: { millisMax: 0, remedy: blockRemedy },
@@ -106,7 +107,7 @@ export class KafkaBacklog {
     const known = readings.get(regionOf(subject));
     const now = clock.monotonicMillis();
     if (known?.subject === subject && now - known.askedMillis <= idleMillisMax) return known;
-    const start = { sinceMillis: now, askedMillis: now, unread: new Set(allRegions) };
+    const start = { sinceMillis: now, askedMillis: now, unread: new Set(allRegions), awaited: undefined };
     const stored = this.countStored(subject);
     // The times add up. Otherwise a command that is shorter than a limit would never reach it.
     if (known?.subject === subject && known.stored === stored) return Object.assign(known, start);
@@ -133,27 +134,23 @@ export class KafkaBacklog {
     const now = clock.monotonicMillis();
     const passedMillis = now - reading.askedMillis;
     reading.askedMillis = now;
-    const isConnected = transport.isConnected();
-    if (isConnected) {
-      const stored = this.countStored(reading.subject);
-      if (stored !== reading.stored) stalledMillis.clear();
-      reading.stored = stored;
-      if (now - reading.sinceMillis < kafkaMillisMin) return false;
-      if (this.hasReaderAdvanced(reading, shard)) stalledMillis.delete('unread');
-      if (!receives(joinState)) {
-        waits.note(operation, shard, 'kafka', ownJoin);
-        return false;
-      }
-    }
-    const obstacles: readonly Obstacle[] = isConnected
-      ? this.obstaclesOf(state, reading)
-      : [{ cause: 'disconnected', reason: 'the cluster does not respond' }];
-    const awaited = obstacles.find(({ cause }) => (stalledMillis.get(cause) ?? 0) < causes[cause].millisMax);
-    waits.note(operation, shard, 'kafka', awaited && describeObstacle(awaited));
-    if (awaited) {
-      stalledMillis.set(awaited.cause, (stalledMillis.get(awaited.cause) ?? 0) + passedMillis);
+    if (reading.awaited)
+      stalledMillis.set(reading.awaited, (stalledMillis.get(reading.awaited) ?? 0) + passedMillis);
+    reading.awaited = undefined;
+    const stored = this.countStored(reading.subject);
+    if (stored !== reading.stored) stalledMillis.clear();
+    reading.stored = stored;
+    if (now - reading.sinceMillis < kafkaMillisMin) return false;
+    if (this.hasReaderAdvanced(reading, shard)) stalledMillis.delete('unread');
+    if (transport.isConnected() && !receives(joinState)) {
+      waits.note(operation, shard, 'kafka', ownJoin);
       return false;
     }
+    const obstacles = this.obstaclesOf(state, reading);
+    const awaited = obstacles.find(({ cause }) => (stalledMillis.get(cause) ?? 0) < causes[cause].millisMax);
+    waits.note(operation, shard, 'kafka', awaited && describeObstacle(awaited));
+    reading.awaited = awaited?.cause;
+    if (awaited) return false;
     const [first] = obstacles;
     if (first && first.cause !== reading.givenUp) {
       reading.givenUp = first.cause;
@@ -166,7 +163,7 @@ export class KafkaBacklog {
   private hasReaderAdvanced(reading: Reading, shard: number): boolean {
     for (const [origin, before] of reading.backlog) {
       const offset = this.parts.consumer.offsetOf(origin, shard);
-      if (!this.context.transport.isBehind(origin, shard)) reading.backlog.delete(origin);
+      if (this.isAtEnd(origin, shard)) reading.backlog.delete(origin);
       else if (offset !== before) {
         reading.backlog.set(origin, offset);
         this.advances += 1;
@@ -175,6 +172,11 @@ export class KafkaBacklog {
     const hasAdvanced = reading.advances !== this.advances;
     reading.advances = this.advances;
     return hasAdvanced;
+  }
+
+  private isAtEnd(origin: string, shard: number): boolean {
+    const { transport } = this.context;
+    return transport.isConnected() && !transport.isBehind(origin, shard);
   }
 
   /** All shards count, because they share one consumer. The backlog of one shard can delay the records of all others. */
@@ -191,16 +193,20 @@ export class KafkaBacklog {
   private obstaclesOf(state: ShardState, reading: Reading): readonly Obstacle[] {
     const { shard } = state;
     // Under load new records arrive all the time, so it is enough that each topic was read to its end once.
-    for (const origin of reading.unread)
-      if (!this.context.transport.isBehind(origin, shard)) reading.unread.delete(origin);
+    for (const origin of reading.unread) if (this.isAtEnd(origin, shard)) reading.unread.delete(origin);
     const deferred = this.parts.receiver.deferredStreams(state);
     const ending = deferred.filter(({ actor }) => regionOf(actor) === regionOf(reading.subject));
     // The pending events of a paused stream can wait for dropped events of other regions.
-    if (reading.unread.size === 0)
-      this.readDropped(state, ending.some(({ cause }) => cause === 'paused') ? deferred : ending);
+    const needed = ending.some(({ cause }) => cause === 'paused') ? deferred : ending;
+    this.readDropped(
+      state,
+      needed.filter(({ actor }) => !reading.unread.has(regionOf(actor))),
+    );
     const streams = ending.flatMap((stream) => obstacleOf(stream, shard) ?? []);
     if (reading.unread.size === 0) return streams;
-    const reason = `the topics of ${[...reading.unread].sort().join(', ')} are not read to their end`;
+    const reason = this.context.transport.isConnected()
+      ? `the topics of ${[...reading.unread].sort().join(', ')} are not read to their end`
+      : 'the cluster does not respond';
     return [{ cause: 'unread', reason }, ...streams];
   }
 
@@ -209,9 +215,11 @@ export class KafkaBacklog {
     for (const { actor, cause } of streams) {
       if (cause !== 'dropped') continue;
       const origin = regionOf(actor);
-      receiver.forgetDeferred(state.shard, actor);
+      receiver.expectDropped(state.shard, actor);
       consumer.readAgain(state, origin);
-      this.readings.get(state)?.get(origin)?.unread.add(origin);
+      const reading = this.readings.get(state)?.get(origin);
+      reading?.unread.add(origin);
+      reading?.backlog.set(origin, consumer.offsetOf(origin, state.shard));
       this.context.telemetry.count('kafka_rereads_total');
     }
   }

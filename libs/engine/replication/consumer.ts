@@ -1,5 +1,5 @@
 import type { WorkQueue } from '../executor/work-queue.js';
-import type { Subscription } from '../ports/transport.js';
+import type { IncomingRecord, Subscription } from '../ports/transport.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { isReplacing, type ShardState } from '../shard/shard-state.js';
 import type { Receiver } from './receiver.js';
@@ -16,7 +16,7 @@ export interface ConsumerParts {
  */
 export class Consumer {
   private subscription: Subscription | undefined;
-  /** The offset of the latest delivered record, by origin and shard. */
+  /** The offset of the latest record that was delivered or searched, by origin and shard. */
   private readonly offsets = new Map<string, string>();
 
   constructor(
@@ -28,10 +28,13 @@ export class Consumer {
     const { receiver, workQueue } = this.parts;
     this.subscription = this.context.transport.subscribe({
       deliver: (records) => {
-        for (const { origin, shard, offset } of records) this.offsets.set(`${origin} ${shard}`, offset);
+        for (const record of records) this.noteOffset(record);
         return receiver.receive(records);
       },
-      isMissing: (record) => receiver.isMissing(record),
+      isMissing: (record) => {
+        this.noteOffset(record);
+        return receiver.isMissing(record);
+      },
     });
     for (const shard of workQueue.owned()) {
       const state = workQueue.stateOf(shard);
@@ -46,6 +49,10 @@ export class Consumer {
   /** Changes while the reader advances in the partition. */
   offsetOf(origin: string, shard: number): string | undefined {
     return this.offsets.get(`${origin} ${shard}`);
+  }
+
+  private noteOffset({ origin, shard, offset }: IncomingRecord): void {
+    this.offsets.set(`${origin} ${shard}`, offset);
   }
 
   /** Reads every partition again from its start. */

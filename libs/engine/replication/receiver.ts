@@ -269,9 +269,11 @@ export class Receiver {
     );
   }
 
-  /** Call this when the stream's partition is read again. That shows which events Kafka still has. */
-  forgetDeferred(shard: number, actor: Actor): void {
-    this.deferred.get(shard)?.delete(actor);
+  /** Call this when the stream's partition is read again. Dropped events that Kafka has deleted since are then a gap. */
+  expectDropped(shard: number, actor: Actor): void {
+    const streams = this.deferred.get(shard);
+    const known = streams?.get(actor);
+    if (known) streams?.set(actor, { ...known, firstDropped: Infinity });
   }
 
   private noteDeferred(shard: number, { actor, seq }: Dot, how: 'buffered' | 'dropped'): void {
