@@ -226,8 +226,11 @@ function afterResponses(before: JoinState, fact: Fact<'responded'>): JoinTransit
   const isEnded = (actor: Actor): boolean =>
     [...current.values()].some((report) => reportedEnd(report, actor) !== undefined);
   const reports = new Map([...current].filter(([, { actor }]) => !isEnded(actor)));
+  // The backups of all responding regions may be older than the return of a region, which then has their later events.
+  const hasWitness = [...current.values()].some(({ isJoining }) => isJoining !== true);
   const isExcused = ({ region, isSilent }: OtherRegion): boolean =>
-    removed.has(region) || (claim.replaces.length === 0 && isSilent && !hasEvents(region, shard, reports));
+    (hasWitness && removed.has(region)) ||
+    (claim.replaces.length === 0 && isSilent && !hasEvents(region, shard, reports));
   const excused = others.filter(isExcused).map(({ region }) => region);
   const haveAllResponded = others.every(
     ({ region, isRemoving }) => reports.has(region) || excused.includes(region) || isRemoving,

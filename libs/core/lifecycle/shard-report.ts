@@ -7,6 +7,8 @@ import type { ShardActors, StreamEnds, ReplacementRecord } from './shard-actors.
 export interface ShardReport {
   /** The database that responds. */
   readonly actor: Actor;
+  /** It has not joined in this shard, so it may be older than the return of a region that it has removed. */
+  readonly isJoining?: boolean;
   /** Whether it has accepted the replacement record, or has removed the region. */
   readonly isAccepted: boolean;
   readonly promised: Epoch;
@@ -21,11 +23,12 @@ export interface ShardReport {
 export type ShardReports = ReadonlyMap<string, ShardReport>;
 
 export function reportShard(
-  { lastSeqs, removed, replacementRecords }: ShardActors,
+  { isJoined, lastSeqs, removed, replacementRecords }: ShardActors,
   database: Pick<ShardReport, 'actor' | 'isAccepted' | 'promised' | 'stored'>,
 ): ShardReport {
   return {
     ...database,
+    ...(!isJoined && { isJoining: true }),
     lastSeqs: [...lastSeqs],
     removed: [...removed].map(([region, { actors }]) => [region, actors]),
     replacementRecords: [...replacementRecords.values()],

@@ -186,3 +186,27 @@ it('a region that joins does not extend an old removal to a new database that it
   await world.converged();
   expect(await likesIn(world, 'eu')).toBe(4);
 });
+
+it('restored regions do not continue without a silent region that only their backups have removed', async () => {
+  const world = await started();
+  const restored = ['us', 'ap'];
+  await destroyed(world);
+  for (const region of restored) await remove(world, region);
+  for (const region of restored) await isRemoved(world, region);
+  const backups = restored.map((region) => snapshotOf(world, region));
+  world.links.healAll();
+  await returnTo(world, snapshotOf(world, 'eu'));
+  await joined(world, 'eu');
+  // No Kafka cluster gets the third write, and eu fetches it.
+  for (const region of regions) world.loseRecordsTo(region, true);
+  await like(world, 'us');
+  await world.converged();
+  world.links.isolate('eu', restored);
+  await Promise.all(backups.map((backup) => returnTo(world, backup)));
+  await world.clock.advance(30_000);
+  expect(world.region('us').lifecycle.rejection?.message).toContain('accepted by: eu');
+
+  world.links.healAll();
+  for (const region of restored) await joined(world, region);
+  for (const region of regions) expect(await likesIn(world, region), `likes in ${region}`).toBe(3);
+});

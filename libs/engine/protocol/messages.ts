@@ -222,6 +222,7 @@ const response = variants({
    */
   joined: {
     actor,
+    isJoining: optional(flag),
     isAccepted: flag,
     promised: epoch,
     stored: vector,
