@@ -6,7 +6,7 @@ import { expand, readExpanded } from './compressed-batches.js';
 import type { FetchedRecord, ReaderOptions } from './driver.js';
 import './kafkajs/kafkajs-driver.js';
 import './platformatic/platformatic-driver.js';
-import { recordsOf } from './platformatic/platformatic-reader.js';
+import { recordsOf } from './platformatic/fetched-records.js';
 import { limits } from './settings.js';
 
 const topic = 'atoll.events.us';

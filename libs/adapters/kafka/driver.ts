@@ -8,8 +8,8 @@ import type { Cluster } from './cluster.js';
 export interface KafkaDriver {
   /** Creates the topics that are missing. Returns whether there were any. @throws PartitionMismatch */
   createTopics(cluster: Cluster, shapes: readonly TopicShape[]): Promise<boolean>;
-  /** Asks the leaders of all partitions. So it fails while a partition has no leader. */
-  offsetRanges(cluster: Cluster, topics: readonly string[]): Promise<readonly OffsetRange[]>;
+  /** Asks the leaders of all partitions. Rejects only if the cluster does not name them. */
+  offsetRanges(cluster: Cluster, topics: readonly string[]): Promise<OffsetRanges>;
   /** Also works while a partition has no leader. */
   partitionCount(cluster: Cluster, topic: string): Promise<number>;
   /** Connects with the first `send`. */
@@ -35,6 +35,12 @@ export interface OffsetRange {
   readonly end: bigint;
 }
 
+export interface OffsetRanges {
+  readonly ranges: readonly OffsetRange[];
+  /** One for each other partition: it has no leader, or its leader does not respond. */
+  readonly failures: readonly Error[];
+}
+
 export type SentRecord = OutgoingRecord | PublicRecord;
 
 /** A producer connection to one topic. It has one caller at a time, which closes it after any failure. */
@@ -50,6 +56,8 @@ export interface Sender {
 
 export interface ReaderOptions {
   readonly topics: readonly string[];
+  /** True if `offsetRanges` had failures. */
+  readonly hasFailedPartition?: boolean;
   /**
    * Where the next fetch begins. Only `onRecords` moves it, also backwards. After `undefined`, this reader does not read the
    * partition any more.

@@ -23,6 +23,7 @@ import { senderOf } from './sender-of.js';
 import { clusterOf, limits, type KafkaLog, type KafkaSettings } from './settings.js';
 import { KafkaSubscription } from './subscription.js';
 import {
+  allRanges,
   controlTopicOf,
   ensureTopics,
   eventTopicShape,
@@ -201,7 +202,7 @@ export class KafkaTransport implements Transport {
       const ranges = await withTimeout(
         limits.requestMillisMax,
         `finding the end of ${topic}`,
-        this.prepare(region).then(() => this.driver.offsetRanges(this.clusterOf(region), [topic])),
+        this.prepare(region).then(() => allRanges(this.driver, this.clusterOf(region), [topic])),
       );
       return await this.readLastRecords(region, topic, ranges, count);
     } catch (cause) {

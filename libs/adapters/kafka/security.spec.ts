@@ -5,6 +5,7 @@ import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { CertificateAuthority } from '@atoll/test/api/certificate-authority.js';
 import { hasNames } from './cluster.js';
+import type { ReaderOptions } from './driver.js';
 import { kafkajsDriver } from './kafkajs/kafkajs-driver.js';
 import { platformaticDriver } from './platformatic/platformatic-driver.js';
 import { clusterOf, type KafkaSettings } from './settings.js';
@@ -66,6 +67,14 @@ const drivers = {
   platformatic: platformaticDriver({ ...settings, driver: 'platformatic' } satisfies KafkaSettings),
 };
 
+const reading: ReaderOptions = {
+  topics: ['topic'],
+  nextOffset: () => 0n,
+  onRecords: () => Promise.resolve(),
+  onEnd: () => undefined,
+  onFailure: () => undefined,
+};
+
 const open: HandshakeServer[] = [];
 afterEach(() => {
   for (const server of open.splice(0)) server.close();
@@ -83,7 +92,7 @@ describe.each(Object.entries(drivers))('TLS and SASL with %s', (_name, driver) =
       const server = await startServer();
       const sasl = { mechanism: 'scram-sha-512', username: 'atoll', password: 'pa55word' } as const;
       const cluster = { brokers: [`${host}:${server.port}`], tls: { ca: cert, cert, key }, sasl };
-      const result = driver.offsetRanges(cluster, ['topic']).catch((error: unknown) => error);
+      const result = driver.read(cluster, reading).catch((error: unknown) => error);
       await vi.waitFor(() => expect(server.received).toContain('SCRAM-SHA-512'), { timeout: 60_000 });
       expect(server.sockets[0]?.authorized).toBe(true);
       expect(server.received).not.toContain('pa55word');
@@ -113,7 +122,7 @@ describe.each(Object.entries(drivers))('TLS and SASL with %s', (_name, driver) =
   it('sends nothing to a broker with an unknown certificate', async () => {
     const server = await startServer();
     const cluster = { brokers: [`localhost:${server.port}`], tls: {} };
-    await expect(driver.offsetRanges(cluster, ['topic'])).rejects.toThrow();
+    await expect(driver.read(cluster, reading)).rejects.toThrow();
     expect(server.received).toBe('');
   }, 20_000);
 });

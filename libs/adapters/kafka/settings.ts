@@ -85,6 +85,8 @@ export const limits = {
   openMillisMax: 10_000,
   /** Pause between attempts to open a reader. Short, because an attempt is cheap. */
   reopenMillis: 250,
+  /** Pause between two questions whether a failed partition has a leader again. */
+  failedPartitionMillis: 2000,
   /** Pause before records are delivered again after `deliver` failed. */
   redeliverMillis: 200,
   metadataMillisMax: 60_000,

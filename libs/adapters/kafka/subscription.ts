@@ -40,13 +40,16 @@ interface Partition {
   readonly rule: StartRule<IncomingRecord>;
   /** Absent until a reader has asked for the offsets of the partition. */
   position: ReadPosition<IncomingRecord> | undefined;
-  /** The end offset that the cluster reported last. */
-  end: number;
+  /** The next position is the earliest record. */
+  isRewound: boolean;
+  /** The end offset that the cluster reported last. Absent if it had no leader when the reader opened, which then leaves it out. */
+  end: number | undefined;
 }
 
 /**
  * Reads partitions until it is stopped. When a reader fails, it opens another reader at the same offsets. It also does that when a
  * partition is added, because an idle fetch blocks its connection for seconds. There is no consumer group, and no offset is saved.
+ * A partition without a leader holds back only its own records.
  */
 export class KafkaSubscription implements Subscription {
   private readonly queue: DeliveryQueue;
@@ -72,7 +75,13 @@ export class KafkaSubscription implements Subscription {
 
   add(origin: string, shard: number, overlapRecords: number): void {
     const rule = { isMissing: this.options.subscriber.isMissing, overlapRecords };
-    this.partitions.set(this.keyOf(origin, shard), { origin, rule, position: undefined, end: 0 });
+    this.partitions.set(this.keyOf(origin, shard), {
+      origin,
+      rule,
+      position: undefined,
+      isRewound: false,
+      end: undefined,
+    });
     this.endReader({ kind: 'requested' });
   }
 
@@ -94,7 +103,7 @@ export class KafkaSubscription implements Subscription {
   isBehind(origin: string, shard: number): boolean {
     const partition = this.partitions.get(this.keyOf(origin, shard));
     if (!partition) return false;
-    const { position, end } = partition;
+    const { position, end = Infinity } = partition;
     return !this.hasReader || !position || position.next < end || this.queue.has(origin, shard);
   }
 
@@ -170,16 +179,21 @@ export class KafkaSubscription implements Subscription {
     const origins = new Set(Array.from(this.partitions.values(), ({ origin }) => origin));
     const topics = Array.from(origins, (origin) => topicOf(origin));
     const names = topics.map((topic) => topic.name);
-    const partitionOf = (topic: string, shard: number): Partition | undefined =>
-      isAttached ? this.partitions.get(partitionKey(topic, shard)) : undefined;
+    const partitionOf = (topic: string, shard: number): Partition | undefined => {
+      const partition = isAttached ? this.partitions.get(partitionKey(topic, shard)) : undefined;
+      return partition?.end === undefined ? undefined : partition;
+    };
     const open = async (): Promise<Reader> => {
       const driver = await this.options.driver;
       const cluster = await respondingFirst(this.options.cluster());
       await ensureTopics(driver, cluster, topics);
-      const ranges = await driver.offsetRanges(cluster, names);
+      const { ranges, failures } = await driver.offsetRanges(cluster, names);
       if (isAttached) this.setPositions(ranges);
+      const [failure] = failures;
+      if (failure && !ranges.some(({ topic, partition }) => partitionOf(topic, partition))) throw failure;
       const reader = await driver.read(cluster, {
         topics: names,
+        hasFailedPartition: failure !== undefined,
         nextOffset(topic, shard) {
           const position = partitionOf(topic, shard)?.position;
           return position && BigInt(position.next);
@@ -197,6 +211,7 @@ export class KafkaSubscription implements Subscription {
         },
       });
       if (!isAttached) await reader.close(); // opened after the timeout below
+      if (failure) void this.reopenWhenRecovered(names, () => isAttached);
       return reader;
     };
     try {
@@ -207,16 +222,38 @@ export class KafkaSubscription implements Subscription {
     }
   }
 
+  /** Ends the reader when it could read a further partition, or when no partition fails any more. Never rejects. */
+  private async reopenWhenRecovered(topics: readonly string[], isAttached: () => boolean): Promise<void> {
+    const driver = await this.options.driver;
+    const isLeftOut = ({ topic, partition }: OffsetRange): boolean => {
+      const found = this.partitions.get(partitionKey(topic, partition));
+      return found !== undefined && found.end === undefined;
+    };
+    const hasRecovered = async (): Promise<boolean> => {
+      const cluster = await respondingFirst(this.options.cluster());
+      const { ranges, failures } = await driver.offsetRanges(cluster, topics);
+      return failures.length === 0 || ranges.some(isLeftOut);
+    };
+    do await sleep(limits.failedPartitionMillis, undefined, { ref: false });
+    while (isAttached() && !(await hasRecovered().catch(() => false)));
+    if (isAttached()) this.endReader({ kind: 'requested' });
+  }
+
   /** Begins a search in each partition that is new, or does not have the offset that was to be read next. */
   private setPositions(ranges: readonly OffsetRange[]): void {
     const incomplete = new Set<string>();
     if (this.isRewinding) this.queue.clear();
+    for (const partition of this.partitions.values()) {
+      partition.end = undefined;
+      partition.isRewound ||= this.isRewinding;
+    }
     for (const range of ranges) {
       const partition = this.partitions.get(partitionKey(range.topic, range.partition));
       if (!partition) continue;
       const offsets = { earliest: Number(range.earliest), end: Number(range.end) };
       partition.end = offsets.end;
-      if (this.isRewinding) partition.position = new ReadPosition(offsets);
+      if (partition.isRewound) partition.position = new ReadPosition(offsets);
+      partition.isRewound = false;
       if (partition.position?.isWithin(offsets)) continue;
       if (partition.position) incomplete.add(range.topic);
       partition.position = new ReadPosition(offsets, partition.rule);

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { kafkaPrefixOf, publicTopicOf } from '@atoll/core/lifecycle/deployment-name.js';
 import { eventTopicOf } from '@atoll/engine/ports/transport.js';
 import type { Cluster } from './cluster.js';
-import type { KafkaDriver, TopicShape } from './driver.js';
+import type { KafkaDriver, OffsetRange, TopicShape } from './driver.js';
 import { limits, type KafkaSettings } from './settings.js';
 
 /** Kafka then uses the default of the cluster. */
@@ -67,6 +67,17 @@ export function checkPartitions(
     throw new PartitionMismatch(`topic ${name} has ${found} partitions, but there are ${partitions} shards`);
 }
 
+/** Fails while any partition of the topics has no leader that responds. */
+export async function allRanges(
+  driver: KafkaDriver,
+  cluster: Cluster,
+  topics: readonly string[],
+): Promise<readonly OffsetRange[]> {
+  const { ranges, failures } = await driver.offsetRanges(cluster, topics);
+  if (failures[0]) throw failures[0];
+  return ranges;
+}
+
 const readyAttemptsMax = 50;
 const readyRetryMillis = 50;
 
@@ -86,7 +97,7 @@ export async function ensureTopics(
   const names = shapes.map(({ name }) => name);
   for (let attempt = 1; ; attempt += 1) {
     try {
-      const ranges = await driver.offsetRanges(cluster, names);
+      const ranges = await allRanges(driver, cluster, names);
       // Another process may have created the topic first.
       for (const shape of shapes)
         checkPartitions(shape, ranges.filter(({ topic }) => topic === shape.name).length);

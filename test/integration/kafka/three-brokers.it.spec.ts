@@ -10,6 +10,7 @@ import { eventTopicOf, PartitionsUnavailable, type OutgoingRecord } from '@atoll
 import { startStack, type DevStack, type StackOptions } from '@atoll/devstack/stack.js';
 import { freePort } from '../../api/free-port.js';
 import { limits } from '@atoll/adapters/kafka/settings.js';
+import { Receiver, subscribeTo, Writer } from '../../contracts/transport-harness.js';
 import { driverNames, HarnessBroker, pairIn, untilPublished } from '../kafka-harness.js';
 import { until } from '../until.js';
 import { connectAdmin } from './secured-broker.js';
@@ -168,4 +169,43 @@ it('both drivers write each record once to the other partitions while a broker t
   });
   await expect.poll(counts, { timeout: 60_000 }).toEqual(before.map((count) => count + 2));
   await writeToAll([]);
+}, 300_000);
+
+it('both drivers read the other partitions while one has no leader, and that one when its broker returns', async () => {
+  const first = await startCluster();
+  const harnesses = driverNames.map((driver) => first.open(driver, 4, limits.publishMillisMax));
+  for (const harness of harnesses) onTestFinished(() => harness.close());
+  const replicaAssignment = withoutLeader.replicas.map((replicas, partition) => ({ partition, replicas }));
+  const configEntries = [{ name: 'min.insync.replicas', value: '1' }];
+  const topics = harnesses.flatMap(({ writers }) =>
+    writers.map((region) => ({ topic: eventTopicOf(region), configEntries, replicaAssignment })),
+  );
+  await first.asAdmin((admin) => admin.createTopics({ topics, waitForLeaders: false }));
+  const running = await Promise.all(
+    harnesses.map(async (harness) => {
+      const writer = new Writer(harness, harness.writers[0]);
+      await untilPublished(writer, writer.createRecords(8));
+      return { harness, writer, receiver: new Receiver(), reading: harness.transport(harness.reader) };
+    }),
+  );
+  const leaderOfFirst = async () => {
+    const cluster = { brokers: first.addresses.slice(1) };
+    const metadata = await AdminClient.use('spec', cluster, (admin) => admin.metadata([topics[0]!.topic]));
+    return metadata.topics[0]?.partitions.find(({ partitionIndex }) => partitionIndex === 0)?.leaderId;
+  };
+  const patient = { timeout: 60_000, interval: 500 };
+
+  await first.whileSuspended(async () => {
+    await expect.poll(leaderOfFirst, patient).toBe(-1);
+    for (const { harness, reading, receiver } of running) subscribeTo(harness, reading, receiver);
+    for (const { writer, reading } of running) {
+      const behind = () => [0, 1, 2, 3].filter((shard) => reading.isBehind(writer.region, shard));
+      await expect.poll(behind, patient).toEqual([0]);
+    }
+    expect(running.map(({ receiver }) => receiver.distinctCount())).toEqual([6, 6]);
+  });
+  for (const { writer, receiver } of running) {
+    await expect.poll(() => receiver.hasAllOf(writer), patient).toBe(true);
+    receiver.expectAllOf(writer);
+  }
 }, 300_000);

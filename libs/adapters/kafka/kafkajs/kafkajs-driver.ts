@@ -3,13 +3,11 @@ import { createRequire } from 'node:module';
 import './patch-compression.js';
 import './patch-idle-timer.js';
 import type * as kafkajs from 'kafkajs';
-import type { Admin, Consumer, SASLOptions } from 'kafkajs';
+import type { Consumer, SASLOptions } from 'kafkajs';
 import { loginOptionsOf, type Cluster, type ClusterSasl } from '../cluster.js';
-import { withTimeout } from '../../system/with-timeout.js';
-import type { KafkaDriver, OffsetRange } from '../driver.js';
+import type { KafkaDriver } from '../driver.js';
 import { readExpanded } from '../compressed-batches.js';
-import { createTopics } from '../platformatic/admin-client.js';
-import { LeaderSender, partitionCount } from '../platformatic/leader-sender.js';
+import { platformaticDriver } from '../platformatic/platformatic-driver.js';
 import { readWithKafkajs } from './kafkajs-reader.js';
 import { groupPrefixOf, limits, type KafkaLog, type KafkaSettings } from '../settings.js';
 
@@ -44,12 +42,12 @@ export function kafkajsDriver(settings: KafkaSettings): KafkaDriver {
     });
   };
 
+  const platformatic = platformaticDriver(settings);
   return {
-    createTopics: (cluster, shapes) => createTopics(settings.clientId, cluster, shapes),
-    offsetRanges: (cluster, topics) => asAdmin(client(cluster), (admin) => offsetRanges(admin, topics)),
-    partitionCount: (cluster, topic) => partitionCount(settings.clientId, cluster, topic),
-    sender: (cluster, topic) => new LeaderSender(settings.clientId, cluster, topic),
+    ...platformatic,
     read(cluster, options) {
+      // kafkajs cannot subscribe to such a topic.
+      if (options.hasFailedPartition === true) return platformatic.read(cluster, options);
       const consumer: Consumer = client(cluster).consumer({
         // A new group for each reader: it shares no partitions and does not wait for the session of an earlier member.
         groupId: groupPrefixOf(settings) + randomUUID(),
@@ -84,30 +82,4 @@ function logClientMessage(
   error: unknown,
 ): void {
   log?.({ level: 'debug', message: `kafkajs ${namespace}: ${message}`, cause: error });
-}
-
-async function asAdmin<T>(kafka: kafkajs.Kafka, work: (admin: Admin) => Promise<T>): Promise<T> {
-  const admin = kafka.admin();
-  try {
-    await admin.connect();
-    return await work(admin);
-  } finally {
-    void withTimeout(limits.closeMillisMax, 'closing an admin client', admin.disconnect()).catch(
-      () => undefined,
-    );
-  }
-}
-
-async function offsetRanges(admin: Admin, topics: readonly string[]): Promise<OffsetRange[]> {
-  const perTopic = await Promise.all(
-    topics.map(async (topic) =>
-      (await admin.fetchTopicOffsets(topic)).map(({ partition, low, high }) => ({
-        topic,
-        partition,
-        earliest: BigInt(low),
-        end: BigInt(high),
-      })),
-    ),
-  );
-  return perTopic.flat();
 }

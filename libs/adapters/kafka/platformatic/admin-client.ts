@@ -27,11 +27,12 @@ import type { FetchedRecord, TopicShape } from '../driver.js';
 import { limits } from '../settings.js';
 import { checkPartitions } from '../topics.js';
 import { andClose, clientOptions, ignoreLateErrors } from './client-options.js';
-import { recordsOf } from './platformatic-reader.js';
+import { recordsOf } from './fetched-records.js';
 
 export type ClusterMetadata = metadataV12.MetadataResponse;
 export type TopicMetadata = metadataV12.MetadataResponseTopic;
 export type Broker = metadataV12.MetadataResponseBroker;
+export type FetchTopics = fetchV17.FetchRequestTopic[];
 
 /** Why a cluster does not create a topic. */
 export interface CreationRejection {
@@ -62,7 +63,7 @@ export function codeName(code: number): string {
 }
 
 /**
- * Describes, creates and writes to topics, for both drivers. The admin clients of the libraries do not show the permissions of an account, and they
+ * Describes, creates, reads and writes to topics, for both drivers. The admin clients of the libraries do not show the permissions of an account, and they
  * ask for all topics of the cluster, so they fail while any foreign partition has no leader.
  *
  * Methods throw if a broker does not respond. Their results say what a broker has rejected.
@@ -153,6 +154,39 @@ export class AdminClient {
     );
   }
 
+  /** @param timestamp one of `ListOffsetTimestamps` */
+  async offsets(
+    leader: Broker,
+    partitions: readonly { readonly topic: string; readonly partition: number }[],
+    timestamp: bigint,
+  ): Promise<listOffsetsV9.ListOffsetsResponse['topics']> {
+    const topics = [...Map.groupBy(partitions, ({ topic }) => topic)].map(([name, ofTopic]) => ({
+      name,
+      partitions: ofTopic.map(({ partition }) => ({
+        partitionIndex: partition,
+        currentLeaderEpoch: -1,
+        timestamp,
+      })),
+    }));
+    return (await this.request('ListOffsets', leader, -1, 0, topics)).topics;
+  }
+
+  /** How `fetch` and its response name a topic. */
+  async fetchIdOf(name: string, topicId: string): Promise<string> {
+    return (await this.api('Fetch')).version < fetchByIdVersion ? name : topicId;
+  }
+
+  /** @param waitMillis how long the broker waits for the first record */
+  fetch(
+    leader: Broker,
+    topics: FetchTopics,
+    waitMillis: number,
+    bytesMax: number,
+  ): Promise<fetchV17.FetchResponse> {
+    const noSession = [0, -1] as const;
+    return this.request('Fetch', leader, waitMillis, 1, bytesMax, 0, ...noSession, topics, [], '');
+  }
+
   /** The last records of the first partition, or `undefined` if they cannot be read, and the delay by a quota on fetches. */
   async lastRecords(
     { name, topicId }: TopicMetadata,
@@ -160,8 +194,7 @@ export class AdminClient {
     count: number,
   ): Promise<{ readonly records: readonly FetchedRecord[] | undefined; readonly throttleMillis: number }> {
     const offsetAt = async (timestamp: bigint): Promise<bigint> => {
-      const partitions = [{ partitionIndex: 0, currentLeaderEpoch: -1, timestamp }];
-      const { topics } = await this.request('ListOffsets', leader, -1, 0, [{ name: name ?? '', partitions }]);
+      const topics = await this.offsets(leader, [{ topic: name ?? '', partition: 0 }], timestamp);
       return topics[0]?.partitions[0]?.offset ?? -1n;
     };
     const earliest = await offsetAt(ListOffsetTimestamps.EARLIEST);
@@ -175,20 +208,8 @@ export class AdminClient {
       currentLeaderEpoch: -1,
       lastFetchedEpoch: -1,
     };
-    const id = (await this.api('Fetch')).version < fetchByIdVersion ? (name ?? '') : topicId;
-    const topics = [{ topicId: id, partitions: [partition] }];
-    const [noWait, noSession] = [[0, 0] as const, [0, -1] as const];
-    const response = await this.request(
-      'Fetch',
-      leader,
-      ...noWait,
-      bytesMax,
-      0,
-      ...noSession,
-      topics,
-      [],
-      '',
-    );
+    const topics = [{ topicId: await this.fetchIdOf(name ?? '', topicId), partitions: [partition] }];
+    const response = await this.fetch(leader, topics, 0, bytesMax);
     const found = response.responses[0]?.partitions[0];
     const fetched = found?.errorCode === 0 ? recordsOf(found.records ?? [], fetchOffset) : undefined;
     // Only one record of each batch is kept, so that compressed ones cannot add up.

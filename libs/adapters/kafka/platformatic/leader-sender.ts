@@ -5,6 +5,7 @@ import { asBuffer, headerOf, type Sender, type SentRecord } from '../driver.js';
 import { limits } from '../settings.js';
 import { checkPartitions } from '../topics.js';
 import { AdminClient, codeName, type Broker } from './admin-client.js';
+import { partitionsOf } from './offset-ranges.js';
 
 /** By partition; `undefined` while it has no leader. */
 type Leaders = ReadonlyMap<number, Broker | undefined>;
@@ -93,14 +94,5 @@ export function partitionCount(clientId: string, cluster: Cluster, topic: string
 }
 
 async function leadersOf(client: AdminClient, topic: string): Promise<Leaders> {
-  const { brokers, topics } = await client.metadata([topic]);
-  const { errorCode = 0, partitions = [] } = topics[0] ?? {};
-  if (partitions.length === 0)
-    throw new Error(`topic ${topic} is not available`, { cause: new ProtocolError(errorCode, null) });
-  return new Map(
-    partitions.map(({ partitionIndex, leaderId }) => [
-      partitionIndex,
-      brokers.find(({ nodeId }) => nodeId === leaderId),
-    ]),
-  );
+  return new Map((await partitionsOf(client, [topic])).map(({ partition, leader }) => [partition, leader]));
 }

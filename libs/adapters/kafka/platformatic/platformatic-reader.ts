@@ -1,42 +1,43 @@
-import type { Consumer } from '@platformatic/kafka';
-import { proofHeader, type FetchedRecord, type Reader, type ReaderOptions } from '../driver.js';
+import { ProtocolError, type fetchV17 } from '@platformatic/kafka';
+import type { Cluster } from '../cluster.js';
+import type { Reader, ReaderOptions } from '../driver.js';
 import { limits } from '../settings.js';
-
-type FetchResponse = Awaited<ReturnType<Consumer['fetch']>>;
-type RecordsBatch = NonNullable<FetchResponse['responses'][number]['partitions'][number]['records']>[number];
-type FetchTopics = Parameters<Consumer['fetch']>[0]['topics'];
-
-/** Attribute of a batch with transaction markers, which has no records of clients. */
-const controlBatchAttribute = 0b10_0000;
+import { AdminClient, type Broker, type FetchTopics } from './admin-client.js';
+import { recordsOf } from './fetched-records.js';
+import { partitionsOf } from './offset-ranges.js';
 
 interface Partition {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
-  readonly leader: number;
+  readonly leader: Broker;
 }
 
 /**
  * Fetches from the leaders of the partitions, with one request in flight per leader and no consumer group. Any error ends
- * the reader; the next one asks for the leaders and offsets again.
+ * the reader; the next one asks for the leaders and offsets again. The library's consumer fails for all partitions while one has no leader.
  */
-export async function readWithPlatformatic(consumer: Consumer, options: ReaderOptions): Promise<Reader> {
+export async function readWithPlatformatic(
+  clientId: string,
+  cluster: Cluster,
+  options: ReaderOptions,
+): Promise<Reader> {
+  const client = new AdminClient(clientId, cluster);
   let isClosed = false;
   const close = async (): Promise<void> => {
     isClosed = true;
-    await consumer.close(true);
+    await client.close();
   };
 
   let partitions: readonly Partition[];
   try {
-    consumer.topics.trackAll(...options.topics);
-    partitions = await partitionsOf(consumer, options);
+    partitions = await partitionsToRead(client, options);
   } catch (error) {
     close().catch(() => undefined);
     throw error;
   }
 
-  const readFrom = async (node: number): Promise<void> => {
+  const readFrom = async (node: Broker): Promise<void> => {
     const led = new Map(
       partitions
         .filter(({ leader }) => leader === node)
@@ -46,13 +47,8 @@ export async function readWithPlatformatic(consumer: Consumer, options: ReaderOp
     for (let waitMillis = 0; !isClosed; waitMillis = limits.fetchWaitMillis) {
       const topics = fetchTopicsOf(led.values(), options);
       if (topics.length === 0) return;
-      const response = await consumer.fetch({
-        node,
-        topics,
-        minBytes: 1,
-        maxWaitTime: waitMillis,
-        maxBytes: limits.fetchBytesMax,
-      });
+      const response = await client.fetch(node, topics, waitMillis, limits.fetchBytesMax);
+      rejectErrors(response);
       options.onFetch?.();
       if (!isClosed) await processResponse(response, led, options);
     }
@@ -66,18 +62,21 @@ export async function readWithPlatformatic(consumer: Consumer, options: ReaderOp
 }
 
 /** Sorted by shard: the events of one shard depend on each other, so its partitions are read together. */
-async function partitionsOf(consumer: Consumer, options: ReaderOptions): Promise<Partition[]> {
-  const metadata = await consumer.metadata({ topics: [...options.topics], forceUpdate: true });
-  const partitions = options.topics.flatMap((topic) => {
-    const found = metadata.topics.get(topic);
-    if (found === undefined) throw new Error(`topic ${topic} does not exist`);
-    return found.partitions.flatMap(({ leader }, partition) => {
-      if (options.nextOffset(topic, partition) === undefined) return [];
-      if (leader < 0) throw new Error(`${topic}/${partition} has no leader`);
-      return [{ topic, topicId: found.id, partition, leader }];
-    });
-  });
+async function partitionsToRead(client: AdminClient, options: ReaderOptions): Promise<Partition[]> {
+  const partitions: Partition[] = [];
+  for (const { topic, topicId, partition, leader } of await partitionsOf(client, options.topics)) {
+    if (options.nextOffset(topic, partition) === undefined) continue;
+    if (!leader) throw new Error(`partition ${partition} of ${topic} has no leader`);
+    partitions.push({ topic, topicId: await client.fetchIdOf(topic, topicId), partition, leader });
+  }
   return partitions.sort((a, b) => a.partition - b.partition);
+}
+
+function rejectErrors({ errorCode, responses }: fetchV17.FetchResponse): void {
+  const code =
+    errorCode ||
+    responses.flatMap(({ partitions }) => partitions).find((one) => one.errorCode !== 0)?.errorCode;
+  if (code) throw new Error('a broker rejects a fetch', { cause: new ProtocolError(code, null) });
 }
 
 function keyOf(topicId: string, partition: number): string {
@@ -104,7 +103,7 @@ function fetchTopicsOf(partitions: Iterable<Partition>, options: ReaderOptions):
 
 /** Moves each partition with records to the end of `led`. Otherwise the backlog of the first ones would fill every response. */
 async function processResponse(
-  response: FetchResponse,
+  response: fetchV17.FetchResponse,
   led: Map<string, Partition>,
   options: ReaderOptions,
 ): Promise<void> {
@@ -123,40 +122,4 @@ async function processResponse(
       await options.onRecords(found.topic, partition, recordsOf(records, from), next);
     }
   }
-}
-
-/** A broker returns whole batches, so the first one may begin before the requested offset `from`. */
-export function recordsOf(batches: readonly RecordsBatch[], from: bigint): FetchedRecord[] {
-  const fetched: FetchedRecord[] = [];
-  for (const batch of batches)
-    if ((batch.attributes & controlBatchAttribute) === 0) addRecords(fetched, batch, from);
-  return fetched;
-}
-
-function addRecords(fetched: FetchedRecord[], batch: RecordsBatch, from: bigint): void {
-  for (const record of batch.records) {
-    const offset = batch.firstOffset + BigInt(record.offsetDelta);
-    if (offset < from) continue;
-    fetched.push({
-      offset,
-      // A null value is not from Atoll. The receiver counts and drops the record.
-      value: copyOf(record.value),
-      proof: proofOf(record.headers),
-    });
-  }
-}
-
-/**
- * Copies a value that is a view of the fetch response. The client joins long values in a buffer of their own, which need
- * no copy.
- */
-function copyOf(value: Buffer | null): Uint8Array {
-  if (value === null) return new Uint8Array();
-  return value.byteLength === value.buffer.byteLength ? value : Buffer.from(value);
-}
-
-function proofOf(headers: readonly (readonly [Buffer | null, Buffer | null])[]): Uint8Array | undefined {
-  const proofs = headers.filter(([name]) => name?.toString() === proofHeader);
-  const proof = proofs.length === 1 ? proofs[0]?.[1] : undefined; // a duplicate header is not from Atoll
-  return proof ? Buffer.from(proof) : undefined;
 }

@@ -1,0 +1,71 @@
+import { ListOffsetTimestamps, ProtocolError } from '@platformatic/kafka';
+import type { Cluster } from '../cluster.js';
+import type { OffsetRange, OffsetRanges } from '../driver.js';
+import { AdminClient, type Broker } from './admin-client.js';
+
+export interface LedPartition {
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partition: number;
+  /** `undefined` while it has none. */
+  readonly leader: Broker | undefined;
+}
+
+/** Partitions with the same leader have the same object. @throws Error if a topic is not available */
+export async function partitionsOf(
+  client: AdminClient,
+  names: readonly string[],
+): Promise<readonly LedPartition[]> {
+  const { brokers, topics } = await client.metadata(names);
+  return names.flatMap((topic) => {
+    const { errorCode = 0, topicId = '', partitions = [] } = topics.find(({ name }) => name === topic) ?? {};
+    if (partitions.length === 0)
+      throw new Error(`topic ${topic} is not available`, { cause: new ProtocolError(errorCode, null) });
+    return partitions.map(({ partitionIndex: partition, leaderId }) => {
+      const leader = brokers.find(({ nodeId }) => nodeId === leaderId);
+      return { topic, topicId, partition, leader };
+    });
+  });
+}
+
+/** See `KafkaDriver.offsetRanges`. */
+export function offsetRanges(
+  clientId: string,
+  cluster: Cluster,
+  topics: readonly string[],
+): Promise<OffsetRanges> {
+  return AdminClient.use(clientId, cluster, async (client) => {
+    const byLeader = Map.groupBy(await partitionsOf(client, topics), ({ leader }) => leader);
+    const asked = [...byLeader].flatMap(([leader, partitions]) => rangesAt(client, leader, partitions));
+    const results = await Promise.allSettled(asked);
+    return {
+      ranges: results.flatMap((result) => (result.status === 'fulfilled' ? result.value : [])),
+      failures: results.flatMap((result) => (result.status === 'rejected' ? (result.reason as Error) : [])),
+    };
+  });
+}
+
+/** One result for each partition. */
+function rangesAt(
+  client: AdminClient,
+  leader: Broker | undefined,
+  partitions: readonly LedPartition[],
+): Promise<OffsetRange>[] {
+  const ask = async (timestamp: bigint) => leader && client.offsets(leader, partitions, timestamp);
+  // In this order, so that no end lies before its beginning.
+  const responses = ask(ListOffsetTimestamps.EARLIEST).then(
+    async (earliest) => [earliest, await ask(ListOffsetTimestamps.LATEST)] as const,
+  );
+  return partitions.map(async ({ topic, partition }) => {
+    const name = `partition ${partition} of ${topic}`;
+    const [earliest, end] = await responses;
+    const offsetIn = (response: typeof end): bigint => {
+      const ofTopic = response?.find((one) => one.name === topic);
+      const found = ofTopic?.partitions.find(({ partitionIndex }) => partitionIndex === partition);
+      if (!found) throw new Error(`${name} has no leader`);
+      if (found.errorCode === 0) return found.offset;
+      throw new Error(`${name} is not available`, { cause: new ProtocolError(found.errorCode, null) });
+    };
+    return { topic, partition, earliest: offsetIn(earliest), end: offsetIn(end) };
+  });
+}
