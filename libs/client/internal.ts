@@ -15,7 +15,7 @@ export { isBasedOnRead } from './live/preview.js';
 export { covers, union } from './live/values.js';
 export * from './live/wire.js';
 export { digestOf, RequestIds } from './request-ids.js';
-export { unchangedFields } from './session/unchanged-fields.js';
+export { unchangedFields } from './restore/unchanged-fields.js';
 export { pagesOf, readAllConflicts } from './pages.js';
 export { backoffMillis, classifyFailure, retryCall } from './retry.js';
 export type { Failover } from './failover.js';

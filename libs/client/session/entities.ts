@@ -4,7 +4,7 @@ import type { EntityValue, IndexName, EntityEvent, EventInput, EntityUpdate, New
 import { AtollError } from '../errors.js';
 import { selectParameter } from '../region-calls.js';
 import { conditionOfRestore, fieldsOfPastRestore, restoreSide } from '../restore/restore-side.js';
-import { unchangedFields } from './unchanged-fields.js';
+import { unchangedFields } from '../restore/unchanged-fields.js';
 import {
   checkWholeValues,
   encodeChange,

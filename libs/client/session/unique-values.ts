@@ -2,7 +2,7 @@ import { createHmac } from 'node:crypto';
 import type { JsonObject, WriteStatus } from '@atoll/api/types.js';
 import type { EntitySchema, EntityUpdate, EntityValue, EventInput, NewEntity } from '@atoll/schema';
 import { AtollError, invalidRequest } from '../errors.js';
-import { unchangedFields } from './unchanged-fields.js';
+import { unchangedFields } from '../restore/unchanged-fields.js';
 import {
   encodeChange,
   subjectOf,
