@@ -6,7 +6,7 @@ import { operationsOf } from '../session/operations-of.js';
 import type { Entity } from './entity/entity.js';
 import type { Environment } from './environment.js';
 import type { List } from './list.js';
-import { LiveTab } from './live-tab.js';
+import { createLiveTab, type LiveTab } from './live-tab.js';
 import type { Live, LiveApi } from './types.js';
 import type { ListQuery } from './wire.js';
 
@@ -15,7 +15,7 @@ export const origins = new WeakMap<object, { readonly tab: LiveTab; readonly ent
 
 /** `connectLive` in any environment. @throws AtollError `invalid_request` without a user */
 export function createLive<S = unknown>(environment: Environment, user: string | number): Live<S> {
-  const tab = new LiveTab(environment, checkedId('user', user));
+  const tab = createLiveTab(environment, checkedId('user', user));
   // They look their entity or list up for each call, because the tab forgets idle ones.
   const handles = new WeakMap<Entity | List, object>();
   const handleOf = (target: Entity | List, create: () => object): object => {
@@ -29,8 +29,10 @@ export function createLive<S = unknown>(environment: Environment, user: string |
     };
     const list = (
       index: string,
-      { where, in: lists, range, order, limit, select }: Partial<ListQuery> = {},
+      { where, in: lists, range, order, limit, select, ...others }: Partial<ListQuery> = {},
     ): object => {
+      const [unknown] = Object.keys(others);
+      if (unknown) throw invalidRequest(`a list has no option "${unknown}"`);
       const query = copyOfJson({ type, index, where, in: lists, range, order, limit, select });
       return handleOf(tab.list(query), () => createList(tab, query));
     };

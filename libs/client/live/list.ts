@@ -1,7 +1,7 @@
 import type { EntityRef, JsonObject } from '@atoll/api/types.js';
 import type { Entity } from './entity/entity.js';
 import { initialListState, nextListState, type ListFact } from './list-state.js';
-import { Observable } from './observable.js';
+import { createObservable } from './observable.js';
 import type { Watcher, WatcherEvent } from './stream/watch-connection.js';
 import type { Tab } from './tab.js';
 import type { LiveState, Row, RowsSnapshot } from './types.js';
@@ -14,7 +14,7 @@ const limitMax = 1_000;
 
 /** The result of a query, as the stream sends it. list-state.ts draws its states. */
 export class List implements Watcher {
-  readonly snapshots = new Observable(() => this.snapshot());
+  readonly snapshots = createObservable(() => this.snapshot());
   private listState = initialListState;
   private readonly firstLimit: number;
 

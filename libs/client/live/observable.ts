@@ -9,39 +9,49 @@ export interface Subscribable<Snapshot> {
 }
 
 /** A snapshot that is computed on demand, and its listeners. */
-export class Observable<Snapshot> {
-  private readonly listeners = new Set<{ readonly listener: () => void }>();
-  private latest: Snapshot | undefined;
-  private published: Snapshot | undefined;
-
-  constructor(private readonly compute: () => Snapshot) {}
-
-  get isObserved(): boolean {
-    return this.listeners.size > 0;
-  }
-
-  current(): Snapshot {
-    this.latest = share(this.latest, this.compute());
-    return this.latest;
-  }
-
-  listen(listener: () => void): () => void {
-    if (!this.isObserved) this.published = this.current();
-    const entry = { listener };
-    this.listeners.add(entry);
-    return () => void this.listeners.delete(entry);
-  }
-
+export interface Observable<Snapshot> {
+  readonly isObserved: boolean;
+  current(): Snapshot;
+  listen(listener: () => void): () => void;
   /** Calls the listeners if the snapshot differs from the one that they were last called for. */
-  publish(report: (error: unknown) => void): void {
-    if (!this.isObserved || this.published === this.current()) return;
-    this.published = this.latest;
-    for (const entry of [...this.listeners]) {
+  publish(report: (error: unknown) => void): void;
+}
+
+export function createObservable<Snapshot>(compute: () => Snapshot): Observable<Snapshot> {
+  const listeners = new Set<{ readonly listener: () => void }>();
+  let latest: Snapshot | undefined;
+  let published: Snapshot | undefined;
+
+  function current(): Snapshot {
+    latest = share(latest, compute());
+    return latest;
+  }
+
+  function listen(listener: () => void): () => void {
+    if (listeners.size === 0) published = current();
+    const entry = { listener };
+    listeners.add(entry);
+    return () => void listeners.delete(entry);
+  }
+
+  function publish(report: (error: unknown) => void): void {
+    if (listeners.size === 0 || published === current()) return;
+    published = latest;
+    for (const entry of [...listeners]) {
       try {
-        if (this.listeners.has(entry)) entry.listener();
+        if (listeners.has(entry)) entry.listener();
       } catch (error) {
         report(error);
       }
     }
   }
+
+  return {
+    current,
+    listen,
+    publish,
+    get isObserved(): boolean {
+      return listeners.size > 0;
+    },
+  };
 }

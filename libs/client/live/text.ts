@@ -7,7 +7,7 @@ import { AtollError } from '../errors.js';
 import { origins } from './create-live.js';
 import { isInVersion, textUpdateOf } from './entity/change.js';
 import { apply, regionClientMin, root, textSync } from './entity/text-sync.js';
-import { Observable, type Subscribable } from './observable.js';
+import { createObservable, type Subscribable } from './observable.js';
 import type { LiveTab } from './live-tab.js';
 import type { LiveObject, SaveStatus } from './types.js';
 
@@ -56,7 +56,7 @@ class FollowedText implements LiveText {
   private resets: number | undefined;
   /** The updates of the record that the document has. */
   private applied: ReadonlySet<string> = new Set();
-  private readonly snapshots = new Observable(() => this.snapshot());
+  private readonly snapshots = createObservable(() => this.snapshot());
 
   constructor(
     private readonly tab: LiveTab,

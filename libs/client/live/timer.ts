@@ -4,30 +4,35 @@ const backoffMillisMin = 200;
 const backoffMillisMax = 30_000;
 
 /** A timer of the environment. Starting it again replaces the time that was left. */
-export class Timer {
-  private cancel: (() => void) | undefined;
+export interface Timer {
+  readonly isRunning: boolean;
+  start(millis: number): void;
+  stop(): void;
+}
 
-  constructor(
-    private readonly environment: Environment,
-    private readonly onEnd: () => void,
-  ) {}
+export function createTimer(environment: Environment, onEnd: () => void): Timer {
+  let cancel: (() => void) | undefined;
 
-  get isRunning(): boolean {
-    return this.cancel !== undefined;
-  }
-
-  start(millis: number): void {
-    this.stop();
-    this.cancel = this.environment.after(millis, () => {
-      this.cancel = undefined;
-      this.onEnd();
+  function start(millis: number): void {
+    stop();
+    cancel = environment.after(millis, () => {
+      cancel = undefined;
+      onEnd();
     });
   }
 
-  stop(): void {
-    this.cancel?.();
-    this.cancel = undefined;
+  function stop(): void {
+    cancel?.();
+    cancel = undefined;
   }
+
+  return {
+    start,
+    stop,
+    get isRunning(): boolean {
+      return cancel !== undefined;
+    },
+  };
 }
 
 /**

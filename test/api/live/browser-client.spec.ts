@@ -243,6 +243,7 @@ describe('a change', () => {
       () => item.change([undefined as never]),
       () => live.item(undefined as never),
       () => live.item.list('byList', { where: { list: 'a' }, limit: Infinity }),
+      () => live.item.list('byList', { where: { list: 'a' }, selct: ['list'] } as never),
       () => liveText({ ...item } as typeof item, 'body'),
       () => connectLive({ url: '/live', user: '' }),
     ];

@@ -16,15 +16,15 @@ import type { EntityRef, JsonObject, Seen } from '@atoll/api/types.js';
 import { AtollError } from '../../errors.js';
 import { randomHex } from '../environment.js';
 import type { HttpFailure } from '../http-failure.js';
-import { Observable } from '../observable.js';
+import { createObservable, type Observable } from '../observable.js';
 import type { Watcher, WatcherEvent } from '../stream/watch-connection.js';
 import type { Tab } from '../tab.js';
-import { Timer } from '../timer.js';
+import { createTimer } from '../timer.js';
 import type { LiveState, ObjectSnapshot, Saved } from '../types.js';
 import { covers, isEqual } from '../values.js';
 import type { SyncResponse } from '../wire.js';
 import { isPending, type Edit } from './change.js';
-import { LocalRecord, type RecordView } from './local-record.js';
+import { createLocalRecord, type LocalRecord, type RecordView } from './local-record.js';
 import { goesBack, isDisposable, keyOf, withErasure, type Addition, type EntityRecord } from './record.js';
 import { needsRequest, nextRefreshState, type RefreshState } from './refresh-state.js';
 import {
@@ -56,267 +56,297 @@ const pendingMax = 1_000;
 const lockMillisMax = 10_000;
 const idDigits = 16;
 
-export class Entity implements Watcher {
-  readonly snapshots = new Observable(() => this.snapshot());
-  readonly textReaders = new Set<TextReader>();
+export interface Entity extends Watcher<EntityRef> {
+  readonly snapshots: Observable<ObjectSnapshot<JsonObject>>;
+  readonly textReaders: Set<TextReader>;
   readonly local: LocalRecord;
-
-  private requestState = initialRequestState;
-  private watchState = initialWatchState;
-  private refreshState: RefreshState = 'none';
-
-  /** Ends the pauses of `requestState`. */
-  private readonly requestTimer: Timer;
-  /** Runs while the browser waits for a region that is behind. A stored time would not do: the clock of the device can jump. */
-  private readonly behindTimer: Timer;
-  private readonly waiters = new Set<SaveWaiter>();
-
-  constructor(
-    private readonly tab: Tab,
-    readonly watched: EntityRef,
-  ) {
-    this.local = new LocalRecord({
-      tab,
-      entity: watched,
-      onReplaced: (before, after) => this.onRecordReplaced(before, after),
-      onLoaded: () => this.stepWatch({ kind: 'record-loaded' }),
-    });
-    this.requestTimer = new Timer(tab.environment, () => {
-      this.stepRequest({ kind: 'timer-ended' });
-      tab.update();
-    });
-    this.behindTimer = new Timer(tab.environment, () => tab.update());
-  }
-
-  get view(): RecordView {
-    return this.local.view;
-  }
-
-  get isObserved(): boolean {
-    return this.snapshots.isObserved || this.textReaders.size > 0;
-  }
-
-  get isSending(): boolean {
-    return this.requestState.name === 'sending';
-  }
-
+  readonly view: RecordView;
+  readonly isObserved: boolean;
+  readonly isSending: boolean;
   /** True if a request is needed, and may start now. */
-  get isDue(): boolean {
-    return this.requestState.name === 'ready' && this.needsRequest(this.view.record);
-  }
-
+  readonly isDue: boolean;
   /** True if the tab can drop this object. */
-  get isIdle(): boolean {
-    const { pending, rejections } = this.view;
-    const isBusy = this.isSending || this.local.hasTransactions || this.waiters.size > 0;
-    return !isBusy && !this.isObserved && pending === 0 && rejections.length === 0;
-  }
-
+  readonly isIdle: boolean;
   /** The state that the user sees. */
-  get state(): LiveState {
-    const { record } = this.view;
-    if (record.status.name === 'denied') return 'denied';
-    if (this.tab.problem) return this.tab.problem;
-    if (record.value === undefined) return 'loading';
-    const isWatched = this.watchState.name !== 'unwatched';
-    return isWatched && this.tab.stream.isFresh && !this.needsRequest(record) ? 'fresh' : 'syncing';
+  readonly state: LiveState;
+  /** @throws AtollError `overloaded` */
+  change(edit: Omit<Edit, 'id'>, origin?: Addition['origin']): void;
+  saved(): Promise<Saved>;
+  /** Makes the tab send a request, although the record shows no reason for one. */
+  refresh(): void;
+  /** A list has learned of an erasure. Only a response drops pending changes and rejections: it has the rejection that replaces them. */
+  onErased(erased: Seen): void;
+  onHeartbeat(): void;
+  onWake(): void;
+  onWriteOfOtherTab(): void;
+  /** Called after `clear` or `close`. */
+  dropMemory(): void;
+  /** Sends one request, if one is still needed when the tab has the lock. The lock keeps other tabs from sending the same changes. */
+  send(): Promise<void>;
+}
+
+export function createEntity(tab: Tab, watched: EntityRef): Entity {
+  const snapshots = createObservable(snapshot);
+  const textReaders = new Set<TextReader>();
+  const local = createLocalRecord({
+    tab,
+    entity: watched,
+    onReplaced: onRecordReplaced,
+    onLoaded: () => stepWatch({ kind: 'record-loaded' }),
+  });
+  let requestState = initialRequestState;
+  let watchState = initialWatchState;
+  let refreshState: RefreshState = 'none';
+  /** Ends the pauses of `requestState`. */
+  const requestTimer = createTimer(tab.environment, () => {
+    stepRequest({ kind: 'timer-ended' });
+    tab.update();
+  });
+  /** Runs while the browser waits for a region that is behind. A stored time would not do: the clock of the device can jump. */
+  const behindTimer = createTimer(tab.environment, () => tab.update());
+  const waiters = new Set<SaveWaiter>();
+
+  function isObserved(): boolean {
+    return snapshots.isObserved || textReaders.size > 0;
   }
 
-  /** @throws AtollError `overloaded` */
-  change(edit: Omit<Edit, 'id'>, origin?: Addition['origin']): void {
+  function shownState(): LiveState {
+    const { record } = local.view;
+    if (record.status.name === 'denied') return 'denied';
+    if (tab.problem) return tab.problem;
+    if (record.value === undefined) return 'loading';
+    const isWatched = watchState.name !== 'unwatched';
+    return isWatched && tab.stream.isFresh && !wantsRequest(record) ? 'fresh' : 'syncing';
+  }
+
+  function change(edit: Omit<Edit, 'id'>, origin?: Addition['origin']): void {
     // The editor of a live text has made its edit already. Such edits are merged, which limits their number.
-    if (this.view.pending >= pendingMax && !origin) {
-      const message = `${keyOf(this.watched)} has ${pendingMax} changes that are not saved; wait for saved()`;
+    if (local.view.pending >= pendingMax && !origin) {
+      const message = `${keyOf(watched)} has ${pendingMax} changes that are not saved; wait for saved()`;
       throw new AtollError('overloaded', message, { retryable: true });
     }
-    this.local.add({ ...edit, id: randomHex(this.tab.environment, idDigits) }, origin);
-    this.stepRequest({ kind: 'change-made' });
-    this.tab.update();
+    local.addEdit({ ...edit, id: randomHex(tab.environment, idDigits) }, origin);
+    stepRequest({ kind: 'change-made' });
+    tab.update();
   }
 
-  async saved(): Promise<Saved> {
-    const { generation } = this.tab;
+  async function saved(): Promise<Saved> {
+    const { generation } = tab;
     // The store may have pending changes of other tabs.
-    await this.local.transact((record) => ({ record }));
-    const changeIds = new Set(this.view.record.changes.filter(isPending).map(({ id }) => id));
-    if (changeIds.size > 0) await new Promise<void>((resolve) => this.waiters.add({ changeIds, resolve }));
-    if (generation !== this.tab.generation)
+    await local.transact((record) => ({ record }));
+    const changeIds = new Set(local.view.record.changes.filter(isPending).map(({ id }) => id));
+    if (changeIds.size > 0) await new Promise<void>((resolve) => waiters.add({ changeIds, resolve }));
+    if (generation !== tab.generation)
       throw new AtollError('unavailable', 'clear() or close() was called first', { retryable: false });
-    return { session: this.view.record.session, rejections: this.view.rejections };
+    return { session: local.view.record.session, rejections: local.view.rejections };
   }
 
-  /** Makes the tab send a request, although the record shows no reason for one. */
-  refresh(): void {
-    this.refreshState = nextRefreshState(this.refreshState, 'needed');
+  function refresh(): void {
+    refreshState = nextRefreshState(refreshState, 'needed');
   }
 
-  receive(event: WatcherEvent, isFirst: boolean): void {
-    this.stepWatch(
+  function receive(event: WatcherEvent, isFirst: boolean): void {
+    stepWatch(
       'seen' in event
         ? { kind: 'notified', seen: event.seen, digest: event.digest, isFirst }
         : { kind: 'denied' },
     );
-    this.stepRequest({ kind: 'notified' });
+    stepRequest({ kind: 'notified' });
   }
 
-  /** A list has learned of an erasure. Only a response drops pending changes and rejections: it has the rejection that replaces them. */
-  onErased(erased: Seen): void {
-    if (covers(this.view.record.erasures, erased)) return;
-    this.local.transactInBackground((record) => {
+  function onErased(erased: Seen): void {
+    if (covers(local.view.record.erasures, erased)) return;
+    local.transactInBackground((record) => {
       if (covers(record.after, erased)) return record;
       if (isDisposable(record)) return withErasure(record, erased);
-      this.refresh();
+      refresh();
       return record;
     });
   }
 
-  onHeartbeat(): void {
-    this.stepWatch({ kind: 'heartbeat' });
+  function onHeartbeat(): void {
+    stepWatch({ kind: 'heartbeat' });
   }
 
-  onUnwatched(): void {
-    this.stepWatch({ kind: 'unwatched' });
+  function onUnwatched(): void {
+    stepWatch({ kind: 'unwatched' });
   }
 
-  onWake(): void {
-    this.stepRequest({ kind: 'woken' });
+  function onWake(): void {
+    stepRequest({ kind: 'woken' });
   }
 
-  onWriteOfOtherTab(): void {
-    if (!this.tab.environment.isVisible()) this.stepRequest({ kind: 'other-tab-active' });
-    this.local.reload();
+  function onWriteOfOtherTab(): void {
+    if (!tab.environment.isVisible()) stepRequest({ kind: 'other-tab-active' });
+    local.reload();
   }
 
-  /** Called after `clear` or `close`. */
-  dropMemory(): void {
-    this.stepRequest({ kind: 'memory-dropped' });
-    this.local.dropMemory();
+  function dropMemory(): void {
+    stepRequest({ kind: 'memory-dropped' });
+    local.dropMemory();
   }
 
-  /** Sends one request, if one is still needed when the tab has the lock. The lock keeps other tabs from sending the same changes. */
-  async send(): Promise<void> {
-    const { environment, generation } = this.tab;
-    const isCancelled = (): boolean => generation !== this.tab.generation;
-    this.stepRequest({ kind: 'started' });
+  async function send(): Promise<void> {
+    const { environment, generation } = tab;
+    const isCancelled = (): boolean => generation !== tab.generation;
+    stepRequest({ kind: 'started' });
     let release: (() => void) | undefined;
     try {
-      release = await environment.lock(keyOf(this.watched), lockMillisMax);
-      this.stepRequest(this.endOf(await this.runRound(isCancelled)));
+      release = await environment.lock(keyOf(watched), lockMillisMax);
+      stepRequest(endOf(await runRound(isCancelled)));
     } catch {
       // `transact` has reported the error of the store.
-      this.stepRequest(this.endOf(isCancelled() ? 'cancelled' : 'failed'));
+      stepRequest(endOf(isCancelled() ? 'cancelled' : 'failed'));
     } finally {
       release?.();
-      this.tab.update();
+      tab.update();
     }
   }
 
   /** @throws if the store fails */
-  private async runRound(isCancelled: () => boolean): Promise<RoundResult | 'cancelled'> {
+  async function runRound(isCancelled: () => boolean): Promise<RoundResult | 'cancelled'> {
     if (isCancelled()) return 'cancelled';
-    this.refreshState = nextRefreshState(this.refreshState, 'request-begun');
+    refreshState = nextRefreshState(refreshState, 'request-begun');
     // The keys must survive a loss of power. With new keys, a region would store the changes twice.
-    const begun = await this.local.transact((record) => this.beginIfNeeded(record), { mustFlush: true });
+    const begun = await local.transact((record) => beginIfNeeded(record), { mustFlush: true });
     const round = begun?.round;
     if (round === undefined) return 'cancelled';
-    const hasWaited = this.view.record.status.name === 'behind' && !this.behindTimer.isRunning;
+    const hasWaited = local.view.record.status.name === 'behind' && !behindTimer.isRunning;
 
-    const response = await this.post(round);
+    const response = await post(round);
     if (isCancelled()) return 'cancelled';
 
-    const finished = await this.local.transact((record) => {
-      const next = finish(record, round, response, { hasWaited, textSync: this.tab.textSync });
+    const finished = await local.transact((record) => {
+      const next = finish(record, round, response, { hasWaited, textSync: tab.textSync });
       // The listeners run when the transaction ends. They must see the new value together with the new state.
-      if (next.isRefreshed) this.refreshState = nextRefreshState(this.refreshState, 'answered');
+      if (next.isRefreshed) refreshState = nextRefreshState(refreshState, 'answered');
       return next;
     });
     const status = 'status' in response && response.status;
-    if (status === 401) this.tab.stream.fail('denied');
+    if (status === 401) tab.stream.fail('denied');
     // A guard would reject the next connection too. A firewall may block only this entity.
-    if (status === 403 && round.request.changes.length === 0) this.tab.stream.disconnect();
+    if (status === 403 && round.request.changes.length === 0) tab.stream.disconnect();
     return finished?.result ?? 'cancelled';
   }
 
-  private beginIfNeeded(record: EntityRecord): { record: EntityRecord; round?: Round } {
-    const { environment, stream, textSync } = this.tab;
+  function beginIfNeeded(record: EntityRecord): { record: EntityRecord; round?: Round } {
+    const { environment, stream, textSync } = tab;
     const newKey = stream.keys();
-    if (newKey === undefined || !this.needsRequest(record)) return { record };
-    const texts = textSync?.stateVectors(record, this.observedTexts());
+    if (newKey === undefined || !wantsRequest(record)) return { record };
+    const texts = textSync?.stateVectors(record, observedTexts());
     return begin(record, { name: randomHex(environment, idDigits), newKey, texts });
   }
 
-  private post({ request }: Round): Promise<SyncResponse | HttpFailure> {
-    const { environment, user } = this.tab;
+  function post({ request }: Round): Promise<SyncResponse | HttpFailure> {
+    const { environment, user } = tab;
     const timeout = new AbortController();
-    const silence = new Timer(environment, () => timeout.abort());
-    silence.start(timeoutMillisOf(this.requestState, JSON.stringify(request).length));
-    const onProgress = (): void => silence.start(timeoutMillisOf(this.requestState));
+    const silence = createTimer(environment, () => timeout.abort());
+    silence.start(timeoutMillisOf(requestState, JSON.stringify(request).length));
+    const onProgress = (): void => silence.start(timeoutMillisOf(requestState));
     return environment
       .sync({ user, ...request }, timeout.signal, onProgress)
       .catch(() => ({ status: 0 }))
       .finally(() => silence.stop());
   }
 
-  private endOf(result: RoundResult | 'cancelled'): RequestEnd {
+  function endOf(result: RoundResult | 'cancelled'): RequestEnd {
     if (result === 'cancelled' || result === 'region-behind') return { kind: result };
-    if (result === 'failed') return { kind: 'failed', jitter: this.tab.environment.random() };
-    if (result === 'progress' || !this.needsRequest(this.view.record)) return { kind: 'answered' };
-    return { kind: 'stalled', jitter: this.tab.environment.random() };
+    if (result === 'failed') return { kind: 'failed', jitter: tab.environment.random() };
+    if (result === 'progress' || !wantsRequest(local.view.record)) return { kind: 'answered' };
+    return { kind: 'stalled', jitter: tab.environment.random() };
   }
 
-  private stepRequest(fact: RequestFact): void {
-    const { state, timerMillis } = nextRequestState(this.requestState, fact);
-    this.requestState = state;
-    if (timerMillis !== undefined) this.requestTimer.start(timerMillis);
-    else if (state.name === 'ready') this.requestTimer.stop();
+  function stepRequest(fact: RequestFact): void {
+    const { state, timerMillis } = nextRequestState(requestState, fact);
+    requestState = state;
+    if (timerMillis !== undefined) requestTimer.start(timerMillis);
+    else if (state.name === 'ready') requestTimer.stop();
   }
 
-  private stepWatch(fact: WatchFact): void {
-    const { state, needsRefresh } = nextWatchState(this.watchState, fact, this.view.record);
-    this.watchState = state;
-    if (needsRefresh) this.refresh();
+  function stepWatch(fact: WatchFact): void {
+    const { state, needsRefresh } = nextWatchState(watchState, fact, local.view.record);
+    watchState = state;
+    if (needsRefresh) refresh();
   }
 
-  private needsRequest(record: EntityRecord): boolean {
+  function wantsRequest(record: EntityRecord): boolean {
     return needsRequest(record, {
-      refresh: this.refreshState,
-      watch: this.watchState,
-      isVisible: this.tab.environment.isVisible(),
-      isObserved: this.isObserved,
-      observedTexts: this.observedTexts(),
-      isRegionFresh: this.tab.stream.isFresh,
+      refresh: refreshState,
+      watch: watchState,
+      isVisible: tab.environment.isVisible(),
+      isObserved: isObserved(),
+      observedTexts: observedTexts(),
+      isRegionFresh: tab.stream.isFresh,
     });
   }
 
-  private observedTexts(): readonly string[] {
-    return [...this.textReaders].map(({ field }) => field);
+  function observedTexts(): readonly string[] {
+    return [...textReaders].map(({ field }) => field);
   }
 
-  private onRecordReplaced(before: EntityRecord, record: EntityRecord): void {
+  function onRecordReplaced(before: EntityRecord, record: EntityRecord): void {
     const isSameWait = before.status.name === 'behind' && isEqual(before.after, record.after);
-    if (record.status.name !== 'behind') this.behindTimer.stop();
-    else if (!isSameWait) this.behindTimer.start(behindMillisMax);
+    if (record.status.name !== 'behind') behindTimer.stop();
+    else if (!isSameWait) behindTimer.start(behindMillisMax);
     // A screen that goes back must say `syncing`, also if only another tab has waited for the region.
-    if (this.isObserved && goesBack(before, record)) this.refresh();
-    for (const { onRecord } of this.textReaders) {
+    if (isObserved() && goesBack(before, record)) refresh();
+    for (const { onRecord } of textReaders) {
       try {
         onRecord();
       } catch (error) {
         // Yjs calls the application's editor, which may throw.
-        this.tab.environment.report(error);
+        tab.environment.report(error);
       }
     }
-    const { changes } = this.view.record;
-    for (const waiter of this.waiters) {
+    const { changes } = local.view.record;
+    for (const waiter of waiters) {
       if (changes.some((change) => isPending(change) && waiter.changeIds.has(change.id))) continue;
-      this.waiters.delete(waiter);
+      waiters.delete(waiter);
       waiter.resolve();
     }
   }
 
-  private snapshot(): ObjectSnapshot<JsonObject> {
-    const { value, pending, rejections, record } = this.view;
+  function snapshot(): ObjectSnapshot<JsonObject> {
+    const { value, pending, rejections, record } = local.view;
     const reason = record.status.name === 'denied' ? record.status.reason : undefined;
-    return { value, state: this.state, pending, rejections, conflicts: record.conflicts, reason };
+    return { value, state: shownState(), pending, rejections, conflicts: record.conflicts, reason };
   }
+
+  return {
+    watched,
+    snapshots,
+    textReaders,
+    local,
+    change,
+    saved,
+    refresh,
+    receive,
+    onErased,
+    onHeartbeat,
+    onUnwatched,
+    onWake,
+    onWriteOfOtherTab,
+    dropMemory,
+    send,
+    get view(): RecordView {
+      return local.view;
+    },
+    get isObserved(): boolean {
+      return isObserved();
+    },
+    get isSending(): boolean {
+      return requestState.name === 'sending';
+    },
+    get isDue(): boolean {
+      return requestState.name === 'ready' && wantsRequest(local.view.record);
+    },
+    get isIdle(): boolean {
+      const { pending, rejections } = local.view;
+      const isBusy = requestState.name === 'sending' || local.hasTransactions || waiters.size > 0;
+      return !isBusy && !isObserved() && pending === 0 && rejections.length === 0;
+    },
+    get state(): LiveState {
+      return shownState();
+    },
+  };
 }

@@ -47,41 +47,51 @@ interface Decision {
  * If the store fails, the transaction runs in memory, and the next one tries to store its result. The exception is a stored change
  * without an attempt: another tab would send it with another key, and a region would store it twice.
  */
-export class LocalRecord {
-  view: RecordView;
+export interface LocalRecord {
+  readonly view: RecordView;
   /** False until the record was read from the store. */
-  isLoaded = false;
-  private additions: readonly Addition[] = [];
-  /** What the store had when the tab last used it. */
-  private stored: EntityRecord | undefined;
-  /** The result of the last transaction, if it is only in memory. */
-  private unstored: EntityRecord | undefined;
-  /** The transactions that have not ended, in their order. These promises never reject. */
-  private readonly queue: Promise<void>[] = [];
-  /** True while the transaction of a `reload` has not begun. It also serves further calls. */
-  private isReloadQueued = false;
-
-  constructor(private readonly options: LocalRecordOptions) {
-    this.view = { record: emptyRecord(options.entity), value: undefined, pending: 0, rejections: [] };
-  }
-
-  get hasTransactions(): boolean {
-    return this.queue.length > 0;
-  }
-
-  get isDurable(): boolean {
-    return this.unstored === undefined;
-  }
-
+  readonly isLoaded: boolean;
+  readonly hasTransactions: boolean;
+  readonly isDurable: boolean;
   /** Resolves after the transactions that have been requested. */
-  settled(): Promise<void> {
-    return this.queue.at(-1) ?? Promise.resolve();
+  settled(): Promise<void>;
+  /** Shows a change at once, and stores it in the background. */
+  addEdit(edit: Edit, origin: Addition['origin']): void;
+  /** Stores the additions, and reads the record again. */
+  reload(): void;
+  /**
+   * Runs one transaction, after the earlier ones. `decide` gets the stored record with the additions.
+   *
+   * @returns the result of `decide`; `undefined` if the tab was cleared or closed meanwhile
+   * @throws the error of the store, if the transaction cannot run in memory. The tab gets all errors
+   */
+  transact<T extends Decision>(
+    decide: (record: EntityRecord) => T,
+    options?: { readonly mustFlush?: boolean },
+  ): Promise<T | undefined>;
+  dropMemory(): void;
+  transactInBackground(change: (record: EntityRecord) => EntityRecord): void;
+}
+
+export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRecordOptions): LocalRecord {
+  let view: RecordView = { record: emptyRecord(entity), value: undefined, pending: 0, rejections: [] };
+  let isLoaded = false;
+  let additions: readonly Addition[] = [];
+  /** What the store had when the tab last used it. */
+  let stored: EntityRecord | undefined;
+  /** The result of the last transaction, if it is only in memory. */
+  let unstored: EntityRecord | undefined;
+  /** The transactions that have not ended, in their order. These promises never reject. */
+  const queue: Promise<void>[] = [];
+  /** True while the transaction of a `reload` has not begun. It also serves further calls. */
+  let isReloadQueued = false;
+
+  function settled(): Promise<void> {
+    return queue.at(-1) ?? Promise.resolve();
   }
 
-  /** Shows a change at once, and stores it in the background. */
-  add(edit: Edit, origin: Addition['origin']): void {
-    const { tab, entity } = this.options;
-    const { record, value } = this.view;
+  function addEdit(edit: Edit, origin: Addition['origin']): void {
+    const { record, value } = view;
     const known = tab.lookUp(entity);
     const basis = withRow(record, known);
     const shown = basis === record ? value : shownValue(basis);
@@ -93,143 +103,152 @@ export class LocalRecord {
         ? createChange(basis, shown, edit)
         : createChange(seen, shownValue(seen), edit);
     const addition = { ...known, change, origin };
-    this.additions = [...this.additions, addition];
+    additions = [...additions, addition];
     const next = add(record, addition, tab.textSync);
     // Only the new change is applied. `shownValue` would apply all pending changes again.
     const hasPreview = next.fields !== undefined && next.status.name !== 'denied';
-    this.show(next, hasPreview ? preview(next.fields, shown ?? null, change) : shown);
-    this.reload();
+    show(next, hasPreview ? preview(next.fields, shown ?? null, change) : shown);
+    reload();
   }
 
-  /** Stores the additions, and reads the record again. */
-  reload(): void {
-    if (this.isReloadQueued) return;
-    this.isReloadQueued = true;
-    void this.settled().then(() => {
-      this.isReloadQueued = false;
+  function reload(): void {
+    if (isReloadQueued) return;
+    isReloadQueued = true;
+    void settled().then(() => {
+      isReloadQueued = false;
     });
-    this.transactInBackground((record) => record);
+    transactInBackground((record) => record);
   }
 
-  /**
-   * Runs one transaction, after the earlier ones. `decide` gets the stored record with the additions.
-   *
-   * @returns the result of `decide`; `undefined` if the tab was cleared or closed meanwhile
-   * @throws the error of the store, if the transaction cannot run in memory. The tab gets all errors
-   */
-  transact<T extends Decision>(
+  function transact<T extends Decision>(
     decide: (record: EntityRecord) => T,
     { mustFlush = false } = {},
   ): Promise<T | undefined> {
-    const { tab } = this.options;
     const { generation } = tab;
-    const transaction = this.settled().then(() => this.commit(decide, generation, mustFlush));
+    const transaction = settled().then(() => commit(decide, generation, mustFlush));
     const ended = transaction
       .catch((error: unknown) => tab.onStoreFailed(error))
-      .then(() => void this.queue.shift());
-    this.queue.push(ended);
+      .then(() => void queue.shift());
+    queue.push(ended);
     return transaction.finally(() => tab.update());
   }
 
-  dropMemory(): void {
-    this.additions = [];
-    this.stored = this.unstored = undefined;
-    this.isReloadQueued = false;
-    this.replace(emptyRecord(this.options.entity));
+  function dropMemory(): void {
+    additions = [];
+    stored = unstored = undefined;
+    isReloadQueued = false;
+    replace(emptyRecord(entity));
   }
 
-  transactInBackground(change: (record: EntityRecord) => EntityRecord): void {
+  function transactInBackground(change: (record: EntityRecord) => EntityRecord): void {
     // `transact` has reported the error. The additions stay for the next transaction.
-    this.transact((record) => ({ record: change(record) })).catch(() => undefined);
+    transact((record) => ({ record: change(record) })).catch(() => undefined);
   }
 
-  private async commit<T extends Decision>(
+  async function commit<T extends Decision>(
     decide: (record: EntityRecord) => T,
     generation: number,
     mustFlush: boolean,
   ): Promise<T | undefined> {
-    const { tab, entity, onLoaded } = this.options;
     const { environment } = tab;
     const key = keyOf(entity);
     const run = () => {
-      const before = this.unstored ?? this.stored ?? emptyRecord(entity);
-      const decision = decide(this.withAdditions(before));
-      const isWritten = decision.record !== before || !this.isDurable;
-      const record = isWritten ? { ...decision.record, usedMillis: environment.wallMillis() } : this.stored;
-      return { decision, record, isWritten, added: this.additions.length };
+      const before = unstored ?? stored ?? emptyRecord(entity);
+      const decision = decide(withAdditions(before));
+      const isWritten = decision.record !== before || unstored !== undefined;
+      const record = isWritten ? { ...decision.record, usedMillis: environment.wallMillis() } : stored;
+      return { decision, record, isWritten, added: additions.length };
     };
     let committed: ReturnType<typeof run> | undefined;
     let isDiverged = false;
-    const update = (stored: EntityRecord | undefined): EntityRecord | undefined => {
-      if (generation !== tab.generation) return stored;
-      isDiverged = !this.adopt(stored);
-      if (isDiverged) return stored;
+    const update = (found: EntityRecord | undefined): EntityRecord | undefined => {
+      if (generation !== tab.generation) return found;
+      isDiverged = !adopt(found);
+      if (isDiverged) return found;
       committed = run();
       return committed.record;
     };
     try {
       await environment.store.update(key, update, mustFlush);
     } catch (error) {
-      if (this.stored?.changes.some(({ tries }) => tries === 0)) throw error;
+      if (stored?.changes.some(({ tries }) => tries === 0)) throw error;
       committed = undefined;
       tab.onStoreFailed(error);
     }
     if (generation !== tab.generation) return undefined;
 
     const { decision, record, added } = committed ?? run();
-    if (committed) this.stored = record;
-    this.unstored = record === this.stored ? undefined : record;
+    if (committed) stored = record;
+    unstored = record === stored ? undefined : record;
     // The user may have made further changes during the commit.
-    this.additions = this.additions.slice(added);
+    additions = additions.slice(added);
     if (committed?.isWritten) environment.broadcast({ changed: entity });
-    this.replace(this.withAdditions(record ?? emptyRecord(entity)));
-    if (!this.isLoaded) onLoaded();
-    this.isLoaded = true;
+    replace(withAdditions(record ?? emptyRecord(entity)));
+    if (!isLoaded) onLoaded();
+    isLoaded = true;
     if (committed) tab.onStored(key, record);
     // The changes in the store have waited for those in memory.
-    if (isDiverged && isDisposable(decision.record)) this.reload();
+    if (isDiverged && isDisposable(decision.record)) reload();
     return decision;
   }
 
   /** Continues with this content of the store. False if store and memory each have changes that the other is missing. */
-  private adopt(stored: EntityRecord | undefined): boolean {
-    if (this.unstored && stored && !isDisposable(stored) && !isEqual(stored, this.stored)) {
-      if (!isDisposable(this.unstored)) return false;
-      this.unstored = undefined;
+  function adopt(found: EntityRecord | undefined): boolean {
+    if (unstored && found && !isDisposable(found) && !isEqual(found, stored)) {
+      if (!isDisposable(unstored)) return false;
+      unstored = undefined;
     }
-    this.stored = stored;
+    stored = found;
     return true;
   }
 
-  private withAdditions(record: EntityRecord): EntityRecord {
-    return this.additions.reduce(
-      (before, addition) => add(before, addition, this.options.tab.textSync),
-      record,
-    );
+  function withAdditions(record: EntityRecord): EntityRecord {
+    return additions.reduce((before, addition) => add(before, addition, tab.textSync), record);
   }
 
-  private replace(record: EntityRecord): void {
-    const before = this.view.record;
-    this.show(record, shownValue(record));
-    this.options.onReplaced(before, record);
+  function replace(record: EntityRecord): void {
+    const before = view.record;
+    show(record, shownValue(record));
+    onReplaced(before, record);
   }
 
-  private show(record: EntityRecord, value: RecordView['value']): void {
-    const before = this.view;
+  function show(record: EntityRecord, value: RecordView['value']): void {
+    const before = view;
     const hasSameRejections = isEqual(before.record.rejections, record.rejections);
-    this.view = {
+    view = {
       record,
       value: share(before.value, value),
       pending: record.changes.filter(isPending).length,
-      rejections: hasSameRejections ? before.rejections : this.rejectionsOf(record),
+      rejections: hasSameRejections ? before.rejections : rejectionsOf(record),
     };
   }
 
-  private rejectionsOf({ rejections }: EntityRecord): readonly ChangeRejection[] {
+  function rejectionsOf({ rejections }: EntityRecord): readonly ChangeRejection[] {
     return rejections.map((rejection) => ({
       ...rejection,
-      entity: this.options.entity,
-      dismiss: () => this.transactInBackground((record) => withoutRejection(record, rejection.id)),
+      entity,
+      dismiss: () => transactInBackground((record) => withoutRejection(record, rejection.id)),
     }));
   }
+
+  return {
+    settled,
+    addEdit,
+    reload,
+    transact,
+    dropMemory,
+    transactInBackground,
+    get view(): RecordView {
+      return view;
+    },
+    get isLoaded(): boolean {
+      return isLoaded;
+    },
+    get hasTransactions(): boolean {
+      return queue.length > 0;
+    },
+    get isDurable(): boolean {
+      return unstored === undefined;
+    },
+  };
 }

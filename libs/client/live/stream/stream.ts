@@ -1,9 +1,9 @@
 import { isFresh } from '../entity/round.js';
 import { randomHex, type Environment } from '../environment.js';
-import { backoffMillis, Timer } from '../timer.js';
+import { backoffMillis, createTimer } from '../timer.js';
 import { watchedMax, type Heartbeat } from '../wire.js';
 import { initialStreamState, nextStreamState, recentHeartbeat, type StreamProblem } from './stream-state.js';
-import { WatchConnection, type Watcher } from './watch-connection.js';
+import { createWatchConnection, type WatchConnection, type Watcher } from './watch-connection.js';
 
 export interface StreamOptions {
   readonly environment: Environment;
@@ -27,45 +27,42 @@ const unbufferedPollsMin = 5;
 const smallTurnsMax = 100;
 
 /** The events of the service for one tab, over at most one connection at a time. stream-state.ts draws its states. */
-export class Stream {
-  private state = initialStreamState;
-  private watchers: readonly Watcher[] = [];
-  private open: OpenConnection | undefined;
-  /** More than `turnSize` watchers take turns. This is the position of the first watcher of the next turn. */
-  private nextTurn = 0;
-  /** It halves when a request is blocked. */
-  private turnSize = watchedMax;
-  private turnsSinceBlocked = 0;
-  /** The next connection has no watchers. Its status tells a guard from a firewall, and its heartbeats let the tab save. */
-  private needsProbe = false;
-  /** While it is above 0, the connections are polls, which also pass a proxy that buffers responses. */
-  private pollsLeft = 0;
-  /** No connection is opened while it runs. */
-  private readonly reopenTimer: Timer;
-
-  constructor(private readonly options: StreamOptions) {
-    this.reopenTimer = new Timer(options.environment, options.onChange);
-  }
-
-  get problem(): StreamProblem | undefined {
-    const { name } = this.state;
-    return name === 'offline' || name === 'denied' ? name : undefined;
-  }
-
+export interface Stream {
+  readonly problem: StreamProblem | undefined;
   /** True if a heartbeat is recent enough to make keys from it. */
-  get maySend(): boolean {
-    return recentHeartbeat(this.state, this.options.environment.wallMillis()) !== undefined;
-  }
-
+  readonly maySend: boolean;
   /** True if the region has recently received heartbeats from all other regions. */
-  get isFresh(): boolean {
-    return this.state.name === 'online' && isFresh(this.state.heartbeat);
-  }
-
+  readonly isFresh: boolean;
   /** Returns a function that makes keys, `<region>.<uuid version 7>`. They have the time of the service, not of the device. */
-  keys(): (() => string) | undefined {
-    const { environment } = this.options;
-    const heartbeat = recentHeartbeat(this.state, environment.wallMillis());
+  keys(): (() => string) | undefined;
+  /** Keeps a connection open for these watchers. Without watchers, it receives only heartbeats. */
+  follow(watchers: readonly Watcher[]): void;
+  stop(): void;
+  /** The next `follow` opens a new connection. */
+  disconnect(): void;
+  /** Ends the connection and the backoff, because the network or the tab has changed. */
+  restart(): void;
+  fail(problem: StreamProblem): void;
+}
+
+export function createStream({ environment, user, onHeartbeat, onChange }: StreamOptions): Stream {
+  let state = initialStreamState;
+  let followed: readonly Watcher[] = [];
+  let open: OpenConnection | undefined;
+  /** More than `turnSize` watchers take turns. This is the position of the first watcher of the next turn. */
+  let nextTurn = 0;
+  /** It halves when a request is blocked. */
+  let turnSize = watchedMax;
+  let turnsSinceBlocked = 0;
+  /** The next connection has no watchers. Its status tells a guard from a firewall, and its heartbeats let the tab save. */
+  let needsProbe = false;
+  /** While it is above 0, the connections are polls, which also pass a proxy that buffers responses. */
+  let pollsLeft = 0;
+  /** No connection is opened while it runs. */
+  const reopenTimer = createTimer(environment, onChange);
+
+  function keys(): (() => string) | undefined {
+    const heartbeat = recentHeartbeat(state, environment.wallMillis());
     if (heartbeat === undefined) return undefined;
     const { region, now } = heartbeat;
     const time = Math.floor(now).toString(16).padStart(12, '0');
@@ -73,102 +70,117 @@ export class Stream {
     return () => `${region}.${time.slice(0, 8)}-${time.slice(8)}-7${random(3)}-8${random(3)}-${random(12)}`;
   }
 
-  /** Keeps a connection open for these watchers. Without watchers, it receives only heartbeats. */
-  follow(watchers: readonly Watcher[]): void {
-    this.replaceWatchers(watchers);
-    if (this.isOpenFor(watchers)) return;
-    this.disconnect();
-    if (!this.reopenTimer.isRunning) this.connect();
+  function follow(watchers: readonly Watcher[]): void {
+    replaceWatchers(watchers);
+    if (isOpenFor(watchers)) return;
+    disconnect();
+    if (!reopenTimer.isRunning) connect();
   }
 
-  stop(): void {
-    this.replaceWatchers([]);
-    this.disconnect();
+  function stop(): void {
+    replaceWatchers([]);
+    disconnect();
   }
 
-  /** The next `follow` opens a new connection. */
-  disconnect(): void {
-    this.open?.connection.close();
-    this.open = undefined;
+  function disconnect(): void {
+    open?.connection.close();
+    open = undefined;
   }
 
-  /** Ends the connection and the backoff, because the network or the tab has changed. */
-  restart(): void {
-    this.stop();
-    this.state = nextStreamState(this.state, { kind: 'restarted' });
-    this.reopenTimer.stop();
+  function restart(): void {
+    stop();
+    state = nextStreamState(state, { kind: 'restarted' });
+    reopenTimer.stop();
   }
 
-  fail(problem: StreamProblem): void {
+  function fail(problem: StreamProblem): void {
     // The watchers miss events from now on. The next heartbeat can arrive before the rows of a list, and must not make it fresh.
-    this.stop();
-    this.turnSize = watchedMax;
-    this.state = nextStreamState(this.state, { kind: 'failed', problem });
-    this.reopenTimer.start(backoffMillis(this.state.failures, this.options.environment.random()));
-    this.options.onChange();
+    stop();
+    turnSize = watchedMax;
+    state = nextStreamState(state, { kind: 'failed', problem });
+    reopenTimer.start(backoffMillis(state.failures, environment.random()));
+    onChange();
   }
 
-  private replaceWatchers(watchers: readonly Watcher[]): void {
-    for (const watcher of this.watchers) if (!watchers.includes(watcher)) watcher.onUnwatched();
-    this.watchers = watchers;
+  function replaceWatchers(watchers: readonly Watcher[]): void {
+    for (const watcher of followed) if (!watchers.includes(watcher)) watcher.onUnwatched();
+    followed = watchers;
   }
 
-  private isOpenFor(watchers: readonly Watcher[]): boolean {
-    const watched = this.open?.watched;
+  function isOpenFor(watchers: readonly Watcher[]): boolean {
+    const watched = open?.watched;
     return watched?.length === watchers.length && watchers.every((one, at) => one.watched === watched[at]);
   }
 
-  private connect(): void {
-    const { environment, user, onChange } = this.options;
-    const turn = this.needsProbe ? [] : this.takeTurn();
-    this.needsProbe = false;
-    const connection = new WatchConnection({
+  function connect(): void {
+    const turn = needsProbe ? [] : takeTurn();
+    needsProbe = false;
+    const connection = createWatchConnection({
       environment,
       user,
       watchers: turn,
-      isPoll: this.pollsLeft > 0,
-      onHeartbeat: (heartbeat, isFirst) => this.onHeartbeat(heartbeat, isFirst, turn),
+      isPoll: pollsLeft > 0,
+      onHeartbeat: (heartbeat, isFirst) => receiveHeartbeat(heartbeat, isFirst, turn),
       onProgress: () =>
-        (this.state = nextStreamState(this.state, {
+        (state = nextStreamState(state, {
           kind: 'progress',
           receivedMillis: environment.wallMillis(),
         })),
       onEvent: onChange,
       onEnd: () => {
-        this.disconnect();
+        disconnect();
         onChange();
       },
-      onBuffering: (isSuspected) => (this.pollsLeft = isSuspected ? unbufferedPollsMin : this.pollsLeft - 1),
+      onBuffering: (isSuspected) => (pollsLeft = isSuspected ? unbufferedPollsMin : pollsLeft - 1),
       onBlocked: () => {
-        this.turnSize = Math.ceil(turn.length / 2);
-        this.turnsSinceBlocked = 0;
-        this.needsProbe = true;
+        turnSize = Math.ceil(turn.length / 2);
+        turnsSinceBlocked = 0;
+        needsProbe = true;
         for (const watcher of turn) watcher.onUnwatched();
-        this.disconnect();
+        disconnect();
         onChange();
       },
-      onFailure: (problem) => this.fail(problem),
+      onFailure: fail,
     });
-    this.open = { connection, watched: this.watchers.map(({ watched }) => watched) };
-    this.reopenTimer.start(openIntervalMillis);
+    open = { connection, watched: followed.map(({ watched }) => watched) };
+    reopenTimer.start(openIntervalMillis);
     void connection.run();
   }
 
-  private takeTurn(): readonly Watcher[] {
-    this.turnsSinceBlocked += 1;
-    if (this.turnsSinceBlocked > smallTurnsMax) this.turnSize = watchedMax;
-    const first = this.nextTurn < this.watchers.length ? this.nextTurn : 0;
-    this.nextTurn = first + this.turnSize;
-    return this.watchers.slice(first, this.nextTurn);
+  function takeTurn(): readonly Watcher[] {
+    turnsSinceBlocked += 1;
+    if (turnsSinceBlocked > smallTurnsMax) turnSize = watchedMax;
+    const first = nextTurn < followed.length ? nextTurn : 0;
+    nextTurn = first + turnSize;
+    return followed.slice(first, nextTurn);
   }
 
-  private onHeartbeat(heartbeat: Heartbeat, isFirst: boolean, turn: readonly Watcher[]): void {
-    const receivedMillis = this.options.environment.wallMillis();
+  function receiveHeartbeat(heartbeat: Heartbeat, isFirst: boolean, turn: readonly Watcher[]): void {
+    const receivedMillis = environment.wallMillis();
     // A connection without watchers needs only one heartbeat.
-    const isStable = !isFirst || this.watchers.length === 0;
-    this.state = nextStreamState(this.state, { kind: 'heartbeat', heartbeat, receivedMillis, isStable });
-    const isTurnOver = this.open?.connection.hasServed && this.watchers.length > turn.length;
-    if (isTurnOver) this.disconnect();
-    this.options.onHeartbeat();
+    const isStable = !isFirst || followed.length === 0;
+    state = nextStreamState(state, { kind: 'heartbeat', heartbeat, receivedMillis, isStable });
+    const isTurnOver = open?.connection.hasServed && followed.length > turn.length;
+    if (isTurnOver) disconnect();
+    onHeartbeat();
   }
+
+  return {
+    keys,
+    follow,
+    stop,
+    disconnect,
+    restart,
+    fail,
+    get problem(): StreamProblem | undefined {
+      const { name } = state;
+      return name === 'offline' || name === 'denied' ? name : undefined;
+    },
+    get maySend(): boolean {
+      return recentHeartbeat(state, environment.wallMillis()) !== undefined;
+    },
+    get isFresh(): boolean {
+      return state.name === 'online' && isFresh(state.heartbeat);
+    },
+  };
 }

@@ -1,7 +1,7 @@
 import type { EntityRef } from '@atoll/api/types.js';
 import type { Environment } from '../environment.js';
 import { isDenial, mayBeBlocked, type HttpFailure } from '../http-failure.js';
-import { Timer } from '../timer.js';
+import { createTimer } from '../timer.js';
 import {
   heartbeatMillis,
   knownLengthMax,
@@ -52,98 +52,106 @@ const turnHeartbeatsMax = 5;
 const smallRequestLengthMax = 4_096;
 
 /** One `watch` request. It passes each event to its watcher. After `close`, it calls nothing. */
-export class WatchConnection {
-  private readonly request = new AbortController();
-  private readonly silenceTimer: Timer;
-  private readonly entities: readonly Watcher<EntityRef>[];
-  private readonly lists: readonly Watcher<ListQuery>[];
-  /** The watchers that have received an event. */
-  private readonly informed = new Set<Watcher>();
-  private heartbeats = 0;
-  private lastHeartbeatMillis = 0;
-
-  constructor(private readonly options: WatchConnectionOptions) {
-    this.silenceTimer = new Timer(options.environment, () => {
-      options.onBuffering(true);
-      options.onFailure('offline');
-    });
-    this.entities = options.watchers.filter((one): one is Watcher<EntityRef> => 'id' in one.watched);
-    this.lists = options.watchers.filter((one): one is Watcher<ListQuery> => !('id' in one.watched));
-  }
-
+export interface WatchConnection {
   /** True if other watchers may have their turn. */
-  get hasServed(): boolean {
-    const areAllInformed = this.informed.size === this.options.watchers.length;
-    return this.heartbeats > (areAllInformed ? 1 : turnHeartbeatsMax);
-  }
+  readonly hasServed: boolean;
+  run(): Promise<void>;
+  close(): void;
+}
 
-  async run(): Promise<void> {
-    const { environment, user, watchers, isPoll, onEnd, onBlocked, onFailure } = this.options;
-    const { signal } = this.request;
-    const entities = this.entities.map(({ watched }) => watched);
+export function createWatchConnection(options: WatchConnectionOptions): WatchConnection {
+  const {
+    environment,
+    user,
+    watchers,
+    isPoll,
+    onHeartbeat,
+    onEvent,
+    onEnd,
+    onBuffering,
+    onBlocked,
+    onFailure,
+  } = options;
+  const aborter = new AbortController();
+  const { signal } = aborter;
+  const silenceTimer = createTimer(environment, () => {
+    onBuffering(true);
+    onFailure('offline');
+  });
+  const entities = watchers.filter((one): one is Watcher<EntityRef> => 'id' in one.watched);
+  const lists = watchers.filter((one): one is Watcher<ListQuery> => !('id' in one.watched));
+  /** The watchers that have received an event. */
+  const informed = new Set<Watcher>();
+  let heartbeats = 0;
+  let lastHeartbeatMillis = 0;
+
+  async function run(): Promise<void> {
     let knownLength = 0;
-    const queries = this.lists.map(({ watched, known = '' }) => {
+    const queries = lists.map(({ watched, known = '' }) => {
       knownLength += known.length;
       return known && knownLength <= knownLengthMax ? { ...watched, known } : watched;
     });
-    const request = { user, entities, queries, isPoll };
+    const request = { user, entities: entities.map(({ watched }) => watched), queries, isPoll };
     const startMillis = environment.wallMillis();
-    this.silenceTimer.start(silenceMillisMax);
+    silenceTimer.start(silenceMillisMax);
     const failure = await environment
-      .watch(
-        request,
-        (event) => this.receive(event),
-        signal,
-        () => this.onProgress(),
-      )
+      .watch(request, receive, signal, onProgress)
       .catch(() => ({ status: 0 }));
     if (signal.aborted) return;
-    if (failure && watchers.length > 0 && this.heartbeats === 0 && mayFailForWatchers(request, failure))
+    if (failure && watchers.length > 0 && heartbeats === 0 && mayFailForWatchers(request, failure))
       onBlocked();
     else if (failure) onFailure(isDenial(failure) ? 'denied' : 'offline');
     // The service sends the first heartbeat at once. Only the second shows that the connection works, unless a long event was in its way.
-    else if (this.heartbeats < 2 && environment.wallMillis() - startMillis < silenceMillisMax)
+    else if (heartbeats < 2 && environment.wallMillis() - startMillis < silenceMillisMax)
       onFailure('offline');
     else onEnd();
   }
 
-  close(): void {
-    this.request.abort();
-    this.silenceTimer.stop();
+  function close(): void {
+    aborter.abort();
+    silenceTimer.stop();
   }
 
-  private onProgress(): void {
-    if (this.request.signal.aborted) return;
-    this.silenceTimer.start(silenceMillisMax);
-    this.options.onProgress();
+  function onProgress(): void {
+    if (signal.aborted) return;
+    silenceTimer.start(silenceMillisMax);
+    options.onProgress();
   }
 
-  private receive(event: WatchEvent): void {
-    if (this.request.signal.aborted) return;
-    this.silenceTimer.start(silenceMillisMax);
+  function receive(event: WatchEvent): void {
+    if (signal.aborted) return;
+    silenceTimer.start(silenceMillisMax);
     if ('now' in event) {
-      const nowMillis = this.options.environment.wallMillis();
-      this.heartbeats += 1;
-      if (this.heartbeats === 2 && this.options.isPoll)
-        this.options.onBuffering(nowMillis - this.lastHeartbeatMillis < heartbeatMillis / 4);
-      this.lastHeartbeatMillis = nowMillis;
-      this.options.onHeartbeat(event, this.heartbeats === 1);
+      const nowMillis = environment.wallMillis();
+      heartbeats += 1;
+      if (heartbeats === 2 && isPoll) onBuffering(nowMillis - lastHeartbeatMillis < heartbeatMillis / 4);
+      lastHeartbeatMillis = nowMillis;
+      onHeartbeat(event, heartbeats === 1);
     } else {
-      this.deliver(event);
+      deliver(event);
     }
-    this.options.onEvent();
+    onEvent();
   }
 
-  private deliver(event: Exclude<WatchEvent, Heartbeat>): void {
+  function deliver(event: Exclude<WatchEvent, Heartbeat>): void {
     const watcher =
       'query' in event
-        ? this.lists[event.query]
-        : this.entities.find(({ watched }) => watched.type === event.type && watched.id === event.id);
+        ? lists[event.query]
+        : entities.find(({ watched }) => watched.type === event.type && watched.id === event.id);
     if (watcher === undefined) return;
     if ('hasFailed' in event) return watcher.onUnwatched();
-    watcher.receive(event, !this.informed.has(watcher));
-    this.informed.add(watcher);
+    watcher.receive(event, !informed.has(watcher));
+    informed.add(watcher);
   }
+
+  return {
+    run,
+    close,
+    get hasServed(): boolean {
+      const areAllInformed = informed.size === watchers.length;
+      return heartbeats > (areAllInformed ? 1 : turnHeartbeatsMax);
+    },
+  };
 }
 
 function mayFailForWatchers(request: WatchRequest, failure: HttpFailure): boolean {
