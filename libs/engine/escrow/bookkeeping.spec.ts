@@ -102,6 +102,47 @@ describe('the bookkeeping of a bounded counter', () => {
       expect([row(region)?.value, row(region)?.conflicts]).toEqual([null, undefined]);
   });
 
+  it.each([
+    ['counts each of them', false, { value: 33 }],
+    ['leaves the entity deleted after a concurrent delete', true, undefined],
+  ])('takes refunds from all regions during a network partition, and %s', async (_name, deletes, units) => {
+    const { world, send, change, isolate, unitsIn, row } = await start('stock');
+    await change('us', add(30));
+    await world.clock.advance(1_000);
+    for (const region of regions) await change(region, spend(1));
+    await world.converged();
+    const heals = regions.map(isolate);
+    for (const [index, region] of regions.entries())
+      await change(region, { field: 'units', op: 'refund', by: index + 1 });
+    if (deletes) await send('eu', { kind: 'delete' });
+    for (const heal of heals) heal();
+    await world.converged();
+    for (const region of regions) {
+      expect(await unitsIn(region)).toEqual(units && expect.objectContaining(units));
+      expect(row(region)?.conflicts).toBeUndefined();
+    }
+  });
+
+  it.each([
+    ['stock', { name: null, units: expect.objectContaining({ value: 0 }) }],
+    ['article', undefined],
+  ])(
+    'leaves a spend in conflict with a concurrent delete, also after its refund (%s)',
+    async (type, value) => {
+      const { world, send, change, isolate, read, row } = await start(type);
+      await send('us', { operations: [rename, add(30)] });
+      await world.converged();
+      const heal = isolate('eu');
+      await send('eu', { kind: 'delete' });
+      await change('us', spend(1));
+      await change('us', { field: 'units', op: 'refund', by: 1 });
+      heal();
+      await world.converged();
+      for (const region of regions)
+        expect([(await read(region)).value, row(region)?.conflicts]).toEqual([value, '{"*":1}']);
+    },
+  );
+
   it('adds the units of a refund, within the bounds and only to an entity that exists', async () => {
     const { change, unitsIn } = await start('quota');
     const refund = (by: number) => change('eu', { field: 'units', op: 'refund', by });
