@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import type { FieldOperation } from '@atoll/api/types.js';
 import { buildCli } from '@atoll/cli/cli.js';
+import { clearRemoved } from '@atoll/cli/transfer/clear-removed.js';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
 import {
   addWinsMap,
@@ -241,6 +242,22 @@ describe('a field is renamed, and fields, a nested property and a type are remov
       errors: [{ path: '/phone', detail: expect.stringContaining('was removed') as string }],
     });
     expect((await patch('eu', { age: null })).body).toMatchObject({ code: 'invalid_value' });
+    await converged();
+  });
+
+  it('atoll clear empties a removed field while other fields of the entity are written', async () => {
+    const type = (await at.us.types()).find(({ name }) => name === 'customer');
+    const change: RegionClient['change'] = (...call) =>
+      patch('us', { name: 'Ann' }).then(() => at.us.change(...call));
+    const options = {
+      region: { ...at.us, change },
+      typeName: 'customer',
+      type,
+      fields: ['visits'],
+      applies: true,
+    };
+    expect((await clearRemoved(options)).found).toBeGreaterThan(0);
+    expect(await clearRemoved({ ...options, applies: false })).toMatchObject({ found: 0 });
     await converged();
   });
 

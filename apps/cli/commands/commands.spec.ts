@@ -443,6 +443,24 @@ describe('atoll conflicts resolve', () => {
     expect([colleague.code, late.code]).toEqual([0, 4]);
   }, 60_000);
 
+  it('restores a past conflict although another field was written, but not if its own was', async () => {
+    const cart = ['cart', 'past'];
+    apiServers.cut();
+    for (const region of ['us', 'eu'])
+      await atoll(['change', ...cart, '--set', `coupon=${region}`, '--region', region]);
+    apiServers.heal();
+    await atoll(['wait', '--converged']);
+    const { version: outdated } = await json('change', ...cart, '--set', 'coupon=newer');
+    await atoll(['change', ...cart, '--set', 'coupon=newest']);
+    const { version } = await json('get', ...cart);
+    await atoll(['change', ...cart, '--set', 'slot=noon', '--observed', version]);
+    const [side] = (await json('conflicts', 'show', ...cart, '--past')).conflicts[0]!.sides;
+    const resolve = ['conflicts', 'resolve', ...cart, '--past', '--keep', side!.dot, '--observed'];
+    expect(await atoll([...resolve, outdated])).toMatchObject({ code: 4 });
+    expect(await atoll([...resolve, version])).toMatchObject({ code: 0 });
+    expect((await json('get', ...cart)).value).toEqual({ coupon: side!.region, slot: 'noon' });
+  }, 60_000);
+
   it('accepts a version from before a transfer of escrow', async () => {
     const entity = { type: 'stock', id: 'restored' };
     const stock = [entity.type, entity.id];

@@ -2,8 +2,10 @@ import { Option, type Command } from 'commander';
 import { encodeVersion, parseETag, tagIn } from '@atoll/api/etag.js';
 import type { Conflict, ConflictCount, ConflictSide, EntityRead, EntityRef } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
-import { conditionOfRestore, restoreSide, type RegionClient } from '@atoll/client/admin';
-import { pagesOf } from '@atoll/client/internal';
+import { conditionOfRestore, fieldsOfPastRestore, restoreSide, type RegionClient } from '@atoll/client/admin';
+import { pagesOf, unchangedFields } from '@atoll/client/internal';
+import { parseDot } from '@atoll/core/clocks/dot.js';
+import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
@@ -171,7 +173,7 @@ async function resolve(regions: readonly RegionClient[], ref: EntityRef, flags: 
     ({ policy }) => definitionOf(policy).kind === 'units',
   );
   const dependsOnPlace = findSides(conflicts, flags).some(
-    ({ conflict }) => 'conditions' in conditionOfRestore(conflict, observed),
+    ({ conflict }) => conflict.metBy !== null || 'conditions' in conditionOfRestore(conflict, observed),
   );
   const observedVector = parseETag(observed);
   const isSameVersion = observedVector !== undefined && encodeVersion(observedVector) === entity.version;
@@ -190,11 +192,45 @@ async function resolve(regions: readonly RegionClient[], ref: EntityRef, flags: 
       `this restore must go to the region ${name}; add its endpoint, or name another one in --write-in`,
     );
   const mutationId = plan.mutationId ?? newMutationId(name);
-  const options = { mutationId, ...conditionOfRestore(conflict, observed) };
+  const fields = fieldsOfPastRestore(conflict, plan, entity.value);
+  if (fields && (!observedVector || (await wasWrittenSince(region, entity, fields, observedVector))))
+    throw new CommandFailed(
+      exitCodes.rejected,
+      `${fields.join(' or ')} was written after the version --observed; run atoll conflicts show again`,
+    );
+  const condition = fields
+    ? { conditions: { unchanged: unchangedFields(entity.value, fields, type.fields) } }
+    : conditionOfRestore(conflict, observed);
+  const options = { mutationId, ...condition };
   const written = await (plan.kind === 'delete'
     ? writer.remove(ref, options)
     : writer.change(ref, { operations: plan.operations, observed, restoring: true }, options));
   return { ...written, left: plan.left };
+}
+
+/** The user names only a version. So the history must show that these fields still have the values that the user saw. */
+async function wasWrittenSince(
+  region: RegionClient,
+  { type, id, version }: EntityRead,
+  fields: readonly string[],
+  observed: VersionVector,
+): Promise<boolean> {
+  const present = parseETag(version) ?? new Map<string, number>();
+  const ahead = new Set(
+    [...present].filter(([actor, seq]) => !includes(observed, { actor, seq })).map(([actor]) => actor),
+  );
+  for await (const page of pagesOf((after) => region.history({ type, id }, { after }))) {
+    for (const entry of page.entries) {
+      const dot = parseDot(entry.dot)?.dot;
+      if (dot && includes(observed, dot)) ahead.delete(dot.actor);
+      else if (entry.kind !== 'update' || entry.changes.some(({ field }) => fields.includes(field)))
+        return true;
+    }
+    if (ahead.size === 0) return false;
+    // The missing events may have written the fields.
+    if (page.next === null && page.compactedUntil !== null) return true;
+  }
+  return false;
 }
 
 function findSides(conflicts: readonly Conflict[], { keep, field }: ResolveFlags) {

@@ -60,8 +60,8 @@ export async function requireRemovedEverywhere(
 }
 
 /**
- * Reads all entities of a type once, and clears what reads do not show of these fields. An entity that changes meanwhile is left
- * to the next pass, and so is the rest of a very large set or map.
+ * Reads all entities of a type once, and clears what reads do not show of these fields. An entity can be left to the next pass
+ * if it changes meanwhile, and so is the rest of a very large set or map.
  *
  * @throws RequestRejected, NoResponse
  */
@@ -107,12 +107,14 @@ async function clearEntity(
   const { version } = entity;
   const changes = type === undefined ? [undefined] : changesToClear(type, entity, names);
   if (!applies) return dryRun(region, entity, changes);
+  // Only a delete, or a value that is written again, depends on what was read. Other fields may be busy.
+  const needsVersion = type === undefined || names.some((name) => Object.hasOwn(type.fields, name));
   let ifMatch = version;
   const send = (operations?: readonly FieldOperation[]) => {
-    const options = { mutationId: newMutationId(region.region), ifMatch };
+    const options = { mutationId: newMutationId(region.region), ifMatch: needsVersion ? ifMatch : '*' };
     return retryCall(() =>
       operations
-        ? region.change(entity, { operations, observed: version }, options)
+        ? region.change(entity, { operations, ...(needsVersion && { observed: version }) }, options)
         : region.remove(entity, options),
     );
   };

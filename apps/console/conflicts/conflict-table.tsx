@@ -214,7 +214,10 @@ async function restore(
     // The sides of an open conflict in a field are what the user saw, whatever other fields do.
     const version = (conflict.field !== '*' && conflict.version) || present.version;
     const restoration = restoreSide(type, conflict, side, { ...present, version });
-    const { warning } = await sendRestoration(region, conflict, restoration, version, conflict);
+    const { warning } = await sendRestoration(region, conflict, restoration, version, conflict, {
+      value: present.value,
+      type,
+    });
     return { isRestored: true, text: `Restored: ${shorten(describeSide(side, conflict))}. ${warning}` };
   } catch (error) {
     if (!(error instanceof AtollError)) throw error;

@@ -1,5 +1,12 @@
-import type { Conflict, WriteResult } from '@atoll/api/types.js';
-import { AtollError, conditionOfRestore, newMutationId, type Restoration } from '@atoll/client/admin';
+import type { Conflict, EntityTypeDescription, JsonObject, WriteResult } from '@atoll/api/types.js';
+import {
+  AtollError,
+  conditionOfRestore,
+  fieldsOfPastRestore,
+  newMutationId,
+  unchangedFieldsInBrowser,
+  type Restoration,
+} from '@atoll/client/admin';
 import { clientOf } from '../cli-requests.js';
 import { readConflicts } from '../region-reads.js';
 import { addressOf, type EntityPlace } from './describe-conflict.js';
@@ -21,6 +28,7 @@ export async function readOpen(
  *
  * @param version what the user saw
  * @param conflict absent if the user changes an own decision: the entity must then have the version
+ * @param shown the entity that the user saw. A past conflict depends only on the fields of it that are written
  * @returns `warning` names the fields that were not restored; it is empty if there are none
  * @throws AtollError also if the restoration has no write
  */
@@ -30,6 +38,7 @@ export async function sendRestoration(
   restoration: Restoration,
   version: string,
   conflict: Conflict | undefined,
+  shown?: { readonly value: JsonObject | null; readonly type: EntityTypeDescription },
 ): Promise<{ readonly write: WriteResult; readonly warning: string }> {
   if ('reason' in restoration)
     throw new AtollError('invalid_request', `Nothing was written: ${restoration.reason}.`, {
@@ -37,10 +46,10 @@ export async function sendRestoration(
     });
   const client = clientOf(restoration.region ?? region);
   const { kind, operations, left, mutationId = newMutationId(client.region) } = restoration;
-  const options = {
-    mutationId,
-    ...(conflict ? conditionOfRestore(conflict, version) : { ifMatch: version }),
-  };
+  const fields = conflict && shown && fieldsOfPastRestore(conflict, restoration, shown.value);
+  const unchanged = fields && (await unchangedFieldsInBrowser(shown.value, fields, shown.type.fields));
+  const ofVersion = conflict ? conditionOfRestore(conflict, version) : { ifMatch: version };
+  const options = { mutationId, ...(unchanged ? { conditions: { unchanged } } : ofVersion) };
   const write = await (kind === 'delete'
     ? client.remove({ type, id }, options)
     : client.change({ type, id }, { operations, observed: version, restoring: true }, options));

@@ -9,3 +9,4 @@ export * from './unfinished-operations.js';
 export { handOverAll } from './hand-over-all.js';
 export * from './verify.js';
 export * from '../restore/restore-side.js';
+export { unchangedFieldsInBrowser } from '../restore/compared-fields.js';

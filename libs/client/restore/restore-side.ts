@@ -93,11 +93,11 @@ export function conditionOfRestore(
  * an open conflict, if it depends on the whole entity, or if `value` does not have these fields.
  */
 export function fieldsOfPastRestore(
-  { field, metBy }: Conflict,
+  { metBy }: Conflict,
   { kind, operations }: Write,
   value: JsonObject | null,
 ): readonly string[] | undefined {
-  if (metBy === null || field === '*' || kind === 'delete' || value === null) return undefined;
+  if (metBy === null || kind === 'delete' || value === null) return undefined;
   const fields = [...new Set(operations.map((operation) => operation.field))];
   return fields.every((name) => Object.hasOwn(value, name)) ? fields : undefined;
 }

@@ -292,6 +292,18 @@ describe.each([
     await doc.expectResolved({ views: 2, slot: 'noon' });
   });
 
+  it('brings back the edit of a past conflict while another field is busy, but replaces no unread value', async () => {
+    const doc = await conflicting(type, { us: ['delete'], eu: [[title('edit')]] });
+    await doc.write('us', [title('newer')]);
+    const outdated = await doc.choose(isEdit, 'past');
+    await doc.write('us', [title('newest')]);
+    await expect(outdated.restore()).rejects.toMatchObject({ code: 'precondition_failed' });
+    const { restore } = await doc.choose(isEdit, 'past');
+    await doc.write('us', [views(1)]);
+    await restore();
+    await doc.expectResolved({ title: 'edit', views: 1 });
+  });
+
   it('does not bring back what the author removed after the edit', async () => {
     const shared = (op: 'enable' | 'disable'): Operation => ({ field: 'shared', op });
     const eu = [[tag('add', 'a')], [tag('remove', 'a')], [shared('disable')]];

@@ -1,7 +1,6 @@
-import type { EntityTypeDescription } from '@atoll/api/types.js';
-import { propertyOf, type JsonObject } from '@atoll/core/encoding/json.js';
-import { comparedValue } from '@atoll/core/policies/compared-value.js';
+import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { digestOf } from '../request-ids.js';
+import { comparedFields, type FieldPolicies } from './compared-fields.js';
 
 /**
  * The condition `unchanged` of a write: these fields have the values that were read. Unlike a version, it holds while other fields
@@ -13,8 +12,7 @@ import { digestOf } from '../request-ids.js';
 export function unchangedFields(
   value: JsonObject | null,
   fields: readonly string[],
-  described: Readonly<Record<string, Pick<EntityTypeDescription['fields'][string], 'policy'>>> = {},
+  described: FieldPolicies = {},
 ): JsonObject {
-  const read = value && Object.fromEntries(Object.entries(value).filter(([name]) => fields.includes(name)));
-  return { fields, digest: digestOf(comparedValue(read, (name) => propertyOf(described, name)?.policy)) };
+  return { fields, digest: digestOf(comparedFields(value, fields, described)) };
 }
