@@ -19,7 +19,7 @@ import { addDrillCommands } from './drill/drill-commands.js';
 import { addEraseCommand } from './erasure/erase-command.js';
 import { addEventCommands } from './events/event-commands.js';
 import { addInitCommand } from './init/init-command.js';
-import { exitCodeOf } from './terminal/exit.js';
+import { exitCodeOf, usage } from './terminal/exit.js';
 import { createOutput, type OutputForm, type Streams } from './terminal/output.js';
 import { addTransferCommands } from './transfer/transfer-commands.js';
 import { addVerifyCommand } from './verify/verify-command.js';
@@ -57,6 +57,7 @@ export function buildCli(context: CliContext, options: CliOptions = {}): Command
     async run(work) {
       const output = createOutput(cli.opts<{ output: OutputForm }>().output, streams);
       try {
+        rejectEmptyOptions(cli);
         onExit(await work(output));
       } catch (error) {
         const signalled = signalExitCode();
@@ -88,6 +89,16 @@ export function buildCli(context: CliContext, options: CliOptions = {}): Command
   addDrillCommands(cli, invocation);
   addCommands?.(cli, invocation);
   return cli;
+}
+
+/** `--session "$TOKEN"` with an unset variable must not count as no session. */
+function rejectEmptyOptions(command: Command): void {
+  for (const option of command.options) {
+    const name = option.attributeName();
+    if (command.getOptionValue(name) === '' && command.getOptionValueSource(name) === 'cli')
+      throw usage(`${option.long} is empty; give it a value, or leave it out`);
+  }
+  command.commands.forEach(rejectEmptyOptions);
 }
 
 function reportError(error: unknown, form: OutputForm, streams: Streams): void {

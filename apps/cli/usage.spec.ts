@@ -54,7 +54,8 @@ describe('a wrong argument', () => {
     ],
     [['doctor', '--port-base', '65500'], /the port base is 0 or from 1024 to \d+, not 65500/],
     [['doctor', '--regions', 'us,us'], /a region is named twice/],
-    [['doctor', '--regions', ''], /is not a region name/],
+    [['get', 'cart', '1', '--session', ''], /--session is empty/],
+    [['doctor', '--regions', 'us,'], /is not a region name/],
     [['dev', '--config', schema, '--regions', 'us,us'], /a region is named twice/],
     [
       ['dev', '--config', schema, '--inspect', 'mars'],

@@ -67,6 +67,8 @@ export function buildCall<R extends Route>(
   entity?: EntityRef,
 ): ApiCall {
   const { path, query, body } = parts as { path?: UrlValues; query?: UrlValues; body?: unknown };
+  if (!Number.isFinite(options.maxWaitMillis ?? 0))
+    throw notSent('invalid_request', `maxWaitMillis: expected a number, got ${options.maxWaitMillis}`);
   const { method, pattern } = splitRoute(route);
   const filled = pattern.replace(/:(\w+)/g, (_, name: string) => segmentOf(name, path?.[name]));
   const search = query && queryOf(query);

@@ -1,3 +1,4 @@
+import { checkedOptions } from './session/guard.js';
 import { systemClock, type Clock } from './clock.js';
 import { AtollError } from './errors.js';
 import { Failover } from './failover.js';
@@ -48,12 +49,24 @@ export interface AtollClient<S = unknown> {
   close(): void;
 }
 
+const optionNames = [
+  'regions',
+  'nearest',
+  'deployment',
+  'token',
+  'connectMillis',
+  'timeoutMillis',
+  'direct',
+] satisfies (keyof AtollOptions)[];
 const connectMillisDefault = 300;
 const timeoutMillisDefault = 15_000;
 const refreshMillisDefault = 60_000;
 
 /** Creates the client of a process. It sends nothing yet. @throws AtollError `invalid_request` if an option is wrong */
 export function connectAtoll<S = unknown>(options: AtollOptions): AtollClient<S> {
+  checkedOptions(options, optionNames);
+  for (const name of ['connectMillis', 'timeoutMillis'] as const)
+    if (!((options[name] ?? 0) >= 0)) throw invalid(`${name}: expected milliseconds, got ${options[name]}`);
   const { regions: urls, nearest, token, direct = true, connectMillis = connectMillisDefault } = options;
   if (urls[nearest] === undefined) {
     const known = Object.keys(urls).join(', ');

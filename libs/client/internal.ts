@@ -1,4 +1,6 @@
 /** `@atoll/client/internal`: what the other packages of Atoll share with the client. It can change in any release. */
+export { checkedOptions, checkText } from './session/guard.js';
+export { invalidRequest } from './errors.js';
 export { systemClock, type Clock } from './clock.js';
 export { combineRegions, contextOf } from './connect-atoll.js';
 export { shownEverywhere } from './convergence.js';

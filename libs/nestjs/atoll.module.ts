@@ -8,6 +8,7 @@ import {
 } from '@nestjs/common';
 import { APP_FILTER, APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
 import { connectAtoll, type AtollClient, type AtollOptions } from '@atoll/client';
+import { checkedOptions, invalidRequest } from '@atoll/client/internal';
 import { AtollExceptionFilter } from './atoll-exception.filter.js';
 import { AtollHealthIndicator } from './atoll.health.js';
 import { ChangeHandlers } from './change-handlers.js';
@@ -41,7 +42,7 @@ export class AtollModule implements OnApplicationShutdown {
     const client: FactoryProvider<AtollClient> = {
       provide: ATOLL_CLIENT,
       inject: [ATOLL_OPTIONS],
-      useFactory: (options: AtollModuleOptions) => connectAtoll(options),
+      useFactory: createClient,
     };
     return {
       module: AtollModule,
@@ -63,4 +64,11 @@ export class AtollModule implements OnApplicationShutdown {
   onApplicationShutdown(): void {
     this.atoll.close();
   }
+}
+
+function createClient(given: AtollModuleOptions): AtollClient {
+  const { user: _user, ...options } = checkedOptions(given);
+  if (typeof given.user !== 'function')
+    throw invalidRequest('AtollModule needs the option user, such as (request) => request.user.id');
+  return connectAtoll(options);
 }

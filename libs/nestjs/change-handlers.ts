@@ -9,7 +9,7 @@ import {
 } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner, Reflector } from '@nestjs/core';
 import type { AtollClient, Changed } from '@atoll/client';
-import { backoffMillis } from '@atoll/client/internal';
+import { backoffMillis, checkedOptions, checkText, invalidRequest } from '@atoll/client/internal';
 import { ATOLL_CLIENT } from './inject-atoll.js';
 
 export interface OnChangeOptions {
@@ -28,8 +28,13 @@ const subscriptionKey = 'atoll:changes-of';
  * than once. If the method throws, the error is logged and the call is retried; later changes wait. The application stops when
  * the running calls have ended. The position is in memory: a handler that must continue after a restart reads the public topic.
  */
-export const OnChange = (type: string, options: OnChangeOptions = {}): MethodDecorator =>
-  SetMetadata<string, Subscription>(subscriptionKey, { ...options, type });
+export const OnChange = (type: string, options: OnChangeOptions = {}): MethodDecorator => {
+  checkText('the type of @OnChange', type);
+  const { from = 'now' } = checkedOptions(options, ['from']);
+  if (from !== 'now' && from !== 'beginning')
+    throw invalidRequest(`@OnChange('${type}'): from is 'now' or 'beginning', got ${JSON.stringify(from)}`);
+  return SetMetadata<string, Subscription>(subscriptionKey, { from, type });
+};
 
 type Method = (change: Changed<unknown>) => unknown;
 

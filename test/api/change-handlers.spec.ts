@@ -29,10 +29,10 @@ afterEach(async () => {
 /** A service beside us, with one method per handler. */
 async function start(handlers: readonly Handler[]) {
   class Search {}
-  for (const [place, { call, ...subscription }] of handlers.entries()) {
+  for (const [place, { call, from }] of handlers.entries()) {
     const descriptor = { value: (change: Change) => call(change) };
     Object.defineProperty(Search.prototype, `update${place}`, descriptor);
-    OnChange('cart', subscription)(Search.prototype, `update${place}`, descriptor);
+    OnChange('cart', { from })(Search.prototype, `update${place}`, descriptor);
   }
   const regions = { us: doors.us.url, eu: doors.eu.url };
   class SearchModule {}

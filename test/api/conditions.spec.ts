@@ -99,6 +99,15 @@ describe('a safeguard that a write would ignore', { timeout: 60_000 }, () => {
     },
   );
 
+  it('is not named in the error of an update without a field, which is based on a missing entity', async () => {
+    const { user } = newSession();
+    const basedOn = await user.read('u:missing');
+    await expect(user.update('u:missing', { name: undefined }, { basedOn })).rejects.toMatchObject({
+      ...invalid,
+      message: expect.stringContaining('no field to write') as string,
+    });
+  });
+
   it.each([
     ['ifExists', { email: 'a' }, { ifExists: true }, 'precondition_failed'],
     ['an update without a field', {}, {}, 'invalid_request'],

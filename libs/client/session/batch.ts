@@ -2,6 +2,7 @@ import { batchChangesMax, sessionLengthMax } from '@atoll/api/limits.js';
 import type { BatchChange } from '@atoll/api/types.js';
 import { AtollError, RequestRejected } from '../errors.js';
 import { passesInSameRegion, regionsNamedIn } from '../retry-decision.js';
+import { checkedOptions } from './guard.js';
 import {
   checkWholeValues,
   encodeChange,
@@ -15,7 +16,6 @@ import {
   type WaitOptions,
   type Written,
 } from './changes.js';
-import { checkOptionNames } from './guard.js';
 import type { WriteStep } from './request-steps.js';
 import { WriteAttempts, type SessionContext } from './session-context.js';
 
@@ -36,9 +36,9 @@ interface Entry {
 export async function batch(
   context: SessionContext,
   changes: readonly AnyChange[],
-  options: WaitOptions = {},
+  given: WaitOptions = {},
 ): Promise<readonly BatchOutcome[]> {
-  checkOptionNames(options, waitOptionNames);
+  const options = checkedOptions(given, waitOptionNames);
   const entries = changes.map((change): Entry => {
     const { note } = change;
     const encoded = encodeChange(change);

@@ -6,8 +6,8 @@ import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { needsResolution } from '@atoll/core/policies/resolve-operation.js';
 import type { EntityOperation, EntityUpdate, EventInput, NewEntity } from '@atoll/schema';
 import { AtollError, invalidRequest, RequestRejected } from '../errors.js';
-import { checkConditions, checkOptionNames, requiredVersion, type Inputs } from './guard.js';
-import { operationsOf, propertiesOf } from './operations-of.js';
+import { checkedOptions, checkConditions, requiredVersion, type Inputs } from './guard.js';
+import { operationsOf } from './operations-of.js';
 import type { SessionContext } from './session-context.js';
 
 export type Operations<E> = EntityOperation<E> | readonly EntityOperation<E>[];
@@ -113,7 +113,7 @@ const changeNames = [
 /** The change as the API takes it, without its note. @throws AtollError `unvalidated_input`, `invalid_request`, `precondition_failed` */
 export function encodeChange(change: AnyChange): EncodedChange {
   const { type, id, create, update, basedOn, ifUnchanged, ifExists, inputs = [] } = change;
-  checkOptionNames(change, changeNames);
+  checkedOptions(change, changeNames);
   for (const name of ['delete', 'restoring'] as const)
     if (change[name] !== undefined && typeof change[name] !== 'boolean')
       throw invalidRequest(`${name}: expected true or false`);
@@ -127,6 +127,7 @@ export function encodeChange(change: AnyChange): EncodedChange {
   checkConditions(change);
   if (create !== undefined && (ifUnchanged || ifExists))
     throw invalidRequest('create takes neither ifUnchanged nor ifExists; use update');
+  if (basedOn && change.delete) throw invalidRequest('delete does not take basedOn; use ifUnchanged');
   const fields = create ?? update;
   const operations =
     fields === undefined
@@ -189,7 +190,8 @@ export function explainRejection<Thrown>(changes: readonly AnyChange[], error: T
     if (getters.length > 0) error.message += ` (getters count as fields: ${getters.join(', ')})`;
   }
   if (error.code !== 'precondition_failed') return error;
-  if (change.ifExists || change.basedOn || encodeChange(change).ifMatch !== '*') return error;
+  // With `basedOn`, another precondition can have failed.
+  if (change.ifExists || !error.message.includes('ifExists')) return error;
   const detail = describeEmptyUpdate(change);
   const { requestId, region } = error;
   return new AtollError('invalid_request', detail, { retryable: false, requestId, region });
@@ -262,8 +264,7 @@ export async function transact(
   changes: readonly AnyChange[],
   given: WaitOptions & Note = {},
 ): Promise<readonly Written[]> {
-  checkOptionNames(given, [...waitOptionNames, 'note']);
-  const { note, ...options } = propertiesOf(given);
+  const { note, ...options } = checkedOptions(given, [...waitOptionNames, 'note']);
   const encoded = changes.map(encodeChange);
   const [first] = encoded;
   if (first === undefined) return [];

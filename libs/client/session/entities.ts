@@ -24,12 +24,19 @@ import {
 } from './changes.js';
 import { followChanges } from '../feeds/follow-changes.js';
 import { FollowedQuery, type LiveList } from './followed-query.js';
-import { checkConditions, markAsStrong, type Inputs } from './guard.js';
-import { propertiesOf } from './operations-of.js';
-import { queryIndex, type AnySelection, type QueryOptions, type QueryPage } from './queries.js';
+import { checkedOptions, checkText, checkConditions, markAsStrong, type Inputs } from './guard.js';
 import {
+  queryIndex,
+  selectionNames,
+  type AnySelection,
+  type QueryOptions,
+  type QueryPage,
+} from './queries.js';
+import {
+  checkedPageOptions,
   readInSession,
   readOf,
+  readOptionNames,
   waitForSession,
   type Conflict,
   type ConflictFilter,
@@ -187,11 +194,17 @@ export interface GuardedEntityApi<E> extends Omit<EntityApi<E>, 'create' | 'upda
   delete(id: string, options: DeleteOptions<E> & Inputs): Promise<Written>;
 }
 
+const filterNames = ['id', 'state', 'field', 'decision'] satisfies (keyof ConflictFilter<unknown>)[];
+const readNames = [...readOptionNames, 'select'];
+
 export class Entities<E> implements EntityApi<E> {
   constructor(
     private readonly context: SessionContext,
     private readonly type: string,
-  ) {}
+  ) {
+    // A feed or a list of conflicts without a type has all types.
+    checkText('type', type);
+  }
 
   read<const Names extends FieldList<E> = undefined>(
     id: string,
@@ -201,7 +214,8 @@ export class Entities<E> implements EntityApi<E> {
     id: string,
     options?: ReadOptions & Select<Names>,
   ): Promise<Read<Selected<E, Names>>>;
-  async read(id: string, { select, ...options }: ReadOptions & Select<FieldList<E>> = {}): Promise<Read<E>> {
+  async read(id: string, given: ReadOptions & Select<FieldList<E>> = {}): Promise<Read<E>> {
+    const { select, ...options } = checkedOptions(given, readNames);
     const { context, type } = this;
     const { result, syncing } = await context.send(type, options, (region, call) =>
       region.read({ type, id }, { ...call, select }),
@@ -222,8 +236,9 @@ export class Entities<E> implements EntityApi<E> {
   ): Promise<readonly Read<Selected<E, Names>>[]>;
   async readMany(
     ids: readonly string[],
-    { select, ...options }: ReadOptions & Select<FieldList<E>> = {},
+    given: ReadOptions & Select<FieldList<E>> = {},
   ): Promise<readonly Read<E>[]> {
+    const { select, ...options } = checkedOptions(given, readNames);
     if (ids.length === 0) return [];
     const { context, type } = this;
     const { result, syncing } = await context.send(type, options, async (region, call) => ({
@@ -238,8 +253,9 @@ export class Entities<E> implements EntityApi<E> {
 
   async readAt<Names extends FieldList<E>>(
     id: string,
-    { at, before, select, ...options }: PointInTimeOptions & Select<Names>,
+    given: PointInTimeOptions & Select<Names>,
   ): Promise<Read<Selected<E, Names>>> {
+    const { at, before, select, ...options } = checkedOptions(given, [...readNames, 'at', 'before']);
     const { context, type } = this;
     // `toJSON` of an invalid date is null, which the region rejects with a typed error.
     const moment = { at: at instanceof Date ? at.toJSON() : at, before } as Moment;
@@ -249,12 +265,10 @@ export class Entities<E> implements EntityApi<E> {
     return readOf(result, { region: result.region, syncing });
   }
 
-  async list<Names extends FieldList<E>>({
-    after,
-    limit,
-    select,
-    ...options
-  }: PageOptions & Select<Names> = {}): Promise<EntityPage<Selected<E, Names>>> {
+  async list<Names extends FieldList<E>>(
+    given: PageOptions & Select<Names> = {},
+  ): Promise<EntityPage<Selected<E, Names>>> {
+    const { after, limit, select, ...options } = checkedPageOptions(given, ['select']);
     const { context, type } = this;
     const { result, source } = await readInSession(
       context,
@@ -278,7 +292,14 @@ export class Entities<E> implements EntityApi<E> {
   }
 
   followQuery<Shown>(index: string, query: unknown = {}): LiveList<Shown> {
-    const { where, in: lists, range, order, limit, select } = query as AnySelection;
+    const {
+      where,
+      in: lists,
+      range,
+      order,
+      limit,
+      select,
+    } = checkedOptions(query as AnySelection, selectionNames);
     return new FollowedQuery(this.context, this.type, {
       index,
       where,
@@ -290,23 +311,30 @@ export class Entities<E> implements EntityApi<E> {
     });
   }
 
-  create(id: string, fields: NewEntity<E>, options: CreateOptions<E> = {}): Promise<Written> {
-    return this.write({ ...propertiesOf(options), type: this.type, id, create: fields });
+  async create(id: string, fields: NewEntity<E>, options: CreateOptions<E> = {}): Promise<Written> {
+    return this.write({ ...checkedOptions(options), type: this.type, id, create: fields });
   }
 
-  update(id: string, fields: unknown, options: ChangeOptions<E, Basis | undefined> = {}): Promise<Written> {
-    return this.write({ ...propertiesOf(options), type: this.type, id, update: fields });
+  async update(
+    id: string,
+    fields: unknown,
+    options: ChangeOptions<E, Basis | undefined> = {},
+  ): Promise<Written> {
+    return this.write({ ...checkedOptions(options), type: this.type, id, update: fields });
   }
 
-  change(id: string, operations: Operations<E>, options: ChangeOptions<E> = {}): Promise<Written> {
-    return this.write({ ...propertiesOf(options), type: this.type, id, change: operations });
+  async change(id: string, operations: Operations<E>, options: ChangeOptions<E> = {}): Promise<Written> {
+    return this.write({ ...checkedOptions(options), type: this.type, id, change: operations });
   }
 
-  delete(id: string, options: DeleteOptions<E> = {}): Promise<Written> {
-    return this.write({ ...propertiesOf(options), type: this.type, id, delete: true });
+  async delete(id: string, options: DeleteOptions<E> = {}): Promise<Written> {
+    return this.write({ ...checkedOptions(options), type: this.type, id, delete: true });
   }
 
-  follow(id?: string, { after }: FollowOptions = {}): AsyncIterableIterator<Changed<E>> {
+  follow(id?: string, options: FollowOptions = {}): AsyncIterableIterator<Changed<E>> {
+    const { after } = checkedOptions(options, ['after']);
+    if (id !== undefined) checkText('id', id);
+    if (after !== undefined) checkText('after', after);
     const { failover, tokens } = this.context;
     const { type } = this;
     const token = tokens.all;
@@ -339,7 +367,8 @@ export class Entities<E> implements EntityApi<E> {
     });
   }
 
-  async history(id: string, { after, limit, ...options }: PageOptions = {}): Promise<HistoryPage<E>> {
+  async history(id: string, given: PageOptions = {}): Promise<HistoryPage<E>> {
+    const { after, limit, ...options } = checkedPageOptions(given);
     const { context, type } = this;
     const { result, source } = await readInSession(
       context,
@@ -358,7 +387,8 @@ export class Entities<E> implements EntityApi<E> {
 
   async conflicts(query: ConflictFilter<E> & PageOptions = {}): Promise<ConflictPage<E>> {
     const { context, type } = this;
-    const { id, state, field, decision, after, limit, ...options } = query;
+    const { id, state, field, decision, after, limit, ...options } = checkedPageOptions(query, filterNames);
+    if (id !== undefined) checkText('id', id);
     const page = { type, id, state, field, decision, after: after ?? undefined, limit };
     const { result, source } = await readInSession(
       context,
@@ -382,7 +412,7 @@ export class Entities<E> implements EntityApi<E> {
       throw new AtollError('invalid_request', `expected a conflict of the type ${type}`, {
         retryable: false,
       });
-    const { basedOn, region: named, ...rest } = propertiesOf(options);
+    const { basedOn, region: named, ...rest } = checkedOptions(options);
     checkConditions({ basedOn });
     // Bookkeeping changes the version too. Only the region can tell it from a write, by If-Match.
     const version = commonVersion(basedOn.version, conflict.version ?? basedOn.version);
@@ -394,8 +424,11 @@ export class Entities<E> implements EntityApi<E> {
       const detail = `this restore must go to the region ${region}; add it to the client, or name another one in the option 'region'`;
       throw new AtollError('invalid_request', detail, { retryable: false });
     }
-    const change = plan.kind === 'delete' ? { delete: true } : { change: plan.operations, restoring: true };
-    const write = { ...rest, ...change, type, id: conflict.entityId, basedOn: { ...basedOn, version } };
+    const change =
+      plan.kind === 'delete'
+        ? { delete: true }
+        : { change: plan.operations, restoring: true, basedOn: { ...basedOn, version } };
+    const write = { ...rest, ...change, type, id: conflict.entityId };
     const fields = fieldsOfPastRestore(conflict as AnyConflict, plan, present.value);
     const condition = fields
       ? { conditions: { unchanged: unchangedFields(present.value, fields, description.fields) } }

@@ -1,6 +1,6 @@
 import type { EntityRef } from '@atoll/api/types.js';
 import { AtollError, invalidRequest } from '../errors.js';
-import { propertiesOf } from './operations-of.js';
+import { isPlainObject, propertiesOf } from './operations-of.js';
 
 declare const readAtLevelStrong: unique symbol;
 
@@ -51,15 +51,27 @@ export function checkConditions(options: object): void {
 }
 
 /**
- * A misspelled condition must not count as no condition.
+ * A copy of the options of a call, with their getters. A misspelled safeguard must not count as not asked for.
  *
- * @throws AtollError `invalid_request`
+ * @param known default: the caller checks the names later
+ * @throws AtollError `invalid_request` for another name, or for anything but an object, such as a promise
  */
-export function checkOptionNames(options: object, known: readonly string[]): void {
-  const unknown = Object.keys(propertiesOf(options)).find((name) => !known.includes(name));
-  if (unknown === undefined) return;
+export function checkedOptions<T extends object>(given: T, known?: readonly string[]): T {
+  if (!isPlainObject(given))
+    throw invalidRequest(
+      `expected an object with options, got ${Object.prototype.toString.call(given).slice(8, -1)}`,
+    );
+  const options = propertiesOf<T>(given);
+  const unknown = known && Object.keys(options).find((name) => !known.includes(name));
+  if (unknown === undefined) return options;
   const advice = unknown === 'ifMatch' ? 'use ifUnchanged: { version }' : 'correct it, or leave it out';
   throw invalidRequest(`there is no option "${unknown}" here; ${advice}`);
+}
+
+/** For an id or a position. In a URL, any other value would be a valid text. @throws AtollError `invalid_request` */
+export function checkText(name: string, given: unknown): void {
+  if ((typeof given === 'string' && given !== '') || Number.isInteger(given)) return;
+  throw invalidRequest(`${name}: expected a non-empty string, got ${JSON.stringify(given)}`);
 }
 
 /**

@@ -83,6 +83,6 @@ export function propertiesOf<T extends object>(object: T): T {
 }
 
 /** Also for the instance of a class. Not for an array, a date, a `Map` or a promise. */
-function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
+export function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return Object.prototype.toString.call(value).slice(8, -1) === 'Object';
 }

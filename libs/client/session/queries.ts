@@ -2,7 +2,14 @@ import type * as api from '@atoll/api/types.js';
 import { AtollError } from '../errors.js';
 import type { CallOptions } from '../api-call.js';
 import type { RegionClient } from '../region-client.js';
-import { readOf, type Consistency, type EntityPage, type PageOptions, type ReadOptions } from './reads.js';
+import {
+  checkedPageOptions,
+  readOf,
+  type Consistency,
+  type EntityPage,
+  type PageOptions,
+  type ReadOptions,
+} from './reads.js';
 import type { SessionContext } from './session-context.js';
 
 export interface QueryOptions<Counts extends boolean = boolean>
@@ -13,6 +20,15 @@ export interface QueryOptions<Counts extends boolean = boolean>
 
 /** `Selection` of any index. */
 export type AnySelection = Pick<api.EntityQuery, 'where' | 'in' | 'range' | 'order' | 'limit' | 'select'>;
+
+export const selectionNames = [
+  'where',
+  'in',
+  'range',
+  'order',
+  'limit',
+  'select',
+] satisfies (keyof AnySelection)[];
 
 export interface ValueCount {
   readonly value: api.Json;
@@ -31,8 +47,12 @@ export interface QueryPage<E, Counts extends boolean = boolean> extends EntityPa
 export async function queryIndex<E>(
   context: SessionContext,
   { type, index }: { readonly type: string; readonly index: string },
-  { consistency, maxWaitMillis, after, ...query }: AnySelection & QueryOptions,
+  given: AnySelection & QueryOptions,
 ): Promise<QueryPage<E>> {
+  const { consistency, maxWaitMillis, after, ...query } = checkedPageOptions(given, [
+    ...selectionNames,
+    'count',
+  ]);
   const { result, syncing } = await context.send(type, { consistency, maxWaitMillis }, (region, call) =>
     sendQuery(region, type, { ...query, index, after: after ?? undefined }, call),
   );

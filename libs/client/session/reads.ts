@@ -2,8 +2,9 @@ import { getManyIdsMax } from '@atoll/api/limits.js';
 import type * as api from '@atoll/api/types.js';
 import type { EntitySchema, EntityValue, EntityEvent } from '@atoll/schema';
 import type { CallOptions } from '../api-call.js';
+import { AtollError } from '../errors.js';
 import type { RegionClient } from '../region-client.js';
-import type { StrongInput } from './guard.js';
+import { checkedOptions, checkText, type StrongInput } from './guard.js';
 import type { SessionContext } from './session-context.js';
 
 /** `Atoll-Consistency`: docs/reference/consistency.md explains the levels. */
@@ -18,6 +19,8 @@ export interface ReadOptions<Level extends Consistency = Consistency> {
   /** Maximum wait in the region, in milliseconds. Default 5,000. */
   readonly maxWaitMillis?: number;
 }
+
+export const readOptionNames = ['consistency', 'maxWaitMillis'] satisfies (keyof ReadOptions)[];
 
 /** Where a result comes from. */
 export interface Source {
@@ -55,6 +58,16 @@ export interface PageOptions extends LocalReadOptions {
   readonly after?: string | null | undefined;
   /** 1 to 1,000; default 100. A page also ends at 4 MiB. */
   readonly limit?: number;
+}
+
+/** @param more the further options of the call. @throws AtollError `invalid_request` */
+export function checkedPageOptions<T extends Pick<PageOptions, 'after'>>(
+  given: T,
+  more: readonly string[] = [],
+): T {
+  const options = checkedOptions(given, [...readOptionNames, 'after', 'limit', ...more]);
+  if (options.after) checkText('after', options.after);
+  return options;
 }
 
 export interface Page extends Source {
@@ -147,13 +160,17 @@ export async function readInSession<T>(
  * Waits until the region has applied what the session has seen of an entity, or without `id` of a type. Histories and conflicts
  * do not wait by themselves.
  *
- * @throws RequestRejected `not_caught_up`
+ * @throws AtollError `not_caught_up`, `level_not_available`
  */
 export async function waitForSession(
   region: RegionClient,
   { type, id }: { readonly type: string; readonly id?: string | undefined },
   { session, consistency, maxWaitMillis, signal }: CallOptions,
 ): Promise<void> {
+  if (consistency !== undefined && consistency !== 'eventual' && consistency !== 'session') {
+    const detail = `histories and conflicts have the levels 'eventual' and 'session', got ${JSON.stringify(consistency)}`;
+    throw new AtollError('level_not_available', detail, { retryable: false });
+  }
   if (session === undefined || consistency === 'eventual') return;
   const call = { session, maxWaitMillis, signal };
   await (id === undefined ? region.list(type, { limit: 1 }, call) : region.readMany(type, [id], call));

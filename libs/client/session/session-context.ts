@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import { AtollError, RequestRejected } from '../errors.js';
+import { AtollError, invalidRequest, RequestRejected } from '../errors.js';
 import type { Failover } from '../failover.js';
 import { SeenEntities } from '../feeds/seen-entities.js';
 import { newMutationId } from '../mutation-id.js';
@@ -8,6 +8,7 @@ import type { AcksOptions, CallOptions } from '../api-call.js';
 import type { RegionClient } from '../region-client.js';
 import { RequestIds, type RetryableRequest } from '../request-ids.js';
 import { classifyFailure } from '../retry.js';
+import { checkedOptions } from './guard.js';
 import { RequestSteps } from './request-steps.js';
 import { SessionTokens } from './session-tokens.js';
 import type { SharedFeeds } from '../feeds/shared-feeds.js';
@@ -68,14 +69,22 @@ export class SessionContext {
 
   constructor(
     readonly client: ClientContext,
-    { token, request, traceparent, user }: SessionOptions,
+    options: SessionOptions,
   ) {
+    const { token, request, traceparent, user } = checkedOptions(options, [
+      'token',
+      'request',
+      'traceparent',
+      'user',
+    ]);
     this.failover = client.failover;
     this.tokens = new SessionTokens(token, client.failover.clock);
     this.firstToken = this.tokens.all;
     this.user = user?.toString();
+    if (this.user === '[object Object]')
+      throw invalidRequest('user: expected the id of the user, got an object');
     this.traceparent = traceparent;
-    this.ids = request && RequestIds.of(request);
+    this.ids = request && RequestIds.of(checkedOptions(request, ['key', 'user', 'content']));
     this.steps = new RequestSteps(this.canBeRetried);
   }
 

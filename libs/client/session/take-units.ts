@@ -1,7 +1,8 @@
 import type { WriteResult, WriteStatus } from '@atoll/api/types.js';
 import { messageOf } from '@atoll/core/errors.js';
-import { AtollError, RequestRejected } from '../errors.js';
+import { AtollError, invalidRequest, RequestRejected } from '../errors.js';
 import { digestOf } from '../request-ids.js';
+import { checkedOptions } from './guard.js';
 import {
   checkKeyAge,
   checkPurpose,
@@ -21,6 +22,8 @@ export interface Units {
   /** A whole number above 0. */
   readonly by: number;
 }
+
+export const unitNames = ['type', 'id', 'field', 'by'] satisfies (keyof Units)[];
 
 type Step = 'spend' | 'announce' | 'decide' | 'return';
 
@@ -76,6 +79,9 @@ export async function takeUnits<T>(
   }: { readonly purpose: string; readonly units: readonly Units[]; readonly work: () => Promise<T> },
 ): Promise<T> {
   checkPurpose(purpose);
+  if (!Array.isArray(units)) throw invalidRequest('take: expected an array of units');
+  if (typeof work !== 'function')
+    throw invalidRequest('take: the work must be a function; pass () => work(), and not its promise');
   const step = context.steps.next('take', purpose);
   const listed = unitsByCounter(units);
   const digest = digestOf(listed.map(([counter, { by }]) => [counter, by]));
@@ -236,7 +242,8 @@ function rejectionAmong(spent: readonly Spent[]): AtollError | undefined {
 /** In an order that does not depend on that of the list, which can differ when the request is retried. */
 function unitsByCounter(units: readonly Units[]): readonly (readonly [string, Units])[] {
   const counters = new Map<string, Units>();
-  for (const unit of units) {
+  for (const given of units) {
+    const unit = checkedOptions(given, unitNames);
     const counter = `${unit.type}/${unit.id}/${unit.field}`;
     if (!Number.isSafeInteger(unit.by) || unit.by < 1) {
       const detail = `units of ${counter}: expected a whole number above 0, got ${JSON.stringify(unit.by)}`;

@@ -3,6 +3,7 @@ import type { JsonObject, WriteStatus } from '@atoll/api/types.js';
 import type { EntitySchema, EntityUpdate, EntityValue, EventInput, NewEntity } from '@atoll/schema';
 import { AtollError, invalidRequest } from '../errors.js';
 import { unchangedFields } from '../restore/unchanged-fields.js';
+import { checkedOptions } from './guard.js';
 import {
   encodeChange,
   subjectOf,
@@ -13,8 +14,7 @@ import {
   type WaitOptions,
 } from './changes.js';
 import { Entities } from './entities.js';
-import { propertiesOf } from './operations-of.js';
-import { waitForSession, type Read, type ReadOptions } from './reads.js';
+import { readOptionNames, waitForSession, type Read, type ReadOptions } from './reads.js';
 import type { SessionContext } from './session-context.js';
 
 /** Which values are unique (`docs/guides/unique-values.md`). Do not change `prefix`, `secret` or `normalize` once there are claims. */
@@ -74,6 +74,7 @@ export class UniqueValues {
     private readonly context: SessionContext,
     private readonly options: UniqueOptions,
   ) {
+    checkedOptions(options, ['type', 'fields', 'claims', 'prefix', 'secret', 'normalize']);
     if (typeof options.secret !== 'string' || options.secret.length < secretLengthMin)
       throw new TypeError(`the secret of unique values needs at least ${secretLengthMin} characters`);
     if (!(options.fields?.length > 0)) throw new TypeError('unique values need at least one field');
@@ -81,19 +82,23 @@ export class UniqueValues {
     this.claims = new Entities(context, options.claims);
   }
 
-  create(id: string, fields: unknown, options: object = {}): Promise<void> {
-    return this.write({ ...propertiesOf(options), type: this.options.type, id, create: fields });
+  async create(id: string, fields: unknown, options: object = {}): Promise<void> {
+    return this.write({ ...checkedOptions(options), type: this.options.type, id, create: fields });
   }
 
-  update(id: string, fields: unknown, options: object = {}): Promise<void> {
-    return this.write({ ...propertiesOf(options), type: this.options.type, id, update: fields });
+  async update(id: string, fields: unknown, options: object = {}): Promise<void> {
+    return this.write({ ...checkedOptions(options), type: this.options.type, id, update: fields });
   }
 
-  delete(id: string, options: object = {}): Promise<void> {
-    return this.write({ ...propertiesOf(options), type: this.options.type, id, delete: true });
+  async delete(id: string, options: object = {}): Promise<void> {
+    return this.write({ ...checkedOptions(options), type: this.options.type, id, delete: true });
   }
 
-  async find(field: string, value: string, options?: ReadOptions): Promise<Read<EntitySchema> | null> {
+  async find(field: string, value: string, given: ReadOptions = {}): Promise<Read<EntitySchema> | null> {
+    const options = checkedOptions(given, readOptionNames);
+    const { fields } = this.options;
+    if (!fields.includes(field))
+      throw invalidRequest(`field "${field}" is not one of the unique fields: ${fields.join(', ')}`);
     const claimId = this.claimIdOf(field, value);
     const ownerId = claimId && ownerOf(await this.claims.read(claimId, options));
     if (!ownerId) return null;

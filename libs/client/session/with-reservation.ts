@@ -1,8 +1,9 @@
 import type { FieldOperation, WriteResult } from '@atoll/api/types.js';
 import { parseDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
-import { AtollError } from '../errors.js';
+import { AtollError, invalidRequest } from '../errors.js';
 import { digestOf } from '../request-ids.js';
+import { checkedOptions } from './guard.js';
 import {
   checkKeyAge,
   checkPurpose,
@@ -13,7 +14,7 @@ import {
   otherUnits,
 } from './earlier-attempt.js';
 import type { SessionContext } from './session-context.js';
-import type { Units } from './take-units.js';
+import { unitNames, type Units } from './take-units.js';
 
 export interface ReservedUnits extends Units {
   /** The reservation expires after this time. At most 30 days. */
@@ -51,7 +52,10 @@ export async function withReservation<T>(
   steps: ReservationSteps<T>,
 ): Promise<ReservationOutcome<T>> {
   checkPurpose(purpose);
-  const reservation = new Reservation(context, purpose, units);
+  // A missing `compensate` would show only when a reservation expires, after the work is done.
+  if (typeof steps?.work !== 'function' || typeof steps.compensate !== 'function')
+    throw invalidRequest('withReservation needs the functions work and compensate');
+  const reservation = new Reservation(context, purpose, checkedOptions(units, [...unitNames, 'forMillis']));
   if (await reservation.wasConfirmedBefore()) return { kind: 'confirmed', result: await steps.work() };
   const dot = await reservation.reserve();
   let result: T;
