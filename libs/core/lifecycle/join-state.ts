@@ -228,9 +228,12 @@ function afterResponses(before: JoinState, fact: Fact<'responded'>): JoinTransit
   const reports = new Map([...current].filter(([, { actor }]) => !isEnded(actor)));
   // The backups of all responding regions may be older than the return of a region, which then has their later events.
   const hasWitness = [...current.values()].some(({ isJoining }) => isJoining !== true);
+  // An open removal is the decision of an operator to continue. It can complete before the join does.
+  const isRemoved = (region: string): boolean =>
+    removed.has(region) &&
+    (hasWitness || before.excused.includes(region) || shard.actors.removed.get(region)?.isComplete === false);
   const isExcused = ({ region, isSilent }: OtherRegion): boolean =>
-    (hasWitness && removed.has(region)) ||
-    (claim.replaces.length === 0 && isSilent && !hasEvents(region, shard, reports));
+    isRemoved(region) || (claim.replaces.length === 0 && isSilent && !hasEvents(region, shard, reports));
   const excused = others.filter(isExcused).map(({ region }) => region);
   const haveAllResponded = others.every(
     ({ region, isRemoving }) => reports.has(region) || excused.includes(region) || isRemoving,

@@ -29,9 +29,12 @@ async function stop(world: MemoryWorld, region: string): Promise<void> {
   for (const peers of world.network.of(region)) peers.crash();
 }
 
+/** Without Kafka, the region that joins and each other region wait 30 s for it, one after the other. */
+const joinMillisMax = 90_000;
+
 const stateOf = (world: MemoryWorld, region: string): string => world.region(region).lifecycle.standing.state;
 const reaches = (world: MemoryWorld, region: string, state: string): Promise<void> =>
-  world.clock.until(() => stateOf(world, region) === state, `${region} is ${state}`);
+  world.clock.until(() => stateOf(world, region) === state, `${region} is ${state}`, joinMillisMax);
 
 describe('a region that is restored while its Kafka is down and one region is partitioned', () => {
   async function restored(): Promise<MemoryWorld> {
@@ -69,7 +72,7 @@ describe('a region that is restored while its Kafka is down and one region is pa
   it('joins with the command that it names, when the silent region is removed', async () => {
     const world = await restored();
     await stop(world, 'us');
-    await world.run(world.region('ap').removalAdmin.remove('us', { apply: true, waitMillis: 15_000 }));
+    await world.run(world.region('ap').removalAdmin.remove('us', { apply: true, waitMillis: 35_000 }));
     expect(await world.run(world.guarded('eu').join(true))).toMatchObject({ isApplied: true });
     await reaches(world, 'eu', 'serving');
     await like(world, 'eu');
