@@ -261,6 +261,8 @@ export class LeaderTracker {
     const { strong } = state;
     this.parts.memberships.observe(state, ack.promised);
     if (sameEpoch(ack.promised, strong.consensus.promised)) tracked.ackedAtMillis.set(region, this.now);
+    // A new leader can send a heartbeat before its first acks arrive, and must not reject commands until the next one.
+    strong.hasLostMajority &&= !this.hasQuorum(state, tracked);
     const known = tracked.acks.get(region);
     if (!known || !isOlderAck(ack, known)) tracked.acks.set(region, ack);
     // Clients that wait for the decision are answered before the events are applied, which takes a batch.
