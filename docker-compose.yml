@@ -3,7 +3,7 @@
 #   npm ci                           once
 #   node scripts/compose-env.mjs     once: writes .env with random passwords, tokens and keys
 #   node bin/atoll.js build apps/demo/tour/atoll.config.ts --out dist/atoll.config.js
-#                                    the entity types: those of the tour, or name your own schema
+#                                    the entity types: those of the tour, or name your own schema after `schema update`
 #   docker compose up --build        then http://localhost:7410 (us), 7411 (eu), 7412 (ap); the tokens are in .env
 #                                    http://localhost:3000 is the dashboard
 #                                    127.0.0.1:7450, 7451 and 7452 are the brokers, without a login, for consumers of events

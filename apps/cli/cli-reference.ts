@@ -32,7 +32,7 @@ Each request names its region and deployment. If a URL leads to another region o
 
 It watches the schema, and the files that it imports from outside \`node_modules\`. After a change it restarts the regions, and keeps the data and the state of the links. A killed region gets the change when it is started. If the schema does not load, or [cannot read the stored events](../operating/deploys.md), the CLI says why, and the regions keep the earlier one.
 
-With \`--inspect eu\`, a debugger for Node can attach to eu at \`127.0.0.1:${portBaseDefault + 70}\`, also after a restart. Further processes of eu have the next ports. In memory, a breakpoint stops all regions. Breakpoints work in the sources of the schema, such as a value schema or a custom policy. Every user of the machine can attach, and can then run code as you.
+With \`--inspect eu\`, a debugger for Node can attach to eu at \`127.0.0.1:${portBaseDefault + 70}\`, also after a restart. Further processes of eu have the next ports. In memory, a breakpoint stops all regions. Breakpoints work in the sources of the schema, such as a value schema or a \`merge\` function. Every user of the machine can attach, and can then run code as you.
 
 ## Values
 

@@ -19,6 +19,7 @@ import { addDrillCommands } from './drill/drill-commands.js';
 import { addEraseCommand } from './erasure/erase-command.js';
 import { addEventCommands } from './events/event-commands.js';
 import { addInitCommand } from './init/init-command.js';
+import { addSchemaCommand } from './schema/schema-command.js';
 import { exitCodeOf, usage } from './terminal/exit.js';
 import { createOutput, type OutputForm, type Streams } from './terminal/output.js';
 import { addTransferCommands } from './transfer/transfer-commands.js';
@@ -68,6 +69,7 @@ export function buildCli(context: CliContext, options: CliOptions = {}): Command
   };
   addDevCommands(cli, invocation, defaultSchema);
   addInitCommand(cli, invocation);
+  addSchemaCommand(cli, invocation);
   addBuildCommand(cli, invocation);
   addStatusCommand(cli, invocation);
   addVerifyCommand(cli, invocation);

@@ -156,19 +156,6 @@ groups:
         annotations:
           summary: 'Two different events of {{ $labels.actor }} have the same sequence number; {{ $labels.job }} has stopped that stream'
           runbook: docs/operating/runbooks/atoll-fork.md
-      - alert: AtollPolicyMismatch
-        expr: max by (type, region, job) (atoll_policy_mismatch_total) > 0
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: '{{ $labels.region }} and {{ $labels.job }} declare different merge policies for {{ $labels.type }}; its events are not applied'
-          runbook: docs/operating/runbooks/atoll-policy-mismatch.md
-      - alert: AtollPolicyUnverified
-        expr: max by (region, job) (atoll_policy_unverified_total) > 0
-        labels: { severity: warning }
-        annotations:
-          summary: '{{ $labels.job }} applies events of {{ $labels.region }} without knowing its merge policies'
-          runbook: docs/operating/runbooks/network-partition.md
       - alert: AtollRegionsDiffer
         expr: max by (cause, job) (atoll_verification_differences) > 0
         labels: { severity: warning }

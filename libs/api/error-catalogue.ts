@@ -50,7 +50,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'NOT_FOUND',
     title: 'No such entity type',
     meaning:
-      'The release in this region does not declare the entity type. If another region does, its entities can be read here, but not written. Nothing was written.',
+      'The release in this region does not declare the entity type. If it was written under another release, clients can only delete and erase its entities. Nothing was written.',
     whatToDo: 'Check the spelling, or first deploy a release that declares the type to this region.',
   },
   unknown_field: {
@@ -58,7 +58,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'INVALID_ARGUMENT',
     title: 'No such field',
     meaning:
-      'The request names a field that the release in this region does not declare. During a deploy, the error names the regions that accept it. Nothing was written.',
+      'The request names a field that the release in this region does not declare. Nothing was written.',
     whatToDo:
       'Check the spelling. For a new field, deploy all regions before the clients that write it. Writes of strong types are decided by the release of the leader.',
   },
@@ -69,15 +69,6 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     meaning:
       'The release of the process that received the query declares no index of this name for the type.',
     whatToDo: 'Check the spelling. For a new index, deploy all regions before the clients that use it.',
-  },
-  disputed_field: {
-    httpStatus: 409,
-    grpcStatus: 'FAILED_PRECONDITION',
-    title: 'Regions declare the field differently',
-    meaning:
-      'Two regions run releases that declare the field with different merge policies. All other fields can be written. Nothing was written.',
-    whatToDo:
-      'Declare the field in the same way in both regions: see [rolling deploys](../operating/deploys.md). Then send the request again.',
   },
   unknown_operation: {
     httpStatus: 422,
@@ -92,7 +83,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'INVALID_ARGUMENT',
     title: 'A value does not fit its value schema',
     meaning:
-      'The value schema or the merge policy rejects a value, or a string contains U+0000 or a lone surrogate. Nothing was written.',
+      'The value schema or the merge policy rejects a value, the value schema would drop a property, or a string contains U+0000 or a lone surrogate. Nothing was written.',
     whatToDo: 'Correct the value at the path that `errors` gives.',
   },
   out_of_range: {
@@ -108,7 +99,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The write must name the version that it is based on',
     meaning:
-      'The field has several concurrent values (siblings). A write must name the version that its writer read, because it replaces only the siblings of that version. The version in the answer to a write is rejected if it covers values that its client has not read. Nothing was written.',
+      'The field has several concurrent values (siblings), or a `merge` function. A write must name the version that its writer read, because it replaces only the siblings of that version. The version in the answer to a write is rejected if it covers values that its client has not read. Nothing was written.',
     whatToDo: 'Read the entity, choose a value, and write with `observed` set to the `ETag` of that read.',
   },
   precondition_failed: {
@@ -342,7 +333,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     meaning:
       'An event of this entity is stored but cannot be applied, and the request depends on it or would write on top of it. Other entities are not affected.',
     whatToDo:
-      'An operator finds the reason with GET /v1/admin/quarantine and removes the cause: deploys the missing type, field or policy, or makes the policies of the regions agree. Then restart the processes of the region. Quarantined events are also tried again when their shard changes its owner, and when the policies of two regions agree again. Reads at level `eventual` continue, with `quarantined` set.',
+      'An operator finds the reason with GET /v1/admin/quarantine and removes the cause, usually with a deploy. Quarantined events are tried again when a process starts, and when their shard changes its owner. Reads at level `eventual` continue, with `quarantined` set.',
   },
   entity_damaged: {
     httpStatus: 500,

@@ -11,7 +11,7 @@ export type EntityRef = RequestOf<'GetEntity'>['path'];
 /** Version vector: highest sequence number per actor. */
 export type Seen = ListedEntity['seen'];
 
-/** An atomic change of one entity. `observed` is the version that the client read; a field with siblings requires it. */
+/** An atomic change of one entity. `observed` is the version that the client read; a field with siblings or `merge` requires it. */
 export type Change = RequestOf<'ChangeEntity'>['body'];
 /** `{ field, op, … }`; the merge policy of the field defines `op` and its arguments. */
 export type FieldOperation = Change['operations'][number];

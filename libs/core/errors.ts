@@ -9,7 +9,6 @@ export const errorCodes = [
   'unknown_type',
   'unknown_field',
   'unknown_index',
-  'disputed_field',
   'unknown_operation',
   'invalid_value',
   'out_of_range',

@@ -14,7 +14,6 @@ const ownFaults: ReadonlySet<string> = new Set([
   'route_not_found',
   'unknown_type',
   'unknown_field',
-  'disputed_field',
   'unknown_operation',
   'unvalidated_input',
   'entity_damaged',

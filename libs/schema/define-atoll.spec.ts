@@ -2,14 +2,14 @@ import { describe, expect, expectTypeOf, it } from 'vitest';
 import { z } from 'zod';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { SchemaError } from './schema-error.js';
-import { checkCustomPolicies, defineAtoll, isAtoll } from './define-atoll.js';
+import { defineAtoll, isAtoll } from './define-atoll.js';
 import { entity, type EntityOperation, type EntityValue } from './entity.js';
+import type { FieldSchema, ValueOf } from './field.js';
 import {
   addWinsMap,
   addWinsSet,
   boundedCounter,
   counter,
-  custom,
   flag,
   growOnlyCounter,
   lastWriterWins,
@@ -121,6 +121,15 @@ describe('a schema', () => {
     expect(field.path).toBe(`entities.cart.fields.${name}`);
   });
 
+  it('orders statuses by their written ranks', () => {
+    const status = orderedStatus({ shipped: 1, placed: 0, packed: 0.5 });
+    expect(status.policy.description).toMatchObject({
+      statuses: ['placed', 'packed', 'shipped'],
+      ranks: [0, 0.5, 1],
+    });
+    expectTypeOf<ValueOf<typeof status>>().toEqualTypeOf<'placed' | 'packed' | 'shipped'>();
+  });
+
   it('validates the options of bounded counters', () => {
     expect(boundedCounter({ min: -5, max: 5 }).policy.description).toMatchObject({ min: -5, max: 5 });
     for (const bounds of [{ min: 0.5 }, { min: 3, max: 3 }, { min: 0, max: Infinity }, {}]) {
@@ -143,6 +152,17 @@ describe('a schema', () => {
     ['a history with a part of a day', () => entity({ fields: {}, historyDays: 7.5 }), 'invalid_options'],
     ['a status twice', () => orderedStatus(['a', 'a']), 'invalid_options'],
     ['no status', () => orderedStatus([]), 'invalid_options'],
+    ['a rank twice', () => orderedStatus({ a: 0, b: -0 }), 'invalid_options'],
+    ['a rank that is no number', () => orderedStatus({ a: 0, b: '1' as never }), 'invalid_options'],
+    ['an infinite rank', () => orderedStatus({ a: 0, b: Infinity }), 'invalid_options'],
+    [
+      'a field whose key would not fit into an event',
+      () => {
+        const nested = (depth: number): FieldSchema => (depth ? addWinsMap(nested(depth - 1)) : counter());
+        return defineAtoll({ entities: { a: entity({ fields: { b: nested(39) } }) } });
+      },
+      'invalid_options',
+    ],
     ['a flag without a rule', () => flag({} as never), 'invalid_options'],
     [
       'a default that does not fit',
@@ -200,50 +220,6 @@ describe('a schema', () => {
     ],
   ])('says how to correct %s', (_what, declare, message) => {
     expect(errorOf(declare).message).toMatch(message);
-  });
-});
-
-describe('a custom policy', () => {
-  const longest = {
-    name: 'longest-word',
-    version: 1,
-    operations: ['say'],
-    initial: '',
-    samples: [
-      { op: 'say', word: 'a' },
-      { op: 'say', word: 'bb' },
-      { op: 'say', word: 'ccc' },
-    ],
-    decide: (_value: string, { word }: { readonly [name: string]: Json }) => ({ change: String(word) }),
-    apply: (value: string, word: string) => (word.length > value.length ? word : value),
-  };
-
-  it('is accepted if its laws hold, also within a map', () => {
-    const fields = { word: custom(longest), words: addWinsMap(custom(longest)) };
-    expect(() => checkCustomPolicies(defineAtoll({ entities: { note: entity({ fields }) } }))).not.toThrow();
-  });
-
-  it('is rejected with a counterexample if two orders give different values', () => {
-    const last = custom({ ...longest, apply: (_value: string, word: string) => word });
-    for (const field of [last, addWinsMap(last)]) {
-      const atoll = defineAtoll({ entities: { note: entity({ fields: { word: field } }) } });
-      const error = errorOf(() => checkCustomPolicies(atoll));
-      expect(error.code).toBe('laws_broken');
-      expect(error.message).toMatch(
-        /^entities\.note\.fields\.word: breaks the law 'convergent'.*Counter-example: \{/,
-      );
-    }
-  });
-
-  it.each([
-    ['the name of a built-in policy', { name: 'counter' }],
-    ['an invalid name', { name: 'Longest Word' }],
-    ['no version', { version: 0 }],
-    ['no operations', { operations: [] }],
-    ['no samples', { samples: [] }],
-    ['an initial value that is not JSON', { initial: new Date() as never }],
-  ])('with %s is rejected', (_what, wrong) => {
-    expect(errorOf(() => custom({ ...longest, ...wrong })).code).toBe('invalid_options');
   });
 });
 
@@ -310,7 +286,7 @@ describe('a schema', () => {
     expect(() => lastWriterWins(schema)).not.toThrow();
   });
 
-  it('is compared between regions as JSON Schema', () => {
+  it('is described as JSON Schema', () => {
     const described = (schema: Parameters<typeof lastWriterWins>[0]) =>
       JSON.stringify(lastWriterWins(schema).policy.description);
     expect(described(z.string().max(8))).toContain('"maxLength":8');
@@ -345,7 +321,7 @@ describe('options that cannot work', () => {
     ["a property 'siblings'", () => multiValue(undefined, { default: { siblings: [1, 2] } })],
     ['multiValue needs an object', () => multiValue(z.int(), 1 as never)],
     ["flag has no option 'default'", () => flag({ concurrent: 'enable-wins', default: true } as never)],
-    ["custom has no option 'merge'", () => custom({ merge: () => 0 } as never)],
+    ['merge must be a function', () => multiValue(z.int(), { merge: 'max' as never })],
     [
       'a strong type has no escrow',
       () => entity({ consistency: 'strong', fields: { units: boundedCounter({ min: 0, escrowLease }) } }),

@@ -1,9 +1,6 @@
-import {
-  isDeclarableName,
-  type EntityType,
-  type EntityTypes,
-  type Field,
-} from '@atoll/core/entity/entity-type.js';
+import { fieldKeyOf, isDeclarableName } from '@atoll/core/crdt/field-key.js';
+import type { EntityType, EntityTypes, Field } from '@atoll/core/entity/entity-type.js';
+import { fieldKeyLengthMax } from '@atoll/core/events/event.js';
 import { checkArguments, checkOptions } from './check-options.js';
 import { defineEvents } from './events.js';
 import { SchemaError } from './schema-error.js';
@@ -22,8 +19,7 @@ export interface Atoll<E extends Entities = Entities> {
 }
 
 /**
- * Limits. Each type has a database view, a metric label and a part of each heartbeat, and each field a part
- * of each entity.
+ * Limits. Each type has a database view and a metric label, and each field a part of each entity.
  */
 const entityTypesMax = 1_000;
 const fieldsMax = 256;
@@ -54,21 +50,6 @@ export function defineAtoll<const E extends Entities>(options: { readonly entiti
 /** Whether a value was created by `defineAtoll`, including that of another copy of this package. */
 export function isAtoll(value: unknown): value is Atoll {
   return typeof value === 'object' && value !== null && brand in value;
-}
-
-/**
- * Checks the laws of all custom policies. Regions would not converge with a policy that breaks one.
- *
- * @throws SchemaError with a counterexample of the first broken law
- */
-export function checkCustomPolicies({ entities }: Atoll): void {
-  for (const [name, { fields }] of Object.entries(entities)) {
-    for (const [field, schema] of Object.entries(fields)) {
-      const broken = schema.findBrokenLaw?.();
-      if (broken === undefined) continue;
-      throw new SchemaError('laws_broken', broken, fieldPath(name, field));
-    }
-  }
 }
 
 function entityType(name: string, schema: EntitySchema): EntityType {
@@ -106,13 +87,14 @@ function entityType(name: string, schema: EntitySchema): EntityType {
   };
 }
 
-function fieldOf(type: string, field: string, { policy, fallback, isRequired, shape }: FieldSchema): Field {
+function fieldOf(type: string, field: string, { policy, fallback, isRequired }: FieldSchema): Field {
   checkName(field, 'field', fieldPath(type, field));
+  if (fieldKeyOf(field, policy).length > fieldKeyLengthMax)
+    throw new SchemaError('invalid_options', 'its maps are nested too deeply', fieldPath(type, field));
   return {
     policy,
     ...(fallback !== undefined && { fallback }),
     ...(isRequired && { isRequired }),
-    ...(shape && { shape }),
   };
 }
 

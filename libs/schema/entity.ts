@@ -1,21 +1,22 @@
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
-import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
-import { historyDaysMin, type DeleteRule } from '@atoll/core/entity/entity-type.js';
+import { historyDaysMin } from '@atoll/core/entity/entity-type.js';
 import { checkArguments, checkOptions } from './check-options.js';
 import { readPublish, type Events } from './events.js';
 import { SchemaError } from './schema-error.js';
 import { hasPolicy, type Fields, type OperationOf, type ValueOf } from './field.js';
 import type { Indexes, IndexesFor } from './indexes.js';
 import type { RequiredNames } from './writes.js';
+import type { DeleteRule } from '@atoll/core/events/event.js';
 import type { PartitionRule } from '@atoll/core/events/sharding.js';
+import { isSeparator, separatorLengthMax } from '@atoll/core/events/type-options.js';
 
 type Consistency = 'eventual' | 'strong';
 
 /**
  * Options of an entity type.
  *
- * Once events are stored, the policies of their fields, `onDelete`, `consistency` and `partitionBy` must not change. A region does
- * not start with a schema that cannot read its stored events (`docs/operating/deploys.md`).
+ * Once events are stored, the policies of their fields, `onDelete`, `consistency` and `partitionBy` must not change. `atoll build`
+ * rejects such a change (`docs/operating/deploys.md`).
  */
 export interface EntityOptions<
   F extends Fields,
@@ -120,14 +121,6 @@ const optionNames: readonly (keyof EntityOptions<Fields>)[] = [
   'publish',
   'schemaVersion',
 ];
-
-const separatorLengthMax = 16;
-
-function isSeparator(text: unknown): boolean {
-  return (
-    typeof text === 'string' && text.length > 0 && text.length <= separatorLengthMax && isWellFormed(text)
-  );
-}
 
 const schemaVersionMax = 1_000_000;
 const historyDaysMax = 36_500;

@@ -1,6 +1,5 @@
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
-import type { Shape } from '@atoll/core/entity/value-shape.js';
 
 /**
  * A field with its merge policy. `Value` is the type that a read returns, `Operation` that of a write's
@@ -12,14 +11,6 @@ export interface FieldSchema<Value = unknown, Operation = unknown, Keys = unknow
   /** Value that reads return while the field has none. */
   readonly fallback?: Json;
   readonly isRequired?: true;
-  /** The properties that reads return of its values. Absent: all. */
-  readonly shape?: Shape;
-  /**
-   * Custom policies only: checks the laws over generated histories.
-   *
-   * @returns the broken laws with counterexamples; `undefined` if there are none
-   */
-  readonly findBrokenLaw?: () => string | undefined;
   /** For the compiler only. A string key, so that the types of several copies of this package are compatible. */
   readonly '~types'?: {
     readonly value: Value;

@@ -1,7 +1,5 @@
 import { describe, expect, expectTypeOf, it } from 'vitest';
 import { z } from 'zod';
-import { withDescription } from '@atoll/core/entity/known-types.js';
-import { describeType } from '@atoll/core/entity/type-compatibility.js';
 import {
   addWinsMap,
   addWinsSet,
@@ -51,23 +49,13 @@ describe('the definition of an index', () => {
     expect(typeOf(card).indexes?.get('byBoard')).toEqual({
       type: 'card',
       by: [
-        { name: 'board', shape: 'value', missing: null },
-        { name: 'priority', shape: 'value', missing: 'low' },
-        { name: 'state', shape: 'value', missing: 'open' },
-        { name: 'archived', shape: 'value', missing: false },
+        { name: 'board', fieldKey: 'board:lww', shape: 'value', missing: null },
+        { name: 'priority', fieldKey: 'priority:lww', shape: 'value', missing: 'low' },
+        { name: 'state', fieldKey: 'state:status', shape: 'value', missing: 'open' },
+        { name: 'archived', fieldKey: 'archived:flag(enable)', shape: 'value', missing: false },
       ],
-      orderBy: { name: 'seats', shape: 'bounded', missing: 2 },
+      orderBy: { name: 'seats', fieldKey: 'seats:bounded(2,)', shape: 'bounded', missing: 2 },
     });
-  });
-
-  it('is not part of the description, and stays when the type learns one', () => {
-    const description = describeType(typeOf(entity({ fields })));
-    expect(describeType(typeOf(card))).toEqual(description);
-    const known = withDescription(typeOf(card), description, {
-      declaredIn: () => [],
-      isConfigured: () => true,
-    });
-    expect([...(known.indexes?.keys() ?? [])]).toEqual(['byBoard', 'byTag', 'byTitle', 'popular']);
   });
 
   const nine = Object.fromEntries([...'abcdefghi'].map((name) => [name, { by: ['board'] }]));

@@ -1,5 +1,5 @@
+import { fieldKeyOf, isDeclarableName } from '@atoll/core/crdt/field-key.js';
 import { isObject } from '@atoll/core/encoding/json.js';
-import { isDeclarableName } from '@atoll/core/entity/entity-type.js';
 import type { IndexDefinition, IndexedField } from '@atoll/core/entity/index-definition.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { SchemaError } from './schema-error.js';
@@ -117,9 +117,11 @@ function indexedField(fields: Fields, name: string, use: Use, path: string): Ind
   const { policy, fallback } = field;
   const { index, initial } = definitionOf(policy.description);
   const shape = index[use];
+  if (policy.mergeSiblings)
+    throw invalid(`'${name}' has \`merge\`, whose result is not stored; index another field`, path);
   if (!shape) throw invalid(`'${name}' has the policy ${policy.name}; ${use} needs ${usable[use]}`, path);
   const missing = shape === 'bounded' && isObject(initial) ? initial.value : (initial ?? fallback);
-  return { name, shape, missing: missing ?? null };
+  return { name, fieldKey: fieldKeyOf(name, policy), shape, missing: missing ?? null };
 }
 
 function invalid(detail: string, path: string): SchemaError {

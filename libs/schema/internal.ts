@@ -1,2 +1,2 @@
 /** `@atoll/schema/internal`: what a region and the command line share with this package. It can change in any release. */
-export { checkCustomPolicies, isAtoll } from './define-atoll.js';
+export { isAtoll } from './define-atoll.js';

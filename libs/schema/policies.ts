@@ -1,14 +1,14 @@
+import { isStatus, statusLengthMax } from '@atoll/core/crdt/registers/ordered-status.js';
+import { readNumber } from '@atoll/core/crdt/validation.js';
 import { isObject, type Json } from '@atoll/core/encoding/json.js';
 import * as core from '@atoll/core/crdt/policies.js';
 import type { FlagOptions } from '@atoll/core/crdt/collections/flag.js';
 import { readsAsSiblings } from '@atoll/core/crdt/registers/multi-value.js';
-import { allowsEverything, type Shape } from '@atoll/core/entity/value-shape.js';
 import { checkArguments, checkOptions } from './check-options.js';
 import { SchemaError } from './schema-error.js';
 import { hasPolicy, type FieldSchema, type OperationOf, type ValueOf } from './field.js';
-import { shapeOfSchema, withSiblings } from './schema-shape.js';
 import type { InputOf, OutputOf, StandardSchema } from './standard-schema.js';
-import { toJson, toValueSchema } from './value-schema.js';
+import { isThenable, toJson, toValueSchema } from './value-schema.js';
 import type { FieldWrites, MapWrites, NewValue, RegisterWrites } from './writes.js';
 
 export interface SetValue<Value> {
@@ -65,45 +65,66 @@ export function lastWriterWins<
   const checked = valueSchema === undefined ? undefined : toValueSchema(valueSchema);
   return {
     policy: core.lastWriterWins(checked),
-    ...shaped(shapeOfSchema(valueSchema)),
     ...registerOptions(options, checked),
   };
 }
 
+interface MultiValueOptions<Value> extends RegisterOptions<Value> {
+  /**
+   * Makes one value of concurrent ones, when they are read. It gets two or more different values, always in the same order; null is
+   * a write that removed the value. An update of the field then always needs `basedOn`, and no index can use it. If the function
+   * throws, or its result does not match the value schema, reads return `{ siblings }`.
+   */
+  readonly merge?: (siblings: readonly (Value | null)[]) => Value | null;
+}
+
+type Siblings<Value, Options> = Options extends { readonly merge: object }
+  ? never
+  : { readonly siblings: readonly (Value | null)[] };
+
 /**
- * A register that keeps all concurrent values. Reads return them as `{ siblings }`, until a client that has read them
- * writes a new value. A value cannot have a property of that name.
+ * A register that keeps all concurrent values, until a client that has read them writes a new value. Reads return them as
+ * `{ siblings }`, or as the result of `merge`. A value cannot have a property `siblings`.
  *
- * @param options as for `lastWriterWins`
+ * @param options `MultiValueOptions`: `default`, `required` and `merge`
  */
 export function multiValue<
   Schema extends StandardSchema = StandardSchema<Json>,
-  const Options extends RegisterOptions<OutputOf<Schema>> = object,
+  const Options extends MultiValueOptions<OutputOf<Schema>> = object,
 >(
   valueSchema?: Schema,
-  options?: Options,
+  options?: Options & MultiValueOptions<OutputOf<Schema>>,
 ): FieldSchema<
-  OutputOf<Schema> | { readonly siblings: readonly (OutputOf<Schema> | null)[] } | OrNull<Options>,
+  OutputOf<Schema> | Siblings<OutputOf<Schema>, Options> | OrNull<Options>,
   SetValue<InputOf<Schema>> | SetTime,
-  { readonly by: OutputOf<Schema> | null },
+  Options extends { readonly merge: object } ? unknown : { readonly by: OutputOf<Schema> | null },
   RegisterWrites<InputOf<Schema>, Options>
 > {
   checkArguments('multiValue', arguments.length, 2);
-  checkOptions('multiValue', options, ['default', 'required']);
+  checkOptions('multiValue', options, ['default', 'required', 'merge']);
   const checked = valueSchema === undefined ? undefined : toValueSchema(valueSchema);
   const register = registerOptions(options, checked);
-  const shape = shapeOfSchema(valueSchema);
-  if (shape.keys?.has('siblings') === true || readsAsSiblings(register.fallback ?? null)) {
+  if (hasPropertySiblings(checked?.description) || readsAsSiblings(register.fallback ?? null)) {
     throw new SchemaError(
       'invalid_options',
       "a value of multiValue cannot have a property 'siblings', because reads use it for concurrent values; rename it",
     );
   }
+  const merge = options?.merge as ((siblings: readonly Json[]) => unknown) | undefined;
+  if (merge !== undefined && typeof merge !== 'function')
+    throw new SchemaError('invalid_options', 'merge must be a function from the siblings to one value');
+  const toMerged = (result: unknown): Json | undefined => (isThenable(result) ? undefined : toJson(result));
   return {
-    policy: core.multiValue(checked),
-    ...shaped(withSiblings(shape)),
+    policy: core.multiValue(checked, merge && ((siblings) => toMerged(merge(siblings)))),
     ...register,
   };
+}
+
+function hasPropertySiblings(jsonSchema: Json | undefined): boolean {
+  if (!isObject(jsonSchema)) return false;
+  const { properties = null, anyOf, oneOf } = jsonSchema;
+  const alternatives = (anyOf ?? oneOf ?? []) as readonly Json[];
+  return readsAsSiblings(properties) || alternatives.some(hasPropertySiblings);
 }
 
 export interface Increment {
@@ -324,18 +345,18 @@ export function minRegister(): FieldSchema<
   return { policy: core.minRegister() };
 }
 
-/** Limits, because regions compare the names whenever they connect. */
 const statusesMax = 256;
-const statusLengthMax = 64;
 
 /**
  * A status that only advances in the declared order. Of concurrent advances, the furthest wins. The initial
  * value is the first status. An advance to an earlier status succeeds, and the value stays.
  *
- * @throws SchemaError if names are missing, duplicated or too long
+ * @param statuses from first to last, with the ranks 0, 1, 2 and so on. A written rank must not change. So to insert a status, write
+ *   the ranks: `{ placed: 0, packed: 0.5, shipped: 1 }`
+ * @throws SchemaError if names are missing, duplicated or too long, or if two ranks are equal
  */
 export function orderedStatus<const Status extends string>(
-  statuses: readonly Status[],
+  statuses: readonly Status[] | Readonly<Record<Status, number>>,
 ): FieldSchema<
   Status,
   { readonly op: 'advance'; readonly to: Status },
@@ -343,21 +364,22 @@ export function orderedStatus<const Status extends string>(
   FieldWrites<NewValue<Status> | { readonly advance: Status }>
 > {
   checkArguments('orderedStatus', arguments.length, 1);
-  const named = statuses.every(
-    (status) => typeof status === 'string' && status.length > 0 && status.length <= statusLengthMax,
-  );
-  if (
-    !named ||
-    statuses.length === 0 ||
-    statuses.length > statusesMax ||
-    new Set(statuses).size !== statuses.length
-  ) {
+  const ranked = Array.isArray(statuses)
+    ? statuses.map((name: unknown, rank) => ({ name, rank }))
+    : Object.entries<number>(isObject(statuses) ? (statuses as Record<string, number>) : {})
+        .map(([name, rank]) => ({ name, rank }))
+        .sort((a, b) => a.rank - b.rank);
+  const names = ranked.flatMap(({ name }) => (isStatus(name) ? name : []));
+  if (ranked.length === 0 || ranked.length > statusesMax || new Set(names).size !== ranked.length) {
     throw new SchemaError(
       'invalid_options',
       `orderedStatus needs 1 to ${statusesMax} different names of at most ${statusLengthMax} characters, from first to last`,
     );
   }
-  return { policy: core.orderedStatus(statuses) };
+  const ranks = ranked.map(({ rank }) => readNumber(rank)).filter((rank) => typeof rank === 'number');
+  if (new Set(ranks).size !== ranked.length)
+    throw new SchemaError('invalid_options', 'each status needs a number as its rank, and no two the same');
+  return { policy: core.orderedStatus(names, ranks) };
 }
 
 type TextOperation =
@@ -409,15 +431,7 @@ export function addWinsMap<const Field extends FieldSchema>(
       'a map cannot contain bounded counters, because a deleted one cannot be reused before all regions have seen the delete; declare an entity type instead',
     );
   }
-  const policy = core.addWinsMap(inner.policy);
-  const { findBrokenLaw, shape } = inner;
-  return { policy, ...(shape && { shape: { others: shape } }), ...(findBrokenLaw && { findBrokenLaw }) };
-}
-
-export { custom } from './custom.js';
-
-function shaped(shape: Shape): Pick<FieldSchema, 'shape'> {
-  return allowsEverything(shape) ? {} : { shape };
+  return { policy: core.addWinsMap(inner.policy) };
 }
 
 type Schema = ReturnType<typeof toValueSchema>;

@@ -1,10 +1,5 @@
 export type SchemaErrorCode =
-  | 'invalid_name'
-  | 'invalid_options'
-  | 'invalid_value_schema'
-  | 'invalid_default'
-  | 'invalid_index'
-  | 'laws_broken';
+  'invalid_name' | 'invalid_options' | 'invalid_value_schema' | 'invalid_default' | 'invalid_index';
 
 /** An invalid schema. It is thrown where the mistake is, and stops the service at startup. */
 export class SchemaError extends Error {

@@ -1,6 +1,7 @@
 import { describe, expect, expectTypeOf, it, vi } from 'vitest';
 import { applyEvent } from '@atoll/core/entity/apply-event.js';
-import { emptyEntity, entityValue } from '@atoll/core/entity/entity-state.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
+import { emptyEntity } from '@atoll/core/entity/entity-state.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { assert as coreAssert, InvariantViolation } from '@atoll/core/encoding/assert.js';
 import { eventOf } from '@atoll/test/properties/make-event.js';
@@ -33,10 +34,10 @@ describe('a schema of another copy of this package', () => {
     ['a map with a policy of the other copy', withTheirPolicy],
   ])('applies a concurrent removal to %s', (_what, { entityTypes }) => {
     const cart = entityTypes.get('cart')!;
-    const increment = (by: number) => [['lines', { at: 'a', then: { by } }]] as const;
+    const increment = (by: number) => [['lines:map(counter)', { at: 'a', then: { by } }]] as const;
     const first = eventOf('us:1', { changes: increment(2) });
     const second = eventOf('us:2', { context: 'us:1', changes: increment(3) });
-    const removal = eventOf('eu:1', { context: 'us:1', changes: [['lines', { remove: 'a' }]] });
+    const removal = eventOf('eu:1', { context: 'us:1', changes: [['lines:map(counter)', { remove: 'a' }]] });
     let state = emptyEntity;
     for (const event of [first, second]) {
       const result = applyEvent(cart, state, event, []);

@@ -22,7 +22,14 @@ type Checked = ReturnType<ValueSchema['check']>;
 export function toValueSchema(schema: StandardSchema): ValueSchema {
   const standard = readStandard(schema);
   assertUsable(standard);
-  return { description: describe(standard), check: (value) => check(standard, value) };
+  return {
+    description: describe(standard),
+    jsonSchemas: () => ({
+      input: withoutRemarks(jsonSchemaOf(standard, 'input')),
+      output: withoutRemarks(jsonSchemaOf(standard, 'output')),
+    }),
+    check: (value) => check(standard, value),
+  };
 }
 
 type Standard = StandardSchema['~standard'];
@@ -60,7 +67,7 @@ function check(standard: Standard, value: Json): Checked {
  * Date of it, which is not JSON.
  */
 function assertUsable(standard: Standard): void {
-  const schema = inputSchema(standard);
+  const schema = jsonSchemaOf(standard, 'input');
   const tried = jsonExamples(schema).map((value) => ({
     value: value as Json,
     ...tryExample(standard, value),
@@ -96,12 +103,12 @@ function tryExample(
   }
 }
 
-/** The JSON Schema of the values that clients send; `{}` where the library cannot express it. */
-function inputSchema(standard: Standard): Json {
+/** The JSON Schema of the values that clients send, or of those that are stored; `{}` where the library cannot express it. */
+function jsonSchemaOf(standard: Standard, side: 'input' | 'output'): Json {
   try {
     // An option of zod, without which one part that it cannot express would hide the others.
     const libraryOptions = { unrepresentable: 'any' };
-    return toJson(standard.jsonSchema?.input({ target: 'draft-2020-12', libraryOptions })) ?? {};
+    return toJson(standard.jsonSchema?.[side]?.({ target: 'draft-2020-12', libraryOptions })) ?? {};
   } catch {
     return {};
   }
@@ -217,7 +224,7 @@ function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
   return (typeof value === 'object' || typeof value === 'function') && value !== null;
 }
 
-function isThenable(value: unknown): value is Promise<unknown> {
+export function isThenable(value: unknown): value is Promise<unknown> {
   const thenable = isRecord(value) && typeof value.then === 'function';
   // Prevents an unhandled rejection, because the promise is not awaited.
   if (thenable) (value as unknown as Promise<unknown>).then(undefined, () => undefined);

@@ -136,6 +136,7 @@ async function buildSchema(config: string | undefined): Promise<string> {
     const { file, args, env } = atollCli([
       'build',
       ...(config === undefined ? [] : [config]),
+      '--no-check',
       '--out',
       built,
     ]);

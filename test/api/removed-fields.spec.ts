@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import type { FieldOperation } from '@atoll/api/types.js';
-import { buildCli } from '@atoll/cli/cli.js';
 import { clearRemoved } from '@atoll/cli/transfer/clear-removed.js';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
 import {
@@ -24,6 +23,7 @@ import {
 import { useFastClock } from '../fast-clock.js';
 import { sendRequest } from './http-client.js';
 import { apiServerStartMillisMax, MemoryApiServers } from './memory-api-servers.js';
+import { runAtoll } from './run-atoll.js';
 
 useFastClock();
 
@@ -32,7 +32,7 @@ const secret = 'secret';
 
 const kept = { name: lastWriterWins(z.string()), mobile: lastWriterWins(z.string()) };
 const indexes = { byName: { by: ['name'] } } as const;
-const place = z.strictObject({ city: z.string() });
+const place = z.object({ city: z.string() });
 const placeBefore = place.extend({ street: z.string() });
 const before = defineAtoll({
   entities: {
@@ -88,20 +88,11 @@ const patch = (region: Region, body: unknown) =>
   });
 const valueIn = async (region: Region) => (await at[region].read(ann)).value;
 
-async function atoll(...args: string[]): Promise<{ readonly code: number; readonly out: string }> {
-  const result = { code: -1, out: '' };
-  const cli = buildCli({
-    streams: { out: (line) => void (result.out += line), err: () => undefined },
-    signalExitCode: () => undefined,
-    onExit: (code) => (result.code = code),
-  });
-  const endpoints = args.includes('--endpoint') ? [] : regions.map((region) => `${region}=${at[region].url}`);
-  await cli.parseAsync([...args, ...endpoints.flatMap((one) => ['--endpoint', one])], { from: 'user' });
-  return result;
-}
+const atoll = (...args: string[]) =>
+  runAtoll(args.includes('--endpoint') ? {} : { us: at.us.url, eu: at.eu.url }, args);
 
-/** What a form has read before the removal, of its registers. */
-const form = { name: 'Ann', phone: secret };
+/** A register is one value, so reads show its removed property. */
+const keptValue = (city: string) => ({ name: 'Ann', mobile: 'copy', address: { city, street: 'Main St' } });
 
 beforeAll(async () => {
   servers = await MemoryApiServers.started([], { us: before, eu: before });
@@ -109,7 +100,7 @@ beforeAll(async () => {
   await change('us', 'ann', [
     set('name', 'Ann'),
     set('phone', secret),
-    set('address', { city: 'Oslo', street: secret }),
+    set('address', { city: 'Oslo', street: 'Main St' }),
     { field: 'contacts', op: 'at', key: secret, then: { op: 'set', value: 1 } },
     { field: 'notes', op: 'splice', index: 0, delete: 0, insert: secret },
     { field: 'visits', op: 'increment', by: 3 },
@@ -169,13 +160,13 @@ describe('a field is renamed, and fields, a nested property and a type are remov
     expect((await atoll('clear', 'survey', '--apply', ...onlyUs, 'eu=http://127.0.0.1:1')).code).toBe(3);
   });
 
-  it('while a region declares them, all show them, and accept what a form has read', async () => {
-    await expect.poll(() => valueIn('us')).toMatchObject({ phone: secret, visits: 3 });
+  it('a region without them hides them, while another region still shows and writes them', async () => {
+    expect(await valueIn('us')).toEqual(keptValue('Oslo'));
+    expect(await valueIn('eu')).toMatchObject({ phone: secret, visits: 3 });
     expect((await patch('us', await valueIn('us'))).status).toBe(200);
-    expect((await patch('us', { phone: 'other' })).body).toMatchObject({ code: 'unknown_field' });
     expect((await atoll('clear', 'customer', 'phone', '--apply')).code).toBe(5);
     await converged();
-    await change('eu', 'ann', [set('address', { city: 'Bergen', street: secret })]);
+    await change('eu', 'ann', [set('address', { city: 'Bergen', street: 'Main St' })]);
     await change('eu', 'cy', [set('name', 'Cy'), set('phone', secret)]);
     await converged();
     servers.cut();
@@ -185,18 +176,16 @@ describe('a field is renamed, and fields, a nested property and a type are remov
     await converged();
   });
 
-  it('while a region declares them, null clears none of them', async () => {
-    for (const field of ['phone', 'visits'])
-      expect((await patch('us', { [field]: null })).body).toMatchObject({ code: 'unknown_field' });
+  it('a write of such a field is rejected, also with null or its stored value', async () => {
+    for (const body of [{ phone: 'other' }, { phone: secret }, { phone: null }, { visits: null }])
+      expect((await patch('us', body)).body).toMatchObject({ code: 'unknown_field' });
   });
 
-  it('after the last region, no response has them', async () => {
+  it('after the last region, no response has the fields or the type', async () => {
     await deploy('eu', after);
     for (const region of regions) {
       const client = at[region];
-      await expect
-        .poll(() => valueIn(region))
-        .toEqual({ name: 'Ann', mobile: 'copy', address: { city: 'Bergen' } });
+      await expect.poll(() => valueIn(region)).toEqual(keptValue('Bergen'));
       await expect.poll(async () => (await client.types()).map(({ name }) => name)).toEqual(['customer']);
       const { conflicts } = await client.conflicts({ type: 'customer', id: 'cy' });
       expect(conflicts).toMatchObject([
@@ -234,17 +223,6 @@ describe('a field is renamed, and fields, a nested property and a type are remov
     }
   });
 
-  it('a form that was opened before can be sent, and a new value is rejected', async () => {
-    expect((await patch('eu', form)).body).toMatchObject({ changed: false });
-    expect((await patch('eu', { phone: secret })).body).toMatchObject({ changed: false });
-    expect((await patch('eu', { name: 'Ann', phone: 'other' })).body).toMatchObject({
-      code: 'unknown_field',
-      errors: [{ path: '/phone', detail: expect.stringContaining('was removed') as string }],
-    });
-    expect((await patch('eu', { age: null })).body).toMatchObject({ code: 'invalid_value' });
-    await converged();
-  });
-
   it('atoll clear empties a removed field while other fields of the entity are written', async () => {
     const type = (await at.us.types()).find(({ name }) => name === 'customer');
     const change: RegionClient['change'] = (...call) =>
@@ -268,7 +246,7 @@ describe('a field is renamed, and fields, a nested property and a type are remov
     expect(await atoll('clear', 'customer', ...fields, '--apply')).toMatchObject({ code: 0 });
     expect((await atoll('clear', 'customer', 'age')).out).toContain('0 entities would be cleared\nrejected');
     expect(await atoll('clear', 'customer', 'age', '--apply')).toMatchObject({ code: 1 });
-    expect(await atoll('clear', 'survey', '--apply')).toEqual({
+    expect(await atoll('clear', 'survey', '--apply')).toMatchObject({
       code: 0,
       out: 'survey.answer: in 1 entity\n1 entity deleted, 0 left\n',
     });

@@ -8,6 +8,7 @@ import type { Atoll } from '@atoll/schema';
 import { useFastClock } from '../fast-clock.js';
 import { Door } from './door.js';
 import { MemoryApiServers, apiServerStartMillisMax } from './memory-api-servers.js';
+import { runAtoll } from './run-atoll.js';
 
 const names = ['us', 'eu'] as const;
 type Region = (typeof names)[number];
@@ -72,6 +73,7 @@ export function useTwoRegions<S extends Atoll>(schema: S, tokens: readonly Stati
           record.progress = { isReady: false, done: 0, total: 1 };
         return () => (database.indexBuildStep = indexBuildStep);
       },
+      reportedIn: (region: Region) => servers.at(region).reported,
       databaseOf: (region: Region) => servers.databases.get(region)!,
       publishedIn: (region: Region, type: string) =>
         servers.clusters.cluster(region).published.get(type) ?? [],
@@ -81,5 +83,6 @@ export function useTwoRegions<S extends Atoll>(schema: S, tokens: readonly Stati
     client,
     regionOf,
     everywhere,
+    atoll: (...args: string[]) => runAtoll({ us: doors.us.url, eu: doors.eu.url }, args),
   };
 }

@@ -11,7 +11,6 @@ import {
   addWinsSet,
   boundedCounter,
   counter,
-  custom,
   defineAtoll,
   entity,
   flag,
@@ -48,16 +47,6 @@ const schema = defineAtoll({
         body: text(),
         lines: addWinsMap(counter()),
         seenAt: addWinsMap(lastWriterWins(z.iso.datetime())),
-        // Its operation has the name of a built-in one.
-        total: custom({
-          name: 'total',
-          version: 1,
-          initial: 0 as number,
-          operations: ['set'],
-          samples: [{ op: 'set', cents: 1 as number }],
-          decide: (_value, { cents }) => ({ change: Number(cents) }),
-          apply: (value: number, cents: number) => value + cents,
-        }),
       },
     }),
     stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
@@ -105,7 +94,6 @@ describe('an object as a write', () => {
       body: { splice: { index: 2, delete: 0, insert: '!' } },
       lines: { at: { tea: { increment: 2 } }, removeKeys: ['cup'] },
       seenAt: { at: { ada: serverTime() } },
-      total: { operations: [{ op: 'set', cents: 4 }] },
     });
     expect((await card.read('all')).value).toEqual({
       ...values,
@@ -120,7 +108,6 @@ describe('an object as a write', () => {
       body: 'Hi!',
       lines: { tea: 3 },
       seenAt: { ada: expect.stringMatching(/^\d{4}-.*\.\d{3}Z$/) },
-      total: 4,
     });
     await expect(card.update('all', { status: 'open' })).rejects.toMatchObject(invalid);
   });

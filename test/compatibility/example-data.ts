@@ -35,7 +35,6 @@ export function writeEachField(value: string, number: number) {
     { field: 'state', op: 'advance', to: 'paid' },
     { field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by: number } },
     { field: 'body', op: 'splice', index: 0, delete: 0, insert: value },
-    { field: 'rounds', op: 'add' },
   ] as const;
 }
 

@@ -1,7 +1,7 @@
 import { expect } from 'vitest';
 import { openPostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import type { Command } from '@atoll/engine/ports/commands.js';
-import { counter, defineAtoll, entity, maxRegister, type Fields } from '@atoll/schema';
+import { counter, defineAtoll, entity } from '@atoll/schema';
 import { dumpOf, execute } from '../integration/own-database.js';
 import { passDay } from '../integration/retention/pass-days.js';
 import { like, readEntities, update, wait, writeExampleData } from './example-data.js';
@@ -11,6 +11,7 @@ import schema from './schema.js';
 /** What the dump of us has, beside events and entities. */
 const features = [
   'base_snapshot',
+  `catalog where entry::text like '%"written":%rank:counter%rank:max%'`,
   'checkpoint',
   'discarded_event',
   'entity where changed_fields is not null',
@@ -19,8 +20,6 @@ const features = [
   'erasure where completed_at is not null',
   'event where has_met',
   'index_entry',
-  `known_type where description::text like '%"isFinal"%'`,
-  `known_type where description::text like '%"revision"%'`,
   'last_compacted',
   'mutation',
   'outbox',
@@ -37,18 +36,26 @@ async function untilRowsIn(url: string, tables: readonly string[]): Promise<void
   await expect.poll(() => execute(url, findEmpty.join(' union all ')), { interval: 250 }).toEqual([]);
 }
 
-/** An earlier release, in which a draft has no custom policy. */
-const releaseWith = (rank: Fields[string]) =>
-  defineAtoll({ entities: { ...schema.entities, draft: entity({ fields: { likes: counter(), rank } }) } });
+/** An earlier release of us, with another policy for `rank` and other options for `memo`. */
+const earlier = defineAtoll({
+  entities: {
+    ...schema.entities,
+    draft: entity({ fields: { likes: counter(), rank: counter() } }),
+    memo: entity({ fields: { likes: counter() }, onDelete: 'delete-wins' }),
+  },
+});
 
 /** Dumps of us and eu after each operation that leaves rows behind, and the entities that both must show with `schema`. */
 export async function dumpExampleDatabases() {
   const urlOf = async (region: string): Promise<string> => (await createDatabase(region)).url;
   const urls = { us: await urlOf('us'), eu: await urlOf('eu'), ap: await urlOf('ap') };
-  const disputing = { us: releaseWith(counter()), eu: schema, ap: schema };
-  const { region, actor, shards } = await withRegions(urls, disputing, async (regions) => {
+  const first = { us: earlier, eu: schema, ap: schema };
+  const { region, actor, shards } = await withRegions(urls, first, async (regions) => {
     await discardStrongWrite(regions);
-    await untilRowsIn(urls.us, [`known_type where description::text like '%"others"%'`]);
+    await regions.us.commands.handle(
+      update('draft/revised', { field: 'rank', op: 'increment', by: 1 }),
+      wait,
+    );
     await removeAp(regions);
     return regions.eu.log.identity;
   });
@@ -57,8 +64,8 @@ export async function dumpExampleDatabases() {
   const log = await openPostgresEventLog({ region, shards, url: urls.eu });
   await log.database.replaceActor([actor]).finally(() => log.close());
 
-  const agreeing = { us: releaseWith(maxRegister()), eu: schema };
-  const names = await withRegions(urls, agreeing, async ({ servers, us, eu }) => {
+  const later = { us: earlier, eu: schema };
+  const names = await withRegions(urls, later, async ({ servers, us, eu }) => {
     const written = await writeExampleData({ us, eu, cut: () => servers.cut(), heal: () => servers.heal() });
     const move = { type: 'seat', to: 'strong', dryRun: false, isAbort: false } as const;
     await expect.poll(() => us.typeAdmin.move(move, wait)).toMatchObject({ isDone: true });
@@ -68,12 +75,12 @@ export async function dumpExampleDatabases() {
   });
 
   // A process looks for expired entities when it starts.
-  const entities = await withRegions(urls, agreeing, async (regions) => {
+  const entities = await withRegions(urls, later, async (regions) => {
     await untilRowsIn(urls.us, [`event where position('"expired"' in bytes) > 0`]);
     await leaveWorkUnfinished(regions);
     await writeWithoutMajority(regions, update('account/undecided', like));
     await untilRowsIn(urls.us, features);
-    const further = ['account/discarded', 'item/of-all', 'item/large', 'draft/revised', 'draft/held'];
+    const further = ['account/discarded', 'item/of-all', 'item/large', 'draft/revised', 'memo/held'];
     return readEntities(regions.eu, [...names, ...further]);
   });
   return { entities, sql: { us: await dumpOf(urls.us), eu: await dumpOf(urls.eu) } };
@@ -117,13 +124,13 @@ async function leaveWorkUnfinished({ servers, us, eu, converge }: PostgresRegion
     await converge();
   };
   for (const name of ['archive/open', 'seat/1']) await writeInUs(update(name, like));
-  await writeInUs(update('draft/revised', { field: 'rank', op: 'raise', value: 3 }));
+  await eu.commands.handle(update('draft/revised', { field: 'rank', op: 'raise', value: 3 }), wait);
   await writeInUs({ ...update('item/large'), kind: 'erase' });
   await writeInUs(update('item/large', { field: 'title', op: 'set', value: 'large '.repeat(2_000) }));
   for (let count = 0; count < 12; count += 1) await writeInUs(update('item/large', like));
   // Without Kafka, the record stays in the outbox.
   servers.clusters.cluster('us').crash();
   await writeInUs(update('item/large', like));
-  // The release of us does not have this policy.
-  await eu.commands.handle(update('draft/held', { field: 'rounds', op: 'add' }), { ...wait, acks: 'all' });
+  // The release of us has other options for this type.
+  await eu.commands.handle(update('memo/held', like), { ...wait, acks: 'all' });
 }

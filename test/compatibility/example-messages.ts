@@ -1,6 +1,4 @@
 /** One message of each kind. The types demand an example of a new kind, and the fixtures record them. */
-import { typeDescription } from '@atoll/core/entity/description-codec.js';
-import type { FieldDescription } from '@atoll/core/entity/type-compatibility.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Event } from '@atoll/core/events/event.js';
 import type { EscrowRequest, EscrowResponse, ShardCursors } from '@atoll/engine/ports/peers.js';
@@ -66,7 +64,6 @@ export const requests: { readonly [Kind in Request['kind']]: Extract<Request, { 
       dependencies: new Map([[0, vector]]),
     },
   },
-  types: { kind: 'types', names: ['payment'] },
   remove: { kind: 'remove', shard: 0, region: 'ap', actors: ['ap~1'] },
   removal: { kind: 'removal', shard: 0, region: 'ap' },
   join: { kind: 'join', shard: 0, replacementRecord, lastSeqs: [['eu~1', 1]] },
@@ -201,19 +198,6 @@ export const responses: {
   snapshot: { kind: 'snapshot', id: 's', rows: 1 },
   'copied-tables': { kind: 'copied-tables', rows: 'r', count: 1, next: 'n', isPartial: false },
   'snapshot-closed': { kind: 'snapshot-closed' },
-  types: {
-    kind: 'types',
-    types: [
-      {
-        name: 'payment',
-        schemaVersion: 1,
-        onDelete: 'update-wins',
-        consistency: 'strong',
-        partitionBy: { idBefore: ':' },
-        fields: { state: { policy: { name: 'counter', version: 1 }, fallback: null, isLearned: true } },
-      },
-    ],
-  },
   values: {
     kind: 'values',
     shards: [
@@ -221,7 +205,9 @@ export const responses: {
         kind: 'found',
         shard: 0,
         epoch,
-        values: [{ value: { state: 1 }, seen: vector, conflicts: [{ field: 'state', path: ['a'] }] }],
+        values: [
+          { value: { 'state:lww': 1 }, seen: vector, conflicts: [{ fieldKey: 'state:lww', path: ['a'] }] },
+        ],
         isSnapshot: true,
         dependencies: new Map([[0, vector]]),
       },
@@ -255,7 +241,6 @@ export const report: Response = {
         behindHere: 1,
         behindThere: 1,
         publishBacklog: 1,
-        incompatibleTypes: ['likes'],
         incompatibleVersion: null,
       },
     ],
@@ -275,6 +260,7 @@ export const localMessages: {
       ...partOf('e0'),
       ...common,
       ifMatch: 'exists',
+      isRestoring: true,
       user: 'u',
       domainEvent: { name: 'Paid', data: 1 },
       metadata: { a: 'b' },
@@ -292,7 +278,7 @@ export const localMessages: {
 
 export const requestForEscrow: EscrowRequest = {
   entity: { type: 'likes', id: 'e0' },
-  field: 'count',
+  fieldKey: 'count:bounded(0,)',
   side: 'spend',
   to: 'eu~1',
   need: 1,
@@ -313,19 +299,6 @@ export const cursors: ShardCursors = {
   stalenessMillis: 1,
 };
 
-const policy = { name: 'counter', version: 1 };
-/** Only a database has `others` and `writers`. */
-const fullField: Required<Omit<FieldDescription, 'others' | 'writers'>> = {
-  policy,
-  fallback: null,
-  isRequired: true,
-  isLearned: true,
-  revision: 2,
-  isFinal: true,
-  finalSince: 1,
-  declared: policy,
-};
-
 /** Has the keys that the example data does not produce. The Kafka records have `erasure`. */
 export const fullEvent: Required<Omit<Event, 'erasure' | 'isUnreadable'>> = {
   shard: 0,
@@ -334,18 +307,11 @@ export const fullEvent: Required<Omit<Event, 'erasure' | 'isUnreadable'>> = {
   entity: { type: 'payment', id: 'e0' },
   kind: 'update',
   schemaVersion: 1,
-  changes: [{ field: 'count', policyVersion: 1, change: { by: 1 } }],
-  description: typeDescription.encode({
-    name: 'payment',
-    schemaVersion: 1,
-    onDelete: 'update-wins',
-    consistency: 'strong',
-    partitionBy: { idBefore: ':' },
-    fields: { count: fullField },
-  }),
+  changes: [{ fieldKey: 'count:counter', change: { by: 1 } }],
+  options: { onDelete: 'delete-wins', consistency: 'strong', partitionBy: { idBefore: ':' } },
   context: vector,
   observed: vector,
-  met: [{ field: 'state', path: ['a'], kept: [dot], lost: [{ actor: 'us~1', seq: 1 }] }],
+  met: [{ fieldKey: 'state:lww', path: ['a'], kept: [dot], lost: [{ actor: 'us~1', seq: 1 }] }],
   metOmitted: 1,
   dependencies: new Map([[1, vector]]),
   time: { wallMillis: 1_000, counter: 1, actor: 'eu~1' },

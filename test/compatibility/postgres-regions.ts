@@ -1,6 +1,5 @@
 import { expect, onTestFinished } from 'vitest';
 import { openPostgresEventLog, type PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
-import { viewedType } from '@atoll/adapters/postgres/views/type-views.js';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import type { Atoll } from '@atoll/schema';
@@ -36,7 +35,7 @@ export async function withRegions<T>(
     async (options) => {
       const log = await openPostgresEventLog({ ...options, url: urls[options.region]! });
       logs.push(log);
-      await log.createTypeViews([...options.types!.values()].map(viewedType));
+      await log.createTypeViews([...options.types!.values()]);
       return log;
     },
     { limits: { checkpointEvents: 4 }, timing: timingOfTests, authOf },

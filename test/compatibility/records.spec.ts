@@ -23,7 +23,7 @@ import { authOf, regions } from './keys.js';
 import schema from './schema.js';
 
 const shards = 4;
-/** Longer than a region waits for the types of a silent region. */
+/** Longer than a region waits for the first heartbeat of a silent region. */
 const settleMillis = 15_000;
 
 async function startWithout(...notStarted: readonly string[]): Promise<MemoryWorld> {

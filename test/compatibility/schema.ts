@@ -4,7 +4,6 @@ import {
   addWinsSet,
   boundedCounter,
   counter,
-  custom,
   defineAtoll,
   entity,
   flag,
@@ -32,15 +31,6 @@ const fields = {
   state: orderedStatus(['open', 'paid', 'sent']),
   lines: addWinsMap(counter()),
   body: text(),
-  rounds: custom({
-    name: 'rounds',
-    version: 1,
-    initial: 0,
-    operations: ['add'],
-    samples: [{ op: 'add' }],
-    decide: () => ({ change: 1 }),
-    apply: (count: number, change: number) => count + change,
-  }),
 };
 
 const strong = { consistency: 'strong', partitionBy: { idBefore: ':' } } as const;
@@ -58,7 +48,8 @@ export default defineAtoll({
     visit: entity({ fields: { likes: counter() }, historyDays: 7, expires: true }),
     stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
     seat: entity({ fields: { likes: counter() } }),
-    draft: entity({ fields: { likes: counter(), rank: maxRegister(), rounds: fields.rounds } }),
+    draft: entity({ fields: { likes: counter(), rank: maxRegister() } }),
+    memo: entity({ fields: { likes: counter() } }),
     account: entity({ ...strong, fields: { likes: counter(), email: lastWriterWins(z.string()) } }),
     claim: entity({ ...strong, fields: { owner: lastWriterWins(z.string()) } }),
   },

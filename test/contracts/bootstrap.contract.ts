@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { assert } from '@atoll/core/encoding/assert.js';
+import { defaultOptions } from '@atoll/core/events/type-options.js';
 import { initialBootstrapProgress } from '@atoll/core/lifecycle/bootstrap-progress.js';
 import type { EventLog } from '@atoll/engine/ports/event-log.js';
 import type { BootstrapReader, BootstrapStep, RegionDatabase } from '@atoll/engine/ports/region-database.js';
@@ -115,6 +116,7 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
         baseSnapshots: await log.compaction.baseSnapshots(carts, 1e6),
         lastCompacted: await log.compaction.lastCompacted(),
         cursors: await log.shards.cursors(),
+        catalog: await log.catalog.changedAfter(0),
         openConflicts: await log.conflicts.entitiesWithConflicts({ ...allCarts, needsDecision: true }),
         pastConflicts: await log.conflicts.entitiesWithMet(allCarts),
       };
@@ -130,6 +132,7 @@ export function bootstrapContract(name: string, makeRegions: () => Promise<Boots
       await writer.write({
         entities: [patchedRow(large, entityRow(large.entity, 0, '{"state":"ü"}'), ['a', 'b'])],
       });
+      await us.log.catalog.addWritten({ type: 'cart', options: defaultOptions, fieldKeys: ['note:lww'] });
       const snapshot = await us.log.bootstrapSource.openSnapshot('eu');
       const expected = await contentOf(us.log);
       await write(5);

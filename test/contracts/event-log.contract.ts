@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import type { EventLog } from '@atoll/engine/ports/event-log.js';
+import { catalogContract } from './event-log/catalog.contract.js';
 import { commitContract } from './event-log/commit.contract.js';
 import { conflictsContract } from './event-log/conflicts.contract.js';
 import { bookkeepingContract } from './event-log/bookkeeping.contract.js';
@@ -41,6 +42,7 @@ export function eventLogContract(name: string, makeRegion: MakeRegion): void {
     describe('patched rows', () => patchesContract(opened));
     describe('retention', () => retentionContract(opened));
     describe('verification', () => verificationContract(opened));
+    describe('catalog', () => catalogContract(opened));
     describe('indexes', () => indexesContract(opened));
     describe('conflicts', () => conflictsContract(opened));
     describe('outbox', () => outboxContract(opened));

@@ -57,14 +57,6 @@ function heartbeatOf(region: string, number: number): Heartbeat {
       },
     ],
     protocol: { version: 3, oldest: 2 },
-    typeHashes: new Map([
-      ['cart', 'ab12'],
-      ['note', ''],
-    ]),
-    comparisons: new Map([
-      ['ap', ['note']],
-      ['us', []],
-    ]),
     wallMillis: 1_700_000_000_000.5,
   };
 }
@@ -131,7 +123,7 @@ function fetchesEvents(test: PeersTest): void {
 function transfersEscrow(test: PeersTest): void {
   const escrowRequest: EscrowRequest = {
     entity: { type: 'stock', id: 'a/b' },
-    field: 'units',
+    fieldKey: 'units:bounded(0,)',
     side: 'increment',
     to: 'eu~1',
     need: 3,
@@ -423,7 +415,7 @@ function knowsConfiguredRegionsOnly(test: PeersTest): void {
       () =>
         peers.requestEscrow('former', {
           entity: { type: 'stock', id: 'a' },
-          field: 'units',
+          fieldKey: 'units:bounded(0,)',
           side: 'spend',
           to: 'eu~1',
           need: 1,

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
 import * as registry from '@atoll/core/crdt/policies.js';
-import { builtInPolicyNames } from '@atoll/core/policies/definition-of.js';
+import { builtInPreviews } from '@atoll/core/policies/preview-of.js';
 import * as schema from '@atoll/schema';
 import { leafCases } from '../properties/value-cases.js';
 import { readText, trackedFiles } from './repository.js';
 
-const names = [...builtInPolicyNames];
+const names = Object.keys(builtInPreviews);
 const functionOf = (name: string): string => name.replace(/-(.)/g, (_, first: string) => first.toUpperCase());
 const tested = [
   ...Object.values(leafCases).map(({ policy }) => policy),
@@ -15,7 +15,7 @@ const tested = [
 ];
 
 it('has a definition in libs/core/policies for each function of libs/core/crdt/policies.ts', () => {
-  const { custom: _custom, makeByName: _table, ...functions } = registry;
+  const { policyFromCode: _parser, ...functions } = registry;
   expect(names.map(functionOf).sort()).toEqual(Object.keys(functions).sort());
 });
 

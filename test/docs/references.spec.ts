@@ -32,18 +32,11 @@ const schema: Reference = {
       names: {
         'libs/schema/policies.ts': [
           ...['SetValue', 'Increment', 'SetOperation', 'TextOperation', 'MapOperation'],
-          ...['SetTime', 'BoundedOperation', 'BoundedValue', 'RegisterOptions'],
+          ...['SetTime', 'BoundedOperation', 'BoundedValue', 'RegisterOptions', 'MultiValueOptions'],
           ...['SetUpdate', 'TextUpdate', 'BoundedUpdate'],
         ],
         'libs/schema/writes.ts': ['FieldWrites', 'NewValue', 'RegisterWrites', 'MapWrites', 'ServerTime'],
         'libs/core/crdt/collections/flag.ts': ['FlagOptions'],
-      },
-    },
-    {
-      title: 'Your own policy',
-      names: {
-        'libs/schema/custom.ts': ['custom', 'CustomOptions'],
-        'libs/core/crdt/custom/custom.ts': ['CustomPolicy', 'CustomRejection', 'CustomStamp'],
       },
     },
     {

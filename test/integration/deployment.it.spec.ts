@@ -26,7 +26,7 @@ beforeAll(async () => {
   await build();
   const folder = await mkdtemp(join(tmpdir(), 'atoll-schema-'));
   schema = join(folder, 'atoll.config.js');
-  const command = ['build', compiledModule('api/schema.js'), '--out', schema];
+  const command = ['build', compiledModule('api/schema.js'), '--no-check', '--out', schema];
   await promisify(execFile)(process.execPath, [join(repositoryRoot, 'bin', 'atoll.js'), ...command]);
   return () => rm(folder, { recursive: true });
 }, buildMillisMax);

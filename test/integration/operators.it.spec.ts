@@ -182,8 +182,6 @@ describe.concurrent('the alert rules', () => {
       [`atoll_records_rejected_total{${labels},reason="forged"}`]: rare,
       ...(!isHealthy && {
         [`atoll_forks_total{${labels},actor="us.1"}`]: '1x60',
-        [`atoll_policy_mismatch_total{${labels},type="cart",region="us"}`]: '1x60',
-        [`atoll_policy_unverified_total{${labels},region="us"}`]: '1x60',
       }),
     };
   };

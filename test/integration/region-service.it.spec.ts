@@ -250,8 +250,11 @@ describe.concurrent('the region service', () => {
          export default defineAtoll({ entities: { note } });`,
       );
       const built = join(folder, 'atoll.config.js');
-      const args = ['build', join(source, 'atoll.config.ts'), '--out', built];
-      await promisify(execFile)(process.execPath, [cli, ...args]);
+      for (const args of [
+        ['schema', 'update'],
+        ['build', '--out', built],
+      ])
+        await promisify(execFile)(process.execPath, [cli, ...args], { cwd: source });
       await rm(source, { recursive: true });
       const started = start({ ATOLL_CONFIG: built });
       const { http } = await readyLine(started);

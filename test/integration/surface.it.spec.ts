@@ -231,9 +231,7 @@ describe('HTTP returns the', () => {
       expect.objectContaining({ setting: 'ATOLL_PUBLIC_KEYS', region: 'us', used: expect.any(String) }),
     );
     const { links } = await get(us, '/v1/admin/links');
-    expect(links).toMatchObject([
-      { region: 'eu', lastHeartbeatMillisAgo: expect.any(Number), incompatibleTypes: [] },
-    ]);
+    expect(links).toMatchObject([{ region: 'eu', lastHeartbeatMillisAgo: expect.any(Number) }]);
     expect((await get(us, '/v1/admin/quarantine')).events).toEqual([]);
   });
 });

@@ -5,7 +5,8 @@ import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { applyEvent } from '@atoll/core/entity/apply-event.js';
 import { decideChange, type FieldOperation } from '@atoll/core/entity/decide-change.js';
-import { emptyEntity, encodeEntity, entityValue, type EntityState } from '@atoll/core/entity/entity-state.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
+import { emptyEntity, encodeEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { decodeStoredEvent, encodeEvent } from '@atoll/core/events/event-codec.js';
 import { packEvents, unpackEvents } from '@atoll/core/events/event-pack.js';
@@ -152,7 +153,7 @@ export function writeEntity(content: Content, index: number): WrittenEntity {
     events.push(event);
   }
   entityValue(type, state);
-  return { state, text: canonicalText(encodeEntity(type, state)), events };
+  return { state, text: canonicalText(encodeEntity(state)), events };
 }
 
 /** Events as the receiver decodes them: their bytes are views of a Kafka record with the events of several entities. */

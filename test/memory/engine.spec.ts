@@ -83,11 +83,11 @@ function afterPatch(cached: CachedEntity): CachedEntity {
   const type = types.get(cached.entity.type)!;
   const whole = {
     state: cached.text,
-    value: cachedValueJson(type, cached.state) ?? null,
+    value: cachedValueJson(cached.state) ?? null,
     events: 1,
     patchesLength: 1,
   };
-  return { ...cached, text: cachedStateJson(type, cached.state), whole };
+  return { ...cached, text: cachedStateJson(cached.state), whole };
 }
 
 /** Writes entities until the cache has nearly `bytesMax`, or stops growing. */
@@ -163,7 +163,7 @@ function indexOf(content: Content, cause: (event: Event) => Omit<UnappliedRow, '
   return withEvents(index, { add, count: () => index.bytes }, content);
 }
 
-const quarantined = () => ({ state: 'quarantined', reason: 'unknown_field' }) as const;
+const quarantined = () => ({ state: 'quarantined', reason: 'unknown_policy' }) as const;
 
 function undecidedOf(content: Content): Filled {
   const shard = new StrongShard();

@@ -178,6 +178,7 @@ describe.concurrent(
         expect(await withRegions(() => run(process.execPath, ['writes.js', mode], kit))).toContain(
           'teas: 3,3\npublished: 2\n',
         );
+      await run(programOf(kit, 'atoll'), ['schema', 'update'], kit);
       await run(programOf(kit, 'atoll'), ['build', 'atoll.config.ts', '--out', 'built.js'], kit);
     });
 
@@ -190,6 +191,7 @@ describe.concurrent(
           [...tarballs.values()],
           ['zod', 'typescript', '@types/node'].map(withVersion),
         );
+        await run(programOf(other, 'atoll'), ['schema', 'update', join(service, 'atoll.config.ts')], other);
         await run(
           programOf(other, 'atoll'),
           ['build', join(service, 'atoll.config.ts'), '--out', 'built.js'],

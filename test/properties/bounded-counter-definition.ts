@@ -6,6 +6,7 @@ import {
   type EscrowSide,
 } from '@atoll/core/crdt/escrow/counter-change.js';
 import type { CounterBounds } from '@atoll/core/crdt/escrow/escrow.js';
+import { nameInKey } from '@atoll/core/crdt/field-key.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { commandsByDefinition, includesCommand, type DefinedCommand } from './entity-definition.js';
 
@@ -35,7 +36,7 @@ export function counterByDefinition(
   );
   const actions = withoutDiscarded(sinceLastDelete, field).flatMap(({ canonical }) =>
     canonical.changes
-      .filter((change) => change.field === field)
+      .filter((change) => nameInKey(change.fieldKey) === field)
       .flatMap(({ change }): readonly EventAction[] => {
         const read = readCounterChange(change);
         return read === undefined ? [] : [{ event: canonical, action: read.action }];
@@ -95,7 +96,7 @@ export function counterByDefinition(
 function withoutDiscarded(commands: readonly DefinedCommand[], field: string): readonly DefinedCommand[] {
   const revocations = commands.flatMap((command) =>
     command.canonical.changes.flatMap((one) => {
-      const action = one.field === field ? readCounterChange(one.change)?.action : undefined;
+      const action = nameInKey(one.fieldKey) === field ? readCounterChange(one.change)?.action : undefined;
       return action?.kind === 'revoke' ? [{ command, holder: action.holder }] : [];
     }),
   );

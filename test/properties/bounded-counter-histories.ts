@@ -3,6 +3,7 @@ import { formatDot, regionOf, type Actor, type Dot } from '@atoll/core/clocks/do
 import { advanceTo, hybridClockStart, tick, type HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import type { Escrow } from '@atoll/core/crdt/escrow/escrow.js';
+import { nameInKey } from '@atoll/core/crdt/field-key.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
 import { applyEvent } from '@atoll/core/entity/apply-event.js';
 import { decideChange } from '@atoll/core/entity/decide-change.js';
@@ -16,6 +17,11 @@ import { attemptsAmong, sampleEntity } from './entity-histories.js';
 
 /** The field of the bounded counter in generated histories. */
 export const counterField = 'units';
+
+/** The state of that field, whatever its bounds are. */
+export function escrowIn({ fields }: EntityState): Escrow | undefined {
+  return [...fields].find(([fieldKey]) => nameInKey(fieldKey) === counterField)?.[1] as Escrow | undefined;
+}
 
 const regionNames = ['us', 'eu', 'ap'] as const;
 const originRegions: readonly (string | undefined)[] = ['us', 'eu', 'ap', undefined];
@@ -398,7 +404,7 @@ type CommandStep = Extract<CounterStep, { kind: 'do' | 'settle' | 'delete' | 're
 function operationsOf(step: CommandStep, region: Region): readonly Operation[] | undefined {
   if (step.kind === 'delete') return [];
   if (step.kind === 'do') return step.operations;
-  const escrow = region.state.fields.get(counterField) as Escrow | undefined;
+  const escrow = escrowIn(region.state);
   if (step.kind === 'respond') {
     const pending = escrow?.revocations.pending ?? [];
     const revocation = pending[step.revocation % Math.max(1, pending.length)];

@@ -85,7 +85,7 @@ export function checkCheckpoints(
     for (const event of order.slice(log.length)) {
       if (!covers(lastOf(usable), event.context)) continue;
       const later = above([...usable, event], checkpoint.state.seen);
-      if (!canRebuildFrom(type, checkpoint, later, (dot) => attempts.get(dotKey(dot)) ?? [])) continue;
+      if (!canRebuildFrom(checkpoint, later, (dot) => attempts.get(dotKey(dot)) ?? [])) continue;
       usable.push(event);
       if (!covers(event.context, checkpoint.state.seen)) compare(checkpoint, usable);
     }
@@ -101,9 +101,8 @@ export function checkCheckpoints(
       const upTo = missing.reduce((vector, { context }) => intersection(vector, context), seen);
       const next = advanced(type, log, { ...target(), upTo, pending: [] });
       if (next.state !== stored.state) counts.checkpoints += 1;
-      stored = restarted(type, next);
-      if (!canRebuildFrom(type, stored, above(log, next.state.seen)))
-        throw new Error('the checkpoint is unusable');
+      stored = restarted(next);
+      if (!canRebuildFrom(stored, above(log, next.state.seen))) throw new Error('the checkpoint is unusable');
     }
     if (random(8) === 0) {
       const pending = missing.slice(0, random(4));
@@ -112,7 +111,7 @@ export function checkCheckpoints(
       if (pending.some(({ context }) => !covers(context, prepared.state.seen))) counts.prepared += 1;
     }
     if (random(4) === 0) {
-      const upTo = beforeLastEvents(outlineOf(type, stateOf(log)), log, 4 + random(12));
+      const upTo = beforeLastEvents(outlineOf(stateOf(log)), log, 4 + random(12));
       compareWhileUsable(advanced(type, log, { ...target(), upTo, pending: [] }), log);
     }
     if (random(4) === 0 || missing.length === 0) compare(stored, log);
@@ -142,7 +141,7 @@ export function advanced(
 ): Checkpoint {
   const source = {
     type,
-    outline: outlineOf(type, current),
+    outline: outlineOf(current),
     start: from,
     baseSnapshot,
     pageSizeFor: () => pageSize,
@@ -166,5 +165,5 @@ function lastOf(events: readonly Event[], before = emptyVector): VersionVector {
 }
 
 /** The checkpoint as it is read from the database. */
-const restarted = (type: EntityType, checkpoint: Checkpoint): Checkpoint =>
-  decodeCheckpoint(type, parseJson(canonicalText(encodeCheckpoint(type, checkpoint))) as Json);
+const restarted = (checkpoint: Checkpoint): Checkpoint =>
+  decodeCheckpoint(parseJson(canonicalText(encodeCheckpoint(checkpoint))) as Json);

@@ -7,15 +7,16 @@ import { dotKey, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { everyField, sidesOf } from '@atoll/core/conflicts/conflicts.js';
 import { groupIntoCommands, includesCommand, type ExecutedCommand } from '@atoll/core/crdt/duplicates.js';
+import { fieldKeyOf, policyOf } from '@atoll/core/crdt/field-key.js';
 import { addWinsMap, addWinsSet } from '@atoll/core/crdt/policies.js';
 import { onlyRemoves, type AnyPolicy } from '@atoll/core/crdt/policy.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
-import { entityValue } from '@atoll/core/entity/entity-state.js';
-import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
-import type { Conflict, Event, Place } from '@atoll/core/events/event.js';
+import type { Conflict, Event, FieldKey, Place } from '@atoll/core/events/event.js';
 
 /** The conflicts of one entity. */
 export interface ListedConflicts {
@@ -29,8 +30,6 @@ interface PastConflict extends Conflict {
 
 /** What the log does not say about the regions that created its events. */
 export interface Origins {
-  /** By `dotKey`, for events from before a revision: the types that their region may have applied. */
-  readonly earlierTypes: ReadonlyMap<string, readonly EntityType[]>;
   /** Events that had seen the branch of a fork that was given up. Their contexts and their `met` name other events now (PROTOCOL §9). */
   readonly onLostBranch: readonly Event[];
 }
@@ -66,7 +65,7 @@ export function judgeConflicts(
   type: EntityType,
   events: readonly Event[],
   listed: ListedConflicts,
-  { earlierTypes, onLostBranch }: Origins = { earlierTypes: new Map(), onLostBranch: [] },
+  { onLostBranch }: Origins = { onLostBranch: [] },
 ): Verdict {
   const erasures = events.filter(({ erasure }) => erasure !== undefined);
   const commands = groupIntoCommands(
@@ -83,21 +82,14 @@ export function judgeConflicts(
   if (unknown.length > 0)
     return { writes: [], violations: unknown.map((dot) => `the erased or unknown ${dotKey(dot)} is named`) };
 
-  const typesAt: TypesAt = (field, dot) => {
-    const isRevised = type.fields.get(field)?.revision !== undefined;
-    return (isRevised && dot ? earlierTypes.get(dotKey(dot)) : undefined) ?? [type];
-  };
-  const conflicts = all.map((one) => withCommands(type, one, byDot));
-  const writes = [...type.fields.keys()]
-    .flatMap((field) => judgeField(type, field, { all: commands, conflicts, typesAt }))
+  const conflicts = all.map((one) => withCommands(one, byDot));
+  const writes = [...new Set(events.flatMap(({ changes }) => changes.map(({ fieldKey }) => fieldKey)))]
+    .flatMap((fieldKey) => judgeField(type, fieldKey, { all: commands, conflicts }))
     .filter(
       ({ dot }) => !onLostBranch.some(({ context }) => includesCommand(context, byDot.get(dotKey(dot))!)),
     );
   const lost = writes.filter(({ fate }) => fate === 'lost silently');
-  const invented = all.filter(
-    (one) =>
-      !typesAt(one.field, one.metBy).some((then) => hasConcurrentSides(then, withCommands(then, one, byDot))),
-  );
+  const invented = conflicts.filter((one) => !hasConcurrentSides(one));
   return {
     writes,
     violations: [
@@ -123,32 +115,23 @@ interface ConflictOfCommands extends Conflict {
   readonly removals: readonly ExecutedCommand[];
 }
 
-/** The types by which the region of an event may have read a field. Without an event: the present type. */
-type TypesAt = (field: string, event: Dot | undefined) => readonly EntityType[];
-
 interface JudgedLog {
   readonly all: readonly ExecutedCommand[];
   readonly conflicts: readonly ConflictOfCommands[];
-  readonly typesAt: TypesAt;
 }
 
 function judgeField(
   type: EntityType,
-  field: string,
-  { all, conflicts, typesAt }: JudgedLog,
+  fieldKey: FieldKey,
+  { all, conflicts }: JudgedLog,
 ): readonly JudgedWrite[] {
   const concernsField = ({ kind, changes }: Event): boolean =>
-    kind === 'delete' || changes.some((change) => change.field === field);
+    kind === 'delete' || changes.some((change) => change.fieldKey === fieldKey);
   const commands = all.filter(({ attempts }) => attempts.some(concernsField));
   const events = commands.flatMap(({ attempts }) => attempts);
-  const changes = new Map(events.map((event) => [event, changesOf(type, field, event)]));
-  const readers = new Map<EntityType, ReturnType<typeof readerOf>>();
-  const reads = (before?: Event): readonly (Json | undefined)[] =>
-    typesAt(field, before?.dot).map((then) =>
-      getOrPut(readers, then, () => readerOf(then, field, commands))(before),
-    );
-  const losesToDeletes =
-    type.onDelete === 'delete-wins' || fieldOf(type, field).policy.resetsOnDelete === true;
+  const changes = new Map(events.map((event) => [event, changesOf(fieldKey, event)]));
+  const read = readerOf(type, fieldKey, commands);
+  const losesToDeletes = type.onDelete === 'delete-wins' || policyOf(fieldKey).resetsOnDelete === true;
 
   function fateOf(command: ExecutedCommand, write: Change): Fate {
     // With the time of the region, each attempt has its own value. A region may have had only an earlier attempt.
@@ -158,7 +141,7 @@ function judgeField(
         ? command.attempts.flatMap((attempt) => changes.get(attempt)![at] ?? [])
         : [write];
     const isShown = (before?: Event): boolean =>
-      reads(before).some((read) => (before ? variants : [write]).some((one) => shows(read, command, one)));
+      (before ? variants : [write]).some((one) => shows(read(before), command, one));
     if (isShown()) return 'shown';
     const replacesWhileShown = (event: Event): boolean =>
       includesCommand(event.context, command) &&
@@ -166,7 +149,7 @@ function judgeField(
       isShown(event);
     if (events.some(replacesWhileShown)) return 'replaced while shown';
     const here = conflicts.filter((one) =>
-      one.field === everyField ? losesToDeletes : samePlace(one, write),
+      one.fieldKey === everyField ? losesToDeletes : samePlace(one, write),
     );
     if (here.some(({ sides }) => sides.includes(command))) return 'named';
     const hasSeenWrite = ({ attempts }: ExecutedCommand): boolean =>
@@ -185,7 +168,7 @@ function judgeField(
 
   return commands.flatMap((command) =>
     writesAmong(changes.get(command.latest)!).map((write) => ({
-      field,
+      fieldKey,
       path: write.path,
       dot: command.canonical.dot,
       fate: fateOf(command, write),
@@ -205,11 +188,12 @@ function replaces(later: Change, write: Change): boolean {
   return isReplacing && later.path.every((step, at) => write.path[at] === step);
 }
 
-function changesOf(type: EntityType, field: string, event: Event): readonly Change[] {
-  const { policy } = fieldOf(type, field);
+function changesOf(fieldKey: FieldKey, event: Event): readonly Change[] {
+  const policy = policyOf(fieldKey);
   const { kind, maps } = shapeOf(policy.description);
-  return event.changes.flatMap(({ field: name, change: json }): Change[] => {
-    if (name !== field) return [];
+  return event.changes.flatMap((one): Change[] => {
+    if (one.fieldKey !== fieldKey) return [];
+    const json = one.change;
     const keys: string[] = [];
     let inner = json;
     for (; keys.length < maps && isObject(inner) && 'at' in inner; inner = inner['then']!)
@@ -217,9 +201,9 @@ function changesOf(type: EntityType, field: string, event: Event): readonly Chan
     const change: unknown = policy.readChange(json);
     if (policy.isBookkeeping?.(change)) return [];
     const { path, removes } = policy.scopeOf(change);
-    if (!onlyRemoves(policy, change)) return [{ field, path, kind, keys, inner }];
+    if (!onlyRemoves(policy, change)) return [{ fieldKey, path, kind, keys, inner }];
     // An edit that only deletes characters names them, so its client had read them.
-    return removes === 'nothing' ? [] : [{ field, path, kind: 'removal', keys, inner }];
+    return removes === 'nothing' ? [] : [{ fieldKey, path, kind: 'removal', keys, inner }];
   });
 }
 
@@ -246,22 +230,22 @@ function shapeOf(description: Json, maps = 0): { readonly kind: Change['kind']; 
  */
 function readerOf(
   type: EntityType,
-  field: string,
+  fieldKey: FieldKey,
   commands: readonly ExecutedCommand[],
 ): (before?: Event) => Json | undefined {
-  const declared = fieldOf(type, field).policy;
+  const declared = policyOf(fieldKey);
   const { kind, maps } = shapeOf(declared.description);
-  const policy =
-    kind === 'contribution'
-      ? { ...setWithin(maps), resetsOnDelete: declared.resetsOnDelete === true }
-      : declared;
-  const readType: EntityType = { ...type, fields: new Map([[field, { policy }]]) };
+  const policy = kind === 'contribution' ? setWithin(maps) : declared;
+  const readType: EntityType = {
+    ...type,
+    onDelete: declared.resetsOnDelete ? 'delete-wins' : type.onDelete,
+    fields: new Map([['it', { policy }]]),
+  };
   const log = commands.flatMap(({ attempts, canonical }) =>
     attempts.map((event) => ({
       ...event,
-      changes: changesOf(type, field, event).map((change) => ({
-        field,
-        policyVersion: policy.version,
+      changes: changesOf(fieldKey, event).map((change) => ({
+        fieldKey: fieldKeyOf('it', policy),
         change: change.keys.reduceRight<Json>(
           (then, at) => ({ at, then }),
           change.kind === 'contribution' ? { add: dotKey(canonical.dot) } : change.inner,
@@ -274,7 +258,7 @@ function readerOf(
     getOrPut(reads, before, () => {
       const applied = log.filter(({ dot }) => !before || includes(before.context, dot));
       return entityValue(readType, rebuildFromLog(readType, applied)) ?? {};
-    })[field];
+    })['it'];
 }
 
 function setWithin(maps: number): AnyPolicy {
@@ -302,28 +286,23 @@ function contains(list: Json | undefined, value: Json): boolean {
   return Array.isArray(list) && list.some((one: Json) => sameValue(one, value));
 }
 
-function withCommands(
-  type: EntityType,
-  conflict: Conflict,
-  byDot: ReadonlyMap<string, ExecutedCommand>,
-): ConflictOfCommands {
+function withCommands(conflict: Conflict, byDot: ReadonlyMap<string, ExecutedCommand>): ConflictOfCommands {
   const isRemoval = ({ latest }: ExecutedCommand): boolean =>
-    conflict.field === everyField
+    conflict.fieldKey === everyField
       ? latest.kind === 'delete'
-      : changesOf(type, conflict.field, latest).some(
+      : changesOf(conflict.fieldKey, latest).some(
           (one) => one.kind === 'removal' && samePlace(one, conflict),
         );
   const sides = sidesOf(conflict).map((dot) => byDot.get(dotKey(dot))!);
   const isRegister =
-    conflict.field !== everyField &&
-    shapeOf(fieldOf(type, conflict.field).policy.description).kind === 'value';
+    conflict.fieldKey !== everyField && shapeOf(policyOf(conflict.fieldKey).description).kind === 'value';
   return { ...conflict, sides, removals: isRegister ? [] : sides.filter(isRemoval) };
 }
 
-function hasConcurrentSides(type: EntityType, { field, sides, removals }: ConflictOfCommands): boolean {
+function hasConcurrentSides({ fieldKey, sides, removals }: ConflictOfCommands): boolean {
   if (new Set(sides).size < 2) return false;
   // A multi-value write also keeps the values in its context that its client had not read.
-  if (type.fields.get(field)?.policy.replacesObserved) return true;
+  if (fieldKey !== everyField && policyOf(fieldKey).replacesObserved) return true;
   // In a cycle of retries, a register can keep a retried write beside one that had seen it (PROTOCOL §5).
   if (removals.length === 0 && sides.some(({ attempts }) => attempts.length > 1)) return true;
   return sides.every((side) => removals.includes(side) || sides.some((other) => areConcurrent(side, other)));
@@ -340,6 +319,6 @@ function samePlace(a: Place, b: Place): boolean {
   return placeText(a) === placeText(b);
 }
 
-function placeText({ field, path }: Place): string {
-  return `${field}${JSON.stringify(path)}`;
+function placeText({ fieldKey, path }: Place): string {
+  return `${fieldKey}${JSON.stringify(path)}`;
 }

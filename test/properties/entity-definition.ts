@@ -6,10 +6,10 @@
 import { compareDots, regionOf } from '@atoll/core/clocks/dot.js';
 import { compareTimes } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { isReadable } from '@atoll/core/crdt/replaced-policy.js';
+import { policyOf } from '@atoll/core/crdt/field-key.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
-import type { DeleteRule, EntityType } from '@atoll/core/entity/entity-type.js';
-import type { Event } from '@atoll/core/events/event.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import type { DeleteRule, Event } from '@atoll/core/events/event.js';
 
 /** The events of one command. The canonical attempt names it; the changes and the time of the latest attempt count. */
 export interface DefinedCommand {
@@ -151,14 +151,14 @@ export function valueByDefinition(
 ): JsonObject | undefined {
   const commands = commandsByDefinition(events);
   const updates = commands.filter(({ canonical }) => canonical.kind === 'update');
-  if (!updates.some((update) => adds(type, update) && hasEffect(type, update, commands))) return undefined;
+  if (!updates.some((update) => adds(update) && hasEffect(type, update, commands))) return undefined;
   const shown: [string, Json][] = [];
   for (const [name, { policy, fallback }] of type.fields) {
     const changes = updates
       .filter((command) => !isIgnored(type.onDelete, command, commands))
       .flatMap((command) =>
-        command.latest.changes.flatMap(({ field, change: json }, index) => {
-          if (field !== name) return [];
+        command.latest.changes.flatMap(({ fieldKey, change: json }, index) => {
+          if (fieldKey !== `${name}:${policy.code}`) return [];
           const change: unknown = policy.readChange(json);
           return [{ command, index, change, isEffective: hasEffect(type, command, commands) }];
         }),
@@ -171,17 +171,11 @@ export function valueByDefinition(
   return Object.fromEntries(shown);
 }
 
-/**
- * True if not every change of the update only takes something away, or is unreadable after a revision (§12). Only such an update
- * makes an entity exist.
- */
-function adds(type: EntityType, { latest }: DefinedCommand): boolean {
-  return !(
-    latest.changes.length > 0 &&
-    latest.changes.every(({ field, change }) => {
-      const read: unknown = type.fields.get(field)?.policy.readChange(change);
-      return !isReadable(read) || takesAway(read);
-    })
+/** True if not every change of the update only takes something away. Only such an update makes an entity exist. */
+function adds({ latest: { changes } }: DefinedCommand): boolean {
+  return (
+    changes.length === 0 ||
+    !changes.every(({ fieldKey, change }) => takesAway(policyOf(fieldKey).readChange(change)))
   );
 }
 

@@ -2,8 +2,8 @@ import { parseDot, type Dot } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 import type { Json } from '@atoll/core/encoding/json.js';
-import type { DeleteRule, EntityType } from '@atoll/core/entity/entity-type.js';
-import type { Event } from '@atoll/core/events/event.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import type { DeleteRule, Event, FieldKey } from '@atoll/core/events/event.js';
 
 /** Parses `us:3` as a dot of the first actor of region us. */
 export function dotOf(text: string): Dot {
@@ -23,13 +23,12 @@ export interface EventParts {
   /** For example `us:1 eu:2`. Default: empty. */
   readonly context?: string;
   readonly observed?: string;
-  /** Changes by field, like `changes`. Default: no changes. */
-  readonly set?: Readonly<Record<string, Json>>;
-  readonly changes?: readonly (readonly [field: string, change: Json])[];
+  /** Changes by field key, such as `likes:counter`, like `changes`. Default: no changes. */
+  readonly set?: Readonly<Record<FieldKey, Json>>;
+  readonly changes?: readonly (readonly [fieldKey: FieldKey, change: Json])[];
   readonly kind?: 'update' | 'delete';
   readonly mutation?: string;
   readonly wallMillis?: number;
-  readonly policyVersion?: number;
   readonly schemaVersion?: number;
   readonly group?: Event['group'];
 }
@@ -37,7 +36,7 @@ export interface EventParts {
 /** An event of the entity sample/1, with defaults for everything that does not matter to a test. */
 export function eventOf(dot: string, parts: EventParts = {}): Event {
   const { actor, seq } = dotOf(dot);
-  const changes = [...Object.entries(parts.set ?? {}), ...(parts.changes ?? [])];
+  const changes = [...(Object.entries(parts.set ?? {}) as [FieldKey, Json][]), ...(parts.changes ?? [])];
   return {
     shard: 7,
     dot: { actor, seq },
@@ -45,7 +44,7 @@ export function eventOf(dot: string, parts: EventParts = {}): Event {
     entity: { type: 'sample', id: '1' },
     kind: parts.kind ?? 'update',
     schemaVersion: parts.schemaVersion ?? 1,
-    changes: changes.map(([field, change]) => ({ field, policyVersion: parts.policyVersion ?? 1, change })),
+    changes: changes.map(([fieldKey, change]) => ({ fieldKey, change })),
     context: vectorOf(parts.context ?? ''),
     ...(parts.observed === undefined ? {} : { observed: vectorOf(parts.observed) }),
     time: { wallMillis: parts.wallMillis ?? seq, counter: 0, actor },

@@ -14,7 +14,6 @@ import {
   addWinsMap,
   addWinsSet,
   counter,
-  custom,
   flag,
   growOnlyCounter,
   lastWriterWins,
@@ -31,7 +30,8 @@ import type { RegisterChange } from '@atoll/core/crdt/registers/register-change.
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { FieldOperation } from '@atoll/core/entity/decide-change.js';
-import type { DeleteRule, EntityType, Field } from '@atoll/core/entity/entity-type.js';
+import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
+import type { DeleteRule } from '@atoll/core/events/event.js';
 import {
   isAfter,
   latest,
@@ -84,13 +84,6 @@ const furthestStatus =
     const ranks = effective<StatusChange>(changes).map(({ change }) => statuses.indexOf(change.to));
     return statuses[Math.max(0, ...ranks)] as Json;
   };
-
-const votesPerCandidate: FieldDefinition = (changes) => {
-  const votes = effective<{ readonly for: string }>(changes).map(({ change }) => change.for);
-  return Object.fromEntries(
-    [...new Set(votes)].map((one) => [one, votes.filter((vote) => vote === one).length]),
-  );
-};
 
 /** The elements with an add that no removal had seen. */
 const addWinsElements: FieldDefinition = (changes) => {
@@ -190,16 +183,6 @@ const statuses = ['created', 'paid', 'sent', 'done'];
 const enableWins = flag({ concurrent: 'enable-wins' });
 const disableWins = flag({ concurrent: 'disable-wins' });
 
-/** A custom policy: it counts votes per candidate. */
-const votes = custom<Readonly<Record<string, number>>, { readonly for: string }>({
-  name: 'votes',
-  version: 1,
-  operations: ['vote'],
-  initial: {},
-  decide: (_value, operation) => ({ change: { for: String(operation.for) } }),
-  apply: (value, change) => ({ ...value, [change.for]: (value[change.for] ?? 0) + 1 }),
-});
-
 function at(then: fc.Arbitrary<Operation>): fc.Arbitrary<Operation> {
   const key = fc.constantFrom('k', 'l');
   return fc.oneof(
@@ -239,11 +222,6 @@ export const simpleCases = {
   removeWins: { policy: removeWinsSet(), definition: removeWinsElements, operation: move },
   enableWins: { policy: enableWins, definition: enableWinsValue, operation: toggle },
   disableWins: { policy: disableWins, definition: disableWinsValue, operation: toggle },
-  votes: {
-    policy: votes,
-    definition: votesPerCandidate,
-    operation: fc.record({ op: fc.constant('vote'), for: fc.constantFrom('ann', 'bob') }),
-  },
 } satisfies Record<string, PolicyCase>;
 
 /** Every policy with its definition and generated operations, by the name of a field. */
@@ -255,7 +233,7 @@ export const policyCases: Readonly<Record<string, PolicyCase>> = {
   mapOfAddWins: mapOf(simpleCases.addWins),
   mapOfRemoveWins: mapOf(simpleCases.removeWins),
   mapOfDisableWins: mapOf(simpleCases.disableWins),
-  mapOfVotes: mapOf(simpleCases.votes),
+  mapOfStatus: mapOf(simpleCases.status),
   mapOfMapOfCounter: mapOf(mapOf(simpleCases.counter)),
   mapOfMapOfRemoveWins: mapOf(mapOf(simpleCases.removeWins)),
 };

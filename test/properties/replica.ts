@@ -38,9 +38,9 @@ export function receive(replica: Replica, event: Event): Replica {
 }
 
 /** Encodes and decodes the state, as a restart does. */
-export function restart({ type, state, ...replica }: Replica): Replica {
-  const text = canonicalText(encodeEntity(type, state));
-  return { ...replica, type, state: decodeEntity(type, parseJson(text) as Json) };
+export function restart({ state, ...replica }: Replica): Replica {
+  const text = canonicalText(encodeEntity(state));
+  return { ...replica, state: decodeEntity(parseJson(text) as Json) };
 }
 
 /** Computes the state again from the log. */
@@ -49,6 +49,6 @@ export function rebuild(replica: Replica): Replica {
 }
 
 /** The stored form of the state. Equal states have equal bytes. */
-export function storedBytes({ type, state }: Replica): string {
-  return canonicalText(encodeEntity(type, state));
+export function storedBytes({ state }: Replica): string {
+  return canonicalText(encodeEntity(state));
 }

@@ -4,6 +4,7 @@ import { advanceTo, hybridClockStart, tick, type HybridClock } from '@atoll/core
 import { emptyVector, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { boundMet, conflictsMetBy, openConflicts } from '@atoll/core/conflicts/conflicts.js';
 import { isLaterUse } from '@atoll/core/crdt/duplicates.js';
+import { nameInKey } from '@atoll/core/crdt/field-key.js';
 import type { AnyPolicy, Operation } from '@atoll/core/crdt/policy.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
@@ -14,16 +15,16 @@ import {
   type AcceptedChanges,
   type RejectedCommand,
 } from '@atoll/core/entity/decide-change.js';
+import { declaredField, entityValue } from '@atoll/core/entity/declared-fields.js';
 import {
   decodeEntity,
   emptyEntity,
   encodeEntity,
-  entityValue,
   type EntityState,
 } from '@atoll/core/entity/entity-state.js';
-import type { DeleteRule, EntityType } from '@atoll/core/entity/entity-type.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
-import type { Conflict, Event } from '@atoll/core/events/event.js';
+import type { Conflict, DeleteRule, Event } from '@atoll/core/events/event.js';
 
 export type RegionName = 'eu' | 'us' | 'ap';
 
@@ -63,10 +64,10 @@ export function scenario(policy: AnyPolicy, onDelete: DeleteRule = 'update-wins'
   });
 }
 
-function conflictText({ field, path, kept, lost }: Conflict): string {
+function conflictText({ fieldKey, path, kept, lost }: Conflict): string {
   const names = (dots: readonly Dot[]): string =>
     dots.map(({ actor, seq }) => `${regionOf(actor)}:${seq}`).join(' ');
-  return `${[field, ...path].join('/')}: kept ${names(kept)}${lost.length > 0 ? `, lost ${names(lost)}` : ''}`;
+  return `${[fieldKey === '*' ? fieldKey : nameInKey(fieldKey), ...path].join('/')}: kept ${names(kept)}${lost.length > 0 ? `, lost ${names(lost)}` : ''}`;
 }
 
 export class Scenario {
@@ -124,8 +125,8 @@ export class Scenario {
   thenEverywhere(value: Json | undefined): this {
     for (const { name, log, state } of this.regions.values()) {
       this.thenAt(name, value);
-      const stored = parseJson(canonicalText(encodeEntity(this.entityType, state))) as Json;
-      const read = decodeEntity(this.entityType, stored);
+      const stored = parseJson(canonicalText(encodeEntity(state))) as Json;
+      const read = decodeEntity(stored);
       expect(entityValue(this.entityType, read)?.it, `value at ${name}, after a restart`).toEqual(value);
       expect(
         entityValue(this.entityType, rebuildFromLog(this.entityType, log))?.it,
@@ -176,7 +177,7 @@ export class Scenario {
 
   /** The state of the policy. */
   stateAt(at: RegionName): unknown {
-    return this.region(at).state.fields.get('it');
+    return this.region(at).state.fields.get(declaredField(this.entityType, 'it')!.fieldKey);
   }
 
   private command(

@@ -5,8 +5,7 @@ import type { Operation } from '@atoll/core/crdt/policy.js';
 import type { TextState } from '@atoll/core/crdt/text/text-state.js';
 import { textRoot } from '@atoll/core/crdt/text/text-update.js';
 import { encodeBase64 } from '@atoll/core/encoding/base64.js';
-import type { DeleteRule } from '@atoll/core/entity/entity-type.js';
-import type { Event } from '@atoll/core/events/event.js';
+import type { DeleteRule, Event } from '@atoll/core/events/event.js';
 import { scenario, type RegionName, type Scenario } from './scenario.js';
 
 /** One step of a generated history of a text. Each number selects a client or command, modulo their count. */

@@ -1,11 +1,12 @@
-/** Fields of every built-in policy, for the tests of what works on values: previews and differences. */
+/** Fields of every policy, for the tests of what works on values: previews and differences. */
 import fc from 'fast-check';
 import * as policies from '@atoll/core/crdt/policies.js';
 import { noClusterView, type Operation } from '@atoll/core/crdt/policy.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { applyEvent } from '@atoll/core/entity/apply-event.js';
 import { decideChange, type FieldOperation } from '@atoll/core/entity/decide-change.js';
-import { emptyEntity, entityValue } from '@atoll/core/entity/entity-state.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
+import { emptyEntity } from '@atoll/core/entity/entity-state.js';
 import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
@@ -39,10 +40,8 @@ const text: ValueCase = {
   }),
 };
 
-const { votes: _custom, ...builtIn } = simpleCases;
-
 /** Without maps, and without the bounded counter, which no map can contain. */
-export const leafCases: Readonly<Record<string, ValueCase>> = { ...builtIn, text };
+export const leafCases: Readonly<Record<string, ValueCase>> = { ...simpleCases, text };
 
 /** Each policy alone, in a map, and in a map of maps. */
 export const valueCases = Object.entries(leafCases).flatMap(([name, leaf]): [string, ValueCase][] => [

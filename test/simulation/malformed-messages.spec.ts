@@ -127,8 +127,6 @@ it('notifications, heartbeats and acks', async () => {
     wallMillis: world.clock.wallMillis(),
     echoes: [{ region: 'us', process: 'us-1', number: 1, delayMillis: 1 }],
     shards: [{ shard: 0, lastSeq: 1, stored: vector, applied: vector }],
-    typeHashes: new Map([['likes', 'x']]),
-    comparisons: new Map([['us', ['likes']]]),
   };
   const heartbeats = asReceived<HeartbeatMessage>('StreamHeartbeats', encodeHeartbeat(heartbeat));
   for (const one of heartbeats) {
@@ -198,7 +196,7 @@ it('conflicts that events name', async () => {
       entity: { type: 'likes', id },
       kind: 'update',
       schemaVersion: 1,
-      changes: [{ field: 'state', policyVersion: 1, change: { value: id } }],
+      changes: [{ fieldKey: 'state:lww', change: { value: id } }],
       context,
       time: { wallMillis: world.clock.wallMillis(), counter: seq, actor },
       mutation: { id: world.newMutationId('eu'), digest: 'd' },
@@ -215,8 +213,10 @@ it('conflicts that events name', async () => {
     [[actor, 1]],
   ];
   const variants = (): readonly JsonObject[] => [
-    ...['state', 'count', 'unknown', '__proto__', '*'].map((field) => ({ met: [conflict(field)] })),
-    ...[...malformed([conflict('state', ['a'])])].map(({ message }) => ({ met: message })),
+    ...['state:lww', 'count:counter', 'unknown:lww', 'state:unknown', 'state', '__proto__:lww', '*'].map(
+      (field) => ({ met: [conflict(field)] }),
+    ),
+    ...[...malformed([conflict('state:lww', ['a'])])].map(({ message }) => ({ met: message })),
     ...[...malformed(1)].map(({ message }) => ({ metOmitted: message })),
   ];
   publish('secret', true);

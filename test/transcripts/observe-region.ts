@@ -1,7 +1,7 @@
 import { regionOf, sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { isLogEntity, readTermStart, readTypeRecord } from '@atoll/core/consensus/records.js';
 import type { Epoch } from '@atoll/core/consensus/epoch.js';
-import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
+import { nameInKey } from '@atoll/core/crdt/field-key.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { firstActors, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { Position } from '@atoll/core/consensus/strong-log.js';
@@ -14,7 +14,6 @@ import {
   undecidedReason,
   type ShardCommit,
 } from '@atoll/engine/ports/stores/shard-store.js';
-import type { TypeStore } from '@atoll/engine/ports/stores/type-store.js';
 import {
   decodeNotification,
   decodeRequest,
@@ -53,23 +52,11 @@ function observeLog(log: EventLog, say: (what: string) => void): EventLog {
     if (isSaved) for (const line of describeActors(before, actors)) say(line);
     return isSaved;
   };
-  const learnTypes: TypeStore['learnTypes'] = async (descriptions) => {
-    const known = fieldsOf(await log.types.learnTypes([]));
-    const stored = await log.types.learnTypes(descriptions);
-    for (const field of fieldsOf(stored))
-      if (!known.includes(field)) say(`stores the description of ${field}`);
-    return stored;
-  };
   return {
     ...log,
     shards: override(log.shards, { commit }),
     ownership: override(log.ownership, { saveActors }),
-    types: override(log.types, { learnTypes }),
   };
-}
-
-function fieldsOf(types: readonly TypeDescription[]): readonly string[] {
-  return types.flatMap((type) => Object.keys(type.fields).map((field) => `${type.name}.${field}`));
 }
 
 /** Which databases take part from now on. */
@@ -107,9 +94,13 @@ function* describe(commit: ShardCommit, log: EventLog, commands: Map<string, Dot
   for (const { dot } of discarded) yield `discards ${name(dot)}`;
   for (const { entity, value, conflicts } of commit.entities) {
     const open = conflicts === undefined ? '' : `, with open conflicts ${conflicts}`;
-    if (!isLogEntity(entity)) yield `${entity.type}/${entity.id} is now ${value ?? 'deleted'}${open}`;
+    if (!isLogEntity(entity))
+      yield `${entity.type}/${entity.id} is now ${withNames(`${value ?? 'deleted'}${open}`)}`;
   }
 }
+
+/** Leaves out the policies of the field keys in JSON. */
+const withNames = (json: string): string => json.replaceAll(/"(\w+):[^"]+":/g, '"$1":');
 
 function reasonOf({ waitsFor, reason }: ShardCommit['unapplied'][number]): string {
   if (reason === undecidedReason) return 'not known to be decided';
@@ -123,10 +114,12 @@ function contentOf(event: Event): string {
   const typeRecord = readTypeRecord(event);
   if (typeRecord) return `${typeRecord.type} ${typeRecord.kind}`;
   const { entity, changes, met = [] } = event;
-  const changed = changes.map(({ field, change }) => `${field} ${JSON.stringify(change)}`).join(', ');
+  const changed = changes
+    .map(({ fieldKey, change }) => `${nameInKey(fieldKey)} ${JSON.stringify(change)}`)
+    .join(', ');
   const named = met.map(
-    ({ field, kept, lost }) =>
-      `, which met a conflict in ${field} (${kept.map(name).join()} kept, ${lost.map(name).join()} lost)`,
+    ({ fieldKey, kept, lost }) =>
+      `, which met a conflict in ${fieldKey === '*' ? fieldKey : nameInKey(fieldKey)} (${kept.map(name).join()} kept, ${lost.map(name).join()} lost)`,
   );
   return `${entity.type}/${entity.id} ${changed}${named.join('')}`;
 }
@@ -211,8 +204,6 @@ function requestText(request: Request): string {
     }
     case 'removal':
       return `have you removed ${request.region}?`;
-    case 'types':
-      return `describe ${request.names.join()}`;
     default:
       return request.kind;
   }
@@ -242,10 +233,6 @@ function responseText(response: Response): string {
       const answer = response.isAccepted ? `yes, stored up to ${stored.join(' ')}` : 'not yet';
       return [answer, ...response.lastSeqs.map(endText)].join('; ');
     }
-    case 'types':
-      return response.types
-        .map((type) => `${type.name} has ${Object.keys(type.fields).join(', ')}`)
-        .join('; ');
     default:
       return response.kind;
   }

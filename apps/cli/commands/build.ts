@@ -1,11 +1,13 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import type { Command } from 'commander';
+import { CommittedSnapshot } from '../schema/committed-snapshot.js';
 import { exitCodes, usage } from '../terminal/exit.js';
 import type { Invocation } from './invocation.js';
 
 interface BuildFlags {
   readonly out: string;
+  readonly check: boolean;
 }
 
 /** `atoll build`. The bundler is loaded when it is called. */
@@ -13,16 +15,18 @@ export function addBuildCommand(cli: Command, invocation: Invocation): void {
   cli
     .command('build')
     .description(
-      'check a schema and write it, with everything that it imports, to one file for `ATOLL_CONFIG` of deployed regions',
+      'check a schema against its atoll.schema.json, and write it, with everything that it imports, to one file for `ATOLL_CONFIG` of deployed regions',
     )
     .argument('[schema]', 'TypeScript or JavaScript; default: atoll.config.ts in this directory or in src')
     .requiredOption('-o, --out <file>', 'the JavaScript file to write')
-    .action((given: string | undefined, { out }: BuildFlags) =>
+    .option('--no-check', 'ignore atoll.schema.json; only for regions without data, as in tests')
+    .action((given: string | undefined, { out, check }: BuildFlags) =>
       invocation.run(async (output) => {
         const { loadSchema, namesOf, requireSchema } = await import('../dev/schema.js');
         const [from, path] = [requireSchema(given), resolve(out)];
         if (from === path) throw usage(`--out must name another file than the schema ${from}`);
         const schema = await loadSchema(from);
+        if (check) new CommittedSnapshot(from, invocation.cliName, given).requireCurrent(schema.types);
         mkdirSync(dirname(path), { recursive: true });
         writeFileSync(path, schema.module);
         const types = schema.types.map(({ name }) => name);

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { z } from 'zod';
-import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
+import { describeType } from '@atoll/core/entity/describe-type.js';
 import {
   addWinsMap,
   addWinsSet,
@@ -29,7 +29,7 @@ const { entityTypes } = defineAtoll({
     }),
   },
 });
-const book = describeForClients(entityTypes.get('book')!);
+const book = describeType(entityTypes.get('book')!);
 
 const read = (flags: OperationFlags) => readOperations(flags, async () => book);
 const valuesOf = async (flags: OperationFlags): Promise<unknown[]> =>

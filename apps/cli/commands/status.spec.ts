@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { addWinsSet, counter, defineAtoll, entity } from '@atoll/schema';
+import { sendRequest } from '@atoll/test/api/http-client.js';
 import { apiServerStartMillisMax, MemoryApiServers } from '@atoll/test/api/memory-api-servers.js';
 import { buildCli } from '../cli.js';
 
@@ -27,8 +28,10 @@ async function status(): Promise<string> {
   return output;
 }
 
-it('names a field that two regions declare differently', async () => {
-  await expect.poll(status).toContain('us and eu declare cart.tags differently');
+it('warns of a field that another release has written with another policy', async () => {
+  const body = JSON.stringify({ operations: [{ field: 'tags', op: 'increment', by: 1 }] });
+  await sendRequest((await servers.listen('eu')).base, { url: '/v1/entities/cart/1/changes', body });
+  await expect.poll(status).toMatch(/cart\.tags is add-wins-set in this release, .* written it as counter/);
 });
 
 it('names the versions of two regions that do not work together', async () => {
@@ -40,7 +43,6 @@ it('names the versions of two regions that do not work together', async () => {
       number: 1,
       echoes: [],
       shards: [],
-      typeHashes: new Map(),
       protocol: { version: 101, oldest: 100 },
     });
     return status();

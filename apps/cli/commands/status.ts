@@ -256,7 +256,7 @@ function notesOf(answer: RegionStatus): readonly string[] {
       ({ type, name, done, total }) =>
         `${region} builds the index ${name} of ${type}: ${done} of ${total} entities`,
     ),
-    ...links.flatMap((link) => incompatibilitiesOf(region, link).map(sentence)),
+    ...links.flatMap((link) => incompatibilitiesOf(link).map(sentence)),
   ];
 }
 

@@ -94,6 +94,26 @@ describe('`atoll dev` in memory', () => {
     expect(await cartIn('eu')).toEqual({ views: 3, coupon: null });
   });
 
+  it('keeps a removed field until `schema update` accepts that, and shows its values when it returns', async () => {
+    const ready = /are ready with the changed/;
+    const error = await dev.saveAndFind(
+      config,
+      configText('visits: counter(), coupon: lastWriterWins()'),
+      /^error: ([^]*)\nThe regions keep|are ready/m,
+    );
+    expect(error).toMatch(/cart\.views is removed.*schema update --accept cart\.views`/s);
+    const from = dev.printed.length;
+    expect(await new DevProcess(['schema', 'update', '--accept', 'cart.views'], directory).exitCode).toBe(0);
+    await dev.found(ready, from);
+
+    await dev.saveAndFind(
+      config,
+      configText('views: counter(), visits: counter(), coupon: lastWriterWins()'),
+      ready,
+    );
+    expect(await cartIn('eu')).toEqual({ views: 3, visits: 0, coupon: null });
+  });
+
   it('ends with an error when the process of the regions dies', async () => {
     process.kill(childrenOf(dev)[0]!.pid, 'SIGKILL');
     expect(await dev.exitCode).toBe(3);

@@ -118,7 +118,7 @@ describe('a changed schema', () => {
       `the schema ${config} does not load: ${fieldsFile}:2: Unexpected token`,
     );
     expect(await dev.saveAndFind(fieldsFile, fieldsText('size: counter()'), kept)).toMatch(
-      /cart\.size was .* and is counter.*declare a new field\nUndo this change/,
+      /cart\.size was .* and is counter.*Declare a field with a new name.*\nUndo this change/,
     );
     await dev.saveAndFind(
       fieldsFile,
@@ -134,7 +134,7 @@ describe('a changed schema', () => {
     const before = await processId();
     await dev.saveAndFind(fieldsFile, fieldsText('size: lastWriterWins(), a: counter()'), /Restarting/);
     for (const name of ['b', 'c', 'colour'])
-      save(fieldsFile, fieldsText(`size: lastWriterWins(), ${name}: lastWriterWins()`));
+      save(fieldsFile, fieldsText(`size: lastWriterWins(), a: counter(), ${name}: lastWriterWins()`));
     await dev.found(/(are ready[^]*){2}/, from);
 
     const steps = dev.printed.slice(from).match(/Restarting|are ready|exited|error/g);

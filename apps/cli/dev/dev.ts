@@ -4,8 +4,10 @@ import type { RegionAddress } from '@atoll/devstack/regions/region-process.js';
 import type { RunningRegions } from '@atoll/devstack/regions/running-regions.js';
 import { portBaseDefault } from '../commands/running-stack.js';
 import { serveConsole } from '../console/console-server.js';
+import { CommittedSnapshot } from '../schema/committed-snapshot.js';
 import { exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
+import { DevSnapshot } from './dev-snapshot.js';
 import { loadSchema, requireSchema, type Schema } from './schema.js';
 import { SourceFiles } from './source-files.js';
 import {
@@ -72,6 +74,16 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
   const schema = await load();
   const regions: DevRegions = { ...running, clients: connect(running) };
   try {
+    const committed = new CommittedSnapshot(path, context.cliName, flags.config ?? context.defaultSchema);
+    const snapshot = new DevSnapshot({
+      persist: stackFlags.persist,
+      committed,
+      regions: regions.clients,
+      terminal: process.stdin.isTTY ? process.stdin : undefined,
+      output,
+    });
+    // After the start, because only the regions know which types have events.
+    snapshot.keep(await snapshot.check(schema.types, running.stopping));
     const startSeconds = (performance.now() - startedAt) / 1000;
     const links = new StackLinks(running.stack);
     const consoleServer = await serveConsole({
@@ -97,7 +109,8 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
         forDebugger,
         first: { schema, files },
         dev,
-        persist: stackFlags.persist,
+        snapshot,
+        committedPath: committed.path,
         output,
         onRestarted: consoleServer.typesChanged,
       });

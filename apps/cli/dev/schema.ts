@@ -7,7 +7,7 @@ import type { OutputChunk, Plugin } from 'rolldown';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { makeTemporaryDirectory } from '@atoll/devstack/processes/directories.js';
 import { importSchema, schemaPackage } from '@atoll/region/config/import-schema.js';
-import { checkCustomPolicies, isAtoll } from '@atoll/schema/internal';
+import { isAtoll } from '@atoll/schema/internal';
 import { usage } from '../terminal/exit.js';
 import type { SourceFiles } from './source-files.js';
 
@@ -130,7 +130,6 @@ function typesOf({ default: declared }: { readonly default?: unknown }): readonl
   if (!isAtoll(declared)) {
     throw new Error('its default export is not a schema: write `export default defineAtoll({ … })`');
   }
-  checkCustomPolicies(declared);
   return [...declared.entityTypes.values()];
 }
 

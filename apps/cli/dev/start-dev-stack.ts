@@ -154,7 +154,7 @@ async function startWithServers(flags: StackFlags, parts: StartParts): Promise<S
     },
     async findUnreadable({ types }) {
       // Loaded on demand: a start does not need the driver of Postgres.
-      const { checkTypes } = await import('@atoll/adapters/postgres/declared-types.js');
+      const { checkTypes } = await import('@atoll/adapters/postgres/catalog.js');
       const byName = new Map(types.map((type) => [type.name, type]));
       const checks = stack.regions.map(({ region, postgresUrl }) =>
         checkTypes(postgresUrl, byName).catch((cause: unknown) => {

@@ -1,5 +1,5 @@
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
+import { describeType } from '@atoll/core/entity/describe-type.js';
 import { isObject } from '@atoll/core/encoding/json.js';
 import { readOperations, type OperationFlags } from '../commands/operations.js';
 
@@ -34,7 +34,7 @@ function exampleOptions(field: string): readonly (readonly [keyof OperationFlags
 }
 
 async function isAccepted(type: EntityType, field: string, flags: OperationFlags): Promise<boolean> {
-  const [first] = await readOperations(flags, async () => describeForClients(type));
+  const [first] = await readOperations(flags, async () => describeType(type));
   const policy = type.fields.get(field)?.policy;
   if (policy === undefined || !isObject(first)) return false;
   const { field: _field, ...operation } = first;

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '@atoll/core/errors.js';
 import type { Output } from '../terminal/output.js';
+import type { DevSnapshot } from './dev-snapshot.js';
 import { loadSchema, namesOf, type Schema } from './schema.js';
 import { SourceFiles } from './source-files.js';
 import type { StartedStack } from './start-dev-stack.js';
@@ -11,8 +12,9 @@ export interface WatchOptions {
   /** The schema with which the regions have started. */
   readonly first: { readonly schema: Schema; readonly files: SourceFiles };
   readonly dev: StartedStack;
-  /** The directory of `--persist`. */
-  readonly persist: string | undefined;
+  readonly snapshot: DevSnapshot;
+  /** Watched too: without a terminal, an update of this file accepts a change. */
+  readonly committedPath: string;
   readonly output: Output;
   /** Called when the regions are ready with a changed schema. */
   readonly onRestarted: () => void;
@@ -39,9 +41,10 @@ export async function watchSchema(options: WatchOptions): Promise<void> {
     if (!isSaved && !files.hasMissingImport) continue;
     await sleep(settleMillis);
     files = new SourceFiles();
+    files.add(options.committedPath);
     try {
       const found = await loadSchema(path, { files, forDebugger });
-      if (found.module !== inUse.module) await replace(inUse, found, options);
+      if (found.module !== inUse.module) await replace(inUse, found, files, options);
       else if (reported !== undefined) output.say('The schema is again the one that the regions use.');
       inUse = found;
       reported = undefined;
@@ -54,9 +57,18 @@ export async function watchSchema(options: WatchOptions): Promise<void> {
   }
 }
 
-async function replace(earlier: Schema, changed: Schema, options: WatchOptions): Promise<void> {
-  const { output } = options;
+async function replace(
+  earlier: Schema,
+  changed: Schema,
+  files: SourceFiles,
+  options: WatchOptions,
+): Promise<void> {
+  const { snapshot, output } = options;
   const regions = options.dev.running;
+  // A further save ends the question in the terminal.
+  const saved = new AbortController();
+  const timer = setInterval(() => files.haveChanged() && saved.abort(), pollMillis);
+  const next = await snapshot.check(changed.types, saved.signal).finally(() => clearInterval(timer));
   await requireCompatible(changed, options);
   output.say('\nThe schema has changed. Restarting the regions.');
   try {
@@ -68,17 +80,16 @@ async function replace(earlier: Schema, changed: Schema, options: WatchOptions):
     });
     throw error;
   }
+  snapshot.keep(next);
   options.onRestarted();
   output.say(`The regions are ready with the changed schema: ${namesOf(changed)}`);
 }
 
 /** Checks all databases first. Otherwise a partitioned region would accept a schema that the others reject. */
-async function requireCompatible(schema: Schema, { path, dev, persist }: WatchOptions): Promise<void> {
+async function requireCompatible(schema: Schema, { path, dev, snapshot }: WatchOptions): Promise<void> {
   const details = [...new Set(await dev.findUnreadable(schema))];
   if (details.length === 0) return;
-  const remove = persist === undefined ? '' : `, remove ${persist},`;
   throw new Error(
-    `the schema ${path} cannot read events that the regions store:\n  ${details.join('\n  ')}\n` +
-      `Undo this change. To begin without the data instead, stop atoll dev${remove} and start it again.`,
+    `the schema ${path} cannot read events that the regions store:\n  ${details.join('\n  ')}\n${snapshot.advice}`,
   );
 }

@@ -61,7 +61,8 @@ function deploySteps(request: InitRequest, outcome: InitOutcome, atoll: string):
   const running = outcome.regions.filter((region) => !starting.includes(region));
   const settingsOf = (region: string): string => `--settings ${join(dir, region, 'settings.yaml')}`;
   const build = [
-    'Build your schema:',
+    'Write the snapshot of your schema, which you commit, and build the schema:',
+    `${atoll} schema update`,
     ...starting.map((region) => `${atoll} build --out ${join(dir, region, 'atoll.config.js')}`),
   ];
   const check = [

@@ -7,12 +7,11 @@ import { pagesOf, retryCall } from '@atoll/client/internal';
 import { chunksOf } from '@atoll/core/encoding/collections.js';
 import { groupSizeMax } from '@atoll/core/events/event.js';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
-import { difference } from './difference.js';
 
 export interface ClearOptions {
   readonly region: RegionClient;
   readonly typeName: string;
-  /** `undefined`: the type is removed, and its entities are deleted. */
+  /** `undefined`: the release does not declare the type, and its entities are deleted. */
   readonly type: EntityTypeDescription | undefined;
   /** Empty: all. */
   readonly fields: readonly string[];
@@ -33,7 +32,7 @@ const concurrentEntitiesMax = 16;
 
 /**
  * Checks that every region shows the type or the fields as `region` does. One region cannot decide this: it does not know the
- * release of a partitioned region, nor the nested properties of other releases.
+ * releases of the others.
  *
  * @throws CommandFailed, RequestRejected, NoResponse
  */
@@ -60,8 +59,8 @@ export async function requireRemovedEverywhere(
 }
 
 /**
- * Reads all entities of a type once, and clears what reads do not show of these fields. An entity can be left to the next pass
- * if it changes meanwhile, and so is the rest of a very large set or map.
+ * Reads all entities of a type once, and clears what the release does not declare of these fields. The rest of a very large set or
+ * map is left to the next pass.
  *
  * @throws RequestRejected, NoResponse
  */
@@ -105,46 +104,28 @@ async function clearEntity(
   names: readonly string[],
 ): Promise<void> {
   const { version } = entity;
-  const changes = type === undefined ? [undefined] : changesToClear(type, entity, names);
+  const changes = type === undefined ? [undefined] : names.map((field) => [{ field, op: 'clear' }]);
   if (!applies) return dryRun(region, entity, changes);
-  // Only a delete, or a value that is written again, depends on what was read. Other fields may be busy.
-  const needsVersion = type === undefined || names.some((name) => Object.hasOwn(type.fields, name));
-  let ifMatch = version;
-  const send = (operations?: readonly FieldOperation[]) => {
-    const options = { mutationId: newMutationId(region.region), ifMatch: needsVersion ? ifMatch : '*' };
-    return retryCall(() =>
+  for (const operations of changes) {
+    const mutationId = newMutationId(region.region);
+    await retryCall(() =>
       operations
-        ? region.change(entity, { operations, ...(needsVersion && { observed: version }) }, options)
-        : region.remove(entity, options),
+        ? region.change(entity, { operations }, { mutationId })
+        : region.remove(entity, { mutationId, ifMatch: version }),
     );
-  };
-  for (const operations of changes) ifMatch = (await send(operations)).version;
-}
-
-function changesToClear(
-  type: EntityTypeDescription,
-  { value, removed = {} }: ListedEntity,
-  names: readonly string[],
-): readonly (readonly FieldOperation[])[] {
-  // A declared field is written again as reads show it.
-  const declared = names.filter((name) => Object.hasOwn(type.fields, name));
-  const wanted = Object.fromEntries(declared.map((name) => [name, value?.[name] ?? null]));
-  return [
-    ...difference(type, removed, wanted).changes,
-    ...names.filter((name) => !declared.includes(name)).map((field) => [{ field, op: 'set', value: null }]),
-  ];
+  }
 }
 
 /** @param planned the operations of each change; `undefined` is a delete. @throws RequestRejected as the changes would */
 async function dryRun(
   region: RegionClient,
-  { type, id, version }: ListedEntity,
+  { type, id }: ListedEntity,
   planned: readonly (readonly FieldOperation[] | undefined)[],
 ): Promise<void> {
   if (planned.length === 0) return;
   const changes = planned
     .slice(0, groupSizeMax)
-    .map((operations) => (operations ? { operations, observed: version } : { kind: 'delete' as const }));
+    .map((operations) => (operations ? { operations } : { kind: 'delete' as const }));
   await retryCall(async () => {
     const [outcome] = (await region.dryRun([{ type, id, changes }])).outcomes;
     if (outcome?.ok === false) throw new RequestRejected(outcome.error);

@@ -7,7 +7,6 @@ import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { playHistory } from '@atoll/test/properties/entity-histories.js';
-import { policyCases } from '@atoll/test/properties/policy-definitions.js';
 import {
   deleteRules,
   leafCases,
@@ -89,12 +88,17 @@ describe('the difference', () => {
     [policies.addWinsSet(), [], '{a,b}', 'expected a JSON array, got "{a,b}"'],
     [stock, { value: 1 }, 11, 'expected a number from 0 to 10, got 11'],
     [stock, { value: 1 }, { value: 1, reserved: 2 }, 'reserved units cannot be written'],
-    [(policyCases['votes'] as ValueCase).policy, {}, { ann: 1 }, 'the custom policy votes'],
+    [status, 'of a later release', 'paid', 'does not declare its present status'],
+    [status, 'open', 'of a later release', 'expected one of open'],
   ])('leaves a field that cannot get its value (%#)', (policy, from, to, reason) => {
     expect(between(policy, from, to)).toEqual({
       changes: [],
       left: [{ field: 'it', reason: expect.stringContaining(reason) }],
     });
+  });
+
+  it('accepts a status of another release that the entity has already', () => {
+    expect(between(status, 'packed', 'packed')).toEqual({ changes: [], left: [] });
   });
 
   it.each<[AnyPolicy, Json, Json]>([

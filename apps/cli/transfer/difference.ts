@@ -1,7 +1,7 @@
 import { bodyBytesMax, operationsMax } from '@atoll/api/limits.js';
 import type { EntityTypeDescription, FieldOperation } from '@atoll/api/types.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
-import type { JsonObject } from '@atoll/core/encoding/json.js';
+import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import type { Operation, Step } from '@atoll/core/policies/policy-definition.js';
 import {
@@ -81,7 +81,12 @@ function stepsOfField(
   if (present !== null && to === null && sameValue(from, field.fallback)) return [];
   const steps = stepsBetween(definition, from, to);
   if (steps.length === 0) return steps;
-  if (field.declaredIn) throw new UnreachableValue('the release in this region does not declare it');
+  // The rank of that status is unknown here, so the write could have no effect.
+  const { statuses } = field.policy as { readonly statuses?: readonly Json[] };
+  if (from !== null && statuses?.includes(from) === false)
+    throw new UnreachableValue(
+      `the release of this region does not declare its present status ${excerpt(from)}`,
+    );
   if (type.consistency === 'strong' && steps.some(({ round }) => round > 0))
     throw new UnreachableValue('a strong type cannot get siblings');
   return steps;
@@ -90,7 +95,7 @@ function stepsOfField(
 /** The field that creates an entity with the fewest operations; any field and no steps if none can. */
 function creationOfEntity({ fields }: EntityTypeDescription): FieldSteps {
   const candidates = Object.entries(fields).map(
-    ([name, { policy, declaredIn }]) => [name, declaredIn ? [] : creationOf(definitionOf(policy))] as const,
+    ([name, { policy }]) => [name, creationOf(definitionOf(policy))] as const,
   );
   const cost = ([, steps]: FieldSteps): number => steps.length || operationsMax;
   return candidates.reduce((best, candidate) => (cost(candidate) < cost(best) ? candidate : best));

@@ -4,7 +4,7 @@ import type { EntityTypeDescription } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { chooseRegion, connectRegion, connectRegions, type EndpointFlags } from '../commands/endpoints.js';
-import { CommandFailed, exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
+import { exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
 import { withProgress } from '../terminal/progress.js';
 import { checkedLines } from './checked-lines.js';
@@ -169,18 +169,13 @@ export async function runClear(
   const region = chooseRegion(regions, flags.region);
   const type = (await region.types()).find(({ name }) => name === typeName);
   if (type === undefined && fields.length > 0)
-    throw usage(`no release declares the type ${typeName}; name no fields to delete its entities`);
+    throw usage(
+      `the release of ${region.region} does not declare the type ${typeName}; name no fields to delete its entities`,
+    );
   if (type !== undefined && fields.length === 0 && applies)
     throw usage(
       `${typeName} is still declared, so name the fields to clear; without --apply, the command lists them`,
     );
-  for (const name of fields) {
-    const declaredIn = type && Object.hasOwn(type.fields, name) ? type.fields[name]?.declaredIn : undefined;
-    if (declaredIn === undefined) continue;
-    const where = declaredIn.length > 0 ? declaredIn.join(', ') : 'another process or region';
-    const message = `${where} may still declare ${typeName}.${name}; deploy the removal everywhere, and retry the command`;
-    throw new CommandFailed(exitCodes.notConverged, message);
-  }
   if (applies) await requireRemovedEverywhere(regions, { region, typeName, type, fields });
   const pass = () => clearRemoved({ region, typeName, type, fields, applies });
   const first = await pass();

@@ -15,7 +15,10 @@ export function addTransferCommands(cli: Command, invocation: Invocation): void 
     .option('--csv', 'the input is CSV with a header, as psql writes it')
     .option('--update', 'change entities that exist with other values, instead of rejecting their lines')
     .option('--existing', 'create no entities: skip the lines of those that are deleted or do not exist')
-    .option('--restoring', 'the lines are an export: required fields may be missing or null')
+    .option(
+      '--restoring',
+      'the lines are an export: required fields may be missing, and undeclared properties are kept',
+    )
     .option('--ignore <names>', 'columns or keys that are not imported, separated by commas', readNames)
     .option('--rejected <file>', 'write the rejected lines to this file')
     .option('--alone', 'do not wait for the writes of other regions; counters may then count twice')

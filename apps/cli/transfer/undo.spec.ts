@@ -16,15 +16,6 @@ useFastClock();
 
 const { addWinsSet, boundedCounter, counter, entity, lastWriterWins } = schema;
 const fields = { title: lastWriterWins(), tags: addWinsSet(), votes: counter(), body: schema.text() };
-const clicks = schema.custom({
-  name: 'clicks',
-  version: 1,
-  initial: 0,
-  operations: ['click'],
-  samples: [{ op: 'click' }],
-  decide: () => ({ change: 1 }),
-  apply: (count: number) => count + 1,
-});
 const releaseWith = (size: z.ZodType<string, string>) =>
   schema.defineAtoll({
     entities: {
@@ -49,7 +40,6 @@ const releaseWith = (size: z.ZodType<string, string>) =>
           title: lastWriterWins(),
           units: boundedCounter({ min: 0 }),
           best: schema.maxRegister(),
-          clicks,
         },
       }),
     },
@@ -151,7 +141,6 @@ const tag = (element: string): FieldOperation => ({ field: 'tags', op: 'add', el
 const vote: FieldOperation = { field: 'votes', op: 'increment', by: 1 };
 const units = (op: string, by: number): FieldOperation => ({ field: 'units', op, by });
 const best = (value: number): FieldOperation => ({ field: 'best', op: 'raise', value });
-const click: FieldOperation = { field: 'clicks', op: 'click' };
 
 describe('atoll undo', () => {
   it.each(['card', 'page', 'account'])(
@@ -272,14 +261,14 @@ describe('atoll undo', () => {
     expect(await resultsOf(`card --since ${undone} --apply`)).toEqual({ large: 'deleted' });
   });
 
-  it('leaves bounded counters, custom policies and one-way fields, unless a delete has emptied them', async () => {
+  it('leaves bounded counters and one-way fields, unless a delete has emptied them', async () => {
     const ids = ['changed', 'deleted', 'filled-again', 'sold-out'];
     for (const id of ids)
-      await write(client('app'), `stock/${id}`, [title('correct'), units('increment', 10), best(5), click]);
+      await write(client('app'), `stock/${id}`, [title('correct'), units('increment', 10), best(5)]);
     await write(client('app'), 'stock/deleted', [{ ...units('reserve', 2), forMillis: 600_000 }]);
     const since = await now();
     const script = client('script');
-    await write(script, 'stock/changed', [title('wrong'), units('spend', 3), best(9), click]);
+    await write(script, 'stock/changed', [title('wrong'), units('spend', 3), best(9)]);
     await write(script, 'stock/sold-out', [units('spend', 10)]);
     await write(script, 'stock/filled-again', 'delete');
     await write(script, 'stock/filled-again', [units('increment', 1)]);
@@ -296,16 +285,16 @@ describe('atoll undo', () => {
     const listed = Object.values(await undo(`stock --since ${since} --apply`));
     expect(listed.map(({ id, result, left }) => [id, result, left.map(({ field }) => field).sort()])).toEqual(
       [
-        ['changed', 'reverted', ['best', 'clicks', 'units']],
-        ['deleted', 'restored', ['clicks', 'units']],
-        ['filled-again', 'reverted', ['clicks', 'units']],
+        ['changed', 'reverted', ['best', 'units']],
+        ['deleted', 'restored', ['units']],
+        ['filled-again', 'reverted', ['units']],
         ['sold-out', 'unchanged', ['units']],
       ],
     );
     expect(await Promise.all(ids.map((id) => valueOf(`stock/${id}`)))).toMatchObject([
-      { title: 'correct', units: { value: 7 }, best: 9, clicks: 2 },
-      { title: 'correct', units: { value: 8 }, best: 5, clicks: 0 },
-      { title: 'correct', units: { value: 1 }, best: 5, clicks: 0 },
+      { title: 'correct', units: { value: 7 }, best: 9 },
+      { title: 'correct', units: { value: 8 }, best: 5 },
+      { title: 'correct', units: { value: 1 }, best: 5 },
       { units: { value: 0 } },
     ]);
   });

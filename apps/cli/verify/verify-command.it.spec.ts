@@ -11,32 +11,19 @@ import {
   type VerificationResult,
 } from '@atoll/client/admin';
 import { retryCall } from '@atoll/client/internal';
-import { counter, custom, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
+import { counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { MemoryApiServers, apiServerStartMillisMax } from '@atoll/test/api/memory-api-servers.js';
 import { execute, OwnDatabase } from '@atoll/test/integration/own-database.js';
 import { sharedStack } from '@atoll/test/integration/shared-stack.js';
 import { buildCli } from '../cli.js';
 import { exitCodes } from '../terminal/exit.js';
 
-let calls = 0;
-const wordOf = (name: string, apply: (value: string, word: string) => string) =>
-  custom<string, string, { op: 'put'; value: string }>({
-    name,
-    version: 1,
-    operations: ['put'],
-    initial: '',
-    samples: [{ op: 'put', value: 'a' }],
-    decide: (_value, { value }) => ({ change: value as string }),
-    apply,
-  });
 const schema = defineAtoll({
   entities: {
     item: entity({
       fields: { count: counter(), title: lastWriterWins(z.string()) },
       indexes: { byCount: { by: ['count'] } },
     }),
-    ordered: entity({ fields: { word: wordOf('append', (value, word) => value + word) } }),
-    impure: entity({ fields: { word: wordOf('stamp', () => String((calls += 1))) } }),
   },
 });
 
@@ -103,8 +90,8 @@ const converged = async (): Promise<void> =>
 const sql = (region: Region, statement: string) => execute(databases[region].url, statement);
 const replaced = (column: string, pattern: string, by: string): string =>
   `convert_to(regexp_replace(convert_from(${column}, 'UTF8'), '${pattern}', '${by}'), 'UTF8')`;
-const raisedState = replaced('state', String.raw`("count":\{"[^"]+":\[)1`, String.raw`\18`);
-const raised = `state = ${raisedState}, value = ${replaced('value', '"count":2', '"count":9')}`;
+const raisedState = replaced('state', String.raw`("count:counter":\{"[^"]+":\[)1`, String.raw`\18`);
+const raised = `state = ${raisedState}, value = ${replaced('value', '"count:counter":2', '"count:counter":9')}`;
 const raisedEvent = replaced('bytes', '"by":1', '"by":7');
 const inRow = (change: string) => (id: string) => `update atoll.entity set ${change} where id = '${id}'`;
 const deleteRow = (id: string) => `delete from atoll.entity where id = '${id}'`;
@@ -118,7 +105,7 @@ const damages: Readonly<Record<string, readonly [string, (id: string) => string]
   state: ['row', inRow(raised)],
   timestamp: ['row', inRow(`state = ${replaced('state', String.raw`\[1(\d{12})`, String.raw`[2\1`)}`)],
   version: ['row', inRow(`state = ${replaced('state', String.raw`("seen":\{"[^"]+":)`, String.raw`\199`)}`)],
-  value: ['row', inRow(`value = ${replaced('value', '"count":2', '"count":9')}`)],
+  value: ['row', inRow(`value = ${replaced('value', '"count:counter":2', '"count:counter":9')}`)],
   unreadable: ['row', inRow('state = substr(state, 2)')],
   // As a disk does it: no trigger fires.
   'no-json': [
@@ -166,7 +153,7 @@ async function findings(): Promise<Readonly<Record<string, string>>> {
   );
 }
 
-it('names each kind of damage in Postgres under load, and repairs all but a policy that is not pure', async () => {
+it('names each kind of damage in Postgres under load, and repairs it', async () => {
   await Promise.all(
     written.map((id) =>
       clients.us.session().item.change(id, [increment, { field: 'title', op: 'set', value: id }]),
@@ -179,14 +166,7 @@ it('names each kind of damage in Postgres under load, and repairs all but a poli
   for (const region of names) await sql(region, compactEvents);
   expect(await findings()).toEqual({});
 
-  servers.links.isolate('us', ['eu', 'ap']);
-  for (const region of ['us', 'eu'] as const)
-    await clients[region].session().ordered.change('a', { field: 'word', op: 'put', value: region });
-  servers.links.healAll();
-  await clients.us.session().impure.change('a', { field: 'word', op: 'put', value: 'a' });
-  await converged();
   const expected: Record<string, string> = {};
-  for (const region of names) expected[`${region} impure/a`] = 'impure';
   for (const [id, [cause, statement]] of Object.entries(damages))
     for (const region of id.startsWith('all') ? names : (['eu'] as const)) {
       await sql(region, statement(id));
@@ -211,12 +191,9 @@ it('names each kind of damage in Postgres under load, and repairs all but a poli
       acknowledged[id] += 1;
     }
   });
-  const ofOrder = (found: Readonly<Record<string, string>>, isWanted: boolean) =>
-    Object.fromEntries(Object.entries(found).filter(([name]) => name.includes('ordered') === isWanted));
   try {
     const found = await findings();
-    expect(ofOrder(found, false)).toEqual(expected);
-    expect(new Set(Object.values(ofOrder(found, true)))).toEqual(new Set(['order']));
+    expect(found).toEqual(expected);
     expect((await run('status')).out).toContain('The log of item/event-changed is damaged');
 
     expect(await completely('--deep', '--repair')).toMatchObject({
@@ -225,13 +202,8 @@ it('names each kind of damage in Postgres under load, and repairs all but a poli
     });
     expect(await findings()).toEqual(found);
     const { code, out } = await completely('--deep', '--repair', '--apply');
-    expect([code, out]).toEqual([
-      exitCodes.failedCheck,
-      expect.stringMatching(/impure\/a in eu: impure .*: rejected/),
-    ]);
-    expect(await findings(), out).toEqual(
-      Object.fromEntries(names.map((region) => [`${region} impure/a`, 'impure'])),
-    );
+    expect(code, out).toBe(exitCodes.ok);
+    expect(await findings(), out).toEqual({});
     expect((await run('status')).out).not.toContain('item/event-changed');
   } finally {
     isWriting = false;

@@ -32,7 +32,6 @@ const meaningOf: Readonly<Record<VerificationFinding['cause'], string>> = {
   log: 'an event is missing or damaged',
   row: 'the row is not the result of its events',
   order: 'the merge depends on the order of events',
-  impure: 'the policy is not pure',
   result: 'its events give another result than in other regions',
 };
 

@@ -35,8 +35,7 @@ export function ChangeDialog({ view, description }: ChangeDialogProps) {
     try {
       const operation = buildOperation(field.name, form, { key: text('key'), text: text('value') });
       const observed = view.answers.value.get(region)?.entity.version;
-      const isNew = observed === undefined || observed === '-';
-      const body = { operations: [operation], ...(!isNew && { observed }), ...(note !== '' && { note }) };
+      const body = { operations: [operation], ...(observed && { observed }), ...(note !== '' && { note }) };
       await clientOf(region).change(view.entity, body, { mutationId: newMutationId(region) });
       message.value = '';
       dialog.current?.close();

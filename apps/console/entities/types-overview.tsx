@@ -129,8 +129,7 @@ function Type({ type: { name, consistency, published, fields, indexes }, count }
 /** As a schema declares it: `addWinsMap(counter)`. */
 function policyName(policy: Json): string {
   if (!isObject(policy)) return '';
-  const { name, custom, of: entry } = policy;
-  if (custom) return `custom(${String(name)})`;
+  const { name, of: entry } = policy;
   const declared = String(name).replaceAll(/-(.)/g, (_, letter: string) => letter.toUpperCase());
   return entry === undefined ? declared : `${declared}(${policyName(entry)})`;
 }

@@ -61,11 +61,10 @@ it('has a runbook for each problem of a region', () => {
   const link = {
     region: 'eu',
     lastHeartbeatMillisAgo: null,
-    incompatibleTypes: ['cart'],
     incompatibleVersion: '1, 3',
   };
   const problems = [noResponseOf('ap', 'rejected'), ...problemsOf(topology, [link as unknown as LinkInfo])];
-  expect(problems).toHaveLength(8);
+  expect(problems).toHaveLength(7);
   for (const { runbook } of problems)
     expect(
       existsSync(new URL(`../../../docs/operating/runbooks/${runbook}.md`, import.meta.url)),

@@ -1,7 +1,8 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { dotKey } from '@atoll/core/clocks/dot.js';
-import { openConflicts, sidesOf } from '@atoll/core/conflicts/conflicts.js';
+import { openConflicts } from '@atoll/core/conflicts/conflicts.js';
+import { nameInKey } from '@atoll/core/crdt/field-key.js';
 import {
   addWinsMap,
   addWinsSet,
@@ -11,6 +12,7 @@ import {
   multiValue,
   removeWinsSet,
 } from '@atoll/core/crdt/policies.js';
+import { named } from '@atoll/core/entity/declared-fields.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { historySteps, playHistory } from '@atoll/test/properties/entity-histories.js';
@@ -35,7 +37,7 @@ function historyEvent({
     ...dot,
     dot: dotKey(dot),
     kind: kind === 'delete' ? kind : 'update',
-    changes,
+    changes: changes.map(({ fieldKey, change }) => ({ field: nameInKey(fieldKey), change })),
     context: Object.fromEntries(context),
     ...(observed && { observed: Object.fromEntries(observed) }),
     time,
@@ -134,9 +136,9 @@ it.each(['update-wins', 'delete-wins'] as const)(
           ...openConflicts(type, rebuildFromLog(type, events)),
           ...events.flatMap(({ met = [] }) => met),
         ];
-        const listed = conflicts.map((one) => ({
+        const listed = named(type, conflicts).map((one) => ({
           ...one,
-          sides: sidesOf(one).map((dot) => ({ dot: dotKey(dot) })),
+          sides: [...one.kept, ...one.lost].map((dot) => ({ dot: dotKey(dot) })),
         }));
         expect(checkConflicts(type, events.map(historyEvent), listed)).toEqual([]);
       }),

@@ -1,12 +1,12 @@
 import { resolve } from 'node:path';
 import { messageOf } from '@atoll/core/errors.js';
 import { SchemaError, type Atoll } from '@atoll/schema';
-import { checkCustomPolicies, isAtoll } from '@atoll/schema/internal';
+import { isAtoll } from '@atoll/schema/internal';
 import { importSchema } from './import-schema.js';
 import { SettingsError } from './settings.js';
 
 /**
- * Loads the module that declares the entity types, and checks the laws of custom merge policies.
+ * Loads the module that declares the entity types.
  *
  * @throws SettingsError
  */
@@ -18,7 +18,6 @@ export async function loadSchema(path: string): Promise<Atoll> {
     );
   }
   try {
-    checkCustomPolicies(module.default);
   } catch (error) {
     throw error instanceof SchemaError ? new SettingsError(`ATOLL_CONFIG: ${path}: ${error.message}`) : error;
   }

@@ -74,7 +74,6 @@ it("serves peers on the gRPC server that Nest makes for the region's own service
     process: 'p',
     echoes: [],
     shards: [],
-    typeHashes: new Map(),
   };
   eu.sendHeartbeat('us', { ...heartbeat, number: 5 });
   await expect.poll(() => numbers).toEqual([5]);

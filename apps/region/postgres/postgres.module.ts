@@ -1,7 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { Inject, Module, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
-import { withDescriptions } from '@atoll/core/entity/known-types.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import { MigrationBlocked } from '@atoll/adapters/postgres/failures.js';
@@ -48,7 +47,7 @@ export class PostgresModule implements OnModuleInit, OnApplicationShutdown {
 
   /** @throws LogUnavailable */
   async onModuleInit(): Promise<void> {
-    await this.views.start(withDescriptions(this.types, await this.log.types.learnTypes([])));
+    await this.views.start(this.types);
     this.storage.start();
   }
 

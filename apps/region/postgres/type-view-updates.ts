@@ -3,31 +3,21 @@ import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { Interval } from '@atoll/engine/runtime/interval.js';
 import type { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
-import { viewedType, type ViewedType } from '@atoll/adapters/postgres/views/type-views.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 
 const roundMillis = 1_000;
 const retryMillis = 10_000;
-/** So long after it took its first shard, a process has heard which fields the other regions declare. */
-const settleMillis = 5_000;
-
-/** What the views show of the engine. */
-type ViewedRegion = Pick<RegionProcess, 'status' | 'types'>;
 
 /**
- * Brings the SQL views in line with the types that the region knows, and stores how stale their data is. A view that an open
+ * Brings the SQL views in line with the types that this process declares, and stores how stale their data is. A view that an open
  * transaction has read is changed later, because waiting for it would delay the start and all other readers.
  */
 export class TypeViewUpdates {
   private rounds: Interval | undefined;
   /** Views that were logged as not updated. */
   private readonly logged = new Set<string>();
-  /** What the views were last made from. The engine replaces a type when it changes. */
-  private viewed: readonly EntityType[] = [];
-  /** The same for the rest. Shards move when another process has stopped, which may have made the views of its release. */
-  private situation = '';
-  private settledAtMillis: number | undefined;
+  private types: readonly EntityType[] = [];
   private retryAtMillis = Infinity;
 
   constructor(
@@ -37,10 +27,11 @@ export class TypeViewUpdates {
 
   /** Makes the views before the engine runs. @throws LogUnavailable */
   start(types: EntityTypes): Promise<void> {
-    return this.change([...types.values()].map(viewedType), false);
+    this.types = [...types.values()];
+    return this.change();
   }
 
-  follow(region: ViewedRegion): void {
+  follow(region: Pick<RegionProcess, 'status'>): void {
     this.rounds = new Interval(systemClock, roundMillis, () => this.round(region));
     this.rounds.start();
   }
@@ -49,29 +40,19 @@ export class TypeViewUpdates {
     await this.rounds?.stop();
   }
 
-  private async round(region: ViewedRegion): Promise<void> {
+  private async round(region: Pick<RegionProcess, 'status'>): Promise<void> {
     const staleness = region.status.stalenessOfShards();
-    // The engine has read the stored types before it takes a shard over.
     if (staleness.size === 0) return;
-    const types = [...region.types.values()];
-    this.settledAtMillis ??= performance.now() + settleMillis;
-    const isSettled = performance.now() >= this.settledAtMillis;
-    const situation = `${isSettled} ${[...staleness.keys()].join()}`;
-    const isViewed =
-      situation === this.situation && types.every((type, index) => type === this.viewed[index]);
     try {
       await this.log.saveStaleness(staleness);
-      if (isViewed && performance.now() < this.retryAtMillis) return;
-      await this.change(types.map(viewedType), isSettled);
-      this.viewed = types;
-      this.situation = situation;
+      if (performance.now() >= this.retryAtMillis) await this.change();
     } catch (error) {
       if (!isStorageError(error)) throw error;
     }
   }
 
-  private async change(types: readonly ViewedType[], isSettled: boolean): Promise<void> {
-    const { kept } = await this.log.createTypeViews(types, isSettled);
+  private async change(): Promise<void> {
+    const { kept } = await this.log.createTypeViews(this.types);
     this.retryAtMillis = kept.some(({ isInUse }) => isInUse) ? performance.now() + retryMillis : Infinity;
     for (const { view, reason, isInUse } of kept) {
       if (this.logged.has(view)) continue;

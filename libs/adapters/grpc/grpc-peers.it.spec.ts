@@ -136,7 +136,7 @@ const request = { shard: 0, actor: 'us~1', from: 1, limit: 1, bytesMax: 1 };
 
 function heartbeatOf(region: string, number: number): Heartbeat {
   const shards = [{ shard: 0, stored: new Map(), applied: new Map(), lastSeq: 0 }];
-  return { region, actor: `${region}~1`, process: 'p', number, echoes: [], shards, typeHashes: new Map() };
+  return { region, actor: `${region}~1`, process: 'p', number, echoes: [], shards };
 }
 
 /** Sends any bytes with any metadata, like a stranger with access to the port. Returns the response or the error. */

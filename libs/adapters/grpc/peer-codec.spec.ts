@@ -29,14 +29,6 @@ const heartbeat: Heartbeat = {
     },
     { shard: 1, lastSeq: 0, stored: new Map([['us~1', Number.MAX_SAFE_INTEGER]]), applied: new Map() },
   ],
-  typeHashes: new Map([
-    ['cart', 'ff'],
-    ['__proto__', '00'],
-  ]),
-  comparisons: new Map([
-    ['us', []],
-    ['ap', ['cart']],
-  ]),
   wallMillis: 1_700_000_000_000.25,
   renewals: { actor: 'eu~2', count: 5, signature: 's' },
   protocol: { version: 3, oldest: 2 },
@@ -82,7 +74,7 @@ describe('encoding of heartbeats', () => {
 it('rejects a request for escrow that names what no client could', () => {
   const request: EscrowRequest = {
     entity: { type: 'stock', id: 'a' },
-    field: 'units',
+    fieldKey: 'units:bounded(0,)',
     side: 'spend',
     to: 'eu~1',
     need: 1,
@@ -96,7 +88,7 @@ it('rejects a request for escrow that names what no client could', () => {
     { entity: { type: long, id: 'a' } },
     { entity: { type: 'stock', id: long } },
     { entity: { type: 'stock', id: '\u0000' } },
-    { field: long },
+    { fieldKey: `${long}:lww` },
     { to: `eu~${long}` },
     { to: 'ap~1' },
     { mutationId: long },

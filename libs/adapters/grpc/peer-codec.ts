@@ -16,8 +16,8 @@ import {
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { errorCodes } from '@atoll/core/errors.js';
-import { entityIdLengthMax, typeNameLengthMax } from '@atoll/core/events/event-codec.js';
-import { actorLengthMax, fieldNameLengthMax } from '@atoll/core/events/event.js';
+import { entityIdLengthMax, isFieldKey, typeNameLengthMax } from '@atoll/core/events/event-codec.js';
+import { actorLengthMax, type FieldKey } from '@atoll/core/events/event.js';
 import { mutationIdLengthMax } from '@atoll/core/events/mutation-id.js';
 import type {
   Ack,
@@ -55,7 +55,10 @@ const positive = count(Number.MAX_SAFE_INTEGER, 1);
 
 export const escrowRequest: Codec<EscrowRequest> = object({
   entity: object({ type: text(typeNameLengthMax, 1), id: text(entityIdLengthMax, 1) }),
-  field: text(fieldNameLengthMax, 1),
+  fieldKey: custom('a field key', {
+    write: (key: FieldKey) => key,
+    read: (json) => (isFieldKey(json) ? json : undefined),
+  }),
   side: oneOf('spend', 'increment'),
   to: actorName,
   need: count(Number.MAX_SAFE_INTEGER),
@@ -102,11 +105,6 @@ export interface HeartbeatMessage {
   readonly echoes: readonly Echo[];
   readonly actors: readonly string[];
   readonly shards: readonly ShardMessage[];
-  readonly typeHashes: Readonly<Record<string, string>>;
-  readonly comparisons: readonly {
-    readonly region: string;
-    readonly differing: readonly string[];
-  }[];
   readonly wallMillis: number;
   readonly renewals: number;
   readonly renewalsSignature: string;
@@ -126,7 +124,7 @@ interface ShardMessage {
 export function encodeHeartbeat(heartbeat: Heartbeat): HeartbeatMessage {
   const indexes = new ActorIndexes();
   const shards = heartbeat.shards.map((shard) => encodeShard(shard, indexes));
-  const { region, actor, process, number, echoes, typeHashes } = heartbeat;
+  const { region, actor, process, number, echoes } = heartbeat;
   return {
     region,
     actor,
@@ -135,11 +133,6 @@ export function encodeHeartbeat(heartbeat: Heartbeat): HeartbeatMessage {
     echoes,
     actors: indexes.actors,
     shards,
-    typeHashes: Object.fromEntries(typeHashes),
-    comparisons: [...(heartbeat.comparisons ?? [])].map(([compared, differing]) => ({
-      region: compared,
-      differing,
-    })),
     wallMillis: heartbeat.wallMillis ?? 0,
     renewals: heartbeat.renewals?.count ?? 0,
     renewalsSignature: heartbeat.renewals?.signature ?? '',
@@ -149,7 +142,7 @@ export function encodeHeartbeat(heartbeat: Heartbeat): HeartbeatMessage {
 }
 
 export function decodeHeartbeat(message: HeartbeatMessage): Heartbeat | undefined {
-  const { region, actor, process, number, echoes, actors, comparisons, wallMillis } = message;
+  const { region, actor, process, number, echoes, actors, wallMillis } = message;
   const { renewals, renewalsSignature: signature } = message;
   const { protocolVersion: version, oldestProtocolVersion: oldest } = message;
   if (!isCount(renewals) || signature.length > signatureLengthMax) return undefined;
@@ -169,10 +162,6 @@ export function decodeHeartbeat(message: HeartbeatMessage): Heartbeat | undefine
     number,
     echoes,
     shards,
-    typeHashes: new Map(Object.entries(message.typeHashes)),
-    ...(comparisons.length > 0 && {
-      comparisons: new Map(comparisons.map((one) => [one.region, one.differing])),
-    }),
     ...(wallMillis > 0 && { wallMillis }),
     ...(renewals > 0 && { renewals: { actor, count: renewals, signature } }),
     ...(version > 0 && { protocol: { version, oldest } }),

@@ -160,7 +160,6 @@ describe('the peer service', () => {
         number,
         echoes: [],
         shards: [],
-        typeHashes: new Map(),
       };
       const message = idleCall.key.sign(number - 1, requestSerialize(encodeHeartbeat(sent)));
       stream.write(Buffer.concat([messageStart(message.length, 0), message]));

@@ -1,22 +1,15 @@
 import { compareDots, dotKey, type Actor } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { assert } from '@atoll/core/encoding/assert.js';
+import { findIncompatibilities, withDeclared, type CatalogEntry } from '@atoll/core/entity/catalog.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
-import {
-  declareType,
-  describeType,
-  findIncompatibilities,
-  hasFinalField,
-  combineDescriptions,
-  type TypeDescription,
-} from '@atoll/core/entity/type-compatibility.js';
-import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type StoredEvent } from '@atoll/core/events/event.js';
 import type { BootstrapProgress } from '@atoll/core/lifecycle/bootstrap-progress.js';
 import { firstActors, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import { defaultDeployment } from '@atoll/core/lifecycle/deployment-name.js';
 import type { EntityRow, WholeRow, WrittenRow } from '@atoll/engine/ports/entity-row.js';
 import { CommitRejected, type RegionIdentity } from '@atoll/engine/ports/event-log.js';
+import type { CatalogRow } from '@atoll/engine/ports/stores/catalog-store.js';
 import type { LastCompacted } from '@atoll/engine/ports/stores/compaction-store.js';
 import type { CheckpointRow } from '@atoll/engine/ports/stores/entity-store.js';
 import type { ErasureRow } from '@atoll/engine/ports/stores/erasure-store.js';
@@ -111,7 +104,8 @@ export class MemoryDatabase {
   readonly checkpoints = new Map<string, CheckpointRow>();
   readonly verificationRecords = new Map<string, string>();
   readonly baseSnapshots = new Map<string, CheckpointRow>();
-  readonly types = new Map<string, TypeDescription>();
+  /** In the order of versions. */
+  readonly catalog = new Map<string, CatalogRow>();
   /** By the identity of the definition. */
   readonly indexes = new Map<string, IndexRecord>();
   /** Entities that one step of the build of an index passes. With 0, no build advances. */
@@ -228,12 +222,7 @@ export class MemoryDatabase {
 
   /** The changes by which these types cannot read events that the region has applied. A process does not start with any. */
   findUnreadable(types: EntityTypes): readonly string[] {
-    return [...this.types.values()].flatMap((stored) => {
-      const type = types.get(stored.name);
-      return findIncompatibilities(stored, type && describeType(type))
-        .filter(({ field }) => hasFinalField(stored, field) || this.hasApplied(stored.name, field))
-        .map(({ detail }) => detail);
-    });
+    return findIncompatibilities(new Map([...this.catalog].map(([type, { entry }]) => [type, entry])), types);
   }
 
   /** Lets the next process take the shards at once. Call it only when no process of the region runs. */
@@ -243,31 +232,17 @@ export class MemoryDatabase {
       if (Number.isFinite(table.leaseUntilMillis)) table.leaseUntilMillis = -Infinity;
   }
 
-  private hasApplied(type: string, field: string | undefined): boolean {
-    if (field === undefined && [...this.baseSnapshots.values()].some(({ entity }) => entity.type === type))
-      return true;
-    return this.shards.some(({ events, discarded, unapplied }) =>
-      [...events.values()].flat().some((record) => {
-        const key = dotKey(record);
-        if (record.entity.type !== type || discarded.has(key) || unapplied.get(key)?.state === 'quarantined')
-          return false;
-        const changes = decodeEvent(Buffer.from(record.bytes).toString())?.changes ?? [];
-        return field === undefined || changes.some((change) => change.field === field);
-      }),
-    );
-  }
-
-  /** What a process does when it opens the database, after the check that its schema can read all events. */
+  /** What a process does when it opens the database, after `findUnreadable`. */
   declareTypes(types: EntityTypes): void {
-    for (const type of types.values()) {
-      const now = describeType(type);
-      this.types.set(type.name, declareType(this.types.get(type.name) ?? now, now));
-    }
+    for (const type of types.values())
+      this.storeInCatalog(withDeclared(this.catalog.get(type.name)?.entry, type));
   }
 
-  learnTypes(added: readonly TypeDescription[]): readonly TypeDescription[] {
-    for (const one of added) this.types.set(one.name, combineDescriptions(this.types.get(one.name), one));
-    return [...this.types.values()];
+  storeInCatalog(entry: CatalogEntry): void {
+    if (JSON.stringify(this.catalog.get(entry.type)?.entry) === JSON.stringify(entry)) return;
+    const version = Math.max(0, ...[...this.catalog.values()].map((row) => row.version)) + 1;
+    this.catalog.delete(entry.type);
+    this.catalog.set(entry.type, { entry, version });
   }
 
   shard(shard: number): ShardTable {

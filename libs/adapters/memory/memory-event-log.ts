@@ -11,7 +11,7 @@ import type { OutboxStore } from '@atoll/engine/ports/stores/outbox-store.js';
 import type { OwnershipStore } from '@atoll/engine/ports/stores/ownership-store.js';
 import type { RetentionStore } from '@atoll/engine/ports/stores/retention-store.js';
 import type { ShardStore } from '@atoll/engine/ports/stores/shard-store.js';
-import type { TypeStore } from '@atoll/engine/ports/stores/type-store.js';
+import type { CatalogStore } from '@atoll/engine/ports/stores/catalog-store.js';
 import type { VerificationStore } from '@atoll/engine/ports/stores/verification-store.js';
 import { MemoryBootstrapSource } from './memory-bootstrap.js';
 import type { MemoryDatabase } from './memory-database.js';
@@ -27,7 +27,7 @@ import { MemoryOutboxStore } from './stores/memory-outbox-store.js';
 import { MemoryOwnershipStore } from './stores/memory-ownership-store.js';
 import { MemoryRetentionStore } from './stores/memory-retention-store.js';
 import { MemoryShardStore } from './stores/memory-shard-store.js';
-import { MemoryTypeStore } from './stores/memory-type-store.js';
+import { MemoryCatalogStore } from './stores/memory-catalog-store.js';
 import { MemoryVerificationStore } from './stores/memory-verification-store.js';
 import type { BeforePage } from './stores/table-rows.js';
 
@@ -45,7 +45,7 @@ export class MemoryEventLog implements EventLog {
   readonly entities: EntityStore;
   readonly events: EventStore;
   readonly mutations: MutationStore;
-  readonly types: TypeStore;
+  readonly catalog: CatalogStore;
   readonly indexes: IndexStore;
   readonly conflicts: ConflictStore;
   readonly retention: RetentionStore;
@@ -64,7 +64,7 @@ export class MemoryEventLog implements EventLog {
     this.entities = new MemoryEntityStore(database, beforePage);
     this.events = new MemoryEventStore(database);
     this.mutations = new MemoryMutationStore(database);
-    this.types = new MemoryTypeStore(database);
+    this.catalog = new MemoryCatalogStore(database);
     this.indexes = new MemoryIndexStore(database);
     this.conflicts = new MemoryConflictStore(database);
     this.retention = new MemoryRetentionStore(database);

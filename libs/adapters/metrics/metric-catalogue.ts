@@ -156,14 +156,6 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     help: 'Rounds in which a leader asked a majority to confirm that it still leads',
     labels: [],
   },
-  policy_mismatch_total: {
-    help: 'Types and fields (`cart.note`) for which the other region declares another merge policy',
-    labels: ['type', 'region'],
-  },
-  policy_unverified_total: {
-    help: 'Regions of which an event was accepted although their merge policies could not be compared',
-    labels: ['region'],
-  },
   heartbeat_records_failed_total: {
     help: 'Heartbeats that could not be written to the control topic; replication does not depend on them',
     labels: [],
@@ -192,7 +184,7 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     labels: [],
   },
   log_held_bytes: {
-    help: 'Estimated size of the events that retention cannot pass, by cause: `region`, `quarantine`, `policies`, `damage`, `replay` or `database`',
+    help: 'Estimated size of the events that retention cannot pass, by cause: `region`, `quarantine`, `release`, `damage`, `replay` or `database`',
     labels: ['cause'],
   },
   requests_in_flight: { help: 'Client requests in progress, over HTTP and gRPC', labels: [] },

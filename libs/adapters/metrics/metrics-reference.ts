@@ -38,7 +38,7 @@ scrape_configs:
 | writes | \`atoll_writes_failing\`: the database stores nothing; \`atoll_commands_total\` with the outcome \`failed\` and the code \`unavailable\`, \`deadline_exceeded\` or \`internal\` | none | \`AtollWritesFailed\` |
 | consistency levels | \`atoll_reads_rejected_total\`: a read fails rather than return a lower level | none while all regions are reachable | \`AtollReadsRejected\` |
 | regions are equal | \`atoll_verification_differences\`, \`atoll_verification_complete_timestamp_seconds\` | none; a complete verification each week | \`AtollRegionsDiffer\`, \`AtollNotVerified\` |
-| nothing blocked | \`atoll_blocked_streams\`, \`atoll_quarantined_events\`, \`atoll_isolated\`, \`atoll_outbox_age_millis\`, \`atoll_policy_mismatch_total\`, \`atoll_policy_unverified_total\`, \`atoll_clock_out_of_bounds\`, \`atoll_records_rejected_total\` | none | \`AtollStreamBlocked\`, \`AtollEventsQuarantined\`, \`AtollIsolated\`, \`AtollOutboxBacklog\`, \`AtollPolicyMismatch\`, \`AtollPolicyUnverified\`, \`AtollClockOutOfBounds\`, \`AtollRecordsRejected\` |
+| nothing blocked | \`atoll_blocked_streams\`, \`atoll_quarantined_events\`, \`atoll_isolated\`, \`atoll_outbox_age_millis\`, \`atoll_clock_out_of_bounds\`, \`atoll_records_rejected_total\` | none | \`AtollStreamBlocked\`, \`AtollEventsQuarantined\`, \`AtollIsolated\`, \`AtollOutboxBacklog\`, \`AtollClockOutOfBounds\`, \`AtollRecordsRejected\` |
 | a correct deployment | \`atoll_deployment_problems\` | none | \`AtollDeploymentProblem\` |
 | the log is compacted | \`atoll_log_held_bytes\` | none | \`AtollLogHeld\` |
 | no bugs | \`atoll_unexpected_errors_total\`: commands, events and messages that met an unexpected error | none | \`AtollUnexpectedErrors\` |

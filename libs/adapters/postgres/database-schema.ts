@@ -81,11 +81,12 @@ create table atoll.shard_owner (
   actors json
 ) with (fillfactor = 10, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
 
--- One description per entity type, with all fields that any release of any region has declared (PROTOCOL §12).
-create table atoll.known_type (
-  changed_at timestamptz not null default clock_timestamp(),
+-- The options and field keys of each entity type (PROTOCOL §12).
+create table atoll.catalog (
+  -- Greater than that of each earlier change, so a process reads only what is new.
+  version integer not null,
   type text collate "C" primary key,
-  description json not null
+  entry json not null
 );
 
 -- Single values that all processes of the region share.
@@ -396,7 +397,7 @@ create table atoll.bootstrap_snapshot (
 `;
 
 /**
- * Parses a stored value. `jsonb` rejects U+0000 and lone surrogates, which a custom policy can return, so they become U+FFFD.
+ * Parses a stored value. `jsonb` rejects U+0000 and lone surrogates, which a faulty region can send, so they become U+FFFD.
  * Canonical JSON escapes no other surrogates. The body is bound now: a reader cannot redirect it with a `search_path`.
  */
 const parseValue = String.raw`

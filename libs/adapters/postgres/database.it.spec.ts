@@ -3,24 +3,23 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { z } from 'zod';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
-import { encodeEntity, entityValue, storedValue } from '@atoll/core/entity/entity-state.js';
+import { declaredField, entityValue } from '@atoll/core/entity/declared-fields.js';
+import { encodeEntity, storedValue } from '@atoll/core/entity/entity-state.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import {
   addWinsMap,
   addWinsSet,
   boundedCounter,
   counter,
-  defineAtoll,
-  entity,
   flag,
   lastWriterWins,
   maxRegister,
   multiValue,
   orderedStatus,
   text,
-  type Fields,
 } from '@atoll/schema';
 import {
+  byKeys,
   cart,
   entityRow,
   longLeaseMillis,
@@ -28,6 +27,7 @@ import {
   part,
   processA,
   storedEvent,
+  typeWith,
   Writer,
 } from '@atoll/test/contracts/event-log/fixtures.js';
 import { execute } from '@atoll/test/integration/own-database.js';
@@ -42,8 +42,6 @@ import {
   type PostgresEventLog,
   type PostgresEventLogOptions,
 } from './postgres-event-log.js';
-import { viewedType } from './views/type-views.js';
-import type { ViewedField } from './views/view-columns.js';
 
 let database: ScratchDatabase;
 let sql: pg.Client;
@@ -305,10 +303,9 @@ describe('migrations', () => {
 
 describe('SQL views', () => {
   /** Fields that are declared without a value schema. */
-  const anyJson = (...names: string[]) => names.map((name) => ({ name, policy: null }));
+  const withRegisters = (type: string, ...names: string[]) =>
+    typeWith(type, Object.fromEntries(names.map((name) => [name, lastWriterWins()])));
   const value = (json: unknown): string => JSON.stringify(json);
-  const cartType = (fields: Fields) =>
-    defineAtoll({ entities: { cart: entity({ fields }) } }).entityTypes.get('cart')!;
 
   test('show events, entities and unapplied events as JSON and reject writes', async () => {
     const log = await open();
@@ -334,7 +331,7 @@ describe('SQL views', () => {
       entity_id: '1',
       hash: stored.hash,
     });
-    expect(event.event).toMatchObject({ actor, seq: 1, changes: [['note', 1, 'ä']] });
+    expect(event.event).toMatchObject({ actor, seq: 1, changes: [['note:lww', 'ä']] });
     expect((await sql.query('select * from atoll.entity_view')).rows).toEqual([
       { type: 'cart', id: '1', shard: 0, state: { state: 1 }, value: { of: { state: 1 } } },
     ]);
@@ -347,7 +344,7 @@ describe('SQL views', () => {
 
   test('of types reject a reader unless the region serves, and is as fresh as the reader asks', async () => {
     const log = await open();
-    await log.createTypeViews([{ name: 'cart', fields: [] }]);
+    await log.createTypeViews([typeWith('cart')]);
     const read = (accepted = '') =>
       execute(database.url, `set atoll.max_staleness = '${accepted}'; select from atoll_data.cart`);
     const staleSeconds = async (): Promise<unknown> =>
@@ -383,61 +380,46 @@ describe('SQL views', () => {
     await read('any');
   });
 
-  test('leave out removed fields and properties, but only when the process has heard the other regions', async () => {
-    const log = await open();
-    const place = z.object({ city: z.string(), rooms: z.array(z.object({ name: z.string() })) });
-    const { entityTypes } = defineAtoll({
-      entities: { cart: entity({ fields: { places: addWinsMap(multiValue(place)) } }) },
-    });
-    const declared = viewedType(entityTypes.get('cart')!);
-    const phone = { name: 'phone', policy: null };
-    const home = { city: 'Oslo', street: 'x', rooms: [{ name: 'hall', size: 3 }] };
-    const value = JSON.stringify({ phone: '1', places: { home, work: { siblings: [home, null] } } });
-    await sql.query(`insert into atoll.entity values (0, 'cart', '1', '', convert_to($1, 'UTF8'))`, [value]);
-    const rowsWith = async (field: ViewedField, isSettled: boolean): Promise<unknown> => {
-      await log.createTypeViews([{ ...declared, fields: [...declared.fields, field] }], isSettled);
-      return (await sql.query('select * from atoll_data.cart')).rows;
-    };
-    const shown = { city: 'Oslo', rooms: [{ name: 'hall' }] };
-    const places = { home: shown, work: { siblings: [shown, null] } };
-    const removed = { ...phone, isRemoved: true, mayBeRemoved: true };
-    expect(await rowsWith(phone, true)).toMatchObject([{ phone: '1' }]);
-    expect(await rowsWith(removed, false)).toMatchObject([{ phone: '1' }]);
-    expect(await rowsWith(removed, true)).toEqual([{ id: '1', places, value: { places } }]);
-    expect(await rowsWith({ ...phone, mayBeRemoved: true }, false)).toEqual([
-      { id: '1', places, value: { places } },
-    ]);
-  });
-
-  test('show the existing entities of a type with a column per field, and reject writes', async () => {
+  test('show the existing entities of a type with a column per declared field, and reject writes', async () => {
     const log = await open();
     const writer = await Writer.of(log);
+    const undeclared = { 'phone:lww': '1', 'total:counter': 9 };
     await writer.write({
       entities: [
-        { ...entityRow(cart('1')), value: value({ total: 3, 'it"s \\ odd': [true], id: 'inner' }) },
-        { ...entityRow(cart('2')), value: value({ total: null }) },
+        {
+          ...entityRow(cart('1')),
+          value: value({ 'total:lww': 3, 'select:lww': [true], 'id:lww': 'inner' }),
+        },
+        { ...entityRow(cart('2')), value: value(undeclared) },
         { ...entityRow(cart('gone')), value: null },
         entityRow({ type: 'other', id: '1' }),
       ],
     });
-    const types = [{ name: 'cart', fields: anyJson('total', 'it"s \\ odd', 'id', 'value', 'never-set') }];
-    expect(await log.createTypeViews(types)).toEqual({ created: ['cart'], kept: [] });
+    const type = withRegisters('cart', 'total', 'select', 'id', 'value', 'neverSet');
+    expect(await log.createTypeViews([type])).toEqual({ created: ['cart'], kept: [] });
     const { rows } = await sql.query('select * from atoll_data.cart order by id');
-    const nulls = Object.fromEntries(types[0]!.fields.map(({ name }) => [name, null]));
+    const nulls = { total: null, select: null, id: null, value: null, neverSet: null };
+    const shown = { ...nulls, total: 3, select: [true] };
     expect(rows).toEqual([
-      {
-        id: '1',
-        total: 3,
-        'it"s \\ odd': [true],
-        'never-set': null,
-        value: { ...nulls, total: 3, 'it"s \\ odd': [true], id: 'inner' },
-      },
-      { id: '2', total: null, 'it"s \\ odd': null, 'never-set': null, value: nulls },
+      { ...shown, id: '1', value: { ...shown, id: 'inner' } },
+      { ...nulls, id: '2', value: nulls },
     ]);
     await expect(sql.query(`delete from atoll_data.cart where id = '1'`)).rejects.toThrow(
       'atoll_data.cart is read-only',
     );
     await expect(sql.query(`insert into atoll_data.cart (id) values ('3')`)).rejects.toThrow('read-only');
+  });
+
+  test('show more fields than a function of Postgres takes arguments', async () => {
+    const log = await open();
+    const shown = Object.fromEntries(Array.from({ length: 101 }, (_, at) => [`f${at}`, at]));
+    const type = withRegisters('cart', ...Object.keys(shown));
+    const entities = [{ ...entityRow(cart('1')), value: value(byKeys(type, shown)) }];
+    await (await Writer.of(log)).write({ entities });
+    await log.createTypeViews([type]);
+    expect((await sql.query('select * from atoll_data.cart')).rows).toEqual([
+      { id: '1', ...shown, value: shown },
+    ]);
   });
 
   test('have columns of the declared types, which need no casts', async () => {
@@ -457,11 +439,8 @@ describe('SQL views', () => {
       tags: addWinsSet(),
       any: lastWriterWins(),
     };
-    const { entityTypes } = defineAtoll({ entities: { cart: entity({ fields }) } });
-    const declared = [...entityTypes.get('cart')!.fields];
-    await log.createTypeViews([
-      { name: 'cart', fields: declared.map(([name, { policy }]) => ({ name, policy: policy.description })) },
-    ]);
+    const type = typeWith('cart', fields);
+    await log.createTypeViews([type]);
     const row = {
       owner: 'ada',
       paid: true,
@@ -480,12 +459,15 @@ describe('SQL views', () => {
     const writer = await Writer.of(log);
     await writer.write({
       entities: [
-        { ...entityRow(cart('1')), value: value(row) },
-        { ...entityRow(cart('2')), value: value({ ...row, cents: 50, weight: 0.2, tags: ['x', 'y'] }) },
+        { ...entityRow(cart('1')), value: value(byKeys(type, row)) },
+        {
+          ...entityRow(cart('2')),
+          value: value(byKeys(type, { ...row, cents: 50, weight: 0.2, tags: ['x', 'y'] })),
+        },
         // Written under an earlier schema version, or never.
         {
           ...entityRow(cart('3')),
-          value: value({ owner: null, paid: 'yes', cents: 'two', weight: {}, any: null }),
+          value: value(byKeys(type, { owner: null, paid: 'yes', cents: 'two', weight: {}, any: null })),
         },
       ],
     });
@@ -519,19 +501,21 @@ describe('SQL views', () => {
   });
 
   test('show what reads show after a release that adds fields and changes a default', async () => {
-    const before = cartType({
+    const before = typeWith('cart', {
       priority: lastWriterWins(z.string(), { default: 'normal' }),
       note: multiValue(),
     });
-    const now = cartType({
+    const now = typeWith('cart', {
       priority: lastWriterWins(z.string(), { default: `low'); --\\` }),
       note: multiValue(z.string(), { default: 'none' }),
       archived: flag({ concurrent: 'enable-wins' }),
       units: boundedCounter({ min: 2 }),
       tags: addWinsSet(),
     });
-    const set = (dot: string, field: string, value: Json, context = '') =>
-      eventOf(dot, { context, changes: [[field, { value }]] });
+    const set = (dot: string, field: string, value: Json, context = '') => ({
+      ...eventOf(dot, { context }),
+      changes: [{ fieldKey: declaredField(before, field)!.fieldKey, change: { value } }],
+    });
     const states = [
       [eventOf('us:1')],
       [set('us:1', 'priority', 'normal')],
@@ -541,35 +525,34 @@ describe('SQL views', () => {
     ].map((events) => rebuildFromLog(before, events));
     const entities = states.map((state, id) => ({
       ...entityRow(cart(`${id}`)),
-      state: value(encodeEntity(before, state)),
-      value: value(storedValue(before, state)),
+      state: value(encodeEntity(state)),
+      value: value(storedValue(state)),
     }));
     const log = await open();
     await (await Writer.of(log)).write({ entities });
 
-    await log.createTypeViews([viewedType(now)]);
+    await log.createTypeViews([now]);
     const { rows } = await sql.query('select * from atoll_data.cart order by id');
     expect(rows.map((row) => row.value)).toEqual(states.map((state) => entityValue(now, state)));
     expect(rows[0]).toMatchObject({ priority: `low'); --\\`, archived: false, units: '2', tags: [] });
   });
 
-  test('show U+FFFD for U+0000 and lone surrogates, and null for NaN, which a custom policy can return', async () => {
+  test('show U+FFFD for U+0000 and lone surrogates, and null for NaN', async () => {
     const log = await open();
     const odd = { 'key\0': ['\0\0', '\ud800x\udfff', '\\\0', '\\u0000', '\u0001😀'], average: NaN };
     const writer = await Writer.of(log);
-    await writer.write({ entities: [{ ...entityRow(cart('1')), value: canonicalText({ odd }) }] });
-    const fields = [...anyJson('odd'), { name: 'first', policy: null, unwritten: '\0' }];
-    await log.createTypeViews([{ name: 'cart', fields }]);
+    await writer.write({ entities: [{ ...entityRow(cart('1')), value: canonicalText({ 'odd:lww': odd }) }] });
+    await log.createTypeViews([withRegisters('cart', 'odd')]);
     const shown = ['\ufffd\ufffd', '\ufffdx\ufffd', '\\\ufffd', '\\u0000', '\u0001😀'];
-    expect((await sql.query('select odd, first from atoll_data.cart')).rows).toEqual([
-      { odd: { 'key\ufffd': shown, average: null }, first: '\ufffd' },
+    expect((await sql.query('select odd from atoll_data.cart')).rows).toEqual([
+      { odd: { 'key\ufffd': shown, average: null } },
     ]);
   });
 
   test('get a new default although a view of a user depends on them', async () => {
     const log = await open();
     await (await Writer.of(log)).write({ entities: [entityRow(cart('1'))] });
-    const withDefault = (x: number) => [viewedType(cartType({ x: lastWriterWins(z.int(), { default: x }) }))];
+    const withDefault = (x: number) => [typeWith('cart', { x: lastWriterWins(z.int(), { default: x }) })];
     await log.createTypeViews(withDefault(1));
     await sql.query('create schema reports; create view reports.mine as select x from atoll_data.cart');
     expect(await log.createTypeViews(withDefault(2))).toEqual({ created: ['cart'], kept: [] });
@@ -578,13 +561,10 @@ describe('SQL views', () => {
 
   test('change with the schema of their type and are dropped with it', async () => {
     const log = await open();
-    const [a, b] = [
-      { name: 'a', fields: anyJson('x') },
-      { name: 'b', fields: [] },
-    ];
+    const [a, b] = [withRegisters('a', 'x'), typeWith('b')];
     expect((await log.createTypeViews([a, b])).created).toEqual(['a', 'b']);
     expect(await log.createTypeViews([a, b])).toEqual({ created: [], kept: [] });
-    expect((await log.createTypeViews([{ ...a, fields: anyJson('y', 'x') }])).created).toEqual(['a']);
+    expect((await log.createTypeViews([withRegisters('a', 'y', 'x')])).created).toEqual(['a']);
     const { rows } = await sql.query(`select viewname from pg_views where schemaname = 'atoll_data'`);
     expect(rows).toEqual([{ viewname: 'a' }]);
     expect((await sql.query('select * from atoll_data.a')).fields.map(({ name }) => name)).toEqual([
@@ -595,28 +575,29 @@ describe('SQL views', () => {
     ]);
   });
 
-  test('keep the type of a column when a rollback takes away the value schema of its field', async () => {
+  test('lose the column of a new field in a rollback, and show its values when the release returns', async () => {
     const log = await open();
-    const writer = await Writer.of(log);
-    await writer.write({ entities: [{ ...entityRow(cart('1')), value: value({ cents: 250 }) }] });
-    const viewsOf = (field: ViewedField) => log.createTypeViews([{ name: 'cart', fields: [field] }]);
-    const learned = { name: 'cents', policy: lastWriterWins().policy.description, isLearned: true };
-    await viewsOf(learned);
-    await viewsOf({ name: 'cents', policy: lastWriterWins(z.int()).policy.description });
-    const { created } = await viewsOf(learned);
-    expect((await sql.query('select sum(cents) from atoll_data.cart')).rows).toEqual([{ sum: '250' }]);
-    expect(created).toEqual([]);
+    const entities = [{ ...entityRow(cart('1')), value: value({ 'x:lww': 1, 'y:lww': 2 }) }];
+    await (await Writer.of(log)).write({ entities });
+    const rowsWith = async (...fields: string[]): Promise<unknown> => {
+      await log.createTypeViews([withRegisters('cart', ...fields)]);
+      return (await sql.query('select * from atoll_data.cart')).rows;
+    };
+    const withY = [{ id: '1', x: 1, y: 2, value: { x: 1, y: 2 } }];
+    expect(await rowsWith('x', 'y')).toEqual(withY);
+    expect(await rowsWith('x')).toEqual([{ id: '1', x: 1, value: { x: 1 } }]);
+    expect(await rowsWith('x', 'y')).toEqual(withY);
   });
 
   test('keep the privileges of a read-only role when their type changes', async () => {
     const log = await open();
-    await log.createTypeViews([{ name: 'a', fields: anyJson('x', 'gone') }]);
+    await log.createTypeViews([withRegisters('a', 'x', 'gone')]);
     const [reader, other] = [await database.createRole(), await database.createRole()];
     await sql.query(`
       grant usage on schema atoll_data to ${reader.name}, ${other.name};
       grant select on atoll_data.a to ${reader.name};
       grant select (id, gone) on atoll_data.a to ${other.name}`);
-    const result = await log.createTypeViews([{ name: 'a', fields: anyJson('x', 'y') }]);
+    const result = await log.createTypeViews([withRegisters('a', 'x', 'y')]);
     expect(result).toEqual({ created: ['a'], kept: [] });
     await expect(execute(reader.url, 'select x, y from atoll_data.a')).resolves.toEqual([]);
     expect(await execute(other.url, 'select id from atoll_data.a')).toEqual([]);
@@ -626,12 +607,9 @@ describe('SQL views', () => {
 
   test('stay unchanged if a view of a user depends on them', async () => {
     const log = await open();
-    await log.createTypeViews([{ name: 'a', fields: anyJson('x') }]);
+    await log.createTypeViews([withRegisters('a', 'x')]);
     await sql.query('create schema reports; create view reports.mine as select x from atoll_data.a');
-    const result = await log.createTypeViews([
-      { name: 'a', fields: anyJson('y') },
-      { name: 'b', fields: [] },
-    ]);
+    const result = await log.createTypeViews([withRegisters('a', 'y'), typeWith('b')]);
     expect(result).toMatchObject({
       created: ['b'],
       kept: [
@@ -643,9 +621,9 @@ describe('SQL views', () => {
 
   test('stay unchanged while an open transaction has read them, and others can read them', async () => {
     const log = await open();
-    await log.createTypeViews([{ name: 'a', fields: anyJson('x') }]);
+    await log.createTypeViews([withRegisters('a', 'x')]);
     await sql.query('begin; select * from atoll_data.a');
-    const changed = [{ name: 'a', fields: anyJson('y') }];
+    const changed = [withRegisters('a', 'y')];
     expect(await log.createTypeViews(changed)).toEqual({
       created: [],
       kept: [{ view: 'a', reason: expect.stringContaining('lock timeout'), isInUse: true }],
@@ -657,9 +635,9 @@ describe('SQL views', () => {
   test('have different names for types whose long names begin alike', async () => {
     const log = await open();
     const names = ['x'.repeat(63) + 'a', 'x'.repeat(63) + 'b'];
-    const { created } = await log.createTypeViews(names.map((name) => ({ name, fields: [] })));
+    const { created } = await log.createTypeViews(names.map((name) => typeWith(name)));
     expect(new Set(created).size).toBe(2);
-    expect((await log.createTypeViews(names.map((name) => ({ name, fields: [] })))).created).toEqual([]);
+    expect((await log.createTypeViews(names.map((name) => typeWith(name)))).created).toEqual([]);
   });
 });
 

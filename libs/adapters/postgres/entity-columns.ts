@@ -26,7 +26,8 @@ export function contentCells({
     null,
     null,
     whole.events,
-    patch.changedFields.join(),
+    // A field key can contain a comma, but no space.
+    patch.changedFields.join(' '),
   ];
 }
 

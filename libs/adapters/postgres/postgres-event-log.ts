@@ -1,5 +1,5 @@
 import type { ClientBase } from 'pg';
-import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { defaultDeployment } from '@atoll/core/lifecycle/deployment-name.js';
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
 import { LogUnavailable, type EventLog, type Stores } from '@atoll/engine/ports/event-log.js';
@@ -8,7 +8,7 @@ import { Actors } from './actors.js';
 import { ConnectionFailed, Connections, type ConnectionOptions } from './connections.js';
 import { PostgresBootstrapSource } from './bootstrap/postgres-bootstrap-source.js';
 import { PostgresBootstrapTarget } from './bootstrap/postgres-bootstrap-target.js';
-import { declareTypes } from './declared-types.js';
+import { declareTypes } from './catalog.js';
 import {
   DatabaseRejected,
   insufficientPrivilege,
@@ -42,12 +42,12 @@ import { PostgresOutboxStore } from './stores/postgres-outbox-store.js';
 import { processSecrets, PostgresOwnershipStore } from './stores/postgres-ownership-store.js';
 import { PostgresRetentionStore } from './stores/postgres-retention-store.js';
 import { PostgresShardStore } from './stores/postgres-shard-store.js';
-import { PostgresTypeStore } from './stores/postgres-type-store.js';
+import { PostgresCatalogStore } from './stores/postgres-catalog-store.js';
 import { PostgresVerificationStore } from './stores/postgres-verification-store.js';
 import type { StoreContext } from './stores/store-context.js';
 import { StorePool } from './stores/store-pool.js';
 import { saveStaleness } from './views/freshness.js';
-import { createTypeViews, type TypeViews, type ViewedType } from './views/type-views.js';
+import { createTypeViews, type TypeViews } from './views/type-views.js';
 
 export interface PostgresEventLogOptions extends Pick<ConnectionOptions, 'url'> {
   /** Stored when the database is created, like the region. */
@@ -55,7 +55,7 @@ export interface PostgresEventLogOptions extends Pick<ConnectionOptions, 'url'> 
   readonly region: string;
   /** Stored when the database is created. Later, another number is rejected. */
   readonly shards: number;
-  /** The declared types, checked against those of the stored events. Absent: no check. */
+  /** The declared types, checked against the catalog. Absent: no check. */
   readonly types?: EntityTypes | undefined;
   readonly applicationName?: string;
   readonly commitConnections?: number;
@@ -84,7 +84,7 @@ export interface PostgresEventLog extends EventLog {
   /** Waits for the calls in progress, then closes all connections. */
   close(): Promise<void>;
   /** Creates the read-only SQL view of each entity type, and the function `ids`, in the Postgres schema `atoll_data`. */
-  createTypeViews(types: readonly ViewedType[], isSettled?: boolean): Promise<TypeViews>;
+  createTypeViews(types: readonly EntityType[]): Promise<TypeViews>;
   /** It reads a fixed number of pages, whatever the size of the database. @throws LogUnavailable */
   measureStorage(): Promise<Storage>;
   /** For `atoll_data.staleness()`. @param staleness see `StatusReader.stalenessOfShards` */
@@ -178,7 +178,7 @@ export async function openPostgresEventLog(options: PostgresEventLogOptions): Pr
       database,
       hasReadBacklog: () => pools.reads.hasBacklog,
       findProblems: () => findProblems(settings, needs),
-      createTypeViews: (types, isSettled = true) => mapErrors(createTypeViews(pools.reads, types, isSettled)),
+      createTypeViews: (types) => mapErrors(createTypeViews(pools.reads, types)),
       saveStaleness: (staleness) => mapErrors(saveStaleness(pools.reads, staleness)),
       measureStorage: () => mapErrors(measureStorage(pools.reads)),
       processSecrets: () => processSecrets(brief),
@@ -202,7 +202,7 @@ function createStores(context: StoreContext): Stores {
     entities: new PostgresEntityStore(context),
     events: new PostgresEventStore(context),
     mutations: new PostgresMutationStore(context),
-    types: new PostgresTypeStore(context),
+    catalog: new PostgresCatalogStore(context),
     indexes: new PostgresIndexStore(context),
     conflicts: new PostgresConflictStore(context),
     retention: new PostgresRetentionStore(context),

@@ -66,6 +66,7 @@ test('needs one statement for each call of an idle region, and two for a renewal
     renew: () => log.ownership.renew(processA, shards, longLeaseMillis),
     owners: () => log.ownership.owners(),
     processes: () => log.ownership.processes(),
+    changedAfter: () => log.catalog.changedAfter(0),
     nowMillis: () => log.health.nowMillis(),
   };
   for (const [name, call] of Object.entries(calls))

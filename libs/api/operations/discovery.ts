@@ -53,17 +53,13 @@ const entityTypes = z
           z.strictObject({
             policy: json.meta({
               description:
-                'Name, version and options of the merge policy. `schema` is the JSON Schema of a value, or of an element of a set',
+                'Name and options of the merge policy. `schema` is the JSON Schema of a value, or of an element of a set',
             }),
             fallback: json.meta({ description: 'Value while the field has none' }),
             required: z
               .boolean()
               .optional()
               .meta({ description: 'A write that creates the entity must set it, and none can clear it' }),
-            declaredIn: z.array(z.string()).optional().meta({
-              description:
-                'Absent if the release in this region declares the field. Otherwise clients can only read it here; these regions accept writes',
-            }),
           }),
         ),
         indexes: z

@@ -71,7 +71,9 @@ const listQuery = z.strictObject({
   after: entityId.optional().meta({ description: 'Last id of the previous page' }),
   limit,
   select: selectParameter,
-  removed: flag.meta({ description: 'Adds `removed` to each entity. Also lists a removed type' }),
+  removed: flag.meta({
+    description: 'Adds `removed` to each entity. Also lists a type that the release does not declare',
+  }),
   deleted: flag.meta({ description: 'Also lists deleted entities, with the value null' }),
 });
 
@@ -212,7 +214,7 @@ const listed = entity
       .meta({ description: 'null if the entity was never written or is deleted' }),
     removed: z.record(z.string(), json).optional().meta({
       description:
-        'Only if a list asks for it: the stored values of removed fields, and of fields with removed properties',
+        'Only if a list asks for it: the stored values of fields that the release does not declare, and of fields with such properties',
     }),
     texts: z
       .record(
@@ -296,9 +298,7 @@ const history = z
           dot,
           origin: z.string(),
           kind: z.enum(['update', 'delete', 'erase']),
-          changes: z.array(
-            z.strictObject({ field: z.string(), policyVersion: z.number().int(), change: json }),
-          ),
+          changes: z.array(z.strictObject({ field: z.string(), change: json })),
           effects: z
             .array(z.strictObject({ kind: z.enum(['write', 'removal']), path: z.array(z.string()) }))
             .meta({

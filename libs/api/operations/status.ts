@@ -273,9 +273,6 @@ const links = z
         ),
         behindThere: eventCount('Events of this region that the other one has not confirmed'),
         publishBacklog: eventCount('Events that the Kafka cluster of the other region has not acknowledged'),
-        incompatibleTypes: z.array(z.string()).meta({
-          description: 'Types and fields that the two regions declare differently, as `cart` or `cart.note`',
-        }),
         incompatibleVersion: z.string().nullable().meta({
           description: 'Names the protocol versions of both regions, if they do not work together',
         }),
@@ -316,7 +313,10 @@ const quarantine = z
         id: z.string(),
         state: z.enum(['pending', 'quarantined']),
         waitsFor: z.string().nullable(),
-        reason: z.string().nullable(),
+        reason: z.string().nullable().meta({
+          description:
+            'Such as `unknown_policy`: deploy a later version of Atoll. `other_options`: the regions declare the type with another `onDelete`, `consistency` or `partitionBy`. `catalog_full`: too many undeclared types or fields',
+        }),
       }),
     ),
   })
@@ -389,7 +389,7 @@ const verification = z
           region: z.string(),
           type: z.string().nullable(),
           id: z.string().nullable(),
-          cause: z.enum(['log', 'row', 'order', 'impure', 'result']),
+          cause: z.enum(['log', 'row', 'order', 'result']),
           event: z.string().nullable().meta({ description: 'The missing or damaged event' }),
         }),
       )

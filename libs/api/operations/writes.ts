@@ -45,7 +45,7 @@ const missingField =
 const fieldOperation = z.looseObject({ field: text(256, missingField).min(1), op: text(64).min(1) }).meta({
   id: 'Operation',
   description:
-    'One operation on one field: `{ field, op, … }`; the merge policy of the field defines `op` and its arguments. Registers: `set` value, `serverTime`. Counters: `increment` by. Sets: `add`, `remove` element. Flag: `enable`, `disable`. Max, min: `raise`, `lower` value. Ordered status: `advance` to. Map: `at` key then `{ op, … }`, `remove` key. Text: `splice` index, delete, insert; `update` update (base64). `set` also writes the whole value of the other built-in policies, except bounded counters.',
+    'One operation on one field: `{ field, op, … }`; the merge policy of the field defines `op` and its arguments. Registers: `set` value, `serverTime`. Counters: `increment` by. Sets: `add`, `remove` element. Flag: `enable`, `disable`. Max, min: `raise`, `lower` value. Ordered status: `advance` to. Map: `at` key then `{ op, … }`, `remove` key. Text: `splice` index, delete, insert; `update` update (base64). `set` also writes the whole value of the other built-in policies, except bounded counters. `clear` removes what the release does not declare: the field, or properties in its value.',
   example: { field: 'lines', op: 'at', key: 'sku-1', then: { op: 'increment', by: 2 } },
 });
 
@@ -66,7 +66,8 @@ const annotations = {
 };
 
 const restoring = z.boolean().optional().meta({
-  description: 'The change writes stored data again: required fields may be missing or null',
+  description:
+    'The change writes stored data again: required fields may be missing or null, and values keep properties that the value schema does not have',
 });
 
 const changeRequest = z
@@ -83,7 +84,7 @@ const changeRequest = z
   .meta({
     id: 'ChangeRequest',
     description:
-      'One atomic change. `observed` is the version that the client read; a field with siblings requires it. A `splice` is rejected if its text has changed since. For a strong type the leader rejects the change if the entity has changed since that version.',
+      'One atomic change. `observed` is the version that the client read; a field with siblings or `merge` requires it. A `splice` is rejected if its text has changed since. For a strong type the leader rejects the change if the entity has changed since that version.',
   });
 
 const patchRequest = z
@@ -258,7 +259,6 @@ const writeStatus = z
 const writeErrors: readonly ErrorCode[] = [
   'unknown_type',
   'unknown_field',
-  'disputed_field',
   'unknown_operation',
   'invalid_value',
   'out_of_range',

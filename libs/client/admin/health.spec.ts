@@ -6,7 +6,6 @@ const link = {
   region: 'eu',
   lastHeartbeatMillisAgo: null,
   failure: 'eu: UNAVAILABLE certificate has expired',
-  incompatibleTypes: [],
 } as unknown as LinkInfo;
 
 function mentionsOfCause(problems: Topology['problems']): number {

@@ -151,7 +151,7 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
         advice,
       ),
     ),
-    ...links.flatMap((link) => incompatibilitiesOf(region, link)),
+    ...links.flatMap((link) => incompatibilitiesOf(link)),
   ];
 }
 
@@ -201,15 +201,9 @@ export function deploymentProblemOf(
   return stateOf(`${region} reports for ${subject}: ${problem}`, runbook, remedy);
 }
 
-/** What keeps a region from applying the events of another region: its version of Atoll, or its schema. */
-export function incompatibilitiesOf(region: string, link: LinkInfo): readonly HealthProblem[] {
-  const { incompatibleVersion, incompatibleTypes } = link;
-  return [
-    ...(incompatibleVersion ? [stateOf(incompatibleVersion, 'network-partition')] : []),
-    ...incompatibleTypes.map((type) =>
-      stateOf(`${region} and ${link.region} declare ${type} differently`, 'atoll-policy-mismatch'),
-    ),
-  ];
+/** What keeps a region from applying the events of another region: its version of Atoll. */
+export function incompatibilitiesOf({ incompatibleVersion }: LinkInfo): readonly HealthProblem[] {
+  return incompatibleVersion ? [stateOf(incompatibleVersion, 'network-partition')] : [];
 }
 
 function adviceFor({ effect, forward, back }: UnfinishedOperation): string {

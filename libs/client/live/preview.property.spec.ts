@@ -4,8 +4,8 @@ import type { Json, JsonObject } from '@atoll/api/types.js';
 import * as policies from '@atoll/core/crdt/policies.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
-import { builtInPolicyNames } from '@atoll/core/policies/definition-of.js';
+import { describeType } from '@atoll/core/entity/describe-type.js';
+import { builtInPreviews } from '@atoll/core/policies/preview-of.js';
 import { Scenario, type RegionName } from '@atoll/test/properties/scenario.js';
 import { leafCases, mapOf, type ValueCase } from '@atoll/test/properties/value-cases.js';
 import { preview } from './preview.js';
@@ -54,9 +54,9 @@ function valueAt(regions: Scenario, region: RegionName): JsonObject | null {
   return it === undefined ? null : { it };
 }
 
-test('the subjects are all built-in policies', () => {
+test('the subjects are all policies', () => {
   const names = [...subjects.map(({ policy }) => policy), ...withoutPreview].map(({ name }) => name);
-  expect(new Set(names)).toEqual(builtInPolicyNames);
+  expect(new Set(names)).toEqual(new Set(Object.keys(builtInPreviews)));
 });
 
 test.each(
@@ -78,7 +78,7 @@ test.each(
     fc.assert(
       fc.property(steps, onDelete, (steps, onDelete) => {
         const type = typeOf(subject, onDelete);
-        const { fields } = describeForClients(type);
+        const { fields } = describeType(type);
         const regions = new Scenario(type);
         for (const [at, action] of steps) {
           const before = valueAt(regions, at);
@@ -100,12 +100,12 @@ test.each(
 );
 
 test('a new entity has the initial values of fields without a preview', () => {
-  const fields = describeForClients(typeOf({ policy: policies.text() }, 'update-wins')).fields;
+  const fields = describeType(typeOf({ policy: policies.text() }, 'update-wins')).fields;
   expect(preview(fields, null, { kind: 'update', operations: [] })).toEqual({ it: '' });
   for (const bounds of [{ min: 0 }, { min: 3 }, { min: -5, max: 5 }, { min: -5, max: -2 }]) {
     const type = typeOf({ policy: policies.boundedCounter(bounds) }, 'update-wins');
     const { value } = new Scenario(type).write('eu', []).valueAt('eu') as JsonObject;
-    const shown = preview(describeForClients(type).fields, null, { kind: 'update', operations: [] });
+    const shown = preview(describeType(type).fields, null, { kind: 'update', operations: [] });
     expect(shown).toEqual({ it: { value, escrowHere: 0 } });
   }
 });
@@ -113,7 +113,7 @@ test('a new entity has the initial values of fields without a preview', () => {
 test('an operation that is invalid or has no preview leaves the value as it is', () => {
   const wrongArguments = { key: 1, then: null, by: 0.5, value: '1', to: 'unknown' };
   for (const policy of [...subjects.map((subject) => subject.policy), ...withoutPreview]) {
-    const { fields } = describeForClients(typeOf({ policy }, 'update-wins'));
+    const { fields } = describeType(typeOf({ policy }, 'update-wins'));
     const value = preview(fields, null, { kind: 'update', operations: [] });
     for (const op of ['at', 'splice', 'update', 'spend', 'add', 'raise', 'increment', 'advance', 'other'])
       for (const field of ['it', 'other', 'constructor']) {

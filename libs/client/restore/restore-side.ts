@@ -199,8 +199,6 @@ function planFields(
     if (declared === undefined) return [];
     try {
       const own = operationsOf(definitionOf(declared.policy), entry, field);
-      if (own.length > 0 && declared.declaredIn)
-        throw new UnreachableValue('the release in this region does not declare it');
       return own.map((operation) => ({ field, ...operation }));
     } catch (error) {
       if (!(error instanceof UnreachableValue)) throw error;

@@ -24,7 +24,7 @@ export interface Conditions<B = Basis> extends Partial<Inputs> {
   readonly ifUnchanged?: B;
   /** Fails with `precondition_failed` unless the entity exists. Default: a change creates the entity. */
   readonly ifExists?: boolean;
-  /** The read that the change is based on. It is needed to replace concurrent values, or a whole set, counter, text or map. */
+  /** The read that the change is based on. It is needed for a field with `merge`, and to replace concurrent values, or a whole set, counter, text or map. */
   readonly basedOn?: B;
 }
 
@@ -46,7 +46,7 @@ export interface Note {
 }
 
 export interface Restoring {
-  /** The change writes stored data again: required fields may be missing or `null`, as a concurrent delete can leave them. */
+  /** The change writes stored data again: required fields may be missing or `null`, as a concurrent delete can leave them. Undeclared properties are kept. */
   readonly restoring?: boolean;
 }
 

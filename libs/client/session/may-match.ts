@@ -19,7 +19,7 @@ export function mayMatch(
   orderBy?: string,
 ): boolean {
   const hasKey = (name: string, isWanted: (key: Json) => boolean): boolean =>
-    shapes.some((shape) => keysOf({ name, shape, missing: null }, value).some(isWanted));
+    shapes.some((shape) => keysOf({ shape, missing: null }, value[name]).some(isWanted));
   for (const [name, wanted] of Object.entries(where ?? {}))
     if (!hasKey(name, (key) => sameValue(key, wanted))) return false;
   for (const [name, list] of Object.entries(lists ?? {}))

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { dotOf, entityTypeOf, eventOf } from '@atoll/test/properties/make-event.js';
+import { dotOf, eventOf } from '@atoll/test/properties/make-event.js';
 import { scenario, type Scenario } from '@atoll/test/properties/scenario.js';
 import { addWinsMap, addWinsSet, counter, lastWriterWins, removeWinsSet } from '../crdt/policies.js';
 import type { Operation } from '../crdt/policy.js';
@@ -131,7 +131,7 @@ describe('the limits of met', () => {
   const event = eventOf('ap:1', { context: 'us:1 eu:1' });
   const conflicts = (count: number, prefix = ''): Conflict[] =>
     Array.from({ length: count }, (_, key) => ({
-      field: 'it',
+      fieldKey: 'it:lww',
       path: [`${prefix}${key}`],
       kept: [dotOf('us:1')],
       lost: [dotOf('eu:1')],
@@ -156,14 +156,17 @@ describe('the limits of met', () => {
     const decode = (met: readonly Conflict[]) => decodeEvent(encodeEvent({ ...event, met }));
     expect(decode(conflicts(500))).toBeDefined();
     expect(decode(conflicts(501))).toBeUndefined();
-    expect(decode([{ field: 'it', path: [], kept: [], lost: [] }])).toBeUndefined();
+    expect(decode([{ fieldKey: 'it:lww', path: [], kept: [], lost: [] }])).toBeUndefined();
   });
 
   it('quarantines an event that names a side outside its context', () => {
     const readinessWith = (lost: string) =>
       checkReadiness({
-        type: entityTypeOf({ it: lastWriterWins() }),
-        event: { ...event, met: [{ field: 'it', path: [], kept: [dotOf('us:1')], lost: [dotOf(lost)] }] },
+        catalog: 'listed',
+        event: {
+          ...event,
+          met: [{ fieldKey: 'it:lww', path: [], kept: [dotOf('us:1')], lost: [dotOf(lost)] }],
+        },
         seen: event.context,
         isEntityQuarantined: false,
         ownActor: 'us~1',

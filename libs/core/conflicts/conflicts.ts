@@ -9,40 +9,44 @@
 import { sameDot, type Dot } from '../clocks/dot.js';
 import { seqOf, type VersionVector } from '../clocks/version-vector.js';
 import { canonicalDotOf, includesAttemptOf } from '../crdt/duplicates.js';
+import { policyOf } from '../crdt/field-key.js';
 import { headsThatMissedRemoval, sidesWhereRemovalsWin } from '../crdt/heads.js';
 import { compareUtf8 } from '../encoding/canonical-json.js';
 import { getOrPut } from '../encoding/collections.js';
 import { removesSomething } from '../entity/checkpoint.js';
 import type { EntityState } from '../entity/entity-state.js';
-import { addsSomething, fieldOf, isBookkeeping, type EntityType } from '../entity/entity-type.js';
+import { addsSomething, isBookkeeping } from '../entity/entity-type.js';
 import { isErased } from '../entity/erasure.js';
-import { metDotsMax, type Conflict, type Event, type Place } from '../events/event.js';
+import { metDotsMax, type Conflict, type Event, type Place, type TypeOptions } from '../events/event.js';
 
 /** The field of a conflict between a delete and an update. */
 export const everyField = '*';
+const wholeEntity: Place = { fieldKey: everyField, path: [] };
 
 /**
  * The open conflicts of an entity, one per place, in the order of `comparePlaces`. Equal states have equal conflicts (INV-7).
  *
- * @param fields default: all, with `*`
+ * @param fieldKeys default: all, with `*`
  */
 export function openConflicts(
-  type: EntityType,
+  type: TypeOptions,
   state: EntityState,
-  fields: readonly string[] = [everyField, ...state.fields.keys()],
+  fieldKeys: readonly Place['fieldKey'][] = [everyField, ...state.fields.keys()],
 ): readonly Conflict[] {
-  return fields.flatMap((field) => conflictsAt(type, state, { field, path: [] })).sort(comparePlaces);
+  return fieldKeys
+    .flatMap((fieldKey) => conflictsAt(type, state, { fieldKey, path: [] }))
+    .sort(comparePlaces);
 }
 
 /** The number of open conflicts in each field that has some; `undefined` if the entity has none. */
 export function countConflicts(
-  type: EntityType,
+  type: TypeOptions,
   state: EntityState,
 ): Readonly<Record<string, number>> | undefined {
   let counts: Record<string, number> | undefined;
-  for (const field of [everyField, ...state.fields.keys()]) {
-    const { length } = conflictsAt(type, state, { field, path: [] });
-    if (length > 0) (counts ??= {})[field] = length;
+  for (const fieldKey of [everyField, ...state.fields.keys()] as const) {
+    const { length } = conflictsAt(type, state, { fieldKey, path: [] });
+    if (length > 0) (counts ??= {})[fieldKey] = length;
   }
   return counts;
 }
@@ -52,13 +56,13 @@ export function countConflicts(
  * it, even if it has changed no value. Writes at other places make no difference.
  */
 export function isOpenAsObserved(
-  type: EntityType,
+  type: TypeOptions,
   state: EntityState,
   place: Place,
   observed: VersionVector,
 ): boolean {
   // The path comes from a client, so no policy gets it.
-  const found = openConflicts(type, state, [place.field]).filter((conflict) => isWithin(conflict, place));
+  const found = openConflicts(type, state, [place.fieldKey]).filter((conflict) => isWithin(conflict, place));
   const dots = [...found.flatMap(sidesOf), ...state.deletes];
   return (
     found.some((conflict) => comparePlaces(conflict, place) === 0) &&
@@ -67,22 +71,22 @@ export function isOpenAsObserved(
 }
 
 /** The open conflicts at a place and below it. */
-function conflictsAt(type: EntityType, state: EntityState, { field, path }: Place): readonly Conflict[] {
-  if (field === everyField) return conflictsWithDeletes(type, state);
-  if (!state.fields.has(field)) return [];
-  const found = fieldOf(type, field).policy.conflictsAt?.(state.fields.get(field), path) ?? [];
-  return found.map((conflict) => ({ field, ...conflict }));
+function conflictsAt(type: TypeOptions, state: EntityState, { fieldKey, path }: Place): readonly Conflict[] {
+  if (fieldKey === everyField) return conflictsWithDeletes(type, state);
+  if (!state.fields.has(fieldKey)) return [];
+  const found = policyOf(fieldKey).conflictsAt?.(state.fields.get(fieldKey), path) ?? [];
+  return found.map((conflict) => ({ fieldKey, ...conflict }));
 }
 
 function conflictsWithDeletes(
-  { onDelete }: EntityType,
+  { onDelete }: TypeOptions,
   { heads, deletes, liveUpdates }: EntityState,
 ): readonly Conflict[] {
   const updates = headsThatMissedRemoval(heads);
   if (updates.length === 0) return [];
-  if (onDelete === 'update-wins') return [{ field: everyField, path: [], kept: updates, lost: deletes }];
+  if (onDelete === 'update-wins') return [{ fieldKey: everyField, path: [], kept: updates, lost: deletes }];
   const isLive = ({ actor, seq }: Dot): boolean => seqOf(liveUpdates, actor) === seq;
-  return [{ field: everyField, path: [], ...sidesWhereRemovalsWin(updates, deletes, isLive) }];
+  return [{ fieldKey: everyField, path: [], ...sidesWhereRemovalsWin(updates, deletes, isLive) }];
 }
 
 /**
@@ -92,35 +96,31 @@ function conflictsWithDeletes(
  * @param state before the event, in the region that creates it
  */
 export function conflictsMetBy(
-  type: EntityType,
+  type: TypeOptions,
   state: EntityState,
   event: Pick<Event, 'kind' | 'changes' | 'erasure' | 'noop'>,
 ): readonly Conflict[] {
   if (event.erasure !== undefined) return [];
   if (event.kind === 'delete') return openConflicts(type, state);
-  const met = changedPlaces(type, state, event).flatMap((place) => conflictsAt(type, state, place));
+  const met = changedPlaces(state, event).flatMap((place) => conflictsAt(type, state, place));
   const withDeletes = conflictsWithDeletes(type, state);
-  if (withDeletes.length > 0 && (addsSomething(type, event) || canRemoveLostWrites(type, event)))
+  if (withDeletes.length > 0 && (addsSomething(event) || canRemoveLostWrites(type, event)))
     met.push(...withDeletes);
   return met.sort(comparePlaces);
 }
 
 /** A retry can make a lost write count, and end its open conflict. A removal then takes away a write that its region had not shown. */
-function canRemoveLostWrites(type: EntityType, event: Pick<Event, 'kind' | 'changes'>): boolean {
-  return type.onDelete === 'delete-wins' && removesSomething(type, event) && !isBookkeeping(type, event);
+function canRemoveLostWrites(type: TypeOptions, event: Pick<Event, 'kind' | 'changes'>): boolean {
+  return type.onDelete === 'delete-wins' && removesSomething(event) && !isBookkeeping(event);
 }
 
 /** The places of an update that can have conflicts. No place is below another, so no part of the state is visited twice. */
-function changedPlaces(
-  type: EntityType,
-  state: EntityState,
-  { changes }: Pick<Event, 'changes'>,
-): readonly Place[] {
+function changedPlaces(state: EntityState, { changes }: Pick<Event, 'changes'>): readonly Place[] {
   const places: Place[] = [];
-  for (const { field, change } of changes) {
-    const { policy } = fieldOf(type, field);
-    if (policy.conflictsAt && state.fields.has(field))
-      places.push({ field, path: policy.scopeOf(policy.readChange(change)).path });
+  for (const { fieldKey, change } of changes) {
+    const policy = policyOf(fieldKey);
+    if (policy.conflictsAt && state.fields.has(fieldKey))
+      places.push({ fieldKey, path: policy.scopeOf(policy.readChange(change)).path });
   }
   const outermost: Place[] = [];
   for (const place of places.sort(comparePlaces)) {
@@ -152,13 +152,13 @@ export function boundMet(
   let metOmitted = 0;
   for (const side of ['lost', 'kept'] as const) {
     for (const conflict of conflicts) {
-      const { field, path } = conflict;
-      const placeBytes = dotsLeft > 0 ? bytesOf([field, path, [], []]) : Infinity;
+      const { fieldKey, path } = conflict;
+      const placeBytes = dotsLeft > 0 ? bytesOf([fieldKey, path, [], []]) : Infinity;
       for (const dot of conflict[side]) {
         const bytes = bytesOf([dot.actor, dot.seq]) + (named.has(conflict) ? 0 : placeBytes);
         if (dotsLeft === 0 || bytes > bytesLeft) metOmitted += 1;
         else {
-          getOrPut(named, conflict, () => ({ field, path, kept: [], lost: [] }))[side].push(dot);
+          getOrPut(named, conflict, () => ({ fieldKey, path, kept: [], lost: [] }))[side].push(dot);
           dotsLeft -= 1;
           bytesLeft -= bytes;
         }
@@ -176,10 +176,10 @@ export function boundMet(
  *
  * @param state after the event
  */
-export function conflictWithSide(type: EntityType, state: EntityState, event: Event): Conflict | undefined {
+export function conflictWithSide(type: TypeOptions, state: EntityState, event: Event): Conflict | undefined {
   if (isErased(event, state.erased?.by)) return undefined;
   const own = canonicalDotOf(event.dot, state.attempts);
-  return [{ field: everyField, path: [] }, ...changedPlaces(type, state, event)]
+  return [wholeEntity, ...changedPlaces(state, event)]
     .flatMap((place) => conflictsAt(type, state, place))
     .find((conflict) => sidesOf(conflict).some((dot) => sameDot(dot, own)));
 }
@@ -190,24 +190,25 @@ export function sidesOf({ kept, lost }: Conflict): readonly Dot[] {
 
 /** Orders by field, with `*` first, and then by path. A place comes directly before those below it. */
 export function comparePlaces(a: Place, b: Place): number {
-  let order = compareUtf8(a.field, b.field);
-  for (let at = 0; order === 0 && at < a.path.length && at < b.path.length; at += 1)
-    order = compareUtf8(a.path[at] as string, b.path[at] as string);
-  return order || a.path.length - b.path.length;
+  return compareUtf8(a.fieldKey, b.fieldKey) || comparePaths(a.path, b.path);
+}
+
+export function comparePaths(a: Place['path'], b: Place['path']): number {
+  let order = 0;
+  for (let at = 0; order === 0 && at < a.length && at < b.length; at += 1)
+    order = compareUtf8(a[at] as string, b[at] as string);
+  return order || a.length - b.length;
 }
 
 /** Whether a place is the outer place, or below it. */
 export function isWithin(place: Place, outer: Place): boolean {
-  return place.field === outer.field && outer.path.every((key, at) => key === place.path[at]);
+  return place.fieldKey === outer.fieldKey && outer.path.every((key, at) => key === place.path[at]);
 }
 
 /**
- * The fields whose conflicts no rule can decide: those that keep concurrent values, and `*` if an edit brings a deleted entity
- * back, because the result does not have what the delete removed.
+ * Whether no rule can decide the conflicts at a key: its policy keeps concurrent values, or it is `*` and an edit brings a deleted
+ * entity back, because the result does not have what the delete removed.
  */
-export function fieldsLeftToUsers({ fields, onDelete }: EntityType): readonly string[] {
-  const keeping = [...fields]
-    .filter(([, { policy, isRemoved }]) => policy.replacesObserved && !isRemoved)
-    .map(([name]) => name);
-  return onDelete === 'update-wins' ? [everyField, ...keeping] : keeping;
+export function isLeftToUsers({ onDelete }: TypeOptions, fieldKey: Place['fieldKey']): boolean {
+  return fieldKey === everyField ? onDelete === 'update-wins' : policyOf(fieldKey).replacesObserved;
 }

@@ -1,10 +1,10 @@
 import { dotKey, sameDot, type Dot } from '../clocks/dot.js';
 import { includes, type VersionVector } from '../clocks/version-vector.js';
 import { attemptsOf, compareEvents, includesAttemptOf, type AttemptsByDot } from '../crdt/duplicates.js';
+import { findPolicy } from '../crdt/field-key.js';
 import { onlyRemoves } from '../crdt/policy.js';
 import { getOrPut } from '../encoding/collections.js';
-import type { EntityType } from '../entity/entity-type.js';
-import type { Event } from '../events/event.js';
+import type { Event, TypeOptions } from '../events/event.js';
 import { valueDefinitionOf } from '../policies/definition-of.js';
 import { isRegister } from '../policies/policy-definition.js';
 import { everyField } from './conflicts.js';
@@ -39,7 +39,7 @@ export class LostWrites {
   private readonly replacements = new Map<string, Replacement[]>();
 
   constructor(
-    private readonly type: EntityType,
+    private readonly type: TypeOptions,
     private readonly attempts: AttemptsByDot,
   ) {}
 
@@ -157,19 +157,19 @@ export class LostWrites {
     const removed = new Set(kind === 'delete' ? [everyField] : []);
     const replaced = new Map([...removed].map((place) => [place, context]));
     const writes: Places['writes'][number][] = [];
-    for (const { field, change: json } of changes) {
-      const policy = this.type.fields.get(field)?.policy;
+    for (const { fieldKey, change: json } of changes) {
+      const policy = findPolicy(fieldKey);
       const change: unknown = policy?.readChange(json);
       if (!policy || change === undefined || policy.isBookkeeping?.(change)) continue;
       const { path, removes } = policy.scopeOf(change);
-      const place = JSON.stringify([field, path]);
+      const place = JSON.stringify([fieldKey, path]);
       if (removes === 'unaware') removed.add(place);
       if (removes !== 'nothing') replaced.set(place, context);
       else if (!replaced.has(place) && isRegister(valueDefinitionOf(policy.description)))
         replaced.set(place, policy.replacesObserved ? observed : context);
       if (removes !== 'nothing' || onlyRemoves(policy, change)) continue;
       const losesToDeletes = this.type.onDelete === 'delete-wins' || policy.resetsOnDelete === true;
-      const outer = path.map((_, length) => JSON.stringify([field, path.slice(0, length)]));
+      const outer = path.map((_, length) => JSON.stringify([fieldKey, path.slice(0, length)]));
       writes.push({
         losesAt: losesToDeletes ? [place, everyField] : [place],
         replacedAt: [place, ...outer, everyField],

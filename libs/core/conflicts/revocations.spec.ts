@@ -7,17 +7,19 @@ import { effectsOf } from './unseen-effects.js';
 
 describe('a revocation of escrow is not the removal of a client', () => {
   const type = entityTypeOf({ units: boundedCounter({ min: 0 }) });
-  const delivery = { set: { units: { kind: 'increment', by: 5 } } };
+  const delivery = { set: { 'units:bounded(0,)': { kind: 'increment', by: 5 } } };
   const revocation = eventOf('eu:2', {
     context: 'us:1 eu:1',
-    set: { units: { kind: 'revoke', proposal: ['eu~1', 1], holder: 'us~1', spend: 5, increment: 0 } },
+    set: {
+      'units:bounded(0,)': { kind: 'revoke', proposal: ['eu~1', 1], holder: 'us~1', spend: 5, increment: 0 },
+    },
   });
   const ofThirdRegion = eventOf('ap:1', delivery);
   const events = [
     eventOf('us:1', delivery),
     eventOf('eu:1', {
       context: 'us:1',
-      set: { units: { kind: 'propose', holder: 'us~1', isHolderLost: false } },
+      set: { 'units:bounded(0,)': { kind: 'propose', holder: 'us~1', isHolderLost: false } },
     }),
     revocation,
     ofThirdRegion,

@@ -1,5 +1,6 @@
 import { sameDot } from '../clocks/dot.js';
 import { includes } from '../clocks/version-vector.js';
+import { declaredFields } from '../entity/declared-fields.js';
 import type { EntityState } from '../entity/entity-state.js';
 import type { EntityType } from '../entity/entity-type.js';
 import type { Event } from '../events/event.js';
@@ -15,9 +16,9 @@ export function hasUnreadSiblings(
   state: EntityState,
   { dot: own, observed }: Pick<Event, 'dot' | 'observed'>,
 ): boolean {
-  for (const [name, { policy }] of type.fields) {
-    if (!policy.replacesObserved || !state.fields.has(name)) continue;
-    for (const { kept } of policy.conflictsAt?.(state.fields.get(name), []) ?? [])
+  for (const { fieldKey, policy } of declaredFields(type)) {
+    if (!policy.replacesObserved || !state.fields.has(fieldKey)) continue;
+    for (const { kept } of policy.conflictsAt?.(state.fields.get(fieldKey), []) ?? [])
       if (kept.some((dot) => !sameDot(dot, own) && !(observed && includes(observed, dot)))) return true;
   }
   return false;

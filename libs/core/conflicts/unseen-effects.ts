@@ -5,9 +5,11 @@
 import type { Dot } from '../clocks/dot.js';
 import type { VersionVector } from '../clocks/version-vector.js';
 import { includesAttemptOf } from '../crdt/duplicates.js';
+import { findPolicy, nameInKey, policyOf } from '../crdt/field-key.js';
 import { onlyRemoves } from '../crdt/policy.js';
+import { declaredName } from '../entity/declared-fields.js';
 import type { EntityState } from '../entity/entity-state.js';
-import { addsSomething, fieldOf, type EntityType } from '../entity/entity-type.js';
+import { addsSomething, type EntityType } from '../entity/entity-type.js';
 import type { Event } from '../events/event.js';
 
 /** What an event does at one place. `path` has the field, the keys of maps, and the element of a set as JSON. `[]` is the entity. */
@@ -22,14 +24,15 @@ const entityRemoval: Effect = { kind: 'removal', path: [] };
 export function effectsOf(type: EntityType, { kind, changes }: Changes): readonly Effect[] {
   if (kind === 'delete') return [entityRemoval];
   if (changes.length === 0) return [entityWrite];
-  return changes.flatMap(({ field, change: json }): Effect | [] => {
-    const { policy, isRemoved } = type.fields.get(field) ?? {};
+  return changes.flatMap(({ fieldKey, change: json }): Effect | [] => {
+    const policy = findPolicy(fieldKey);
     const change: unknown = policy?.readChange(json);
     if (policy === undefined || change === undefined || policy.isBookkeeping?.(change)) return [];
     const { path, removes } = policy.scopeOf(change);
+    const name = declaredName(type, fieldKey);
     if (!onlyRemoves(policy, change))
-      return isRemoved ? entityWrite : { kind: 'write', path: [field, ...path] };
-    return removes === 'nothing' || isRemoved ? [] : { kind: 'removal', path: [field, ...path] };
+      return name === undefined ? entityWrite : { kind: 'write', path: [name, ...path] };
+    return removes === 'nothing' || name === undefined ? [] : { kind: 'removal', path: [name, ...path] };
   });
 }
 
@@ -45,18 +48,18 @@ export function findUnseenEffects(
     const hasUnseenUpdate = [...state.liveUpdates].some(([actor, seq]) => isUnseen({ actor, seq }));
     return type.onDelete === 'update-wins' && hasUnseenUpdate ? [entityWrite] : [];
   }
-  const doesDeleteWin = type.onDelete === 'delete-wins' || returnsUnits(type, event);
+  const doesDeleteWin = type.onDelete === 'delete-wins' || returnsUnits(event);
   const hasUnseenDelete = doesDeleteWin && state.deletes.some(isUnseen);
-  const overridesDelete = hasUnseenDelete && (state.liveUpdates.size > 0 || addsSomething(type, event));
+  const overridesDelete = hasUnseenDelete && (state.liveUpdates.size > 0 || addsSomething(event));
   const unseen = { write: new Map<string, Effect>(), removal: new Map<string, Effect>() };
-  for (const { field, change: json } of event.changes) {
-    const { policy } = fieldOf(type, field);
-    if (!policy.winnersOver || !state.fields.has(field)) continue;
+  for (const { fieldKey, change: json } of event.changes) {
+    const policy = policyOf(fieldKey);
+    if (!policy.winnersOver || !state.fields.has(fieldKey)) continue;
     const change: unknown = policy.readChange(json);
-    const winners = policy.winnersOver(state.fields.get(field), change);
+    const winners = policy.winnersOver(state.fields.get(fieldKey), change);
     if (winners === undefined) continue;
     const { path: inField, removes } = policy.scopeOf(change);
-    const path = [field, ...inField];
+    const path = [nameInKey(fieldKey), ...inField];
     const kind = removes === 'nothing' ? 'removal' : 'write';
     if (winners.some(isUnseen)) unseen[kind].set(JSON.stringify(path), { kind, path });
     // "Remove tea, add tea" undoes no add of tea.
@@ -66,9 +69,9 @@ export function findUnseenEffects(
 }
 
 /** A delete resets a bounded counter under both rules. Units that were taken before it do not belong to the entity after it. */
-function returnsUnits(type: EntityType, { changes }: Changes): boolean {
-  return changes.some(({ field, change: json }) => {
-    const { policy } = fieldOf(type, field);
+function returnsUnits({ changes }: Changes): boolean {
+  return changes.some(({ fieldKey, change: json }) => {
+    const policy = policyOf(fieldKey);
     return policy.resetsOnDelete === true && onlyRemoves(policy, policy.readChange(json));
   });
 }

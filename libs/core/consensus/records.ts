@@ -1,6 +1,6 @@
 import type { Dot } from '../clocks/dot.js';
 import type { EntityRef, Event } from '../events/event.js';
-import { shardOfEntity, type Layout } from '../events/sharding.js';
+import { shardByRule } from '../events/sharding.js';
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
 import { canFollow, formatEpoch, parseEpoch } from './epoch.js';
 import type { StrongEvent, TermStart } from './strong-log.js';
@@ -12,7 +12,7 @@ import type { Membership, Memberships } from './membership.js';
 
 /** Internal entity of a shard. Its events are the shard's term starts. Declared types cannot have this name. */
 const shardType = 'atoll.shard';
-const termStartField = 'term-start';
+const termStartKey = 'term-start:record';
 
 /** The entity of all term starts of a shard, so that one query finds them. */
 export function shardEntity(shard: number): EntityRef {
@@ -28,13 +28,10 @@ export function isLogEntity(entity: EntityRef): boolean {
   return isShardEntity(entity) || isTypeMovesEntity(entity);
 }
 
-/**
- * Whether an entity belongs to a shard. Entities of undeclared types are accepted in any shard: their events
- * are stored and quarantined until the type is declared.
- */
-export function belongsToShard(entity: EntityRef, shard: number, layout: Layout): boolean {
+/** Whether an event is in the shard of its entity, by its own options. Those of an unreadable event are unknown. */
+export function isInItsShard({ entity, shard, options, isUnreadable }: Event, shards: number): boolean {
   if (isLogEntity(entity)) return entity.id === String(shard);
-  return !layout.types.has(entity.type) || shardOfEntity(entity, layout) === shard;
+  return isUnreadable === true || shardByRule(entity, options?.partitionBy, shards) === shard;
 }
 
 /** The parts of the event that records a term start. */
@@ -53,7 +50,7 @@ export function writeTermStart(
     entity: shardEntity(shard),
     kind: 'update',
     epoch,
-    changes: [{ field: termStartField, policyVersion: 1, change }],
+    changes: [{ fieldKey: termStartKey, change }],
     mutation: { id: `term-start.${epoch}.${shard}`, digest: '' },
   };
 }
@@ -62,7 +59,7 @@ export function writeTermStart(
 export function readTermStart({ entity, epoch: text, changes, dot, shard }: Event): TermStart | undefined {
   if (!isShardEntity(entity) || entity.id !== String(shard) || text === undefined) return undefined;
   const [first] = changes;
-  const change = first?.field === termStartField ? first.change : undefined;
+  const change = first?.fieldKey === termStartKey ? first.change : undefined;
   if (typeof change !== 'object' || change === null || Array.isArray(change)) return undefined;
   const { previousEpoch, previousSeq } = change as { readonly [key: string]: Json };
   const epoch = parseEpoch(text);
@@ -76,7 +73,7 @@ export function readTermStart({ entity, epoch: text, changes, dot, shard }: Even
 
 /** Internal entity with the records of type moves in a shard, and its restart records. Declared types cannot have this name. */
 const typeMovesType = 'atoll.type';
-const moveField = 'move';
+const moveKey = 'move:record';
 
 /** The entity of all records of type moves in a shard, so that one query finds them. */
 export function typeMovesEntity(shard: number): EntityRef {
@@ -114,7 +111,7 @@ function writeRecord(change: Json, shard: number, unique: string): RecordParts {
     entity: typeMovesEntity(shard),
     kind: 'update',
     schemaVersion: 1,
-    changes: [{ field: moveField, policyVersion: 1, change }],
+    changes: [{ fieldKey: moveKey, change }],
     mutation: { id: `atoll.type.${shard}.${unique}`, digest: '' },
   };
 }
@@ -127,7 +124,7 @@ export function writeRestartRecord(shard: number, { actor, seq }: Dot): RecordPa
 /** Decodes the record of an event; `undefined` if it has none, or an invalid one. */
 export function readTypeRecord({ entity, changes, dot, shard, epoch: text }: Event): TypeRecord | undefined {
   if (!isTypeMovesEntity(entity) || entity.id !== String(shard)) return undefined;
-  const change = changes[0]?.field === moveField ? changes[0].change : undefined;
+  const change = changes[0]?.fieldKey === moveKey ? changes[0].change : undefined;
   if (typeof change !== 'object' || change === null || Array.isArray(change)) return undefined;
   const { kind, type, phase, requiredVector } = change as { readonly [key: string]: Json };
   if (typeof type !== 'string' || typeof phase !== 'number' || !Number.isSafeInteger(phase) || phase < 0)

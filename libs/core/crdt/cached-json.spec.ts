@@ -13,14 +13,13 @@ import {
   storedValue,
   type EntityState,
 } from '../entity/entity-state.js';
-import type { EntityType } from '../entity/entity-type.js';
 import { rebuildFromLog } from '../entity/rebuild-from-log.js';
 import { addWinsMap, addWinsSet, counter } from './policies.js';
 
-function expectCanonical(type: EntityType, state: EntityState): void {
-  const value = storedValue(type, state);
-  expect(cachedStateJson(type, state)).toBe(canonicalText(encodeEntity(type, state)));
-  expect(cachedValueJson(type, state)).toBe(value && canonicalText(value));
+function expectCanonical(state: EntityState): void {
+  const value = storedValue(state);
+  expect(cachedStateJson(state)).toBe(canonicalText(encodeEntity(state)));
+  expect(cachedValueJson(state)).toBe(value && canonicalText(value));
 }
 
 test('the cached JSON is the canonical JSON after each event, for all policies', () => {
@@ -32,7 +31,7 @@ test('the cached JSON is the canonical JSON after each event, for all policies',
     let replica = emptyReplica(type);
     for (const event of playHistory(type, steps)) {
       replica = receive(replica, event);
-      expectCanonical(type, replica.state);
+      expectCanonical(replica.state);
     }
   });
   return withChunksOf(1, () => fc.assert(property));
@@ -55,8 +54,8 @@ test('the cached JSON is canonical for keys that UTF-8, UTF-16 and objects order
       10,
       'long'.repeat(200),
     ].flatMap((key) => [
-      ['set', { add: key }] as const,
-      ['map', { at: String(key), then: { by: 1 } }] as const,
+      ['set:awset', { add: key }] as const,
+      ['map:map(counter)', { at: String(key), then: { by: 1 } }] as const,
     ]);
-    expectCanonical(type, rebuildFromLog(type, [eventOf('us:1', { changes })]));
+    expectCanonical(rebuildFromLog(type, [eventOf('us:1', { changes })]));
   }));

@@ -21,10 +21,14 @@ import {
 import { inFullSize, propertyRuns } from '@atoll/test/scenario-size.js';
 import { includes } from '../clocks/version-vector.js';
 import { canonicalText } from '../encoding/canonical-json.js';
-import { entityValue } from '../entity/entity-state.js';
+import { entityValue, unwrittenValue } from '../entity/declared-fields.js';
+import { encodeEntity, storedValue } from '../entity/entity-state.js';
 import type { EntityType } from '../entity/entity-type.js';
+import { rebuildFromLog } from '../entity/rebuild-from-log.js';
 import type { Event } from '../events/event.js';
-import type { AnyPolicy } from './policy.js';
+import { stampChange, stampOfEvent } from './duplicates.js';
+import { fieldKeyOf, policyOf } from './field-key.js';
+import { needsRebuild, type AnyPolicy } from './policy.js';
 
 const runs = propertyRuns(1_000);
 
@@ -64,6 +68,34 @@ describe.each(Object.entries(policyCases))('%s', (name, { policy, definition, op
         if (replica.rebuilds > 0) met.rebuilds += 1;
       }),
       { numRuns: runs, met, above: { attempts: runs / 10, deletes: runs / 10, rebuilds: runs / 20 } },
+    );
+  });
+
+  test('the declared policy has the state and the value of the policy of its key', () => {
+    fc.assert(
+      fc.property(histories, (events) => {
+        const ofKey = policyOf(fieldKeyOf(name, policy));
+        const [declared, merged] = [policy, ofKey].map((one) => {
+          let state: unknown = one.initial();
+          for (const event of events.filter(({ dot }) => dot.actor === events[0]?.dot.actor))
+            for (const change of changesOf(one, event)) {
+              const stamp = stampChange(stampOfEvent(event, new Map()), change, 'canonical');
+              const next: unknown = one.apply(state, stamp);
+              if (next !== needsRebuild) state = next;
+            }
+          return one.encode(state);
+        });
+        expect(declared).toEqual(merged);
+        const state = rebuildFromLog(type, events);
+        const withoutFields = rebuildFromLog({ ...type, fields: new Map() } as EntityType, events);
+        expect(encodeEntity(withoutFields)).toEqual(encodeEntity(state));
+        // A stored value has no default, and no field without changes.
+        const stored = storedValue(withoutFields);
+        expect(stored && (stored[fieldKeyOf(name, policy)] ?? unwrittenValue({ policy }))).toEqual(
+          entityValue(type, state)?.[name],
+        );
+      }),
+      { numRuns: propertyRuns(200) },
     );
   });
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Json } from '../encoding/json.js';
 import { addWinsMap } from './collections/add-wins-map.js';
-import { addWinsSet, counter, custom, lastWriterWins, multiValue } from './policies.js';
+import { addWinsSet, counter, lastWriterWins, multiValue } from './policies.js';
 import { isStorable, pointer, readInteger, readNumber } from './validation.js';
 
 const unstorable: readonly Json[] = [
@@ -17,14 +17,6 @@ const unstorable: readonly Json[] = [
 describe('isStorable', () => {
   it.each(unstorable.map((json) => [JSON.stringify(json), json] as const))('rejects %s', (_text, json) => {
     expect(isStorable(json)).toBe(false);
-    const anything = custom<Json, Json>({
-      name: 'any',
-      version: 1,
-      operations: ['put'],
-      initial: null,
-      decide: (_value, operation) => ({ change: operation }),
-      apply: (_value, change) => change,
-    });
     for (const policy of [lastWriterWins(), multiValue()]) {
       expect(policy.readChange({ value: json })).toBeUndefined();
       const stamp = {
@@ -36,7 +28,6 @@ describe('isStorable', () => {
         path: '/value',
       });
     }
-    expect(anything.readChange(json)).toBeUndefined();
     expect(addWinsSet().readChange({ add: json })).toBeUndefined();
     expect(addWinsMap(counter()).readChange({ remove: json })).toBeUndefined();
   });

@@ -1,6 +1,6 @@
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
 import { isWellFormed } from '../encoding/text-limits.js';
-import type { Operation, Rejection, ValueSchema } from './policy.js';
+import type { Operation, Rejection } from './policy.js';
 
 /** Rejects an operation that the policy does not have, and lists those it has. */
 export function unknownOperation(policy: string, { op }: Operation, known: readonly string[]): Rejection {
@@ -32,17 +32,6 @@ export function wrongArguments(operation: Operation, names: readonly string[]): 
   return undefined;
 }
 
-/** What a write of the value would store; `undefined` if the value schema rejects it, or a transform throws. */
-export function outputOf(schema: ValueSchema | undefined, value: Json): Json | undefined {
-  if (!schema || value === null) return value;
-  try {
-    const checked = schema.check(value);
-    return checked.kind === 'valid' ? checked.value : undefined;
-  } catch {
-    return undefined;
-  }
-}
-
 /** The JSON pointer (RFC 6901) of a property. */
 export function pointer(name: string): string {
   return `/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`;
@@ -57,7 +46,7 @@ export function hasExactly(json: Json, names: readonly string[]): json is JsonOb
 /**
  * True if a JSON value can be stored and compared in every region: its numbers are finite (`1e999` parses as infinite), and
  * no string or key has U+0000 or a lone surrogate. Requests of clients are checked earlier; this check is for the changes
- * of peers and of custom policies (INV-14).
+ * of peers (INV-14) and the output of value schemas.
  */
 export function isStorable(json: Json): boolean {
   if (typeof json === 'string') return isWellFormed(json);

@@ -14,7 +14,7 @@ import {
   allPoliciesType,
 } from '@atoll/test/properties/policy-definitions.js';
 import { propertyRuns } from '@atoll/test/scenario-size.js';
-import { entityValue } from './entity-state.js';
+import { entityValue } from './declared-fields.js';
 import { rebuildFromLog } from './rebuild-from-log.js';
 
 const runs = propertyRuns(1_500);

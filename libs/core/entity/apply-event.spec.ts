@@ -1,10 +1,11 @@
 import { expect, test } from 'vitest';
 import { dotOf, eventOf, entityTypeOf, vectorOf } from '@atoll/test/properties/make-event.js';
 import type { Dot } from '../clocks/dot.js';
-import type { Event } from '../events/event.js';
+import type { DeleteRule, Event } from '../events/event.js';
 import { applyEvent } from './apply-event.js';
-import { type EntityState, entityValue, emptyEntity } from './entity-state.js';
-import type { DeleteRule, EntityType } from './entity-type.js';
+import { entityValue } from './declared-fields.js';
+import { type EntityState, emptyEntity } from './entity-state.js';
+import type { EntityType } from './entity-type.js';
 import { rebuildFromLog } from './rebuild-from-log.js';
 import { addWinsSet, counter, lastWriterWins } from '../crdt/policies.js';
 
@@ -13,9 +14,9 @@ const cart = (onDelete: DeleteRule): EntityType =>
 const updateWins = cart('update-wins');
 const deleteWins = cart('delete-wins');
 
-const set = (value: string) => ['name', { value }] as const;
-const like = (by: number) => ['likes', { by }] as const;
-const tag = (op: 'add' | 'remove', value: string) => ['tags', { [op]: value }] as const;
+const set = (value: string) => ['name:lww', { value }] as const;
+const like = (by: number) => ['likes:counter', { by }] as const;
+const tag = (op: 'add' | 'remove', value: string) => ['tags:awset', { [op]: value }] as const;
 
 function applied(type: EntityType, events: readonly Event[]): EntityState {
   let state = emptyEntity;

@@ -1,12 +1,13 @@
+import { policyOf } from '../crdt/field-key.js';
 import { assert } from '../encoding/assert.js';
 import { compareDots, type Dot } from '../clocks/dot.js';
 import { includes, emptyVector, withDot, type VersionVector } from '../clocks/version-vector.js';
 import { copyMap } from '../encoding/collections.js';
-import type { Event, FieldChange } from '../events/event.js';
+import type { Event, FieldChange, FieldKey, TypeOptions } from '../events/event.js';
 import { stampOfEvent, stampChange, type CommandStamp } from '../crdt/duplicates.js';
 import { headsAfterRemoval, headsAfterUpdate } from '../crdt/heads.js';
 import { writtenVersion, type EntityState } from './entity-state.js';
-import { addsSomething, type EntityType, fieldOf, isBookkeeping } from './entity-type.js';
+import { addsSomething, isBookkeeping } from './entity-type.js';
 import { applyErased, isErased } from './erasure.js';
 import { needsRebuild, type StampedChange } from '../crdt/policy.js';
 import { withoutRemoved } from '../crdt/rebuild.js';
@@ -34,7 +35,7 @@ const rebuildForDetail: Rebuild = { kind: 'rebuild', reason: 'missing-detail' };
  * @param attempts dots of the other stored events of the same command, applied or not
  */
 export function applyEvent(
-  type: EntityType,
+  type: TypeOptions,
   state: EntityState,
   event: Event,
   attempts: readonly Dot[],
@@ -44,25 +45,25 @@ export function applyEvent(
     return { kind: 'applied', state: applyErased(state, [event]) };
   if (attempts.some((attempt) => includes(state.seen, attempt)))
     return { kind: 'rebuild', reason: 'duplicate' };
-  return applyNew(type, withWritten(type, state, event), event);
+  return applyNew(type, withWritten(state, event), event);
 }
 
-function withWritten(type: EntityType, state: EntityState, event: Event): EntityState {
-  if (isBookkeeping(type, event)) return { ...state, written: writtenVersion(state) };
+function withWritten(state: EntityState, event: Event): EntityState {
+  if (isBookkeeping(event)) return { ...state, written: writtenVersion(state) };
   return state.written ? { ...state, written: withDot(state.written, event.dot) } : state;
 }
 
 /** Applies an event that is not erased, and whose command has no other applied attempt. */
-function applyNew(type: EntityType, state: EntityState, event: Event): Applied | Rebuild {
+function applyNew(type: TypeOptions, state: EntityState, event: Event): Applied | Rebuild {
   const seen = withDot(state.seen, event.dot);
   const events = state.events + 1;
   const stamp = stampOfEvent(event, state.attempts);
   if (event.kind === 'delete') return applyDelete(type, { ...state, seen, events }, stamp);
   const isIgnored = type.onDelete === 'delete-wins' && !state.deletes.every(stamp.covers);
   const role = isIgnored ? 'duplicate' : 'canonical';
-  const fields = applyChanges(type, state, event.changes, { stamp, role });
+  const fields = applyChanges(state, event.changes, { stamp, role });
   if (fields === needsRebuild) return rebuildForDetail;
-  if (!addsSomething(type, event)) return { kind: 'applied', state: { ...state, seen, events, fields } };
+  if (!addsSomething(event)) return { kind: 'applied', state: { ...state, seen, events, fields } };
   const heads = headsAfterUpdate(state.heads, stamp, state.deletes);
   const liveUpdates = isIgnored ? state.liveUpdates : withUpdate(state, event, seen);
   return { kind: 'applied', state: { ...state, seen, events, liveUpdates, heads, fields } };
@@ -92,7 +93,6 @@ function removesWholePrefixes({ attempts }: EntityState, { event: { context } }:
  * policies with `appliesDuplicates` receive them.
  */
 function applyChanges(
-  type: EntityType,
   state: EntityState,
   changes: readonly FieldChange[],
   { stamp, role }: { readonly stamp: CommandStamp } & Pick<StampedChange<unknown>, 'role'>,
@@ -100,8 +100,8 @@ function applyChanges(
   if (changes.length === 0) return state.fields;
   const fields = copyMap(state.fields);
   let canRemove = state.attempts.size === 0;
-  for (const { field: name, change: json } of changes) {
-    const { policy } = fieldOf(type, name);
+  for (const { fieldKey, change: json } of changes) {
+    const policy = policyOf(fieldKey);
     if (role === 'duplicate' && !policy.appliesDuplicates) continue;
     if (policy.resetsOnDelete === true && !state.deletes.every(stamp.covers)) continue;
     const change: unknown = policy.readChange(json);
@@ -110,16 +110,16 @@ function applyChanges(
       if (!removesWholePrefixes(state, stamp)) return needsRebuild;
       canRemove = true;
     }
-    const before: unknown = fields.has(name) ? fields.get(name) : policy.initial();
+    const before: unknown = fields.has(fieldKey) ? fields.get(fieldKey) : policy.initial();
     const after: unknown = policy.apply(before, stampChange(stamp, change, role));
     if (after === needsRebuild) return needsRebuild;
-    fields.set(name, after);
+    fields.set(fieldKey, after);
   }
   return fields;
 }
 
 /** Applies a delete whose command has no other attempt. No applied event has seen it yet. */
-function applyDelete(type: EntityType, state: EntityState, stamp: CommandStamp): Applied | Rebuild {
+function applyDelete(type: TypeOptions, state: EntityState, stamp: CommandStamp): Applied | Rebuild {
   const deletes = [...state.deletes.filter((dot) => !stamp.covers(dot)), stamp.dot].sort(compareDots);
   const heads = headsAfterRemoval(state.heads, stamp);
   if (type.onDelete === 'delete-wins') {
@@ -128,7 +128,7 @@ function applyDelete(type: EntityType, state: EntityState, stamp: CommandStamp):
     return { kind: 'applied', state: { ...state, deletes, heads, liveUpdates: emptyVector, fields } };
   }
   if (!removesWholePrefixes(state, stamp)) return rebuildForDetail;
-  const fields = removeFromFields(type, state.fields, stamp.covers);
+  const fields = removeFromFields(state.fields, stamp.covers);
   if (fields === needsRebuild) return rebuildForDetail;
   const liveUpdates = withoutRemoved(state.liveUpdates, stamp.covers);
   return { kind: 'applied', state: { ...state, deletes, heads, liveUpdates, fields } };
@@ -136,32 +136,31 @@ function applyDelete(type: EntityType, state: EntityState, stamp: CommandStamp):
 
 /** The fields after a delete. With delete-wins, no applied update has seen it. */
 export function withoutContributions(
-  type: EntityType,
+  type: TypeOptions,
   fields: EntityState['fields'],
   isRemoved: (dot: Dot) => boolean,
 ): EntityState['fields'] | typeof needsRebuild {
-  const kept = type.onDelete === 'delete-wins' ? fieldsWithDuplicates(type, fields) : fields;
-  return removeFromFields(type, kept, isRemoved);
+  const kept = type.onDelete === 'delete-wins' ? fieldsWithDuplicates(fields) : fields;
+  return removeFromFields(kept, isRemoved);
 }
 
 function removeFromFields(
-  type: EntityType,
   fields: EntityState['fields'],
   isRemoved: (dot: Dot) => boolean,
 ): EntityState['fields'] | typeof needsRebuild {
-  const remaining = new Map<string, unknown>();
-  for (const [name, before] of fields) {
-    const { policy } = fieldOf(type, name);
+  const remaining = new Map<FieldKey, unknown>();
+  for (const [fieldKey, before] of fields) {
+    const policy = policyOf(fieldKey);
     // No applied change has seen the delete, so the whole field starts again.
     if (policy.resetsOnDelete === true) continue;
     const after: unknown = policy.removeWhere(before, isRemoved);
     if (after === needsRebuild) return needsRebuild;
-    remaining.set(name, after);
+    remaining.set(fieldKey, after);
   }
   return remaining;
 }
 
 /** The fields to keep after a delete-wins delete. All others start again from their initial state. */
-function fieldsWithDuplicates(type: EntityType, fields: EntityState['fields']): EntityState['fields'] {
-  return new Map([...fields].filter(([name]) => fieldOf(type, name).policy.appliesDuplicates));
+function fieldsWithDuplicates(fields: EntityState['fields']): EntityState['fields'] {
+  return new Map([...fields].filter(([fieldKey]) => policyOf(fieldKey).appliesDuplicates));
 }

@@ -11,7 +11,10 @@ test('an event and a state grow by one entry of a version vector for each furthe
   let replica = emptyReplica(entityTypeOf({ body: lastWriterWins() }));
   const dots = ['us:1', 'eu:1', 'ap:1', 'sa:1', 'af:1'];
   const sizes = dots.map((dot, at) => {
-    const event = eventOf(dot, { context: dots.slice(0, at).join(' '), set: { body: { value: 'a value' } } });
+    const event = eventOf(dot, {
+      context: dots.slice(0, at).join(' '),
+      set: { 'body:lww': { value: 'a value' } },
+    });
     replica = receive(replica, event);
     return { event: encodeEvent(event).length, state: storedBytes(replica).length };
   });

@@ -22,9 +22,10 @@ import { addWinsMap, counter, text } from '../crdt/policies.js';
 import type { AnyPolicy, Operation } from '../crdt/policy.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import type { Json } from '../encoding/json.js';
-import type { Event } from '../events/event.js';
-import { encodeEntity, entityValue, type EntityState } from './entity-state.js';
-import type { DeleteRule, EntityType } from './entity-type.js';
+import type { DeleteRule, Event } from '../events/event.js';
+import { entityValue } from './declared-fields.js';
+import { encodeEntity, type EntityState } from './entity-state.js';
+import type { EntityType } from './entity-type.js';
 
 const runs = propertyRuns(400);
 
@@ -68,7 +69,7 @@ function historiesOf(type: EntityType, operation: fc.Arbitrary<Operation>): fc.A
 function checkHistories(
   type: EntityType,
   histories: fc.Arbitrary<readonly Event[]>,
-  shown = (state: EntityState): string => canonicalText(encodeEntity(type, state)),
+  shown = (state: EntityState): string => canonicalText(encodeEntity(state)),
 ): void {
   const counts = noCheckpointCounts();
   const expectSame = (fromCheckpoint: EntityState, fromLog: EntityState): void =>
@@ -178,7 +179,7 @@ test.each<[string, { readonly leaseMillis?: number }, readonly CounterStep[]]>([
 ])('a checkpoint gives the same bytes as the whole log if a later revocation %s', (_what, options, steps) => {
   const type = typeOf(counterField, boundedCounter({ min: 0 }, options), 'update-wins');
   const { events } = playCounterSteps(type, steps);
-  const bytesOf = (state: EntityState): string => canonicalText(encodeEntity(type, state));
+  const bytesOf = (state: EntityState): string => canonicalText(encodeEntity(state));
   const expectSame = (fromCheckpoint: EntityState, fromLog: EntityState): void =>
     expect(bytesOf(fromCheckpoint)).toBe(bytesOf(fromLog));
   for (let seed = 0; seed < 200; seed += 1)

@@ -9,6 +9,7 @@ import {
   withDot,
   type VersionVector,
 } from '../clocks/version-vector.js';
+import { findPolicy } from '../crdt/field-key.js';
 import type { AnyPolicy } from '../crdt/policy.js';
 import { storedObject } from '../crdt/state-codec.js';
 import { assert } from '../encoding/assert.js';
@@ -17,7 +18,6 @@ import { getOrPut } from '../encoding/collections.js';
 import type { Json, JsonObject } from '../encoding/json.js';
 import type { Event, FieldChange } from '../events/event.js';
 import { decodeEntity, emptyEntity, encodeEntity, type EntityState } from './entity-state.js';
-import type { EntityType } from './entity-type.js';
 
 /**
  * The state of an entity after some of its events, from which it can be rebuilt with the others only (PROTOCOL §4).
@@ -35,17 +35,16 @@ export interface Checkpoint {
 /** The start of an entity's log. */
 export const emptyCheckpoint: Checkpoint = { state: emptyEntity, known: emptyVector };
 
-export function encodeCheckpoint(type: EntityType, { state, known }: Checkpoint): JsonObject {
-  return { known: encodeVector(known), state: encodeEntity(type, state) };
+export function encodeCheckpoint({ state, known }: Checkpoint): JsonObject {
+  return { known: encodeVector(known), state: encodeEntity(state) };
 }
 
 /** Decodes a checkpoint that this region encoded itself. */
-export function decodeCheckpoint(type: EntityType, json: Json): Checkpoint {
+export function decodeCheckpoint(json: Json): Checkpoint {
   const stored = storedObject(json);
   const known = decodeVector(stored.known);
   assert(known !== undefined, 'a stored version vector is an object of seqs');
-  const state = decodeEntity(type, stored.state as Json);
-  return state.isOutdated ? emptyCheckpoint : { state, known };
+  return { state: decodeEntity(stored.state as Json), known };
 }
 
 /** The dots of the other attempts of an event's command, and possibly its own. None if the command was not retried. */
@@ -57,34 +56,33 @@ export type AttemptsOf = (dot: Dot) => readonly Dot[];
  * @param attemptsOf without it, each event must be known to the checkpoint, or have seen all of it
  */
 export function canRebuildFrom(
-  type: EntityType,
   checkpoint: Checkpoint,
   events: readonly Event[],
   attemptsOf?: AttemptsOf,
 ): boolean {
   const { state, known } = checkpoint;
   if (!covers(lastOf(events, state.seen), known)) return false;
-  const mustHaveSeen = (event: Event): VersionVector => (discardsSomething(type, event) ? known : state.seen);
+  const mustHaveSeen = (event: Event): VersionVector => (discardsSomething(event) ? known : state.seen);
   const concurrent = events.filter(
     (event) => !includes(known, event.dot) && !covers(event.context, mustHaveSeen(event)),
   );
   if (concurrent.length === 0) return true;
-  if (!attemptsOf || events.some((event) => canReviseOthers(type, event))) return false;
-  const removals = events.filter((event) => includes(known, event.dot) && removesSomething(type, event));
+  if (!attemptsOf || events.some((event) => canReviseOthers(event))) return false;
+  const removals = events.filter((event) => includes(known, event.dot) && removesSomething(event));
   const removalDots = new Set(removals.map(({ dot }) => dotKey(dot)));
   const hasShapedState = (dot: Dot): boolean => includes(state.seen, dot) || removalDots.has(dotKey(dot));
   if (concurrent.some(({ dot }) => attemptsOf(dot).some(hasShapedState))) return false;
   // Of a retried command, the changes of another attempt may count.
   const considered = removals.filter(({ dot }) => attemptsOf(dot).length === 0);
-  return onlyRepeatRemovals(type, state, concurrent, considered);
+  return onlyRepeatRemovals(state, concurrent, considered);
 }
 
 /** Whether an event can change the effect of others without a removal: an erasure, a change of a text or of escrow. */
-export function canReviseOthers(type: EntityType, event: Event): boolean {
+export function canReviseOthers(event: Event): boolean {
   return (
     event.erasure !== undefined ||
-    event.changes.some(({ field }) => {
-      const policy = type.fields.get(field)?.policy;
+    event.changes.some(({ fieldKey }) => {
+      const policy = findPolicy(fieldKey);
       return !policy || policy.appliesDuplicates || policy.discarding !== undefined;
     })
   );
@@ -95,15 +93,14 @@ export function canReviseOthers(type: EntityType, event: Event): boolean {
  * removal or a delete, which had seen as much of the state.
  */
 function onlyRepeatRemovals(
-  type: EntityType,
   state: EntityState,
   events: readonly Event[],
   considered: readonly Event[],
 ): boolean {
   const inState = [...state.attempts.values()].flat().reduce((all, dot) => withDot(all, dot), state.seen);
-  const keyOf = ({ field, change }: FieldChange): string => canonicalText([field, change]);
+  const keyOf = ({ fieldKey, change }: FieldChange): string => canonicalText([fieldKey, change]);
   const removalsOf = ({ changes }: Event): readonly FieldChange[] =>
-    changes.filter((change) => hasChange(type, { changes: [change] }, isRemoval));
+    changes.filter((change) => hasChange({ changes: [change] }, isRemoval));
   const deletes = considered.filter(({ kind }) => kind === 'delete');
   const byRemoval = new Map<string, Event[]>();
   for (const event of considered)
@@ -111,11 +108,7 @@ function onlyRepeatRemovals(
   return events.every((event) => {
     const seen = intersection(event.context, inState);
     const sawAsMuch = ({ context }: Event): boolean => covers(context, seen);
-    const removesUnseen = hasChange(
-      type,
-      event,
-      (policy, change) => policy.scopeOf(change).removes === 'unaware',
-    );
+    const removesUnseen = hasChange(event, (policy, change) => policy.scopeOf(change).removes === 'unaware');
     if (!removesUnseen && deletes.some(sawAsMuch)) return true;
     return (
       event.kind !== 'delete' && removalsOf(event).every((one) => byRemoval.get(keyOf(one))?.some(sawAsMuch))
@@ -129,14 +122,14 @@ export function lastOf(events: readonly Event[], before: VersionVector): Version
 }
 
 /** Whether an event can remove what earlier or concurrent events contribute. */
-export function removesSomething(type: EntityType, event: Pick<Event, 'kind' | 'changes'>): boolean {
-  return event.kind === 'delete' || hasChange(type, event, isRemoval);
+export function removesSomething(event: Pick<Event, 'kind' | 'changes'>): boolean {
+  return event.kind === 'delete' || hasChange(event, isRemoval);
 }
 
 /** Whether an event can take the effect away from events that it has seen, as a revocation of escrow does. */
-export function discardsSomething(type: EntityType, event: Event): boolean {
-  const changes = event.changes.filter(({ field }) => type.fields.get(field)?.policy.discarding);
-  return hasChange(type, { changes }, (policy, change) => policy.discarding?.isDiscarding(change) === true);
+export function discardsSomething(event: Event): boolean {
+  const changes = event.changes.filter(({ fieldKey }) => findPolicy(fieldKey)?.discarding);
+  return hasChange({ changes }, (policy, change) => policy.discarding?.isDiscarding(change) === true);
 }
 
 function isRemoval(policy: AnyPolicy, change: unknown): boolean {
@@ -144,13 +137,12 @@ function isRemoval(policy: AnyPolicy, change: unknown): boolean {
 }
 
 function hasChange(
-  type: EntityType,
   { changes }: Pick<Event, 'changes'>,
   isWanted: (policy: AnyPolicy, change: unknown) => boolean,
 ): boolean {
-  return changes.some(({ field, change: json }) => {
-    // An erased event is applied even if its fields are unknown.
-    const policy = type.fields.get(field)?.policy;
+  return changes.some(({ fieldKey, change: json }) => {
+    // An erased event is applied even if its policies are unknown.
+    const policy = findPolicy(fieldKey);
     const change: unknown = policy?.readChange(json);
     return policy !== undefined && change !== undefined && isWanted(policy, change);
   });

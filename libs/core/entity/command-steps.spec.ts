@@ -1,14 +1,8 @@
 import { expect, it, vi } from 'vitest';
 import { entityTypeOf, eventOf } from '@atoll/test/properties/make-event.js';
 import { scenario } from '@atoll/test/properties/scenario.js';
-import {
-  addWinsMap,
-  addWinsSet,
-  boundedCounter,
-  lastWriterWins,
-  multiValue,
-  removeWinsSet,
-} from '../crdt/policies.js';
+import { fieldKeyOf, policyOf } from '../crdt/field-key.js';
+import { addWinsMap, boundedCounter, lastWriterWins, multiValue, removeWinsSet } from '../crdt/policies.js';
 import type { Operation } from '../crdt/policy.js';
 import { decideChange } from './decide-change.js';
 import { isSuperseded } from './entity-state.js';
@@ -68,27 +62,17 @@ it('a change removes a key less often if many tombstones remain under it', () =>
   expect(regions.logAt('eu').map(({ changes }) => changes.length)).toEqual([500, 10]);
 });
 
-it.each([
-  ['accepted', () => null],
-  ['rejected', (at: number) => [at]],
-])('the value of a removed field is computed once for a change that is %s', (kind, valueOf) => {
-  const policy = addWinsSet();
-  const type = {
-    ...entityTypeOf({}),
-    fields: new Map([['tags', { policy, declaredIn: [], isRemoved: true as const }]]),
-  };
-  const state = rebuildFromLog(type, [eventOf('eu:1', { changes: [['tags', { add: 'tea' }]] })]);
-  const operations = Array.from({ length: 100 }, (_, at) => ({
-    field: 'tags',
-    op: 'set',
-    value: valueOf(at),
-  }));
-  const value = vi.spyOn(policy, 'value');
+it('the value of an undeclared field is computed once, however often a change clears it', () => {
+  const type = entityTypeOf({ title: lastWriterWins() });
+  const state = rebuildFromLog(type, [eventOf('eu:1', { changes: [['tags:awset', { add: 'tea' }]] })]);
+  const operations = Array.from({ length: 100 }, () => ({ field: 'tags', op: 'clear' }));
+  const value = vi.spyOn(policyOf('tags:awset'), 'value');
   const stamp = eventOf('eu:2', { context: 'eu:1' });
-  expect(decideChange(type, state, { kind: 'update', operations, hasObserved: false }, stamp).kind).toBe(
-    kind,
-  );
+  expect(decideChange(type, state, { kind: 'update', operations, hasObserved: false }, stamp)).toMatchObject({
+    changes: [{ change: { remove: 'tea' } }],
+  });
   expect(value.mock.calls.length).toBeLessThan(5);
+  value.mockRestore();
 });
 
 it.each([lastWriterWins(), multiValue()])(
@@ -97,11 +81,13 @@ it.each([lastWriterWins(), multiValue()])(
     const type = entityTypeOf({ title: policy });
     const get = vi.fn(() => 1);
     const value = Object.defineProperty({}, 'large', { get, enumerable: true });
-    const state = rebuildFromLog(type, [eventOf('eu:1', { changes: [['title', { value }]] })]);
+    const state = rebuildFromLog(type, [
+      eventOf('eu:1', { changes: [[fieldKeyOf('title', policy), { value }]] }),
+    ]);
     const { changes } = eventOf('us:1', {
-      changes: Array.from({ length: 1_000 }, (_, at) => ['title', { value: [at] }]),
+      changes: Array.from({ length: 1_000 }, (_, at) => [fieldKeyOf('title', policy), { value: [at] }]),
     });
-    expect(isSuperseded(type, state, changes)).toBe(true);
+    expect(isSuperseded(state, changes)).toBe(true);
     expect(get.mock.calls.length).toBeLessThan(10);
   },
 );

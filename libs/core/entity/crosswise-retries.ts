@@ -9,11 +9,11 @@
 import { includes } from '../clocks/version-vector.js';
 import { cyclesAmong } from '../crdt/causal-ranks.js';
 import { compareEvents, type ExecutedCommand } from '../crdt/duplicates.js';
+import { policyOf } from '../crdt/field-key.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import { getOrPut } from '../encoding/collections.js';
 import type { Event, FieldChange } from '../events/event.js';
 import { valueDefinitionOf } from '../policies/definition-of.js';
-import { fieldOf, type EntityType } from './entity-type.js';
 
 /** What the attempts of one command did to one counter or text. */
 interface Differences extends ExecutedCommand {
@@ -23,13 +23,10 @@ interface Differences extends ExecutedCommand {
 }
 
 /** The latest attempts that count with other changes than their own, each with its replacement. */
-export function resolveCrosswiseRetries(
-  type: EntityType,
-  commands: readonly ExecutedCommand[],
-): ReadonlyMap<Event, Event> {
+export function resolveCrosswiseRetries(commands: readonly ExecutedCommand[]): ReadonlyMap<Event, Event> {
   const byPlace = new Map<string, Differences[]>();
   for (const command of commands.filter(isRetriedUnchanged))
-    for (const [place, differences] of differencesOf(type, command))
+    for (const [place, differences] of differencesOf(command))
       if (hasChoice(differences)) getOrPut(byPlace, place, () => []).push(differences);
   const replacements = new Map<Event, Event>();
   for (const cycle of [...byPlace.values()].flatMap(cyclesAmong)) {
@@ -51,17 +48,17 @@ function isRetriedUnchanged({ attempts, latest }: ExecutedCommand): boolean {
 }
 
 /** By place. */
-function differencesOf(type: EntityType, command: ExecutedCommand): ReadonlyMap<string, Differences> {
+function differencesOf(command: ExecutedCommand): ReadonlyMap<string, Differences> {
   const places = new Map<string, Differences>();
   for (const attempt of command.attempts) {
     for (const change of attempt.changes) {
-      const { policy } = fieldOf(type, change.field);
+      const policy = policyOf(change.fieldKey);
       const { kind, addsUp } = valueDefinitionOf(policy.description);
       const isText = kind === 'text';
       if (!isText && !(kind === 'scalar' && addsUp)) continue;
       const { path, removes } = policy.scopeOf(policy.readChange(change.change));
       if (removes !== 'nothing') continue;
-      const { byAttempt } = getOrPut(places, JSON.stringify([change.field, path]), (): Differences => ({
+      const { byAttempt } = getOrPut(places, JSON.stringify([change.fieldKey, path]), (): Differences => ({
         ...command,
         isText,
         byAttempt: new Map(),

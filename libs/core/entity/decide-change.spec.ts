@@ -3,7 +3,8 @@ import { dotOf, eventOf, entityTypeOf } from '@atoll/test/properties/make-event.
 import { emptyVector } from '../clocks/version-vector.js';
 import { decideChange, type EntityCommand, type EntityStamp } from './decide-change.js';
 import { applyEvent } from './apply-event.js';
-import { type EntityState, entityValue, emptyEntity } from './entity-state.js';
+import { entityValue } from './declared-fields.js';
+import { type EntityState, emptyEntity } from './entity-state.js';
 import { addWinsSet, counter, lastWriterWins } from '../crdt/policies.js';
 
 const type = entityTypeOf({ name: lastWriterWins(), likes: counter(), tags: addWinsSet() });
@@ -17,7 +18,7 @@ function decide(operations: EntityCommand['operations'], state: EntityState = em
   return decideChange(type, state, { kind: 'update', operations, hasObserved: false }, stamp);
 }
 
-test('an accepted command returns its field changes in order, with their policy versions', () => {
+test('an accepted command returns its field changes in order, with their keys', () => {
   const decided = decide([
     { field: 'likes', op: 'increment', by: 2 },
     { field: 'name', op: 'set', value: 'tea' },
@@ -25,8 +26,8 @@ test('an accepted command returns its field changes in order, with their policy 
   expect(decided).toEqual({
     kind: 'accepted',
     changes: [
-      { field: 'likes', policyVersion: 1, change: { by: 2 } },
-      { field: 'name', policyVersion: 1, change: { value: 'tea' } },
+      { fieldKey: 'likes:counter', change: { by: 2 } },
+      { fieldKey: 'name:lww', change: { value: 'tea' } },
     ],
     hasEffect: true,
   });

@@ -1,17 +1,18 @@
+import { checkValue } from '../crdt/check-value.js';
 import { assert } from '../encoding/assert.js';
-import { canonicalText } from '../encoding/canonical-json.js';
 import { getOrPut } from '../encoding/collections.js';
 import type { Json, JsonObject } from '../encoding/json.js';
-import { regionOf, type Dot } from '../clocks/dot.js';
+import type { Dot } from '../clocks/dot.js';
 import type { HybridTimestamp } from '../clocks/hybrid-timestamp.js';
 import { covers, includes, type VersionVector } from '../clocks/version-vector.js';
 import { eventDataLengthMax, type DomainEvent } from '../events/annotations.js';
-import { operationsMax, type FieldChange } from '../events/event.js';
+import { operationsMax, type FieldChange, type FieldKey } from '../events/event.js';
 import { stampOfEvent, stampChange } from '../crdt/duplicates.js';
 import type { RegisterChange } from '../crdt/registers/register-change.js';
+import { declaredFields, fieldOfOperation, unknownField, type DeclaredField } from './declared-fields.js';
 import { writtenVersion, type EntityState } from './entity-state.js';
 import { addsSomething, isDeclared, type EntityType, type Field } from './entity-type.js';
-import { isRemovedType, replaceUndeclared } from './removed-fields.js';
+import { clearingOperations } from './undeclared-data.js';
 import {
   noClusterView,
   isNoop,
@@ -27,7 +28,7 @@ import {
 import { definitionOf } from '../policies/definition-of.js';
 import { needsResolution, resolveOperation, type ResolutionContext } from '../policies/resolve-operation.js';
 
-/** A client's operation on one field: `{ field, op, … }`. */
+/** An operation on one field: `{ field, op, … }`. Clients name the field. The commands of a region itself have its key. */
 export interface FieldOperation extends Operation {
   readonly field: string;
 }
@@ -63,27 +64,12 @@ export interface AcceptedChanges {
 
 export interface RejectedCommand {
   readonly kind: 'rejected';
-  readonly code: 'unknown_type' | 'unknown_field' | 'disputed_field' | Rejection['code'];
+  readonly code: 'unknown_type' | 'unknown_field' | Rejection['code'];
   /** JSON pointer into the command, for example `/operations/3/value/name`. */
   readonly path: string;
   readonly detail: string;
   /** Further properties of the problem that the client receives. */
   readonly properties?: JsonObject;
-}
-
-/** The text of the error `unknown_field`: no region declares the field, or the code of this region does not. */
-export function unknownField({ name: type, fields }: EntityType, name: string): string {
-  const { declaredIn, declared: ownPolicy, isRemoved } = fields.get(name) ?? {};
-  if (isRemoved)
-    return `${type}.${name} was removed from the schema. Clients can only clear it, with the value null.`;
-  if (ownPolicy !== undefined)
-    return `An earlier release declared ${type}.${name} with another policy. Clients can write it when a second region has this release.`;
-  if (declaredIn) {
-    const where = declaredIn.length > 0 ? ` The release in ${declaredIn.join(', ')} does.` : '';
-    return `The release in this region does not declare ${type}.${name}, so clients can only read it here.${where}`;
-  }
-  const declared = [...fields].filter(([, field]) => !field.declaredIn).map(([field]) => field);
-  return `${type} has no field '${name}'. Its fields are ${declared.join(', ')}.`;
 }
 
 /**
@@ -101,16 +87,12 @@ export function decideChange(
     'INV-6: the context of a command includes the state that it is decided on',
   );
   const exists = state.liveUpdates.size > 0;
-  // Also of a type that this release does not declare, and of a deleted entity, whose history remains.
+  // Also of a deleted entity, whose history remains.
   if (command.kind === 'erase') return decideDelete(command, true);
+  if (command.kind === 'delete') return decideDelete(command, exists);
   const plan = planOperations(type, state, command, stamp);
   if ('code' in plan) return plan;
-  const { operations, origins } = plan;
-  if (operations.length === 0 && !isDeclared(type) && !(command.kind === 'delete' && isRemovedType(type))) {
-    const detail = `The release in this region does not declare ${type.name}, so clients can only read it here.`;
-    return { kind: 'rejected', code: 'unknown_type', path: '', detail };
-  }
-  if (command.kind === 'delete') return decideDelete(command, exists);
+  const { operations } = plan;
   const { dot, time, cluster = noClusterView } = stamp;
   const unread = stamp.observed && findUnread(state, stamp.observed);
   const isStrong = type.consistency === 'strong';
@@ -122,46 +104,28 @@ export function decideChange(
     isStrong,
     isEntityAbsent: !exists,
     isDryRun: command.isDryRun === true,
+    isRestoring: command.isRestoring === true,
+    isCreation: command.ifMatch === 'absent',
   };
   const commandStamp = stampOfEvent(stamp, state.attempts);
   /** Field states after the previous operations, for later operations on the same field. */
-  let newStates: Map<string, unknown> | undefined;
+  let newStates: Map<FieldKey, unknown> | undefined;
   const changes: FieldChange[] = [];
   let hasEffect = operations.length === 0 && !exists;
-  let index = -1;
   let steps = 0;
-  for (const { field: name, ...operation } of operations) {
-    index += 1;
-    const at = origins?.[index] ?? index;
-    const isAsSent = operations[index] === command.operations[at];
-    const field = type.fields.get(name);
-    const isClearing = !isAsSent && field?.declaredIn !== undefined;
-    const isInternal = field?.policy.internalOperations?.has(operation.op) === true;
-    if (field === undefined || (field.declaredIn && !field.disputedWith && !isInternal && !isClearing)) {
-      return {
-        kind: 'rejected',
-        code: 'unknown_field',
-        path: `/operations/${at}/field`,
-        detail: unknownField(type, name),
-      };
-    }
-    const { policy, disputedWith } = field;
-    if (disputedWith && !isInternal) {
-      const regions = [regionOf(dot.actor), ...disputedWith].join(' and ');
-      const detail = `${regions} declare ${type.name}.${name} differently. No client can write it until one takes the policy of the other.`;
-      return { kind: 'rejected', code: 'disputed_field', path: `/operations/${at}/field`, detail };
-    }
-    if (policy.resetsOnDelete === true && !isStrong && !canRecreate(state, name, cluster)) {
+  for (const [index, { field, operation, at, isAsSent, isClearing }] of operations.entries()) {
+    const { name, fieldKey, policy } = field;
+    const isInternal = policy.internalOperations?.has(operation.op) === true;
+    if (policy.resetsOnDelete === true && !isStrong && !canRecreate(state, fieldKey, cluster)) {
       const detail =
         'The entity was deleted, and not every region has confirmed the delete yet. Retry later.';
       return { kind: 'rejected', code: 'not_yet_stable', path: `/operations/${at}`, detail };
     }
-    const fieldState: unknown = state.fields.has(name) ? state.fields.get(name) : policy.initial();
-    const before = newStates?.has(name) === true ? newStates.get(name) : fieldState;
+    const fieldState: unknown = state.fields.get(fieldKey) ?? policy.initial();
+    const before = newStates?.get(fieldKey) ?? fieldState;
     const decided = policy.decide(before, operation, {
       ...decisionStamp,
-      // The client cannot read the siblings of a removed field.
-      hasObserved: command.hasObserved || isClearing,
+      hasObserved: command.hasObserved || isClearing === true,
       unreadEvents: unread && { ...unread, fieldState },
     });
     if (decided.kind === 'rejected') {
@@ -173,7 +137,12 @@ export function decideChange(
       };
     }
     // The value schema can turn a value into null.
-    if (field.isRequired && !command.isRestoring && (decided.change as RegisterChange).value === null) {
+    if (
+      field.isRequired &&
+      !command.isRestoring &&
+      !isClearing &&
+      (decided.change as RegisterChange).value === null
+    ) {
       const detail = `Field '${name}' is required, so it cannot be null.`;
       return { kind: 'rejected', code: 'invalid_value', path: `/operations/${at}/value`, detail };
     }
@@ -185,13 +154,13 @@ export function decideChange(
     hasEffect ||=
       (!exists && !onlyRemoves(policy, decided.change)) ||
       !isNoop(policy, before, stampChange(commandStamp, decided.change, 'canonical'));
-    const next = findNextOn(operations, name, index + 1);
-    if (next !== -1) {
+    const next = findNextOn(operations, fieldKey, index + 1);
+    if (next) {
       const after: unknown = policy.apply(before, stampChange(commandStamp, decided.change, 'canonical'));
-      if (after === needsRebuild) return rejectDependentOperation(`/operations/${origins?.[next] ?? next}`);
-      (newStates ??= new Map()).set(name, after);
+      if (after === needsRebuild) return rejectDependentOperation(`/operations/${next.at}`);
+      (newStates ??= new Map()).set(fieldKey, after);
     }
-    changes.push({ field: name, policyVersion: policy.version, change: policy.writeChange(decided.change) });
+    changes.push({ fieldKey, change: policy.writeChange(decided.change) });
   }
   if (command.isRestoring) return { kind: 'accepted', changes, hasEffect };
   return (exists ? undefined : checkRequired(type, changes)) ?? { kind: 'accepted', changes, hasEffect };
@@ -200,9 +169,9 @@ export function decideChange(
 /** For an entity that does not exist. Changes that only take something away do not create it. */
 function checkRequired(type: EntityType, changes: readonly FieldChange[]): RejectedCommand | undefined {
   const missing: string[] = [];
-  for (const [name, { isRequired }] of type.fields)
-    if (isRequired && !changes.some(({ field }) => field === name)) missing.push(name);
-  if (missing.length === 0 || !addsSomething(type, { changes })) return undefined;
+  for (const { name, fieldKey, isRequired } of declaredFields(type))
+    if (isRequired && !changes.some((change) => change.fieldKey === fieldKey)) missing.push(name);
+  if (missing.length === 0 || !addsSomething({ changes })) return undefined;
   const detail = `This ${type.name} does not exist. A write that creates it must set the required fields: ${missing.join(', ')}.`;
   return { kind: 'rejected', code: 'invalid_value', path: '/operations', detail };
 }
@@ -223,97 +192,98 @@ function findUnread(
   };
 }
 
-interface PlannedOperations {
-  readonly operations: readonly FieldOperation[];
-  /** For each operation, the position of the one in the command that it stands for. Absent: they are the same. */
-  readonly origins?: readonly number[];
+/** An operation that a policy decides. */
+interface PlannedOperation {
+  readonly field: DeclaredField;
+  readonly operation: Operation;
+  /** The position of the operation in the command that it stands for. */
+  readonly at: number;
+  readonly isAsSent?: true;
+  /** It stands for `clear`. The client cannot have read what that replaces. */
+  readonly isClearing?: true;
 }
 
 /** Characters of the operations that clear fields in one command. With their event, they stay below its limit. */
 const clearingLengthMax = 200_000;
 
 /**
- * Replaces the operations that no policy decides: whole values, the time of the region, and `set` of the fields that the code does not
- * declare. A large set or map is cleared in part, and needs further commands.
+ * Finds the field of each operation, and replaces those that no policy decides: whole values, the time of the region, and `clear`.
+ * A large set or map is cleared in part, and needs further commands.
  */
 function planOperations(
-  { name: type, fields, consistency }: EntityType,
+  type: EntityType,
   state: EntityState,
   command: EntityCommand,
-  { dot, time, cluster = noClusterView }: EntityStamp,
-): PlannedOperations | RejectedCommand {
-  const isReplaced = (operation: FieldOperation): boolean => {
-    const field = fields.get(operation.field);
-    return field !== undefined && (field.declaredIn !== undefined || isResolved(field, operation));
-  };
-  if (command.kind === 'delete' || !command.operations.some(isReplaced))
-    return { operations: command.operations };
-  const reader = { actor: dot.actor, isStable: cluster.isStable, isStrong: consistency === 'strong' };
-  const operations: FieldOperation[] = [];
-  const origins: number[] = [];
-  /** Each replacement computes the value of its field, so a repeated `set` is skipped. */
-  const replacedSets = new Set<string>();
-  const values = new Map<string, Json>();
-  let length = 0;
-  for (const [at, operation] of command.operations.entries()) {
-    const { field: name } = operation;
-    const field = fields.get(name);
+  { time }: EntityStamp,
+): { readonly operations: readonly PlannedOperation[] } | RejectedCommand {
+  const operations: PlannedOperation[] = [];
+  let values: Map<FieldKey, Json> | undefined;
+  let cleared: Set<string> | undefined;
+  let clearingLength = 0;
+  if (command.operations.length === 0 && !isDeclared(type)) return rejectUndeclared(type, '', 0);
+  for (const [at, { field: name, ...operation }] of command.operations.entries()) {
+    const reject = (code: RejectedCommand['code'], path: string, detail: string): RejectedCommand => ({
+      kind: 'rejected',
+      code,
+      path: `/operations/${at}${path}`,
+      detail: `Field '${name}': ${detail}`,
+    });
     const room = operationsMax - (command.operations.length - at - 1) - operations.length;
-    if (field && isResolved(field, operation)) {
-      const { policy } = field;
-      const resolved = resolveOperation(definitionOf(policy.description), operation, {
-        present: () => getOrPut(values, name, () => policy.value(state.fields.get(name) ?? policy.initial())),
-        earlier: operations.filter((earlier) => earlier.field === name),
-        basis: basisOf(command),
-        wallMillis: time.wallMillis,
-      });
-      if ('code' in resolved) {
-        const { code, path, detail } = resolved;
-        return {
-          kind: 'rejected',
-          code,
-          path: `/operations/${at}${path}`,
-          detail: `Field '${name}': ${detail}`,
-        };
+    if (operation.op === 'clear' && Object.keys(operation).length === 1) {
+      // Otherwise the event would create the entity.
+      if (state.liveUpdates.size === 0)
+        return reject('precondition_failed', '', 'the entity does not exist.');
+      if (cleared?.has(name)) continue;
+      (cleared ??= new Set()).add(name);
+      const clearing = clearingOperations(type, state, name);
+      if (!clearing) return reject('invalid_value', '', cannotClear);
+      for (const [count, one] of clearing.slice(0, room).entries()) {
+        clearingLength += JSON.stringify(one.operation).length;
+        if (count > 0 && clearingLength > clearingLengthMax) break;
+        operations.push({ ...one, at, isClearing: true });
       }
-      if (resolved.length > room) {
-        const detail = `Field '${name}': its value takes ${resolved.length} operations, and a change has at most ${operationsMax}. Write it in parts.`;
-        return { kind: 'rejected', code: 'too_large', path: `/operations/${at}`, detail };
-      }
-      operations.push(...resolved.map((one) => ({ ...one, field: name })));
-      origins.push(...resolved.map(() => at));
       continue;
     }
-    const isReplaceable = field?.declaredIn && field.declared === undefined && operation.op === 'set';
-    const key = isReplaceable ? canonicalText({ name, value: operation.value } as JsonObject) : '';
-    if (replacedSets.has(key)) continue;
-    const replaced = isReplaceable
-      ? replaceUndeclared(field, state.fields.get(name) ?? field.policy.initial(), operation, reader)
-      : undefined;
-    if (replaced === 'permanent') {
-      const detail = `${type}.${name} cannot be cleared, because its policy ${field?.policy.name} never goes back. Only a delete of the entity removes the value.`;
-      return { kind: 'rejected', code: 'invalid_value', path: `/operations/${at}/value`, detail };
+    const field = fieldOfOperation(type, name);
+    if (!field) return rejectUndeclared(type, name, at);
+    const { fieldKey, policy } = field;
+    const definition = definitionOf(policy.description);
+    if (!needsResolution(definition, operation)) {
+      operations.push({ field, operation, at, isAsSent: true });
+      continue;
     }
-    if (replaced === undefined) {
-      operations.push(operation);
-      origins.push(at);
-      // `decideChange` rejects this operation.
-      if (isReplaceable) break;
-    } else {
-      replacedSets.add(key);
-      for (const [count, one] of replaced.slice(0, room).entries()) {
-        length += JSON.stringify(one).length;
-        if (count > 0 && length > clearingLengthMax) break;
-        operations.push({ ...one, field: name });
-        origins.push(at);
-      }
+    const resolved = resolveOperation(definition, operation, {
+      present: () =>
+        getOrPut((values ??= new Map<FieldKey, Json>()), fieldKey, () =>
+          policy.value(state.fields.get(fieldKey) ?? policy.initial()),
+        ),
+      earlier: operations.flatMap((earlier) => (earlier.field === field ? [earlier.operation] : [])),
+      basis: basisOf(command),
+      wallMillis: time.wallMillis,
+    });
+    if ('code' in resolved) return reject(resolved.code, resolved.path, resolved.detail);
+    if (resolved.length > room) {
+      const detail = `its value takes ${resolved.length} operations, and a change has at most ${operationsMax}. Write it in parts.`;
+      return reject('too_large', '', detail);
     }
+    operations.push(...resolved.map((one) => ({ field, operation: one, at })));
   }
-  return { operations, origins };
+  return { operations };
 }
 
-function isResolved({ policy, declaredIn, disputedWith }: Field, operation: FieldOperation): boolean {
-  return !declaredIn && !disputedWith && needsResolution(definitionOf(policy.description), operation);
+const cannotClear =
+  'its policy never goes back, so it cannot be cleared. Only a delete of the entity removes the value.';
+
+function rejectUndeclared(type: EntityType, name: string, at: number): RejectedCommand {
+  if (isDeclared(type))
+    return {
+      kind: 'rejected',
+      code: 'unknown_field',
+      path: `/operations/${at}/field`,
+      detail: unknownField(type, name),
+    };
+  const detail = `The release in this region does not declare the entity type ${type.name}.`;
+  return { kind: 'rejected', code: 'unknown_type', path: '', detail };
 }
 
 function basisOf({ ifMatch, hasObserved }: EntityCommand): ResolutionContext['basis'] {
@@ -322,17 +292,26 @@ function basisOf({ ifMatch, hasObserved }: EntityCommand): ResolutionContext['ba
   return hasObserved ? 'observed' : 'none';
 }
 
-function findNextOn(operations: readonly FieldOperation[], field: string, from: number): number {
-  for (let at = from; at < operations.length; at += 1) if (operations[at]?.field === field) return at;
-  return -1;
+function findNextOn(
+  operations: readonly PlannedOperation[],
+  fieldKey: FieldKey,
+  from: number,
+): PlannedOperation | undefined {
+  for (let at = from; at < operations.length; at += 1)
+    if (operations[at]?.field.fieldKey === fieldKey) return operations[at];
+  return undefined;
 }
 
 /**
  * Whether a field that resets on delete may be written. If it has no state, the deletes before it must be
  * stable first.
  */
-function canRecreate({ fields, deletes }: EntityState, field: string, { isStable }: ClusterView): boolean {
-  return fields.has(field) || deletes.every(isStable);
+function canRecreate(
+  { fields, deletes }: EntityState,
+  fieldKey: FieldKey,
+  { isStable }: ClusterView,
+): boolean {
+  return fields.has(fieldKey) || deletes.every(isStable);
 }
 
 function decideDelete({ operations }: EntityCommand, exists: boolean): AcceptedChanges | RejectedCommand {
@@ -357,14 +336,15 @@ export function decideDomainEvent(
   type: EntityType,
   { name, data }: DomainEvent,
 ): DomainEvent | RejectedCommand {
-  const checked = type.events?.get(name)?.check(data);
-  if (!checked) {
+  const schema = type.events?.get(name);
+  if (!schema) {
     const advice = type.events
       ? `Its events are ${[...type.events.keys()].join(', ')}`
       : 'Declare it in `events` of the type';
     const detail = `${type.name} has no event '${name}' in this region. ${advice}.`;
     return { kind: 'rejected', code: 'invalid_value', path: '/event/name', detail };
   }
+  const checked = checkValue(schema, data, []);
   if (checked.kind === 'invalid')
     return {
       kind: 'rejected',

@@ -15,7 +15,7 @@ import {
   allPoliciesType,
 } from '@atoll/test/properties/policy-definitions.js';
 import { propertyRuns } from '@atoll/test/scenario-size.js';
-import { entityValue } from './entity-state.js';
+import { entityValue } from './declared-fields.js';
 
 const runs = propertyRuns(1_500);
 

@@ -27,7 +27,7 @@ import {
 } from '@atoll/test/properties/policy-definitions.js';
 import { propertyRuns } from '@atoll/test/scenario-size.js';
 import { groupIntoCommands } from '../crdt/duplicates.js';
-import { entityValue } from './entity-state.js';
+import { entityValue } from './declared-fields.js';
 
 const runs = propertyRuns(1_500);
 

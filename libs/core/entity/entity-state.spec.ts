@@ -1,14 +1,8 @@
 import { expect, test } from 'vitest';
 import { eventOf, entityTypeOf } from '@atoll/test/properties/make-event.js';
 import { canonicalText } from '../encoding/canonical-json.js';
-import {
-  decodeEntity,
-  encodeEntity,
-  entityValue,
-  isSuperseded,
-  emptyEntity,
-  storedValue,
-} from './entity-state.js';
+import { entityValue } from './declared-fields.js';
+import { decodeEntity, encodeEntity, isSuperseded, emptyEntity, storedValue } from './entity-state.js';
 import { rebuildFromLog } from './rebuild-from-log.js';
 import {
   addWinsSet,
@@ -19,18 +13,18 @@ import {
   multiValue,
   orderedStatus,
 } from '../crdt/policies.js';
-import type { Event } from '../events/event.js';
+import type { Event, FieldKey } from '../events/event.js';
 import type { Json } from '../encoding/json.js';
 
 const type = entityTypeOf({ name: lastWriterWins(), likes: counter(), tags: addWinsSet() }, 'update-wins', {
   name: 'unnamed',
 });
 const events = [
-  eventOf('us:1', { changes: [['likes', { by: 2 }]], mutation: 'm' }),
-  eventOf('eu:1', { changes: [['likes', { by: 2 }]], mutation: 'm' }),
-  eventOf('eu:2', { changes: [['tags', { add: 'a' }]], context: 'eu:1' }),
+  eventOf('us:1', { changes: [['likes:counter', { by: 2 }]], mutation: 'm' }),
+  eventOf('eu:1', { changes: [['likes:counter', { by: 2 }]], mutation: 'm' }),
+  eventOf('eu:2', { changes: [['tags:awset', { add: 'a' }]], context: 'eu:1' }),
   eventOf('ap:1', { kind: 'delete' }),
-  eventOf('ap:2', { context: 'ap:1', changes: [['tags', { add: 'b' }]] }),
+  eventOf('ap:2', { context: 'ap:1', changes: [['tags:awset', { add: 'b' }]] }),
 ];
 
 test('an entity without events has no value', () => {
@@ -43,54 +37,61 @@ test('the value has every declared field, or its default', () => {
     likes: 0,
     tags: [],
   });
-  const named = eventOf('us:1', { changes: [['name', { value: 'tea' }]] });
+  const named = eventOf('us:1', { changes: [['name:lww', { value: 'tea' }]] });
   expect(entityValue(type, rebuildFromLog(type, [named]))).toMatchObject({ name: 'tea' });
 });
 
 test('the stored value has no defaults, and no field without changes', () => {
   const liked = eventOf('us:1', {
     changes: [
-      ['likes', { by: 2 }],
-      ['name', { value: 'tea' }],
+      ['likes:counter', { by: 2 }],
+      ['name:lww', { value: 'tea' }],
     ],
   });
-  const cleared = eventOf('us:2', { context: 'us:1', changes: [['name', { value: null }]] });
-  expect(storedValue(type, rebuildFromLog(type, [liked]))).toEqual({ likes: 2, name: 'tea' });
-  expect(storedValue(type, rebuildFromLog(type, [liked, cleared]))).toEqual({ likes: 2 });
-  expect(storedValue(type, emptyEntity)).toBeUndefined();
+  const cleared = eventOf('us:2', { context: 'us:1', changes: [['name:lww', { value: null }]] });
+  expect(storedValue(rebuildFromLog(type, [liked]))).toEqual({ 'likes:counter': 2, 'name:lww': 'tea' });
+  expect(storedValue(rebuildFromLog(type, [liked, cleared]))).toEqual({ 'likes:counter': 2 });
+  expect(storedValue(emptyEntity)).toBeUndefined();
+});
+
+test('a field that the release does not declare, or declares with another policy, is stored and not shown', () => {
+  const set = { 'shares:counter': { by: 1 }, 'likes:max': { value: 7 }, 'likes:counter': { by: 2 } };
+  const state = rebuildFromLog(type, [eventOf('us:1', { set })]);
+  expect(storedValue(state)).toEqual({ 'shares:counter': 1, 'likes:max': 7, 'likes:counter': 2 });
+  expect(entityValue(type, state)).toEqual({ name: 'unnamed', likes: 2, tags: [] });
 });
 
 test('a state is decoded to itself, and equal states have equal bytes', () => {
   const state = rebuildFromLog(type, events);
-  const text = canonicalText(encodeEntity(type, state));
-  expect(decodeEntity(type, JSON.parse(text))).toEqual(state);
-  expect(canonicalText(encodeEntity(type, rebuildFromLog(type, events.toReversed())))).toBe(text);
+  const text = canonicalText(encodeEntity(state));
+  expect(decodeEntity(JSON.parse(text))).toEqual(state);
+  expect(canonicalText(encodeEntity(rebuildFromLog(type, events.toReversed())))).toBe(text);
   expect(state.attempts.size).toBe(2);
   expect(state.deletes).toHaveLength(1);
 });
 
 test('liveUpdates is encoded only if it differs from seen, and decoded in both forms', () => {
   const plain = rebuildFromLog(type, [eventOf('us:1'), eventOf('eu:1')]);
-  const text = canonicalText(encodeEntity(type, plain));
+  const text = canonicalText(encodeEntity(plain));
   expect(JSON.parse(text)).not.toHaveProperty('liveUpdates');
-  const named = { ...encodeEntity(type, plain), liveUpdates: { 'eu~1': 1, 'us~1': 1 } };
-  expect(decodeEntity(type, named)).toEqual(plain);
-  expect(canonicalText(encodeEntity(type, decodeEntity(type, named)))).toBe(text);
+  const named = { ...encodeEntity(plain), liveUpdates: { 'eu~1': 1, 'us~1': 1 } };
+  expect(decodeEntity(named)).toEqual(plain);
+  expect(canonicalText(encodeEntity(decodeEntity(named)))).toBe(text);
 
   const deleted = rebuildFromLog(type, [
     eventOf('us:1'),
     eventOf('us:2', { kind: 'delete', context: 'us:1' }),
   ]);
-  expect(encodeEntity(type, deleted)).toMatchObject({ liveUpdates: {} });
+  expect(encodeEntity(deleted)).toMatchObject({ liveUpdates: {} });
 });
 
 test('an empty entity is decoded to itself', () => {
-  expect(decodeEntity(type, encodeEntity(type, emptyEntity))).toEqual(emptyEntity);
+  expect(decodeEntity(encodeEntity(emptyEntity))).toEqual(emptyEntity);
 });
 
 test('malformed stored state violates an invariant', () => {
-  for (const json of [null, [], { ...encodeEntity(type, emptyEntity), seen: { 'us~1': 0 } }]) {
-    expect(() => decodeEntity(type, json)).toThrow(/stored/);
+  for (const json of [null, [], { ...encodeEntity(emptyEntity), seen: { 'us~1': 0 } }]) {
+    expect(() => decodeEntity(json)).toThrow(/stored/);
   }
 });
 
@@ -106,21 +107,21 @@ const registers = entityTypeOf(
   'update-wins',
 );
 
-function written(dot: string, field: string, change: Json, context?: string): Event {
+function written(dot: string, field: FieldKey, change: Json, context?: string): Event {
   return eventOf(dot, { changes: [[field, change]], ...(context !== undefined && { context }) });
 }
 
 /** Whether the first event is superseded after the others are applied. */
 function superseded(first: Event, ...others: readonly Event[]): boolean {
-  return isSuperseded(registers, rebuildFromLog(registers, [first, ...others]), first.changes);
+  return isSuperseded(rebuildFromLog(registers, [first, ...others]), first.changes);
 }
 
-test.each<[string, Json, Json]>([
-  ['name', { value: 'tea' }, { value: 'mate' }],
-  ['slot', { value: 9 }, { value: 10 }],
-  ['furthest', { value: 3 }, { value: 5 }],
-  ['status', { to: 'paid' }, { to: 'sent' }],
-  ['open', 'enable', 'disable'],
+test.each<[FieldKey, Json, Json]>([
+  ['name:lww', { value: 'tea' }, { value: 'mate' }],
+  ['slot:mv', { value: 9 }, { value: 10 }],
+  ['furthest:max', { value: 3 }, { value: 5 }],
+  ['status:status', { rank: 1, to: 'paid' }, { rank: 2, to: 'sent' }],
+  ['open:flag(enable)', 'enable', 'disable'],
 ])('a write of %s is superseded by a later one with another value', (field, one, other) => {
   const first = written('us:1', field, one);
   expect(superseded(first)).toBe(false);
@@ -129,26 +130,29 @@ test.each<[string, Json, Json]>([
 });
 
 test('a value that is shown beside siblings is not superseded', () => {
-  const first = written('us:1', 'slot', { value: 9 });
-  expect(superseded(first, written('eu:1', 'slot', { value: 10 }))).toBe(false);
+  const first = written('us:1', 'slot:mv', { value: 9 });
+  expect(superseded(first, written('eu:1', 'slot:mv', { value: 10 }))).toBe(false);
 });
 
 test('an event is not superseded while one of its fields is shown', () => {
   const both = eventOf('us:1', {
     changes: [
-      ['name', { value: 'tea' }],
-      ['furthest', { value: 3 }],
+      ['name:lww', { value: 'tea' }],
+      ['furthest:max', { value: 3 }],
     ],
   });
-  expect(superseded(both, written('us:2', 'name', { value: 'mate' }, 'us:1'))).toBe(false);
-  const further = written('us:3', 'furthest', { value: 4 }, 'us:2');
-  expect(superseded(both, written('us:2', 'name', { value: 'mate' }, 'us:1'), further)).toBe(true);
+  expect(superseded(both, written('us:2', 'name:lww', { value: 'mate' }, 'us:1'))).toBe(false);
+  const further = written('us:3', 'furthest:max', { value: 4 }, 'us:2');
+  expect(superseded(both, written('us:2', 'name:lww', { value: 'mate' }, 'us:1'), further)).toBe(true);
 });
 
 test('a deleted write is superseded, an increment never', () => {
-  const first = written('us:1', 'name', { value: 'tea' });
+  const first = written('us:1', 'name:lww', { value: 'tea' });
   expect(superseded(first, eventOf('us:2', { kind: 'delete', context: 'us:1' }))).toBe(true);
-  expect(superseded(written('us:1', 'likes', { by: 2 }), written('us:2', 'likes', { by: -2 }, 'us:1'))).toBe(
-    false,
-  );
+  expect(
+    superseded(
+      written('us:1', 'likes:counter', { by: 2 }),
+      written('us:2', 'likes:counter', { by: -2 }, 'us:1'),
+    ),
+  ).toBe(false);
 });

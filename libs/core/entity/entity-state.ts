@@ -16,11 +16,10 @@ import { canonicalText } from '../encoding/canonical-json.js';
 import { parseJson } from '../encoding/parse-json.js';
 import { cachedJson, objectJson } from '../crdt/cached-json.js';
 import type { AttemptsByDot } from '../crdt/duplicates.js';
-import { type EntityType, type Field, fieldOf } from './entity-type.js';
-import type { ReadContext } from '../crdt/policy.js';
+import { findPolicy, policyOf } from '../crdt/field-key.js';
 import { decodeHeads, encodeHeads, type Heads } from '../crdt/heads.js';
 import { decodeDot, encodeDot, storedArray, storedNumber, storedObject } from '../crdt/state-codec.js';
-import type { FieldChange } from '../events/event.js';
+import type { FieldChange, FieldKey } from '../events/event.js';
 import { definitionOf } from '../policies/definition-of.js';
 import { isRegister } from '../policies/policy-definition.js';
 
@@ -58,7 +57,7 @@ export interface EntityState {
   /** The updates that added something, and that no later such update or delete has seen. They show conflicts with deletes. */
   readonly heads: Heads;
   /** State per field. Fields without changes are absent. */
-  readonly fields: ReadonlyMap<string, unknown>;
+  readonly fields: ReadonlyMap<FieldKey, unknown>;
   /**
    * Commands with several events: for the key of each event's dot, the dots of all of them, the canonical one
    * first. Usually empty.
@@ -71,11 +70,6 @@ export interface EntityState {
    * added to the session tokens of causal reads, and may differ between regions.
    */
   readonly dependencies?: Dependencies | undefined;
-  /**
-   * Only after decoding: the stored state has a field of another revision, or one that this process does not know, or a delete may
-   * have removed such a field. The entity has to be computed again from its log before it changes.
-   */
-  readonly isOutdated?: true;
 }
 
 export const emptyEntity: EntityState = {
@@ -99,82 +93,47 @@ export function isUnchangedSince(state: EntityState, version: VersionVector): bo
 }
 
 /**
- * The entity's value: all declared fields. A field without a value shows its default.
- *
- * @param context the reading region, for responses to clients. Without it, the value is the same in all
- *   regions.
- * @returns `undefined` if the entity does not exist
- */
-export function entityValue(
-  type: EntityType,
-  state: EntityState,
-  context?: ReadContext,
-): JsonObject | undefined {
-  if (state.liveUpdates.size === 0) return undefined;
-  const reader = context && type.consistency === 'strong' ? { ...context, isStrong: true } : context;
-  const shown: [string, Json][] = [];
-  for (const [name, { policy, fallback }] of type.fields) {
-    const field: unknown = state.fields.has(name) ? state.fields.get(name) : policy.initial();
-    const value = reader && policy.localValue ? policy.localValue(field, reader) : policy.value(field);
-    shown.push([name, value === null && fallback !== undefined ? fallback : value]);
-  }
-  return Object.fromEntries(shown);
-}
-
-/**
- * The value that is stored beside the state, for SQL views and indexes. It has only the fields that have a value of their own, so
- * it stays correct when a release adds a field or changes a default. For a missing field, reads show `unwrittenValue`.
+ * The value that is stored beside the state, for SQL views and indexes: each written key, unless its value is null. It has no
+ * defaults, so it is the same under every release.
  *
  * @returns `undefined` if the entity does not exist
  */
-export function storedValue(type: EntityType, state: EntityState): JsonObject | undefined {
+export function storedValue(state: EntityState): JsonObject | undefined {
   if (state.liveUpdates.size === 0) return undefined;
-  const stored: [string, Json][] = [];
-  for (const [name, field] of state.fields) {
-    const { policy } = fieldOf(type, name);
-    const value = policy.value(field);
-    // A custom policy can begin with another value than null.
-    if (value !== null || unwrittenValue({ policy }) !== null) stored.push([name, value]);
+  const stored: [FieldKey, Json][] = [];
+  for (const [fieldKey, field] of state.fields) {
+    const value = policyOf(fieldKey).value(field);
+    if (value !== null) stored.push([fieldKey, value]);
   }
   return Object.fromEntries(stored);
 }
 
 /** The canonical JSON of `storedValue`. It lists only the parts of a large state that have changed. */
-export function cachedValueJson(type: EntityType, state: EntityState): string | undefined {
+export function cachedValueJson(state: EntityState): string | undefined {
   if (state.liveUpdates.size === 0) return undefined;
   return objectJson(
-    [...state.fields].flatMap(([name, field]) => {
-      const { policy } = fieldOf(type, name);
-      const json = cachedJson(policy, field, 'value');
-      return json !== 'null' || unwrittenValue({ policy }) !== null ? [[name, json] as const] : [];
+    [...state.fields].flatMap(([fieldKey, field]) => {
+      const json = cachedJson(policyOf(fieldKey), field, 'value');
+      return json === 'null' ? [] : [[fieldKey, json] as const];
     }),
   );
-}
-
-/** What reads show for a field without changes: its default, or the first value of its policy. */
-export function unwrittenValue({ policy, fallback = null }: Field): Json {
-  return policy.value(policy.initial()) ?? fallback;
 }
 
 /**
  * Encodes the state as JSON. Equal states have the same canonical text. `liveUpdates` is omitted if it equals
  * `seen`, which is the case until the first delete or duplicate.
  */
-export function encodeEntity(type: EntityType, state: EntityState): JsonObject {
+export function encodeEntity(state: EntityState): JsonObject {
   const { seen, events, liveUpdates, dependencies, erased, written } = state;
   const areAllLive = liveUpdates === seen || compare(liveUpdates, seen) === 'equal';
   const encoded: [string, Json][] = [];
-  for (const [name, field] of state.fields) {
-    const { policy, revision } = fieldOf(type, name);
-    encoded.push([storedName(name, revision), policy.encode(field)]);
-  }
+  for (const [fieldKey, field] of state.fields) encoded.push([fieldKey, policyOf(fieldKey).encode(field)]);
   const attempts = attemptsOfCommands(state.attempts).map((group) => group.map(encodeDot));
   const deletes = state.deletes.toSorted(compareDots).map(encodeDot);
   const fields = Object.fromEntries(encoded);
   const heads = encodeHeads(state.heads);
-  const revisions = deletes.length > 0 ? revisionsOf(type) : 0;
   // Keys are in canonical order, which makes `canonicalText` fast.
-  if (!dependencies && !erased && !written && areAllLive && revisions === 0)
+  if (!dependencies && !erased && !written && areAllLive)
     return { attempts, deletes, events, fields, heads, seen: encodeVector(seen) };
   return {
     attempts,
@@ -185,37 +144,20 @@ export function encodeEntity(type: EntityType, state: EntityState): JsonObject {
     fields,
     heads,
     ...(!areAllLive && { liveUpdates: encodeVector(liveUpdates) }),
-    ...(revisions > 0 && { revisions }),
     seen: encodeVector(seen),
     ...(written && { written: encodeVector(written) }),
   };
 }
 
 /** The canonical JSON of `encodeEntity`. It encodes only the parts of a large state that have changed. */
-export function cachedStateJson(type: EntityType, state: EntityState): string {
-  const fields = [...state.fields].map(([name, field]) => {
-    const { policy, revision } = fieldOf(type, name);
-    return [storedName(name, revision), cachedJson(policy, field, 'encode')] as const;
-  });
-  const others = Object.entries(encodeEntity(type, { ...state, fields: emptyEntity.fields }));
+export function cachedStateJson(state: EntityState): string {
+  const fields = [...state.fields].map(
+    ([fieldKey, field]) => [fieldKey, cachedJson(policyOf(fieldKey), field, 'encode')] as const,
+  );
+  const others = Object.entries(encodeEntity({ ...state, fields: emptyEntity.fields }));
   return objectJson(
     others.map(([key, json]) => [key, key === 'fields' ? objectJson(fields) : canonicalText(json as Json)]),
   );
-}
-
-/** A field is stored under its name, with the revision of its policy. Names have no dot. */
-export function storedName(name: string, revision: number | undefined): string {
-  return revision === undefined ? name : `${name}.${revision}`;
-}
-
-/**
- * The sum of the revisions of all fields, which is stored in a state with deletes. A delete can remove a field from the state. The
- * policy of that field still decides which conflicts the entity has, and whether it exists.
- */
-export function revisionsOf({ fields }: EntityType): number {
-  let sum = 0;
-  for (const { revision = 0 } of fields.values()) sum += revision;
-  return sum;
 }
 
 const noAttempts: readonly (readonly Dot[])[] = [];
@@ -235,25 +177,20 @@ function attemptsOfCommands(attempts: AttemptsByDot): readonly (readonly Dot[])[
  * Version of what `encodeEntity` returns. A verification compares only regions with the same one. `decodeEntity` must
  * read all earlier forms: base snapshots cannot be computed again.
  */
-export const storedFormat = 6;
+export const storedFormat = 7;
 
 /** Decodes a state that this region encoded itself. Malformed data throws an `InvariantViolation`. */
-export function decodeEntity(type: EntityType, json: Json): EntityState {
+export function decodeEntity(json: Json): EntityState {
   const stored = storedObject(json);
   const attempts = new Map<string, readonly Dot[]>();
   for (const group of storedArray(stored.attempts)) {
     const dots = storedArray(group).map(decodeDot);
     for (const dot of dots) attempts.set(dotKey(dot), dots);
   }
-  const fields = new Map<string, unknown>();
+  const fields = new Map<FieldKey, unknown>();
+  for (const [fieldKey, field] of Object.entries(storedObject(stored.fields)) as [FieldKey, Json][])
+    fields.set(fieldKey, policyOf(fieldKey).decode(field));
   const deletes = storedArray(stored.deletes).map(decodeDot);
-  let isOutdated = deletes.length > 0 && (stored.revisions ?? 0) !== revisionsOf(type);
-  for (const [key, field] of Object.entries(storedObject(stored.fields))) {
-    const [name = ''] = key.split('.');
-    const known = type.fields.get(name);
-    if (known && storedName(name, known.revision) === key) fields.set(name, known.policy.decode(field));
-    else isOutdated = true;
-  }
   const seen = decodeStoredVector(stored.seen);
   return {
     seen,
@@ -266,7 +203,6 @@ export function decodeEntity(type: EntityType, json: Json): EntityState {
     ...(stored.dependencies !== undefined && { dependencies: decodeDependencies(stored.dependencies) }),
     ...(stored.erased !== undefined && { erased: decodeErased(stored.erased) }),
     ...(stored.written !== undefined && { written: decodeStoredVector(stored.written) }),
-    ...(isOutdated && { isOutdated }),
   };
 }
 
@@ -303,19 +239,19 @@ function decodeStoredVector(json: Json | undefined): VersionVector {
  * Whether the value no longer shows any of these applied changes, because other writes or a delete replaced
  * them. Changes of counters, sets and text accumulate and are never superseded.
  */
-export function isSuperseded(type: EntityType, state: EntityState, changes: readonly FieldChange[]): boolean {
+export function isSuperseded(state: EntityState, changes: readonly FieldChange[]): boolean {
   // Each comparison with a register encodes its value. Its last change has replaced the others.
-  const last = new Map(changes.map((change) => [change.field, change]));
+  const last = new Map(changes.map((change) => [change.fieldKey, change]));
   const counts = (change: FieldChange): boolean =>
-    change === last.get(change.field) ||
-    !isRegister(definitionOf(type.fields.get(change.field)?.policy.description));
-  return changes.length > 0 && !changes.some((change) => counts(change) && isShown(type, state, change));
+    change === last.get(change.fieldKey) ||
+    !isRegister(definitionOf(findPolicy(change.fieldKey)?.description));
+  return changes.length > 0 && !changes.some((change) => counts(change) && isShown(state, change));
 }
 
-function isShown(type: EntityType, state: EntityState, { field, change }: FieldChange): boolean {
-  const policy = type.fields.get(field)?.policy;
+function isShown(state: EntityState, { fieldKey, change }: FieldChange): boolean {
+  const policy = findPolicy(fieldKey);
   if (policy?.isVisible === undefined) return true;
   const read: unknown = policy.readChange(change);
   if (read === undefined) return true;
-  return policy.isVisible(state.fields.has(field) ? state.fields.get(field) : policy.initial(), read);
+  return policy.isVisible(state.fields.get(fieldKey) ?? policy.initial(), read);
 }

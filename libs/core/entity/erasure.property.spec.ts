@@ -11,7 +11,7 @@ import {
 import { emptyReplica, rebuild, receive, restart, storedBytes } from '@atoll/test/properties/replica.js';
 import { inFullSize } from '@atoll/test/scenario-size.js';
 import { includes } from '../clocks/version-vector.js';
-import { entityValue } from './entity-state.js';
+import { entityValue } from './declared-fields.js';
 
 for (const onDelete of ['update-wins', 'delete-wins'] as const) {
   const type = allPoliciesType(onDelete);

@@ -1,9 +1,11 @@
 import { canonicalText } from '../encoding/canonical-json.js';
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
+import type { FieldKey } from '../events/event.js';
 import type { KeyShape } from '../policies/policy-definition.js';
 
 export type IndexedField = {
   readonly name: string;
+  readonly fieldKey: FieldKey;
   readonly shape: KeyShape;
   /**
    * Stands for the field if the stored value omits it or has null: the default, or else the initial value of the policy. Reads show
@@ -13,7 +15,7 @@ export type IndexedField = {
 };
 
 /**
- * An index of an entity type (PROTOCOL §14). It belongs to the release that a process runs, and is not part of the type's description.
+ * An index of an entity type (PROTOCOL §14). It belongs to the release that a process runs.
  * It has no name: equal definitions are one index.
  */
 export type IndexDefinition = {
@@ -43,19 +45,22 @@ export function indexIdentity(definition: IndexDefinition): string {
   return canonicalText(definition);
 }
 
-/** The keys of a field in the value of an entity, as it is stored or as reads show it. A value of another shape is its own key. */
-export function keysOf({ name, shape, missing }: IndexedField, entity: JsonObject): readonly Json[] {
-  const value = entity[name] ?? missing;
+/** The index keys in the value of a field, as it is stored or as reads show it. A value of another shape is its own key. */
+export function keysOf(
+  { shape, missing }: Pick<IndexedField, 'shape' | 'missing'>,
+  written: Json | undefined,
+): readonly Json[] {
+  const value = written ?? missing;
   if (shape === 'elements' && Array.isArray(value)) return value as readonly Json[];
   if (shape === 'siblings' && isObject(value) && Array.isArray(value.siblings))
     return value.siblings as readonly Json[];
   return [shape === 'bounded' && isObject(value) ? (value.value ?? null) : value];
 }
 
-/** @param where one key for each field of `by`, in that order */
-export function matchesWhere({ by }: IndexDefinition, where: readonly Json[], entity: JsonObject): boolean {
+/** @param where one key for each field of `by`, in that order @param stored see `storedValue` */
+export function matchesWhere({ by }: IndexDefinition, where: readonly Json[], stored: JsonObject): boolean {
   return by.every((field, place) => {
     const wanted = canonicalText(where[place] ?? null);
-    return keysOf(field, entity).some((key) => canonicalText(key) === wanted);
+    return keysOf(field, stored[field.fieldKey]).some((key) => canonicalText(key) === wanted);
   });
 }

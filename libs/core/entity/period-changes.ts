@@ -9,7 +9,7 @@ import {
 } from '../clocks/version-vector.js';
 import { compareEvents } from '../crdt/duplicates.js';
 import { getOrPut } from '../encoding/collections.js';
-import { isExpiry, type Event } from '../events/event.js';
+import { isExpiry, type Event, type FieldKey } from '../events/event.js';
 import type { EntityState } from './entity-state.js';
 
 /** The note of each change that `atoll undo` writes begins with this. */
@@ -62,7 +62,7 @@ export class PeriodChanges {
   private readonly retried = new Map<string, ChangeStamp>();
   private readonly deletes: Dot[] = [];
   /** By field: what its changes had seen. */
-  private readonly seenByField = new Map<string, VersionVector>();
+  private readonly seenByField = new Map<FieldKey, VersionVector>();
 
   /** @param start the events before the period */
   constructor(
@@ -77,8 +77,8 @@ export class PeriodChanges {
     const caller = isExpiry(event) ? expiryCaller : event.caller;
     if (kind === 'delete') this.deletes.push(dot);
     if (caller === undefined || noop) return;
-    for (const { field } of event.changes)
-      this.seenByField.set(field, union(this.seenByField.get(field) ?? emptyVector, context));
+    for (const { fieldKey } of event.changes)
+      this.seenByField.set(fieldKey, union(this.seenByField.get(fieldKey) ?? emptyVector, context));
     const stamp = { dot, time, context, kind, caller, ...(note !== undefined && { note }) };
     const attempts = this.present.attempts.get(dotKey(dot));
     if (attempts === undefined) return this.count(stamp);
@@ -110,8 +110,8 @@ export class PeriodChanges {
    * @param earlier deletes among these events do not count
    * @returns `undefined` if there is no such delete, or the field was changed afterwards
    */
-  beforeDeletesOf(field: string, earlier: VersionVector): VersionVector | undefined {
-    const seen = union(earlier, this.seenByField.get(field) ?? emptyVector);
+  beforeDeletesOf(fieldKey: FieldKey, earlier: VersionVector): VersionVector | undefined {
+    const seen = union(earlier, this.seenByField.get(fieldKey) ?? emptyVector);
     const emptying = this.deletes.filter((dot) => !includes(seen, dot));
     return emptying.length > 0 ? withoutDots(this.present.seen, emptying) : undefined;
   }

@@ -1,19 +1,18 @@
 import { expect, test } from 'vitest';
 import { dotOf, eventOf, entityTypeOf, vectorOf } from '@atoll/test/properties/make-event.js';
 import { driftMillisMax } from '../clocks/hybrid-timestamp.js';
-import { counter, lastWriterWins } from '../crdt/policies.js';
-import type { ValueSchema } from '../crdt/policy.js';
-import { replacing } from '../crdt/replaced-policy.js';
+import { counter } from '../crdt/policies.js';
 import { checkPhase, noMoves, type TypeMoves } from '../consensus/type-moves.js';
 import { checkReadiness, type ReadinessInput } from './readiness.js';
 
 const type = entityTypeOf({ likes: counter() });
-const event = eventOf('us:2', { context: 'us:1 eu:1', changes: [['likes', { by: 1 }]] });
+const event = eventOf('us:2', { context: 'us:1 eu:1', changes: [['likes:counter', { by: 1 }]] });
 
 function check({ moves = noMoves, ...change }: Partial<ReadinessInput & { moves: TypeMoves }>): string {
-  const input = { type, event, ...change };
+  const input = { event, ...change };
   const found = checkReadiness({
-    phase: input.type ? checkPhase(moves, input.type, input.event) : 'fits',
+    catalog: 'listed',
+    phase: checkPhase(moves, type, input.event),
     seen: vectorOf('us:1 eu:1'),
     isEntityQuarantined: false,
     ownActor: 'ap~1',
@@ -63,27 +62,19 @@ test('INV-14: quarantines an event whose dependencies can never be covered', () 
   expect(needs(16, 'us:1')).toBe('invalid_change');
 });
 
-test('applies an event that was written under the policy before, whatever its version', () => {
-  const fields = new Map([['likes', { policy: replacing(counter()), revision: 1 }]]);
-  const before = eventOf('us:2', { context: 'us:1', set: { likes: 'many' }, policyVersion: 2 });
-  expect(check({ type: { ...type, fields }, event: before })).toBe('ready');
-});
-
-test('quarantines an event of an unknown type, field or version', () => {
-  expect(check({ type: undefined })).toBe('unknown_type');
-  expect(check({ event: eventOf('us:2', { context: 'us:1', set: { shares: 1 } }) })).toBe('unknown_field');
-  expect(
-    check({ event: eventOf('us:2', { context: 'us:1', set: { likes: { by: 1 } }, policyVersion: 2 }) }),
-  ).toBe('unknown_policy_version');
-  expect(check({ hasPolicyMismatch: true })).toBe('policy_mismatch');
+test('quarantines an event that the catalog does not accept', () => {
+  for (const catalog of ['unknown_policy', 'other_options', 'catalog_full'] as const)
+    expect(check({ catalog })).toBe(catalog);
 });
 
 test('INV-14: quarantines invalid events of a peer', () => {
   const parts = { context: 'us:1' };
-  expect(check({ event: eventOf('us:2', { ...parts, set: { likes: 'lots' } }) })).toBe('invalid_change');
-  expect(check({ event: eventOf('us:2', { ...parts, kind: 'delete', set: { likes: { by: 1 } } }) })).toBe(
+  expect(check({ event: eventOf('us:2', { ...parts, set: { 'likes:counter': 'lots' } }) })).toBe(
     'invalid_change',
   );
+  expect(
+    check({ event: eventOf('us:2', { ...parts, kind: 'delete', set: { 'likes:counter': { by: 1 } } }) }),
+  ).toBe('invalid_change');
   expect(check({ event: eventOf('us:2', { context: 'us:2' }) })).toBe('invalid_change');
   expect(check({ event: eventOf('us:2', { ...parts, observed: 'eu:1' }) })).toBe('invalid_change');
 });
@@ -125,14 +116,4 @@ test('an event waits for a move of its type that is not decided here', () => {
   const moves = new Map([[type.name, new Map([[0, phase]])]]);
   expect(check({ event: later, moves })).toBe('ready');
   expect(check({ event: { ...later, epoch: '1.1' }, moves })).toBe('invalid_change');
-});
-
-test('a value is not checked again by the value schema, which may have changed or may depend on the clock', () => {
-  const rejecting: ValueSchema = {
-    description: 'a time in the future',
-    check: () => ({ kind: 'invalid', path: '', message: 'it is over' }),
-  };
-  const appointment = entityTypeOf({ at: lastWriterWins(rejecting) });
-  const written = eventOf('us:1', { changes: [['at', { value: '2026-01-01' }]] });
-  expect(check({ type: appointment, event: written, seen: new Map() })).toBe('ready');
 });

@@ -1,22 +1,18 @@
-import { assert } from '../encoding/assert.js';
 import type { Actor, Dot } from '../clocks/dot.js';
 import { isBeyondDrift } from '../clocks/hybrid-timestamp.js';
 import { covers, firstMissing, includes, seqOf, type VersionVector } from '../clocks/version-vector.js';
 import { dependsOnItself, type Dependency } from '../sessions/dependencies.js';
-import type { EntityType } from './entity-type.js';
+import { policyOf } from '../crdt/field-key.js';
+import type { CatalogCheck } from './catalog.js';
 import { isErased } from './erasure.js';
 import type { Event } from '../events/event.js';
 
 export type QuarantinedReason =
-  | 'unreadable'
-  | 'unknown_type'
-  | 'unknown_field'
-  | 'unknown_policy_version'
+  | Exclude<CatalogCheck, 'listed' | 'unlisted'>
   | 'invalid_change'
   | 'beyond_drift'
   | 'quarantined'
-  | 'duplicate_in_context'
-  | 'policy_mismatch';
+  | 'duplicate_in_context';
 
 /** Why a stored event is pending. Each cause ends without an operator. */
 export type WaitCause =
@@ -24,8 +20,6 @@ export type WaitCause =
   | { readonly kind: 'predecessor'; readonly dot: Dot }
   /** The event depends on `dot` of `shard`, which is not covered here yet (PROTOCOL §7). */
   | { readonly kind: 'dependency'; readonly dot: Dot; readonly shard: number }
-  /** The types of its region are not compared yet, so the event itself was not checked (PROTOCOL §12). */
-  | { readonly kind: 'policies' }
   /** The event is strong, and not known to be decided (PROTOCOL §8). */
   | { readonly kind: 'undecided' }
   /** The event belongs to a later phase of its type. The move between eventual and strong is not decided here yet. */
@@ -46,9 +40,9 @@ export type Readiness =
 export type PhaseCheck = 'fits' | 'early' | 'invalid';
 
 export interface ReadinessInput {
-  /** `undefined` if this region does not declare the type. */
-  readonly type: EntityType | undefined;
   readonly event: Event;
+  /** Result of `checkCatalog`. */
+  readonly catalog: Exclude<CatalogCheck, 'unlisted'>;
   /** The entity's `seen`. */
   readonly seen: VersionVector;
   /** The last applied erasure of each actor. Default: none. */
@@ -66,8 +60,6 @@ export interface ReadinessInput {
   readonly shards: number;
   /** The first unapplied event of the same entity and actor that the event has not seen. */
   readonly firstUnseen?: Dot | undefined;
-  /** Whether the region of the event applies differently what it changes (PROTOCOL §12). */
-  readonly hasPolicyMismatch?: boolean;
   /** Result of `checkPhase` (`consensus/type-moves.ts`). */
   readonly phase: PhaseCheck;
 }
@@ -88,21 +80,19 @@ export function checkReadiness(input: ReadinessInput): Readiness {
 }
 
 function quarantineReason(input: ReadinessInput): QuarantinedReason | undefined {
-  const { type, event, attempts } = input;
+  const { event, attempts } = input;
   if (event.isUnreadable === true) return 'unreadable';
   const isOwn = event.dot.actor === input.ownActor;
   // Only the place of an erased event in the log matters. That is the way out of a quarantine (PROTOCOL §17).
   const hasEffect = !isErased(event, input.erasures);
   if (input.isEntityQuarantined && !isOwn && hasEffect && event.erasure === undefined) return 'quarantined';
-  if (type === undefined) return 'unknown_type';
-  assert(type.name === event.entity.type, "readiness is checked with the schema of the event's own type");
-  if (input.hasPolicyMismatch === true) return 'policy_mismatch';
+  if (input.catalog !== 'listed') return input.catalog;
   const waitsForever = hasImpossibleDependencies(input) || includes(event.context, event.dot);
   if (!hasEffect) return waitsForever ? 'invalid_change' : undefined;
   if (input.phase === 'invalid') return 'invalid_change';
   if (!isOwn && isBeyondDrift(event.time, input.nowMillis)) return 'beyond_drift';
   if (attempts.some((attempt) => includes(event.context, attempt))) return 'duplicate_in_context';
-  return waitsForever || omitsOwnEvents(input) ? 'invalid_change' : findInvalidChange(type, event);
+  return waitsForever || omitsOwnEvents(input) ? 'invalid_change' : findInvalidChange(event);
 }
 
 /**
@@ -133,17 +123,11 @@ function hasImpossibleDependencies({ event, shards }: ReadinessInput): boolean {
  * Checks that an event of another region can be applied (INV-14). Whether the value schema of a field accepts its value was decided where
  * it was written, once: a value schema may depend on the clock, or may have changed since.
  */
-function findInvalidChange(type: EntityType, event: Event): QuarantinedReason | undefined {
+function findInvalidChange(event: Event): QuarantinedReason | undefined {
   if (event.observed !== undefined && !covers(event.context, event.observed)) return 'invalid_change';
   if (event.kind === 'delete' && event.changes.length > 0) return 'invalid_change';
-  for (const { field: name, policyVersion, change } of event.changes) {
-    const field = type.fields.get(name);
-    if (field === undefined) return 'unknown_field';
-    // A field with a revision had another policy before, whose versions mean nothing here.
-    if (policyVersion !== field.policy.version && field.revision === undefined)
-      return 'unknown_policy_version';
-    if (field.policy.readChange(change) === undefined) return 'invalid_change';
-  }
+  for (const { fieldKey, change } of event.changes)
+    if (policyOf(fieldKey).readChange(change) === undefined) return 'invalid_change';
   return hasSeenMet(event) ? undefined : 'invalid_change';
 }
 

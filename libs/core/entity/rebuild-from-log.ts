@@ -1,9 +1,10 @@
+import { findPolicy, policyOf } from '../crdt/field-key.js';
 import { assert } from '../encoding/assert.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import { compareDots, dotKey, type Actor, type Dot } from '../clocks/dot.js';
 import { compareTimes } from '../clocks/hybrid-timestamp.js';
 import { causalSize, includes, union, emptyVector, type VersionVector } from '../clocks/version-vector.js';
-import type { Event, FieldChange } from '../events/event.js';
+import type { DeleteRule, Event, FieldChange, FieldKey, TypeOptions } from '../events/event.js';
 import { definitionOf } from '../policies/definition-of.js';
 import {
   type ExecutedCommand,
@@ -20,7 +21,7 @@ import {
 import { withoutContributions } from './apply-event.js';
 import { resolveCrosswiseRetries } from './crosswise-retries.js';
 import { emptyEntity, writtenVersion, type EntityState } from './entity-state.js';
-import { addsSomething, type DeleteRule, type EntityType, fieldOf, isBookkeeping } from './entity-type.js';
+import { addsSomething, isBookkeeping } from './entity-type.js';
 import { applyErased, withoutErased } from './erasure.js';
 import { needsRebuild, type AnyPolicy, type StampedChange } from '../crdt/policy.js';
 import { rebuildHeads } from '../crdt/heads.js';
@@ -48,7 +49,7 @@ interface LoggedChange {
  *   they removed is not in the state.
  */
 export function rebuildFromLog(
-  type: EntityType,
+  type: TypeOptions,
   events: readonly Event[],
   start: EntityState = emptyEntity,
   through?: VersionVector,
@@ -63,7 +64,7 @@ export function rebuildFromLog(
 }
 
 function applyCommands(
-  type: EntityType,
+  type: TypeOptions,
   events: readonly Event[],
   start: EntityState,
   through: VersionVector | undefined,
@@ -75,26 +76,23 @@ function applyCommands(
   const commands = all.filter((command) => !isWithin(start.seen, command));
   const stampFor = cacheStamps(attempts, retriedByDot(all));
   const deletes = resolveDeletes(type.onDelete, commands, { start: start.deletes, attempts, stampFor });
-  const replacements = resolveCrosswiseRetries(type, commands);
+  const replacements = resolveCrosswiseRetries(commands);
   const updates: CommandStamp[] = [];
   const liveUpdates: Event[] = [];
-  const changes = new Map<string, LoggedChange[]>();
+  const changes = new Map<FieldKey, LoggedChange[]>();
   for (const command of commands) {
     if (command.canonical.kind === 'delete') continue;
     const isLater = through !== undefined && !isWithin(through, command);
     const effect = deletes.effectOn(command);
-    const counted = countedChanges(
-      type,
-      command.attempts.map((one) => replacements.get(one) ?? one),
-    );
+    const counted = countedChanges(command.attempts.map((one) => replacements.get(one) ?? one));
     // One attempt without changes can create the entity, although it existed for another attempt.
     const { noop } = command.attempts.find((attempt) => attempt.noop !== true) ?? command.canonical;
-    if (!isLater && addsSomething(type, { changes: counted, ...(noop && { noop }) })) {
+    if (!isLater && addsSomething({ changes: counted, ...(noop && { noop }) })) {
       updates.push(stampFor(command));
       if (effect === 'applied') liveUpdates.push(command.canonical);
     }
     const source = { command, counted, effect, isLater, isReset: !deletes.areAllSeenBy(command) };
-    for (const attempt of command.attempts) collectChanges(type, { ...source, attempt }, changes);
+    for (const attempt of command.attempts) collectChanges({ ...source, attempt }, changes);
   }
   const isRemoved = (dot: Dot): boolean =>
     type.onDelete === 'delete-wins' || includesAttemptOf(deletes.removed, dot, attempts);
@@ -102,13 +100,13 @@ function applyCommands(
   const before = isDeleted ? withoutContributions(type, start.fields, isRemoved) : start.fields;
   assert(before !== needsRebuild, 'a delete has seen everything that a checkpoint contains, or nothing');
   const fields = new Map(before);
-  for (const [name, logged] of changes) {
-    fields.set(name, applyField(fieldOf(type, name).policy, { logged, stampFor, start: before.get(name) }));
+  for (const [fieldKey, logged] of changes) {
+    fields.set(fieldKey, applyField(policyOf(fieldKey), { logged, stampFor, start: before.get(fieldKey) }));
   }
   const added = all
     .flatMap((command) => command.attempts)
     .filter(({ dot }) => !includes(start.seen, dot) && (!through || includes(through, dot)));
-  const writes = added.filter((event) => !isBookkeeping(type, event));
+  const writes = added.filter((event) => !isBookkeeping(event));
   const hasBookkeeping = start.written !== undefined || writes.length < added.length;
   return {
     seen: union(start.seen, vectorOf(added)),
@@ -136,17 +134,17 @@ function applyCommands(
  * The changes of a command: those of its latest attempt, and those that only earlier attempts made to an element or a key. Each
  * region computes the difference to a whole value from what it has (PROTOCOL §5).
  */
-export function countedChanges(type: EntityType, attempts: readonly Event[]): readonly FieldChange[] {
+export function countedChanges(attempts: readonly Event[]): readonly FieldChange[] {
   if (attempts.length < 2) return attempts[0]?.changes ?? [];
   const [latest, ...earlier] = attempts.toSorted(compareEvents).reverse() as [Event, ...Event[]];
   let counted = latest.changes;
   for (const { mutation, changes } of earlier) {
     const isSameCommand = mutation.digest === latest.mutation.digest;
-    const places = counted.flatMap((change) => placeOf(type, change) ?? []);
+    const places = counted.flatMap((change) => placeOf(change) ?? []);
     const changed = new Set(places.map(({ key }) => key));
     const removals = new Set(places.map(({ removal }) => removal));
     const further = changes.filter((change) => {
-      const place = placeOf(type, change);
+      const place = placeOf(change);
       if (place === undefined) return false;
       // A removal always counts, because a checkpoint may have applied it already.
       return place.removal !== undefined
@@ -159,19 +157,19 @@ export function countedChanges(type: EntityType, attempts: readonly Event[]): re
 }
 
 /** Only of a removal, and of a change in a set or map. Not of an increment or an insertion: it could count twice. */
-function placeOf(
-  type: EntityType,
-  { field, change: json }: FieldChange,
-): { readonly key: string; readonly removal?: string } | undefined {
-  const policy = type.fields.get(field)?.policy;
+function placeOf({
+  fieldKey,
+  change: json,
+}: FieldChange): { readonly key: string; readonly removal?: string } | undefined {
+  const policy = findPolicy(fieldKey);
   const { kind, addsUp } = definitionOf(policy?.description);
   const isCollection = kind === 'set' || kind === 'map';
   const change: unknown = isCollection || kind === 'scalar' ? policy?.readChange(json) : undefined;
   if (!policy || change === undefined) return undefined;
   const { path, removes } = policy.scopeOf(change);
-  const key = JSON.stringify([field, path]);
+  const key = JSON.stringify([fieldKey, path]);
   // One place can have two different removals: of a key, and of the flag at that key.
-  if (removes !== 'nothing') return { key, removal: canonicalText([field, json]) };
+  if (removes !== 'nothing') return { key, removal: canonicalText([fieldKey, json]) };
   return isCollection && !addsUp ? { key } : undefined;
 }
 
@@ -184,12 +182,12 @@ interface ChangeSource extends Omit<LoggedChange, 'change'> {
   readonly isReset: boolean;
 }
 
-function collectChanges(type: EntityType, source: ChangeSource, into: Map<string, LoggedChange[]>): void {
+function collectChanges(source: ChangeSource, into: Map<FieldKey, LoggedChange[]>): void {
   const { command, attempt, isLater } = source;
   const effect = isLater && source.effect === 'applied' ? 'removed' : source.effect;
   const changes = attempt === command.latest ? source.counted : attempt.changes;
-  for (const { field: name, change: json } of changes) {
-    const { policy } = fieldOf(type, name);
+  for (const { fieldKey, change: json } of changes) {
+    const policy = policyOf(fieldKey);
     const isIgnored = isDuplicate(policy, source);
     if (isIgnored && !policy.appliesDuplicates) continue;
     if (source.isReset && policy.resetsOnDelete === true) continue;
@@ -197,8 +195,8 @@ function collectChanges(type: EntityType, source: ChangeSource, into: Map<string
     assert(change !== undefined, 'INV-14: changes are validated before they are applied');
     if (isLater && (isIgnored || policy.scopeOf(change).removes === 'nothing')) continue;
     const logged: LoggedChange = { command, attempt, effect, change };
-    const earlier = into.get(name);
-    if (earlier === undefined) into.set(name, [logged]);
+    const earlier = into.get(fieldKey);
+    if (earlier === undefined) into.set(fieldKey, [logged]);
     else earlier.push(logged);
   }
 }

@@ -19,7 +19,7 @@ import type { Operation } from '../crdt/policy.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import type { Json } from '../encoding/json.js';
 import type { Event } from '../events/event.js';
-import { entityValue } from './entity-state.js';
+import { entityValue } from './declared-fields.js';
 import type { EntityType } from './entity-type.js';
 import { rebuildFromLog } from './rebuild-from-log.js';
 
@@ -139,7 +139,7 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
     fc.assert(
       fc.property(cases(onDelete, all, 0.5), ({ type, step }) => {
         const events = playHistory(type, [step]);
-        const others = events.filter(({ changes }) => changes[0]?.field !== 'likes');
+        const others = events.filter(({ changes }) => changes[0]?.fieldKey !== 'likes:counter');
         const without = shown(type, others);
         if (without === undefined || others.length === events.length) return;
         compared += 1;

@@ -11,10 +11,10 @@ import { policyCases } from '@atoll/test/properties/policy-definitions.js';
 import { propertyRuns } from '@atoll/test/scenario-size.js';
 import { compareTimes } from '../clocks/hybrid-timestamp.js';
 import { covers, emptyVector, includes, union, type VersionVector } from '../clocks/version-vector.js';
-import { custom, text } from '../crdt/policies.js';
+import { text } from '../crdt/policies.js';
 import type { AnyPolicy, Operation } from '../crdt/policy.js';
 import type { Event } from '../events/event.js';
-import { entityValue } from './entity-state.js';
+import { entityValue } from './declared-fields.js';
 import type { EntityType } from './entity-type.js';
 import { rebuildFromLog } from './rebuild-from-log.js';
 
@@ -29,22 +29,11 @@ const splice = fc.record({
   insert: fc.constantFrom('', 'a', 'bc', 'def'),
 });
 
-/** A custom policy whose changes depend on the value: each command takes the next place, and its client is told which. */
-const places = custom<readonly number[], number>({
-  name: 'places',
-  version: 1,
-  operations: ['take'],
-  initial: [],
-  decide: (taken) => ({ change: Math.max(0, ...taken) + 1 }),
-  apply: (taken, place) => [...taken, place].sort((a, b) => a - b),
-});
-
 const cases: Readonly<
   Record<string, { readonly policy: AnyPolicy; readonly operation: fc.Arbitrary<Operation> }>
 > = {
   ...policyCases,
   text: { policy: text(), operation: splice },
-  places: { policy: places, operation: fc.constant({ op: 'take' }) },
 };
 
 /**

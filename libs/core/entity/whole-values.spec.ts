@@ -11,7 +11,8 @@ import {
 } from '../crdt/policies.js';
 import type { AnyPolicy } from '../crdt/policy.js';
 import type { Json, JsonObject } from '../encoding/json.js';
-import { encodeEntity, entityValue } from './entity-state.js';
+import { entityValue } from './declared-fields.js';
+import { encodeEntity } from './entity-state.js';
 import { rebuildFromLog } from './rebuild-from-log.js';
 
 /** As a handler that reads the entity in a region, and replaces the value there. */
@@ -74,9 +75,7 @@ describe('a whole value that one request writes in two partitioned regions', () 
       .logAt('us')
       .map((event, at) => ({ ...event, mutation: { ...event.mutation, digest: `${at}` } }));
     const state = rebuildFromLog(type, log);
-    expect(encodeEntity(type, rebuildFromLog(type, log.slice(1), checkpoint))).toEqual(
-      encodeEntity(type, state),
-    );
+    expect(encodeEntity(rebuildFromLog(type, log.slice(1), checkpoint))).toEqual(encodeEntity(state));
     expect(entityValue(type, state)).toEqual({ it: merged });
   });
 

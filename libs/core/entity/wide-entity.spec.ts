@@ -1,12 +1,14 @@
 import { afterEach, expect, test, vi } from 'vitest';
 import { entityTypeOf, eventOf, vectorOf } from '@atoll/test/properties/make-event.js';
+import { fieldKeyOf } from '../crdt/field-key.js';
 import { addWinsMap, addWinsSet, counter, removeWinsSet } from '../crdt/policies.js';
 import type { AnyPolicy } from '../crdt/policy.js';
 import { ChunkedMap } from '../encoding/chunked-map.js';
 import type { Json } from '../encoding/json.js';
 import { applyEvent } from './apply-event.js';
 import { decideChange, type FieldOperation } from './decide-change.js';
-import { emptyEntity, entityValue, type EntityState } from './entity-state.js';
+import { entityValue } from './declared-fields.js';
+import { emptyEntity, type EntityState } from './entity-state.js';
 import type { EntityType } from './entity-type.js';
 
 const width = 500;
@@ -62,10 +64,13 @@ const cases: readonly (readonly [
 
 test.each(cases)('no change reads all entries of a wide %s', (_, policy, changeOf, operationOn) => {
   const type = entityTypeOf({ wide: policy });
-  const changes = keys.map((key) => ['wide', changeOf(key)] as const);
+  const changes = keys.map((key) => [fieldKeyOf('wide', policy), changeOf(key)] as const);
   const before = applied(type, emptyEntity, eventOf('us:1', { changes }));
   const shown = structuredClone(entityValue(type, before));
-  const next = eventOf('us:2', { context: 'us:1', changes: [...changes, ['wide', changeOf('new')]] });
+  const next = eventOf('us:2', {
+    context: 'us:1',
+    changes: [...changes, [fieldKeyOf('wide', policy), changeOf('new')]],
+  });
   expect(countPasses(() => void applied(type, before, next))).toBe(0);
   const operations = [...keys, 'new'].map(operationOn);
   const stamp = { dot: next.dot, time: next.time, context: vectorOf('us:1') };

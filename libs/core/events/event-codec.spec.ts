@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { eventOf, vectorOf } from '@atoll/test/properties/make-event.js';
+import { canonicalText } from '../encoding/canonical-json.js';
 import type { Json } from '../encoding/json.js';
 import { advanceTo, hybridCounterMax, tick } from '../clocks/hybrid-timestamp.js';
 import {
@@ -9,7 +10,7 @@ import {
   eventDepthMax,
   findUnreadablePart,
 } from './event-codec.js';
-import { callerLengthMax, noteLengthMax, type Event } from './event.js';
+import { callerLengthMax, noteLengthMax, type Event, type TypeOptions } from './event.js';
 
 const event = eventOf('us:2', { context: 'us:1', wallMillis: 1_000 });
 const at = (counter: number): string => encodeEvent({ ...event, time: { ...event.time, counter } });
@@ -29,6 +30,31 @@ test('decodes the note of an event, and rejects one that is too long', () => {
   const written = { ...event, note: 'customer called: "wrong size"' };
   expect(decodeEvent(encodeEvent(written))).toEqual(written);
   expect(decodeEvent(encodeEvent({ ...event, note: 'a'.repeat(noteLengthMax + 1) }))).toBeUndefined();
+});
+
+test.each<TypeOptions>([
+  { onDelete: 'delete-wins', consistency: 'eventual' },
+  { onDelete: 'update-wins', consistency: 'strong' },
+  { onDelete: 'delete-wins', consistency: 'strong', partitionBy: { idBefore: '"/' } },
+])('decodes the options %j from canonical JSON', (options) => {
+  const text = encodeEvent({ ...event, options });
+  expect(decodeEvent(text)).toEqual({ ...event, options });
+  expect(canonicalText(JSON.parse(text))).toBe(text);
+});
+
+test.each([
+  '{"onDelete":"both"}',
+  '{"consistency":"causal"}',
+  '{"idBefore":""}',
+  '{"idBefore":1}',
+  '{"later":1,"onDelete":"delete-wins"}',
+  '[]',
+  'null',
+])('INV-14: an event with the options %s is stored as unreadable', (options) => {
+  const text = encodeEvent({ ...event, options: { onDelete: 'delete-wins', consistency: 'eventual' } });
+  const forged = text.replace('{"onDelete":"delete-wins"}', options);
+  expect(decodeEvent(forged)).toBeUndefined();
+  expect(decodeStoredEvent(forged)).toMatchObject({ isUnreadable: true, dot: event.dot });
 });
 
 test('INV-14: rejects a clock counter above the maximum', () => {
@@ -57,14 +83,14 @@ test('INV-14: rejects dependencies that name a shard twice', () => {
 
 /** One part of an event with every text around its limits, and every nesting of a change. */
 function* candidates(): Generator<Event> {
-  for (const length of [0, 1, 63, 64, 65, 128, 129, 256, 257, 500, 501, 512, 513])
+  for (const length of [0, 1, 63, 64, 65, 128, 129, 196, 197, 256, 257, 500, 501, 512, 513])
     for (const text of ['x'.repeat(length), `${'x'.repeat(length)}\0`, `${'x'.repeat(length)}\ud800`]) {
       const { entity, mutation } = event;
       yield { ...event, entity: { ...entity, type: text } };
       yield { ...event, entity: { ...entity, id: text } };
       yield { ...event, mutation: { ...mutation, id: text } };
       yield { ...event, mutation: { ...mutation, digest: text } };
-      yield { ...event, changes: [{ field: text, policyVersion: 1, change: 1 }] };
+      yield { ...event, changes: [{ fieldKey: `${text}:lww`, change: 1 }] };
       yield { ...event, epoch: text };
       yield { ...event, trace: text };
       yield { ...event, user: text };
@@ -73,8 +99,7 @@ function* candidates(): Generator<Event> {
     }
   for (let depth = eventDepthMax - 5; depth <= eventDepthMax; depth += 1) {
     const change = JSON.parse('[{"a":'.repeat(depth / 2) + '1' + '}]'.repeat(depth / 2)) as Json;
-    for (const one of [change, [change]])
-      yield { ...event, changes: [{ field: 'a', policyVersion: 1, change: one }] };
+    for (const one of [change, [change]]) yield { ...event, changes: [{ fieldKey: 'a:lww', change: one }] };
   }
 }
 
@@ -91,8 +116,8 @@ test('a part of an event is rejected exactly when no region could decode it', ()
 });
 
 test('a number that JSON cannot represent is rejected', () => {
-  const changes = [{ field: 'a', policyVersion: 1, change: { by: Infinity } }];
-  expect(findUnreadablePart({ ...event, changes })).toBe('change of a');
+  const changes = [{ fieldKey: 'a:counter', change: { by: Infinity } }] as const;
+  expect(findUnreadablePart({ ...event, changes })).toBe('change of a field');
 });
 
 test('an event of a later release keeps its place and what identifies its command', () => {

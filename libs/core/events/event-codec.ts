@@ -9,7 +9,7 @@ import {
   actorLengthMax,
   callerLengthMax,
   digestLengthMax,
-  fieldNameLengthMax,
+  fieldKeyLengthMax,
   groupSizeMax,
   metDotsMax,
   noteLengthMax,
@@ -20,7 +20,9 @@ import {
   type Event,
   type EventGroup,
   type FieldChange,
+  type FieldKey,
 } from './event.js';
+import { decodeOptions, encodeOptions } from './type-options.js';
 import { isWellFormed, nestingDepth } from '../encoding/text-limits.js';
 
 /**
@@ -51,13 +53,12 @@ const levelsAboveChange = 3;
  * more than the text itself.
  */
 export function encodeEvent(event: Event): string {
-  const { dot, entity, time, mutation, acks, caller, dependencies, description, epoch } = event;
+  const { dot, entity, time, mutation, acks, caller, dependencies, epoch } = event;
   const { erasure, group, met, metOmitted, noop, note, observed, phase, trace } = event;
   let text = `{${acks === undefined ? '' : '"acks":true,'}"actor":"${escaped(dot.actor)}"`;
   if (caller !== undefined) text += `,"caller":"${escaped(caller)}"`;
   text += `,"changes":[${changesText(event.changes)}],"context":${vectorText(event.context)}`;
   if (dependencies) text += `,"dependencies":${canonicalText(encodeDependencies(dependencies))}`;
-  if (description !== undefined) text += `,"description":${canonicalText(description)}`;
   if (event.domainEvent) text += `,"domainEvent":${canonicalText(event.domainEvent)}`;
   if (epoch !== undefined) text += `,"epoch":${quoted(epoch)}`;
   if (erasure !== undefined) text += `,"erasure":${quoted(erasure)}`;
@@ -72,6 +73,7 @@ export function encodeEvent(event: Event): string {
   if (noop !== undefined) text += ',"noop":true';
   if (note !== undefined) text += `,"note":${quoted(note)}`;
   if (observed) text += `,"observed":${vectorText(observed)}`;
+  if (event.options) text += `,"options":${canonicalText(encodeOptions(event.options))}`;
   if (phase !== undefined) text += `,"phase":${phase}`;
   text += `,"prev":"${escaped(event.prev)}"`;
   text +=
@@ -83,8 +85,8 @@ export function encodeEvent(event: Event): string {
   return `${text},"v":${envelopeVersion}}`;
 }
 
-function encodeConflict({ field, path, kept, lost }: Conflict): Json {
-  return [field, path, ...[kept, lost].map((dots) => dots.map(({ actor, seq }) => [actor, seq]))];
+function encodeConflict({ fieldKey, path, kept, lost }: Conflict): Json {
+  return [fieldKey, path, ...[kept, lost].map((dots) => dots.map(({ actor, seq }) => [actor, seq]))];
 }
 
 /** Most vectors have one actor. No object is created for them. */
@@ -95,8 +97,8 @@ function vectorText(vector: VersionVector): string {
 
 function changesText(changes: readonly FieldChange[]): string {
   let text = '';
-  for (const { field, policyVersion, change } of changes) {
-    const next = `["${escaped(field)}",${policyVersion},${canonicalText(change)}]`;
+  for (const { fieldKey, change } of changes) {
+    const next = `["${escaped(fieldKey)}",${canonicalText(change)}]`;
     text = text === '' ? next : `${text},${next}`;
   }
   return text;
@@ -175,9 +177,9 @@ export function findUnreadablePart(event: Event): string | undefined {
   if (!isEntityId(entity.id)) return 'id';
   if (!isText(mutation.id, mutationIdLengthMax) || !isText(mutation.digest, digestLengthMax))
     return 'mutation id';
-  for (const { field, change } of changes)
-    if (!isText(field, fieldNameLengthMax) || !isEncodable(change, eventDepthMax - levelsAboveChange))
-      return `change of ${field}`;
+  for (const { fieldKey, change } of changes)
+    if (!isFieldKey(fieldKey) || !isEncodable(change, eventDepthMax - levelsAboveChange))
+      return 'change of a field';
   if (epoch !== undefined && !isText(epoch, epochLengthMax)) return 'epoch';
   if (trace !== undefined && !isText(trace, traceLengthMax)) return 'trace';
   if (caller !== undefined && !isText(caller, callerLengthMax)) return 'caller';
@@ -254,6 +256,11 @@ export function isEntityRef({ type, id }: EntityRef): boolean {
   return isType(type) && isEntityId(id);
 }
 
+/** Whether its name and its policy are valid is checked before the event is applied. */
+export function isFieldKey(json: Json | undefined): json is FieldKey {
+  return isText(json, fieldKeyLengthMax) && json.includes(':');
+}
+
 function isType(json: Json | undefined): json is string {
   return isText(json, typeNameLengthMax);
 }
@@ -269,8 +276,8 @@ type OptionalParts = Pick<
   | 'noop'
   | 'note'
   | 'observed'
+  | 'options'
   | 'dependencies'
-  | 'description'
   | 'domainEvent'
   | 'metadata'
   | 'met'
@@ -318,7 +325,11 @@ function readOptional(json: JsonObject): OptionalParts | undefined {
     if (!dependencies) return undefined;
     parts.dependencies = dependencies;
   }
-  if (json.description !== undefined) parts.description = json.description;
+  if (json.options !== undefined) {
+    const options = decodeOptions(json.options);
+    if (!options) return undefined;
+    parts.options = options;
+  }
   if (json.met !== undefined) {
     const met = readMet(json.met);
     if (!met) return undefined;
@@ -363,13 +374,13 @@ function readMet(json: Json): readonly Conflict[] | undefined {
   let dots = 0;
   for (const entry of json) {
     if (!isArray(entry) || entry.length !== 4) return undefined;
-    const [field, path] = entry;
+    const [fieldKey, path] = entry;
     const [kept, lost] = entry.slice(2).map(readDots);
-    if (!isText(field, fieldNameLengthMax) || !isPath(path) || !kept || !lost) return undefined;
+    if ((fieldKey !== '*' && !isFieldKey(fieldKey)) || !isPath(path) || !kept || !lost) return undefined;
     const sides = kept.length + lost.length;
     dots += sides;
     if (sides === 0 || dots > metDotsMax) return undefined;
-    met.push({ field, path, kept, lost });
+    met.push({ fieldKey, path, kept, lost });
   }
   return met;
 }
@@ -394,11 +405,10 @@ function readChanges(json: Json | undefined): readonly FieldChange[] | undefined
   if (!isArray(json)) return undefined;
   const changes: FieldChange[] = [];
   for (const entry of json) {
-    if (!isArray(entry) || entry.length !== 3) return undefined;
-    const [field, policyVersion, change] = entry;
-    if (!isText(field, fieldNameLengthMax) || !isCount(policyVersion) || change === undefined)
-      return undefined;
-    changes.push({ field, policyVersion, change });
+    if (!isArray(entry) || entry.length !== 2) return undefined;
+    const [fieldKey, change] = entry;
+    if (!isFieldKey(fieldKey) || change === undefined) return undefined;
+    changes.push({ fieldKey, change });
   }
   return changes;
 }

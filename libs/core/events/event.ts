@@ -22,6 +22,7 @@ export const operationsMax = 1_000;
 
 /** Longest strings in an event, in UTF-16 code units. */
 export const fieldNameLengthMax = 256;
+export const fieldKeyLengthMax = 200;
 export const actorLengthMax = 128;
 export const digestLengthMax = 64;
 export const traceLengthMax = 256;
@@ -32,17 +33,37 @@ export interface EntityRef {
   readonly id: string;
 }
 
-/** A change of one field, encoded by the field's merge policy at that version. */
+/**
+ * The name of a field and its merge policy, such as `lines:map(counter)`. Events and stored states have only keys, so that a region
+ * can merge them without a schema. Clients see only names (PROTOCOL §12).
+ */
+export type FieldKey = `${string}:${string}`;
+
+/**
+ * Effect of a delete on concurrent updates. `update-wins`: a delete removes only the updates that it had
+ * seen. `delete-wins`: an update has an effect only if it had seen every delete.
+ */
+export type DeleteRule = 'update-wins' | 'delete-wins';
+
+/** The options of an entity type that decide how its events are applied. They never change. */
+export interface TypeOptions {
+  readonly onDelete: DeleteRule;
+  /** As declared. A move of the type changes only the `phase` of its events. */
+  readonly consistency: 'eventual' | 'strong';
+  /** Absent: the whole id decides the shard. */
+  readonly partitionBy?: { readonly idBefore: string };
+}
+
+/** A change of one field, encoded by its merge policy. */
 export interface FieldChange {
-  readonly field: string;
-  readonly policyVersion: number;
+  readonly fieldKey: FieldKey;
   readonly change: Json;
 }
 
 /** A part of an entity that changes write. */
 export interface Place {
-  /** The name of a field, or `*` for the entity. */
-  readonly field: string;
+  /** `*` for the entity. */
+  readonly fieldKey: FieldKey | '*';
   /** The keys of maps, and then the element of a set as canonical JSON. */
   readonly path: readonly string[];
 }
@@ -84,11 +105,8 @@ export interface Event extends Annotations {
   readonly kind: 'update' | 'delete';
   readonly schemaVersion: number;
   readonly changes: readonly FieldChange[];
-  /**
-   * The type and those changed fields that the stream may not have described before (PROTOCOL §12). Not checked by the decoder: see
-   * `descriptionIn`.
-   */
-  readonly description?: Json;
+  /** Absent: the defaults (`type-options.ts`). */
+  readonly options?: TypeOptions;
   /** Causal context: the entity's `seen` vector in the region that created the event. */
   readonly context: VersionVector;
   /**

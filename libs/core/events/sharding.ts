@@ -22,7 +22,7 @@ export interface PartitionRule {
 /** Configuration that assigns entities to shards. The same in all regions, and never changed. */
 export interface Layout {
   readonly shards: number;
-  /** Declared types by name, with their partition keys. */
+  /** Types by name, with their partition keys. */
   readonly types: ReadonlyMap<string, { readonly partitionBy?: PartitionRule }>;
 }
 
@@ -37,7 +37,10 @@ export function partitionKey({ idBefore }: PartitionRule, id: string): string {
  * entities of several types with one key share a shard. Part of the data format.
  */
 export function shardOfEntity(entity: EntityRef, { shards, types }: Layout): number {
-  const rule = types.get(entity.type)?.partitionBy;
+  return shardByRule(entity, types.get(entity.type)?.partitionBy, shards);
+}
+
+export function shardByRule(entity: EntityRef, rule: PartitionRule | undefined, shards: number): number {
   if (!rule) return hashToShard(entity, shards);
   return hashToShard({ type: '', id: partitionKey(rule, entity.id) }, shards);
 }

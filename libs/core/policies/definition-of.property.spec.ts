@@ -98,7 +98,7 @@ describe.each(valueCases)('the definition of %s', (_name, field) => {
         const touch = definition.touch(value);
         if (touch === undefined) return;
         const events = withSteps(type, history, [step(touch)]);
-        expect([valueOf(events), addsSomething(type, events.at(-1)!)]).toEqual([value, true]);
+        expect([valueOf(events), addsSomething(events.at(-1)!)]).toEqual([value, true]);
       }),
       runs,
     );
@@ -201,8 +201,8 @@ describe.each([{ min: 0 }, { min: 0, max: 8 }, { min: 2, max: 8 }, { min: -5, ma
   },
 );
 
-test.each([simpleCases.votes.policy.description, { name: 'constructor' }, { name: 'counter', custom: true }])(
-  'the difference says that it cannot write a policy that is not built in: %j',
+test.each([{ name: 'later' }, { name: 'constructor' }])(
+  'the difference says that it cannot write an unknown policy: %j',
   (description) => {
     expect(() => stepsBetween(definitionOf(description), 1, 2)).toThrow(UnreachableValue);
   },

@@ -7,12 +7,9 @@ import { registers } from './registers.js';
 import { textDetails } from './text.js';
 import { UnreachableValue } from './unreachable-value.js';
 
-export type PolicyName = keyof typeof builtInPreviews;
+type PolicyName = keyof typeof builtInPreviews;
 
 const builtIn: Record<PolicyName, Define> = { ...registers, ...counters, ...collections, text: textDetails };
-
-/** The names in the descriptions of the built-in policies. A custom policy cannot use them. */
-export const builtInPolicyNames: ReadonlySet<string> = new Set(Object.keys(builtIn));
 
 /** Requests look up the definitions of their fields. */
 const cached = new WeakMap<JsonObject, PolicyDefinition>();
@@ -22,7 +19,7 @@ export function definitionOf(description: Json | undefined): PolicyDefinition {
   if (!isObject(description)) return definitionOf({});
   let definition = cached.get(description);
   if (definition === undefined) {
-    const define = description.custom ? undefined : propertyOf<Define>(builtIn, String(description.name));
+    const define = propertyOf<Define>(builtIn, String(description.name));
     const { kind, initial, operations } = previewOf(description);
     definition = { kind, initial, operations, ...(define ?? unknown)(description, definitionOf) };
     cached.set(description, definition);
@@ -30,17 +27,17 @@ export function definitionOf(description: Json | undefined): PolicyDefinition {
   return definition;
 }
 
-/** The description of a custom policy has neither its functions nor its initial value. */
+/** A client can meet a policy of a later release. */
 function unknown({ name = '' }: JsonObject): PolicyDetails {
   return {
-    summary: `Own policy ${name}`,
+    summary: `Unknown policy ${name}`,
     forms: {},
     valueSchema: undefined,
     column: 'jsonb',
     index: {},
     addsUp: true,
     difference() {
-      throw new UnreachableValue(`only the operations of the custom policy ${name} can write it`);
+      throw new UnreachableValue(`this release does not know the policy ${name}`);
     },
     touch: () => undefined,
     sample: () => null,

@@ -66,7 +66,7 @@ export interface PolicyDetails {
  * - `map`: an object with values of the policy `entry`.
  * - `units`: `{ value, escrowHere, reserved }`. Units stand for real things, so only a service or an operator moves them.
  * - `text`: the string of a Yjs document.
- * - `unknown`: of a custom policy, or of a policy of a later release.
+ * - `unknown`: of a policy of a later release.
  */
 export type ValueKind = 'register' | 'siblings' | 'scalar' | 'set' | 'map' | 'units' | 'text' | 'unknown';
 

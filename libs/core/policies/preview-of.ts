@@ -16,7 +16,7 @@ const unknown: PolicyPreview = { kind: 'unknown', initial: null, operations: {} 
 
 /** The part of `definitionOf` that live objects need. It does not refer to the details, so a bundler leaves them out. */
 export function previewOf(description: Json | undefined): PolicyPreview {
-  if (!isObject(description) || description.custom) return unknown;
+  if (!isObject(description)) return unknown;
   const define = propertyOf<DefinePreview>(builtInPreviews, String(description.name));
   return define ? define(description, previewOf) : unknown;
 }

@@ -164,7 +164,8 @@ function orderedStatusDetails(description: JsonObject): PolicyDetails {
     index: { by: 'value' },
     addsUp: false,
     difference(from, to) {
-      if (rankOf(to) === -1) throw expected(`one of ${statuses.join(', ')}`, to);
+      // The present status can be one that only another release declares.
+      if (rankOf(to) === -1 && to !== from) throw expected(`one of ${statuses.join(', ')}`, to);
       if (rankOf(to) < rankOf(from)) throw onlyMoves('advances', from);
       return [step({ op: 'advance', to })];
     },

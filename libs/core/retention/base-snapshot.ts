@@ -2,18 +2,13 @@ import type { Dot } from '../clocks/dot.js';
 import { decodeVector, emptyVector, encodeVector, includes } from '../clocks/version-vector.js';
 import { openConflicts, sidesOf } from '../conflicts/conflicts.js';
 import { attemptsOf } from '../crdt/duplicates.js';
+import { policyOf } from '../crdt/field-key.js';
 import { storedNumber, storedObject } from '../crdt/state-codec.js';
 import { assert } from '../encoding/assert.js';
 import type { Json, JsonObject } from '../encoding/json.js';
 import { emptyCheckpoint, type Checkpoint } from '../entity/checkpoint.js';
-import {
-  decodeEntity,
-  encodeEntity,
-  revisionsOf,
-  storedName,
-  type EntityState,
-} from '../entity/entity-state.js';
-import { fieldOf, type EntityType } from '../entity/entity-type.js';
+import { decodeEntity, encodeEntity, type EntityState } from '../entity/entity-state.js';
+import type { TypeOptions } from '../events/event.js';
 
 /** A checkpoint whose events were compacted. The log of its entity begins with it (PROTOCOL §16). */
 export interface BaseSnapshot extends Checkpoint {
@@ -24,36 +19,21 @@ export interface BaseSnapshot extends Checkpoint {
 /** Of an entity that has all its events. */
 export const emptyBaseSnapshot: BaseSnapshot = { ...emptyCheckpoint, untilMillis: 0 };
 
-/** A base snapshot has only changes under final policies. So its bytes do not depend on later revisions. */
-export function encodeBaseSnapshot(type: EntityType, baseSnapshot: BaseSnapshot): JsonObject {
-  const { revisions: _revisions, ...state } = encodeEntity(type, baseSnapshot.state);
+export function encodeBaseSnapshot(baseSnapshot: BaseSnapshot): JsonObject {
   return {
     known: encodeVector(baseSnapshot.known),
-    state: renameFinalFields(type, state, 'finalSince'),
+    state: encodeEntity(baseSnapshot.state),
     untilMillis: baseSnapshot.untilMillis,
   };
 }
 
-/** Decodes a base snapshot that a region encoded. Its state is outdated if it has a field that this release cannot read. */
-export function decodeBaseSnapshot(type: EntityType, json: Json): BaseSnapshot {
+/** Decodes a base snapshot that a region encoded. Malformed data throws an `InvariantViolation`. */
+export function decodeBaseSnapshot(json: Json): BaseSnapshot {
   const stored = storedObject(json);
   const known = decodeVector(stored.known);
   assert(known !== undefined, 'a stored version vector is an object of seqs');
-  const renamed = renameFinalFields(type, storedObject(stored.state), 'revision');
-  const state = decodeEntity(type, { ...renamed, revisions: revisionsOf(type) });
+  const state = decodeEntity(storedObject(stored.state));
   return { state, known, untilMillis: storedNumber(stored.untilMillis) };
-}
-
-/** A final policy is the same from `finalSince` to `revision`. Fields with one of these revisions get the name of the first or the last. */
-function renameFinalFields(type: EntityType, state: JsonObject, to: 'finalSince' | 'revision'): JsonObject {
-  const fields = Object.entries(storedObject(state.fields)).map(([key, json]) => {
-    const [name = '', stored = 0] = key.split('.');
-    const { revision = 0, finalSince = Infinity } = type.fields.get(name) ?? {};
-    if (Number(stored) < finalSince || Number(stored) > revision) return [key, json] as const;
-    const named = to === 'revision' ? revision : finalSince;
-    return [named === 0 ? name : storedName(name, named), json] as const;
-  });
-  return { ...state, fields: Object.fromEntries(fields) };
 }
 
 /**
@@ -65,15 +45,15 @@ function renameFinalFields(type: EntityType, state: JsonObject, to: 'finalSince'
  * @param met the dots that the events above the base snapshot name in `met`
  */
 export function keptEvents(
-  type: EntityType,
+  type: TypeOptions,
   { state }: BaseSnapshot,
   present: EntityState,
   met: Iterable<Dot>,
 ): readonly Dot[] {
   const erasures = [...(state.erased?.by ?? [])].map(([actor, seq]) => ({ actor, seq }));
   const open = openConflicts(type, present).flatMap(sidesOf);
-  const values = [...state.fields].flatMap(([name, field]) => {
-    const { policy } = fieldOf(type, name);
+  const values = [...state.fields].flatMap(([fieldKey, field]) => {
+    const policy = policyOf(fieldKey);
     const siblings = policy.replacesObserved ? (policy.siblings?.(field) ?? []) : [];
     return siblings.map(({ dot }) => dot);
   });

@@ -17,11 +17,11 @@ import {
   withWholeCommands,
   type AttemptsByDot,
 } from '../crdt/duplicates.js';
+import { policyOf } from '../crdt/field-key.js';
 import { getOrPut } from '../encoding/collections.js';
-import type { Event } from '../events/event.js';
+import type { Event, TypeOptions } from '../events/event.js';
 import { discardsSomething, lastOf, removesSomething, type Checkpoint } from '../entity/checkpoint.js';
 import type { EntityState } from '../entity/entity-state.js';
-import { fieldOf, type EntityType } from '../entity/entity-type.js';
 import { erasuresAfter, isErased } from '../entity/erasure.js';
 import { rebuildFromLog } from '../entity/rebuild-from-log.js';
 
@@ -39,9 +39,9 @@ export interface LogOutline {
   readonly discarding: readonly Dot[];
 }
 
-export function outlineOf(type: EntityType, { seen, attempts, erased, fields }: EntityState): LogOutline {
+export function outlineOf({ seen, attempts, erased, fields }: EntityState): LogOutline {
   const discarding = [...fields].flatMap(
-    ([name, state]) => fieldOf(type, name).policy.discarding?.eventsIn(state) ?? [],
+    ([fieldKey, state]) => policyOf(fieldKey).discarding?.eventsIn(state) ?? [],
   );
   return { seen, attempts, erasures: erased?.by, discarding };
 }
@@ -51,8 +51,8 @@ export function outlineOf(type: EntityType, { seen, attempts, erased, fields }: 
  *
  * @param events include the added ones and their other attempts
  */
-export function outlineAfter(type: EntityType, present: EntityState, events: readonly Event[]): LogOutline {
-  const before = outlineOf(type, present);
+export function outlineAfter(present: EntityState, events: readonly Event[]): LogOutline {
+  const before = outlineOf(present);
   const added = events.filter(({ dot }) => !includes(present.seen, dot));
   const retried = [...byCommand(events).values()].filter(({ length }) => length > 1).flat();
   return {
@@ -61,7 +61,7 @@ export function outlineAfter(type: EntityType, present: EntityState, events: rea
     erasures: erasuresAfter(before.erasures, added),
     discarding: [
       ...before.discarding,
-      ...added.filter((event) => discardsSomething(type, event)).map(({ dot }) => dot),
+      ...added.filter((event) => discardsSomething(event)).map(({ dot }) => dot),
     ],
   };
 }
@@ -101,7 +101,7 @@ export function beforeLastEvents(
 }
 
 export interface ReplaySource {
-  readonly type: EntityType;
+  readonly type: TypeOptions;
   readonly outline: LogOutline;
   /** The base snapshot or a later checkpoint. */
   readonly start: Checkpoint;
@@ -191,7 +191,7 @@ function* replayState(source: ReplaySource, upTo: VersionVector): Reading<Entity
   const state = yield* readWhile(steps, (page) => {
     const events = eventsWithin(upTo, page);
     last = lastOf(events, last);
-    return !events.some((event) => discardsSomething(type, event));
+    return !events.some((event) => discardsSomething(event));
   });
   if (state && covers(state.seen, last)) return state;
   // No checkpoint can have these events after a revocation of escrow.
@@ -235,7 +235,7 @@ function* readWhile<Result>(
 
 /** What the steps of `advanceFrom` have in common. */
 interface Advance extends Required<Omit<CheckpointGoal, 'kind'>> {
-  readonly type: EntityType;
+  readonly type: TypeOptions;
   readonly outline: LogOutline;
   /** Events of each actor. */
   readonly pageSize: number;
@@ -299,12 +299,12 @@ function* addSeenEvents(
  * another attempt. Each page is replayed with all of them, so of the equal removals of an actor only the last is kept: it has seen most.
  */
 function* readRemovals(advance: Advance, from: VersionVector): Reading<readonly Event[]> {
-  const { type, outline, pending, pageSize } = advance;
+  const { outline, pending, pageSize } = advance;
   const pendingCommands = byCommand(pending);
   const removals = new Map<string, Event>();
   const keep = (event: Event, isRetried: boolean): void => {
-    if (!isRetried && !removesSomething(type, event)) return;
-    const isUnique = isRetried || discardsSomething(type, event);
+    if (!isRetried && !removesSomething(event)) return;
+    const isUnique = isRetried || discardsSomething(event);
     const key = isUnique ? dotKey(event.dot) : JSON.stringify([event.dot.actor, event.kind, event.changes]);
     if ((removals.get(key)?.dot.seq ?? 0) < event.dot.seq) removals.set(key, event);
   };
@@ -401,7 +401,7 @@ function seenByAll(events: readonly Event[], vector: VersionVector, state: Versi
  * @returns `from` if it already has them
  */
 function stateAfter(
-  type: EntityType,
+  type: TypeOptions,
   events: readonly Event[],
   upTo: VersionVector,
   from: EntityState,

@@ -19,10 +19,8 @@ import type { Staleness } from './staleness.js';
 import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
 import type { Receiver } from '../replication/receiver.js';
 import type { MissingRange, MissingRanges } from '../replication/missing-ranges.js';
-import type { PolicyAgreement } from '../schemas/policy-agreement.js';
 import type { HeartbeatSender } from './heartbeat-sender.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { ComparisonResults } from '../schemas/comparison-results.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 
 /** The part of `LostCommits` that compares the events of this region with what other regions store. */
@@ -34,8 +32,6 @@ export interface OwnStreamCheck {
 export interface AntiEntropyParts {
   readonly workQueue: WorkQueue;
   readonly receiver: Receiver;
-  readonly agreement: PolicyAgreement;
-  readonly comparisonResults: Pick<ComparisonResults, 'isCompared'>;
   readonly protocolVersions: ProtocolVersions;
   readonly heartbeatSender: HeartbeatSender;
   readonly staleness: Staleness;
@@ -168,7 +164,6 @@ export class AntiEntropy {
       process: unknownProcess,
       number: requestedNumber,
       echoes: [],
-      typeHashes: new Map(),
     };
     if (state) {
       this.processShard(state, heartbeat, report);
@@ -235,12 +230,10 @@ export class AntiEntropy {
 
   /** Uses a heartbeat, unless its region runs an incompatible version. */
   private accept(heartbeat: Heartbeat): void {
-    const { peerTracker, agreement, protocolVersions } = this.parts;
+    const { peerTracker, protocolVersions } = this.parts;
     protocolVersions.heartbeatReceived(heartbeat);
-    if (protocolVersions.rejectionOf(heartbeat.region) !== undefined)
-      return agreement.forget(heartbeat.region);
+    if (protocolVersions.rejectionOf(heartbeat.region) !== undefined) return;
     peerTracker.received(heartbeat);
-    agreement.heartbeatReceived(heartbeat);
     this.process(heartbeat);
   }
 
@@ -300,9 +293,8 @@ export class AntiEntropy {
 
   private async fetchLoop(): Promise<void> {
     const { timing, clock, transport } = this.context;
-    const { agreement, comparisonResults, missing } = this.parts;
+    const { missing } = this.parts;
     while (!this.stopping) {
-      agreement.checkTimeout(clock.monotonicMillis());
       await missing.changed.wait(clock, timing.gapFetchDelayMillis / 2);
       if (this.stopping) return;
       const isolated = !transport.isConnected();
@@ -319,9 +311,7 @@ export class AntiEntropy {
         },
         nextSeq: (shard, actor) => this.parts.receiver.nextSeq(shard, actor),
       });
-      const ready = due.filter(
-        ({ shard, actor }) => comparisonResults.isCompared(actor) && this.mayFetch(shard),
-      );
+      const ready = due.filter(({ shard }) => this.mayFetch(shard));
       const running = Map.groupBy(this.fetching.keys(), (range) => this.hasLiveSource(range));
       for (const [isLive, ranges] of Map.groupBy(ready, (range) => this.hasLiveSource(range))) {
         const free = Math.max(0, fetchesMax - (running.get(isLive)?.length ?? 0));

@@ -1,4 +1,4 @@
-import type { Schemas } from '../schemas/build-schemas.js';
+import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
@@ -21,13 +21,13 @@ export function buildAntiEntropy(
   {
     owned: { workQueue, owners, clockGuard },
     replication: { missing, peerTracker, proofs, receiver },
-    schemas: { agreement, comparisonResults, knownTypes, protocolVersions },
+    protocolVersions,
     lostCommits,
     links,
   }: {
     readonly owned: OwnedShards;
     readonly replication: Replication;
-    readonly schemas: Schemas;
+    readonly protocolVersions: ProtocolVersions;
     readonly lostCommits: OwnStreamCheck;
     readonly links: LinkDelays;
   },
@@ -39,8 +39,6 @@ export function buildAntiEntropy(
     workQueue,
     cursors,
     staleness,
-    agreement,
-    knownTypes,
     protocolVersions,
     clockGuard,
     owners,
@@ -49,8 +47,6 @@ export function buildAntiEntropy(
     lostCommits,
     workQueue,
     receiver,
-    agreement,
-    comparisonResults,
     protocolVersions,
     heartbeatSender,
     staleness,

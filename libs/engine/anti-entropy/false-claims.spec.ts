@@ -25,7 +25,7 @@ async function claim(
   for (let number = 1; number <= millis / 250; number += 1) {
     const shards = [{ shard: world.shardOf('likes', 'a'), stored, applied: stored, lastSeq: 0 }];
     const sender = { region: 'eu', actor: 'eu~1', process: 'eu-2', number };
-    eu?.sendHeartbeat('ap', { ...sender, echoes: [], shards, typeHashes: new Map() });
+    eu?.sendHeartbeat('ap', { ...sender, echoes: [], shards });
     await world.clock.advance(250);
   }
 }

@@ -22,7 +22,6 @@ function heartbeatOf(number: number): Heartbeat {
     number,
     echoes: [],
     shards: [],
-    typeHashes: new Map(),
   };
 }
 
@@ -48,8 +47,6 @@ function slowHeartbeatSender(readingMillis: number) {
     } as never,
   });
   const heartbeatSender = new HeartbeatSender(context, {
-    agreement: { comparisons: () => new Map() },
-    knownTypes: { hashOf: () => '' },
     protocolVersions: { own: ownProtocol },
     clockGuard: { trustedMillis: () => undefined },
     owners: { renewals: 0 },

@@ -11,22 +11,18 @@ import type { Echo, Heartbeat, ShardHeartbeat, SignedRenewals } from '../ports/p
 import { TransportUnavailable, type IncomingRecord } from '../ports/transport.js';
 import { vectorOf, type RegionCursors } from './region-cursors.js';
 import type { Staleness } from './staleness.js';
-import type { PolicyAgreement } from '../schemas/policy-agreement.js';
 import { signRenewals } from '../protocol/replacement-record.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { mayHaveLostEvents, type ShardState } from '../shard/shard-state.js';
-import type { KnownTypes } from '../schemas/known-types.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 
 export interface HeartbeatSenderParts {
   readonly workQueue: WorkQueue;
   readonly cursors: RegionCursors;
   readonly staleness: Staleness;
-  readonly agreement: Pick<PolicyAgreement, 'comparisons'>;
   readonly clockGuard: Pick<ClockGuard, 'trustedMillis'>;
   readonly owners: Pick<ShardOwners, 'renewals'>;
-  readonly knownTypes: Pick<KnownTypes, 'hashOf'>;
   readonly protocolVersions: Pick<ProtocolVersions, 'own'>;
 }
 
@@ -87,15 +83,14 @@ export class HeartbeatSender {
 
   /** Collects the echoes before it reads the cursors. Receivers rely on this order. */
   private async createHeartbeat(): Promise<Heartbeat | undefined> {
-    const { log, userTypes, processId: process } = this.context;
-    const { agreement, clockGuard, knownTypes, protocolVersions } = this.parts;
+    const { log, processId: process } = this.context;
+    const { clockGuard, protocolVersions } = this.parts;
     const echoes = this.echoes();
     const shards = await this.readOwnShards();
     if (!shards) return undefined;
     this.number += 1;
     const { region, actor } = log.identity;
     const head = { region, actor, process, number: this.number };
-    const typeHashes = new Map([...userTypes].map(([name, type]) => [name, knownTypes.hashOf(type)]));
     const wallMillis = clockGuard.trustedMillis();
     const renewals = this.renewals();
     return {
@@ -103,8 +98,6 @@ export class HeartbeatSender {
       echoes,
       shards,
       protocol: protocolVersions.own,
-      typeHashes,
-      comparisons: agreement.comparisons(),
       ...(wallMillis !== undefined && { wallMillis }),
       ...(renewals && { renewals }),
     };

@@ -1,5 +1,12 @@
 import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import {
+  catalogWriteOf,
+  checkCatalog,
+  type Catalog,
+  type CatalogCheck,
+  type CatalogWrite,
+} from '@atoll/core/entity/catalog.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
@@ -11,6 +18,7 @@ import type { Hashing, RecordAuth } from '../ports/record-auth.js';
 /** What the decisions of a batch in one shard depend on, as it was when the batch began. `BatchLoader` creates it. */
 export interface BatchContext {
   readonly types: EntityTypes;
+  readonly catalog: Catalog;
   readonly ownActor: Actor;
   readonly hashing: Hashing;
   /** Signs erasures. The same bytes get the same signature. */
@@ -25,13 +33,6 @@ export interface BatchContext {
   readonly causalVectorOf: (shard: number) => VersionVector;
   /** The events of any shard that every region is known to have applied. */
   readonly stableVectorOf: (shard: number) => VersionVector;
-  /** Whether the region of an event applies differently what it changes (PROTOCOL §12). */
-  readonly hasPolicyMismatch: (event: Event) => boolean;
-  /**
-   * Whether the policies of the actor's region were compared with those of this region. Before that, none of its events is
-   * applied.
-   */
-  readonly arePoliciesCompared: (actor: Actor) => boolean;
   /** Records of mutation ids that were created up to this time may have been deleted. */
   readonly mutationHorizonMillis: number;
   readonly actorOf: ClusterView['actorOf'];
@@ -67,8 +68,18 @@ export function clusterViewOf(
   };
 }
 
+/** Checks an event against the catalog. @throws Missing if the catalog has to get its type or its keys first */
+export function requireInCatalog(
+  { catalog, types }: Pick<BatchContext, 'catalog' | 'types'>,
+  event: Pick<Event, 'entity' | 'options' | 'changes'>,
+): Exclude<CatalogCheck, 'unlisted'> {
+  const check = checkCatalog(catalog, types.get(event.entity.type), event);
+  if (check === 'unlisted') throw new Missing({ kind: 'catalog', write: catalogWriteOf(event) });
+  return check;
+}
+
 /**
- * Thrown when a batch reaches an unapplied event whose data `BatchLoader` did not foresee. It loads that, and the batch is decided
+ * Thrown when a batch reaches an event whose data `BatchLoader` did not foresee. It loads that, and the batch is decided
  * again from the start.
  */
 export class Missing extends Error {
@@ -77,6 +88,7 @@ export class Missing extends Error {
   constructor(
     readonly need:
       | { readonly kind: 'entity'; readonly entity: EntityRef }
+      | { readonly kind: 'catalog'; readonly write: CatalogWrite }
       | { readonly kind: 'mutations'; readonly id: string }
       | { readonly kind: 'event'; readonly entity: EntityRef; readonly dot: Dot },
   ) {

@@ -32,7 +32,7 @@ export interface PreparedRebuild extends LoggedEntity {
   readonly isLong: boolean;
 }
 
-/** Whether a rebuild can begin at the start of a history, which may contain added events. An outdated entity needs its base snapshot. */
+/** Whether a rebuild can begin at the start of a history, which may contain added events. */
 export function fitsHistory(
   { type, present, added, duplicates }: RebuiltEntity,
   { start, baseSnapshot, events }: History,
@@ -41,7 +41,7 @@ export function fitsHistory(
   const isApplied = covers(lastOf(added, present.seen), start.state.seen);
   const attemptsOf =
     duplicates && ((dot: Dot) => duplicates.get(dotKey(dot)) ?? present.attempts.get(dotKey(dot)) ?? []);
-  return isApplied && !present.isOutdated && canRebuildFrom(type, start, [...events, ...added], attemptsOf);
+  return isApplied && canRebuildFrom(start, [...events, ...added], attemptsOf);
 }
 
 /** Reading so many events costs about as much as keeping and reading a checkpoint. */

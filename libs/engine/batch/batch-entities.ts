@@ -74,22 +74,16 @@ export class BatchEntities {
     if (duplicates.length > 0) counts.duplicates += 1;
   }
 
-  /** Replaces the stored state of an entity if a field of it has another policy now. */
-  refresh(entity: WorkingEntity): void {
-    if (entity.needsRebuild) this.changedEntities.add(entity);
-  }
-
-  /** Writes the row of an entity without a patch. An outdated state is written whole by its rebuild. */
+  /** Writes the row of an entity without a patch. */
   writeWhole(ref: EntityRef): void {
     const entity = this.of(ref);
     entity.isWrittenWhole = true;
-    if (entity.stored && !entity.state.isOutdated && !this.isFaulty(entity)) this.changedEntities.add(entity);
+    if (entity.stored && !this.isFaulty(entity)) this.changedEntities.add(entity);
   }
 
   /** Publishes the state of an entity after this batch. @returns false if the entity is damaged */
   publishSnapshot(ref: EntityRef): boolean {
     const entity = this.of(ref);
-    this.refresh(entity);
     entity.needsSnapshot = !this.isFaulty(entity);
     return entity.needsSnapshot;
   }
@@ -106,7 +100,7 @@ export class BatchEntities {
     const found: CachedEntity[] = [];
     for (const entity of this.working.values()) {
       const { stored } = entity;
-      if (!stored || stored.state.isOutdated || this.changedEntities.has(entity)) continue;
+      if (!stored || this.changedEntities.has(entity)) continue;
       if (stored.text.length > this.context.limits.largeEntityBytes && !this.isFaulty(entity))
         found.push(stored);
     }

@@ -77,12 +77,6 @@ export class BatchUnapplied {
     return this.nextRow(entityKey(entity), after, (row) => !isWaitingFor(row, 'undecided'))?.dot;
   }
 
-  /** Whether the event was valid when it arrived. One that waits for policies was not checked (PROTOCOL §12). */
-  isChecked(key: string, dot: Dot): boolean {
-    const row = this.findPending(key, dot);
-    return row !== undefined && !isWaitingFor(row, 'policies');
-  }
-
   isQuarantined(key: string): boolean {
     return (this.summaryOf(key)?.counts.quarantined ?? 0) > 0;
   }

@@ -2,9 +2,9 @@ import { isOpenAsObserved } from '@atoll/core/conflicts/conflicts.js';
 import { findUnseenEffects } from '@atoll/core/conflicts/unseen-effects.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
-import { entityValue, type EntityState } from '@atoll/core/entity/entity-state.js';
+import { declaredFields, declaredKey, entityValue } from '@atoll/core/entity/declared-fields.js';
+import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { shownValue } from '@atoll/core/entity/removed-fields.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { comparedValue } from '@atoll/core/policies/compared-value.js';
@@ -22,7 +22,11 @@ export function checkUnchanged(
 ): RejectedDecision | undefined {
   if (conditions === undefined) return undefined;
   const { unchanged, open } = conditions;
-  if (open && !(observed && isOpenAsObserved(type, state, open, observed)))
+  const fieldKey = open && declaredKey(type, open.field);
+  if (
+    open &&
+    !(observed && fieldKey && isOpenAsObserved(type, state, { fieldKey, path: open.path }, observed))
+  )
     return failure('open', 'the conflict has ended or changed since the observed version; read it again');
   if (unchanged && digestOfText(textOfFields(type, state, unchanged.fields), hashing) !== unchanged.digest)
     return failure('unchanged', 'the entity has other values than the condition names; read it again');
@@ -48,11 +52,8 @@ export function checkSeen(
 
 /** Computes only these fields. The others can be large. */
 function textOfFields(type: EntityType, state: EntityState, names: readonly string[]): string {
-  const wanted = new Set(names);
-  const fields = new Map([...type.fields].filter(([name]) => wanted.has(name)));
-  const value = entityValue({ ...type, fields }, state);
-  const shown = value ? shownValue(type, value) : null;
-  return canonicalText(comparedValue(shown, (name) => fields.get(name)?.policy.description));
+  const value = entityValue(type, state, undefined, declaredFields(type, names)) ?? null;
+  return canonicalText(comparedValue(value, (name) => type.fields.get(name)?.policy.description));
 }
 
 function failure(name: keyof Conditions, detail: string, properties: JsonObject = {}): RejectedDecision {

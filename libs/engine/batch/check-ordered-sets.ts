@@ -1,7 +1,8 @@
 import { stampChange, stampOfEvent } from '@atoll/core/crdt/duplicates.js';
+import { policyOf } from '@atoll/core/crdt/field-key.js';
 import { needsRebuild, onlyRemoves } from '@atoll/core/crdt/policy.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
-import { fieldOf, isBookkeeping, type EntityType } from '@atoll/core/entity/entity-type.js';
+import { isBookkeeping, type EntityType } from '@atoll/core/entity/entity-type.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { reject, type RejectedDecision } from './batch-result.js';
 
@@ -19,15 +20,15 @@ export function checkOrderedSets(
   for (const [name, { by, orderBy }] of type.indexes ?? []) {
     const [set] = by;
     if (set?.shape !== 'elements' || !orderBy) continue;
-    const { policy } = fieldOf(type, set.name);
+    const policy = policyOf(set.fieldKey);
     const changes = event.changes
-      .filter(({ field }) => field === set.name)
+      .filter(({ fieldKey }) => fieldKey === set.fieldKey)
       .map(({ change }): unknown => policy.readChange(change));
     const movesEntries =
-      event.changes.some(({ field }) => field === orderBy.name) && !isBookkeeping(type, event);
+      event.changes.some(({ fieldKey }) => fieldKey === orderBy.fieldKey) && !isBookkeeping(event);
     if (!movesEntries && changes.every((change) => onlyRemoves(policy, change))) continue;
     const sizeOf = (field: unknown): number => (policy.value(field) as readonly unknown[]).length;
-    let field: unknown = state.fields.get(set.name) ?? policy.initial();
+    let field: unknown = state.fields.get(set.fieldKey) ?? policy.initial();
     const before = sizeOf(field);
     if (movesEntries && before > movedEntriesMax)
       return reject(

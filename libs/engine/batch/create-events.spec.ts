@@ -62,7 +62,12 @@ describe('a new event', () => {
     ]);
     const operations = [setCell('a', 'new')];
     expect((await eventOf(world, { operations })).event.met).toEqual([
-      { field: 'cells', path: ['a'], kept: [{ actor: 'eu~1', seq: 1 }], lost: [{ actor: 'us~1', seq: 1 }] },
+      {
+        fieldKey: 'cells:map(lww)',
+        path: ['a'],
+        kept: [{ actor: 'eu~1', seq: 1 }],
+        lost: [{ actor: 'us~1', seq: 1 }],
+      },
     ]);
     expect((await eventOf(world, { operations })).event.met).toBeUndefined();
   });

@@ -5,6 +5,7 @@ import { hasUnreadSiblings } from '@atoll/core/conflicts/unread-siblings.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { encodeEvent, findUnreadablePart } from '@atoll/core/events/event-codec.js';
 import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js';
+import { shardByRule } from '@atoll/core/events/sharding.js';
 import {
   decideChange,
   decideDomainEvent,
@@ -18,7 +19,6 @@ import type { Writable } from '@atoll/core/encoding/collections.js';
 import { errorOf } from '../entity-log/read-failures.js';
 import type { Limits } from '../ports/limits.js';
 import type { Hashing } from '../ports/record-auth.js';
-import type { BatchDescriptions } from './batch-descriptions.js';
 import type { BatchTypeMoves } from './batch-type-moves.js';
 import type { BatchStrongLog } from './batch-strong-log.js';
 import {
@@ -29,7 +29,7 @@ import {
   type RejectedDecision,
 } from './batch-result.js';
 import type { BatchUnapplied } from './batch-unapplied.js';
-import { clusterViewOf, type BatchContext } from './batch-context.js';
+import { clusterViewOf, requireInCatalog, type BatchContext } from './batch-context.js';
 import { checkSeen, checkUnchanged } from './check-conditions.js';
 import { checkOrderedSets } from './check-ordered-sets.js';
 import { fitsFullEntity } from './fits-full-entity.js';
@@ -38,9 +38,10 @@ import { partsOf, type PreparedCommand } from '../shard/prepared-command.js';
 import type { Cursor } from '../shard/shard-state.js';
 import { firstMissing, includes } from '@atoll/core/clocks/version-vector.js';
 import { isUnchangedSince, type EntityState } from '@atoll/core/entity/entity-state.js';
+import { defaultOptions, differingOption, optionsOf } from '@atoll/core/events/type-options.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import type { MutationRow } from '../ports/stores/mutation-store.js';
-import { boundedFields, escrowFields, escrowRevoked, isDiscarded } from '../shard/escrow-fields.js';
+import { boundedFields, escrowFields, escrowRevoked, isAmong, isDiscarded } from '../shard/escrow-fields.js';
 
 /** The state of the batch before the command. `createEvents` does not change it. */
 export interface CreationContext {
@@ -52,7 +53,6 @@ export interface CreationContext {
   readonly strong: BatchStrongLog;
   readonly moves: BatchTypeMoves;
   readonly unapplied: BatchUnapplied;
-  readonly descriptions: Pick<BatchDescriptions, 'missing'>;
   /** See `BatchEntities.rebuilt`. */
   readonly entity: (ref: EntityRef, key: string) => WorkingEntity | undefined;
   /** Records of the command's mutation id. */
@@ -67,17 +67,17 @@ export type CreatedEvents =
  * Creates one event for each part of a command, with consecutive sequence numbers. If one part is rejected, the command
  * is rejected as a whole (PROTOCOL §8).
  *
- * Descriptions and `met` never make a command too large. If they do not fit, the next events that change the fields have the
- * descriptions, and `met` gets the room that the changes leave.
+ * `met` never makes a command too large. If it does not fit, it gets the room that the changes leave.
+ *
+ * @throws Missing
  */
 export function createEvents(batch: CreationContext, command: PreparedCommand): CreatedEvents {
   const { limits } = batch.context;
   const whole = createGroup(batch, command, limits.eventBytesMax);
   if (whole.kind === 'created' || whole.error.code !== 'too_large') return whole;
-  const withoutDescriptions = { ...batch, descriptions: { missing: () => undefined } };
-  const bare = createGroup(withoutDescriptions, command, 0);
+  const bare = createGroup(batch, command, 0);
   if (bare.kind === 'rejected') return bare;
-  return createGroup(withoutDescriptions, command, roomInEach(bare.events, limits));
+  return createGroup(batch, command, roomInEach(bare.events, limits));
 }
 
 /** The bytes by which each event of a command can grow. */
@@ -110,7 +110,6 @@ function createGroup(batch: CreationContext, command: PreparedCommand, metBytesM
       prev,
       clock,
       group,
-      earlier: events,
       consistency,
       metBytesMax,
     });
@@ -125,6 +124,13 @@ function createGroup(batch: CreationContext, command: PreparedCommand, metBytesM
       'too_large',
       `the change makes events of ${bytes} bytes; at most ${limits.groupBytesMax} together`,
     );
+  // Last, because neither a rejected command nor a dry run adds to the catalog.
+  for (const { event } of command.isDryRun ? [] : events)
+    if (requireInCatalog(batch.context, event) !== 'listed')
+      return reject(
+        'unavailable',
+        `another process of this region has started with other options of ${event.entity.type}; deploy one schema`,
+      );
   return { kind: 'created', events, clock };
 }
 
@@ -154,8 +160,6 @@ interface StreamPosition {
   readonly prev: string;
   readonly clock: HybridClock;
   readonly group: Event['group'];
-  /** The events of its group before it. */
-  readonly earlier: readonly StoredEvent[];
   /** How the command came here. Its type must be written in the same way. */
   readonly consistency: Consistency;
   readonly metBytesMax: number;
@@ -165,6 +169,12 @@ function createEvent(batch: CreationContext, part: PreparedCommand, position: St
   const { context } = batch;
   const type = context.types.get(part.entity.type);
   if (!type) return reject('unknown_type', `there is no entity type ${part.entity.type}`);
+  // The process that chose the shard had not read the type from the catalog yet, or has another `partitionBy`.
+  if (shardByRule(part.entity, type.partitionBy, context.shardCount) !== batch.shard)
+    return reject(
+      'unavailable',
+      `the processes of this region have different partition keys of ${type.name}`,
+    );
   const { seq, clock, consistency } = position;
   const notReady = checkReady(batch, part, type, consistency);
   if (notReady) return notReady;
@@ -188,7 +198,7 @@ function createEvent(batch: CreationContext, part: PreparedCommand, position: St
   if (domainEvent && 'code' in domainEvent) return rejectionOf(domainEvent);
   const event = eventOf(part, { at, position, type, shard: batch.shard, changes: decision.changes });
   const stateLength = entity.stateLength();
-  if (stateLength > context.limits.entityBytesMax && !fitsFullEntity(type, state, event))
+  if (stateLength > context.limits.entityBytesMax && !fitsFullEntity(state, event))
     return reject(
       'too_large',
       `the entity has ${stateLength} bytes; with more than ${context.limits.entityBytesMax} it accepts only deletes, removals of what it contains, and changes that make it smaller`,
@@ -202,8 +212,7 @@ function createEvent(batch: CreationContext, part: PreparedCommand, position: St
   const { phase } = batch.moves.modeOf(type);
   if (consistency === 'strong') event.epoch = batch.strong.epoch;
   if (phase > 0) event.phase = phase;
-  const description = batch.descriptions.missing(type, event.changes, position.earlier);
-  if (description !== undefined) event.description = description;
+  if (differingOption(type, defaultOptions)) event.options = optionsOf(type);
   if (part.kind === 'erase')
     event.erasure = context.hashing.base64Url(
       context.auth.sign(context.hashing.utf8(erasureStatement(event))),
@@ -255,7 +264,7 @@ function checkMovedFields(
   consistency: Consistency,
 ): OperatingError | undefined {
   if (consistency === type.consistency) return undefined;
-  const usesCounter = operations.some(({ field }) => boundedFields(type).includes(field));
+  const usesCounter = operations.some(({ field }) => isAmong(boundedFields(type), type, field));
   if (!usesCounter && findPromisedField(type) === undefined) return undefined;
   const detail = `${type.name} was moved to ${consistency}; move it back to ${type.consistency} to use its ${usesCounter ? 'bounded counters' : 'required fields'}`;
   return new OperatingError('precondition_failed', detail);

@@ -1,4 +1,5 @@
 import { describe, expect, it, vi } from 'vitest';
+import { policyOf } from '@atoll/core/crdt/field-key.js';
 import { addWinsMap, flag, removeWinsSet } from '@atoll/schema';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { MemoryShardStore } from '@atoll/adapters/memory/stores/memory-shard-store.js';
@@ -109,10 +110,10 @@ describe('an entity above its limit', () => {
   });
 
   it('is decoded once for all commands that it rejects', async () => {
-    const { world, write, fill, policyOf } = await startWithLimit();
+    const { world, write, fill } = await startWithLimit();
     await fill('a', likedPost(500));
     await world.restart('us');
-    const decode = vi.spyOn(policyOf('likedBy'), 'decode');
+    const decode = vi.spyOn(policyOf('likedBy:awset'), 'decode');
     for (let count = 0; count < 5; count += 1) await expect(write('a', view)).rejects.toMatchObject(tooLarge);
     expect(decode).toHaveBeenCalledOnce();
     decode.mockRestore();

@@ -16,7 +16,7 @@ import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import { causeOf, isWaitingFor } from '../ports/stores/pending-rows.js';
 import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import { isAwaited } from '../shard/unapplied-seqs.js';
-import { Missing, type BatchContext } from './batch-context.js';
+import { Missing, requireInCatalog, type BatchContext } from './batch-context.js';
 import type { BatchEntities } from './batch-entities.js';
 import type { BatchMutations } from './batch-mutations.js';
 import type { BatchCounts } from './batch-result.js';
@@ -43,8 +43,8 @@ export interface EventApplierParts {
 const rebuilding = { kind: 'pending', cause: { kind: 'rebuilding' } } as const;
 
 /**
- * Applies stored events when they are ready: what they had seen is applied, what they depend on is applied, and their type
- * is known and agrees with that of their region. The others stay unapplied: pending, or quarantined.
+ * Applies stored events when they are ready: what they had seen is applied, what they depend on is applied, and the
+ * catalog has their keys. The others stay unapplied: pending, or quarantined.
  */
 export class EventApplier {
   private causalVectorOf: BatchContext['causalVectorOf'];
@@ -69,7 +69,6 @@ export class EventApplier {
     const { data } = this.context;
     const working = this.parts.entities.of(entity);
     const { key } = working;
-    this.parts.entities.refresh(working);
     if (data.faultOf(key) || this.hasLastingQuarantine(key)) return;
     const prepared = data.prepared(key);
     if (prepared) {
@@ -88,7 +87,6 @@ export class EventApplier {
   private hasLastingQuarantine(key: string): boolean {
     if (!this.unapplied.isQuarantined(key)) return false;
     const quarantined = this.unapplied.rowsOf(key).filter(({ state }) => state === 'quarantined');
-    if (quarantined.some(({ dot }) => !this.context.arePoliciesCompared(dot.actor))) return true;
     // Rows with the reason 'quarantined' are held by the others.
     const causes = quarantined.filter(({ reason }) => reason !== 'quarantined');
     return causes.some((row) => this.staysQuarantined(this.parts.storedEvent(row)));
@@ -112,7 +110,7 @@ export class EventApplier {
   }
 
   /**
-   * Retries the events whose state can change although an earlier one still waits: those that are quarantined or not checked yet,
+   * Retries the events whose state can change although an earlier one still waits: those that are quarantined,
    * and all if a stream has ended.
    *
    * @returns whether one was applied or discarded @throws Missing
@@ -326,17 +324,19 @@ export class EventApplier {
       : readiness;
   }
 
-  /** The readiness of an event, whether or not it needs the history of its entity. */
+  /** The readiness of an event, whether or not it needs the history of its entity. @throws Missing */
   private check(event: Event, attempts: readonly Dot[], isEntityQuarantined: boolean): Readiness {
     const { context } = this;
-    const { actor } = event.dot;
-    // PROTOCOL §12: the region's policies have to be compared first. Its events are replayed after that.
-    if (!context.arePoliciesCompared(actor)) return { kind: 'pending', cause: { kind: 'policies' } };
-    const type = context.types.get(event.entity.type);
     const { seen, erasures } = this.parts.entities.of(event.entity);
+    // No policy reads the changes of an erased event.
+    const changes = isErased(event, erasures) ? [] : event.changes;
+    const catalog = event.isUnreadable
+      ? 'unreadable'
+      : requireInCatalog(context, changes === event.changes ? event : { ...event, changes });
+    const type = context.types.get(event.entity.type);
     return checkReadiness({
-      type,
       event,
+      catalog,
       seen,
       erasures,
       isEntityQuarantined,
@@ -349,7 +349,6 @@ export class EventApplier {
         ? this.unapplied.firstUnseenBy(event)
         : this.firstUnseenBy(event),
       phase: type ? this.parts.phaseOf(type, event) : 'fits',
-      hasPolicyMismatch: context.hasPolicyMismatch(event),
     });
   }
 
@@ -362,7 +361,7 @@ export class EventApplier {
   /** Only for an event that was not checked yet. A strong event needs no check: its log alone decides the order. */
   private firstUnseenBy(event: Event): Dot | undefined {
     if (event.epoch !== undefined || this.unapplied.isEmpty) return undefined;
-    return this.unapplied.isChecked(entityKey(event.entity), event.dot)
+    return this.unapplied.findPending(entityKey(event.entity), event.dot)
       ? undefined
       : this.unapplied.firstUnseenBy(event);
   }

@@ -1,8 +1,8 @@
 import { stampChange, stampOfEvent } from '@atoll/core/crdt/duplicates.js';
 import { cachedJson } from '@atoll/core/crdt/cached-json.js';
+import { policyOf } from '@atoll/core/crdt/field-key.js';
 import { isNoop, needsRebuild, onlyRemoves } from '@atoll/core/crdt/policy.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
-import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
 import type { Event } from '@atoll/core/events/event.js';
 
 /**
@@ -13,10 +13,10 @@ import type { Event } from '@atoll/core/events/event.js';
  * - other removals, unless they make the state longer, as in a remove-wins set;
  * - any changes that together make the state shorter.
  */
-export function fitsFullEntity(type: EntityType, state: EntityState, event: Event): boolean {
-  const changes = event.changes.map(({ field, change }) => {
-    const { policy } = fieldOf(type, field);
-    return { field, policy, change: policy.readChange(change) as unknown };
+export function fitsFullEntity(state: EntityState, event: Event): boolean {
+  const changes = event.changes.map(({ fieldKey, change }) => {
+    const policy = policyOf(fieldKey);
+    return { fieldKey, policy, change: policy.readChange(change) as unknown };
   });
   const areRemovals = changes.every(({ policy, change }) => onlyRemoves(policy, change));
   // Only a removal that names an element or a key can leave a new entry.
@@ -25,19 +25,19 @@ export function fitsFullEntity(type: EntityType, state: EntityState, event: Even
   const stamp = stampOfEvent(event, state.attempts);
   const fields = new Map(state.fields);
   let areEffectiveRemovals = areRemovals;
-  for (const { field, policy, change } of changes) {
-    const before: unknown = fields.has(field) ? fields.get(field) : policy.initial();
+  for (const { fieldKey, policy, change } of changes) {
+    const before: unknown = fields.has(fieldKey) ? fields.get(fieldKey) : policy.initial();
     const stamped = stampChange(stamp, change, 'canonical');
     areEffectiveRemovals &&= !isNoop(policy, before, stamped);
     const after: unknown = policy.apply(before, stamped);
-    if (after !== needsRebuild) fields.set(field, after);
+    if (after !== needsRebuild) fields.set(fieldKey, after);
     else if (!areRemovals) return false;
   }
   if (areEffectiveRemovals) return true;
   let growth = 0;
-  for (const [field, after] of fields) {
-    const { policy } = fieldOf(type, field);
-    const before: unknown = state.fields.has(field) ? state.fields.get(field) : policy.initial();
+  for (const [fieldKey, after] of fields) {
+    const policy = policyOf(fieldKey);
+    const before: unknown = state.fields.has(fieldKey) ? state.fields.get(fieldKey) : policy.initial();
     growth += cachedJson(policy, after, 'encode').length - cachedJson(policy, before, 'encode').length;
   }
   return areRemovals ? growth <= 0 : growth < 0;

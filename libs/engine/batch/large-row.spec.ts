@@ -1,4 +1,5 @@
 import { afterEach, expect, it, vi } from 'vitest';
+import { fieldKeyOf, policyOf } from '@atoll/core/crdt/field-key.js';
 import { addWinsMap, addWinsSet, multiValue } from '@atoll/core/crdt/policies.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 import type { ChunkedMap } from '@atoll/core/encoding/chunked-map.js';
@@ -17,7 +18,7 @@ function countElements(policy: AnyPolicy, method: 'encode' | 'value'): () => num
 
 it('encodes and lists one chunk per like of eight large posts, beside small posts and feeds without values', async () => {
   const [posts, likes] = [8, 80];
-  const { world, write, fill, policyOf } = await startPostWorld();
+  const { world, write, fill } = await startPostWorld();
   const post = likedPost(15_000);
   for (let id = 0; id < posts; id += 1) {
     await fill(`large ${id}`, post);
@@ -29,9 +30,9 @@ it('encodes and lists one chunk per like of eight large posts, beside small post
       world.region('us').feeds.follow({ values: false }, async ({ cause }) => void causes.push(cause))
         .started,
     );
-  const encoded = countElements(policyOf('likedBy'), 'encode');
-  const listed = countElements(policyOf('likedBy'), 'value');
-  const decode = vi.spyOn(policyOf('likedBy'), 'decode');
+  const encoded = countElements(policyOf('likedBy:awset'), 'encode');
+  const listed = countElements(policyOf('likedBy:awset'), 'value');
+  const decode = vi.spyOn(policyOf('likedBy:awset'), 'decode');
   for (let count = 0; count < likes; count += 1) {
     await write(`large ${count % posts}`, post.next());
     for (let other = 0; other < 5; other += 1) await write(`small ${5 * count + other}`, view);
@@ -44,16 +45,18 @@ it('encodes and lists one chunk per like of eight large posts, beside small post
   expect(decode.mock.calls.length).toBe(0);
 }, 60_000);
 
-const startWithMapOf = (inner: AnyPolicy) =>
-  startPostWorld({
-    types: new Map([['post', { ...entityTypeOf({ map: addWinsMap(inner) }), name: 'post' }]]),
-  });
+/** From now on, the policy of the map's key merges with `inner`, so that a test can count its calls. */
+function startWithMapOf(inner: AnyPolicy) {
+  const watched = addWinsMap(inner);
+  Object.assign(policyOf(fieldKeyOf('watched', watched)), watched);
+  return startPostWorld({ types: new Map([['post', { ...entityTypeOf({ watched }), name: 'post' }]]) });
+}
 
 it('encodes one chunk of a large set within a map', async () => {
   const set = addWinsSet();
   const { write, fill } = await startWithMapOf(set);
   const post = postOf(2_000, (element) => ({
-    field: 'map',
+    field: 'watched',
     op: 'at',
     key: '👍',
     then: { op: 'add', element },
@@ -62,6 +65,7 @@ it('encodes one chunk of a large set within a map', async () => {
   await write('a', post.next());
   const encoded = countElements(set, 'encode');
   await write('a', post.next());
+  expect(encoded()).toBeGreaterThan(0);
   expect(encoded()).toBeLessThanOrEqual(260);
 });
 
@@ -72,7 +76,7 @@ it('searches one chunk of a large map for conflicts and siblings', async () => {
   );
   const { write, fill } = await startWithMapOf(register);
   const post = postOf(2_000, (value) => ({
-    field: 'map',
+    field: 'watched',
     op: 'at',
     key: userId(value),
     then: { op: 'set', value },

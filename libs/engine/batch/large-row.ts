@@ -20,14 +20,14 @@ export function largeRow(row: EntityRow, now: EntityState, committed: CachedEnti
   if (!committed?.whole) return rewritten;
   const { whole, state: before } = committed;
   // A patch would leave the deleted or erased values in the row.
-  if (before.isOutdated || before.deletes !== now.deletes || before.erased !== now.erased) return rewritten;
+  if (before.deletes !== now.deletes || before.erased !== now.erased) return rewritten;
   if ((whole.value === null) !== (row.value === null)) return rewritten;
   const state = editsBetween(whole.state, row.state);
   const value = editsBetween(whole.value ?? '', row.value ?? '');
   let { patchesLength } = whole;
   for (const { added } of [...state, ...value]) patchesLength += editLength + added.length;
   if (patchesLength >= row.state.length + (row.value?.length ?? 0)) return rewritten;
-  const names = new Set([...before.fields.keys(), ...now.fields.keys()]);
-  const changedFields = [...names].filter((name) => before.fields.get(name) !== now.fields.get(name));
+  const keys = new Set([...before.fields.keys(), ...now.fields.keys()]);
+  const changedFields = [...keys].filter((key) => before.fields.get(key) !== now.fields.get(key));
   return { ...row, whole: { ...whole, patchesLength }, patch: { state, value, changedFields } };
 }

@@ -1,16 +1,17 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { encodeVector } from '@atoll/core/clocks/version-vector.js';
+import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
-import { entityValue, type EntityState } from '@atoll/core/entity/entity-state.js';
+import { declaredFields, entityValue, named } from '@atoll/core/entity/declared-fields.js';
+import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { isBookkeeping, type EntityType } from '@atoll/core/entity/entity-type.js';
 import { isErased } from '@atoll/core/entity/erasure.js';
-import { shownValue } from '@atoll/core/entity/removed-fields.js';
-import { isExpiry, type EntityRef, type Event } from '@atoll/core/events/event.js';
+import { fieldKeyLengthMax, isExpiry, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { publishedFormat, type PublishedChange } from '@atoll/core/events/published-event.js';
 import type { RegionIdentity } from '../ports/event-log.js';
 import type { OutboxRecord, OutboxRow } from '../ports/stores/outbox-store.js';
-import { boundedFields, isDiscarded } from '../shard/escrow-fields.js';
+import { isDiscarded } from '../shard/escrow-fields.js';
 import { digestOfText } from '../shard/prepared-command.js';
 import type { BatchContext } from './batch-context.js';
 
@@ -77,14 +78,14 @@ export function repairRecord(entity: PublishedEntity, context: RecordContext): O
 function changesOf(entity: PublishedChanges, context: RecordContext): Change[] {
   const { type, state, before, applied, laterAttempts } = entity;
   const changes: Change[] = [];
-  let mayDiffer = before.isOutdated === true;
+  let mayDiffer = false;
   for (const event of applied) {
     const isLater = laterAttempts?.has(event) === true;
     // Each attempt of an erasure erases what has not seen it.
     if (event.erasure !== undefined)
       changes.push(writeOf(type, event, isLater ? undefined : idOf(event, context)));
     else if (isErased(event, state.erased?.by)) continue;
-    else if (isLater || isInternal(type, event) || isDiscarded(type, state, event.dot)) mayDiffer = true;
+    else if (isLater || isInternal(event) || isDiscarded(type, state, event.dot)) mayDiffer = true;
     else changes.push(writeOf(type, event, idOf(event, context)));
   }
   const corrected = mayDiffer ? correctedFields(entity, changes) : undefined;
@@ -94,8 +95,8 @@ function changesOf(entity: PublishedChanges, context: RecordContext): Change[] {
 }
 
 /** A transfer of escrow that a client has sent is a write. */
-function isInternal(type: EntityType, event: Event): boolean {
-  return event.caller === undefined && !event.domainEvent && isBookkeeping(type, event);
+function isInternal(event: Event): boolean {
+  return event.caller === undefined && !event.domainEvent && isBookkeeping(event);
 }
 
 function idOf({ caller = '', mutation, entity }: Event, { hashing }: RecordContext): string {
@@ -103,7 +104,7 @@ function idOf({ caller = '', mutation, entity }: Event, { hashing }: RecordConte
 }
 
 function writeOf(type: EntityType, event: Event, id: string | undefined): Change {
-  const written = new Set(event.changes.map(({ field }) => field));
+  const written = new Set(named(type, event.changes).map(({ field }) => field));
   return {
     id,
     type: nameOf(event),
@@ -151,7 +152,7 @@ function listedFields({ publish }: EntityType): readonly string[] {
 }
 
 /**
- * The changed fields that no write of the commit names. The earlier value of an outdated state is unknown.
+ * The changed fields that no write of the commit names.
  *
  * @returns `undefined` if no correction is needed. A type that lists no field needs one when the entity appears or disappears
  */
@@ -159,7 +160,6 @@ function correctedFields(
   { type, before, state }: PublishedChanges,
   writes: readonly Change[],
 ): readonly string[] | undefined {
-  if (before.isOutdated) return listedFields(type);
   const [earlier, present] = [publishedValue(type, before), publishedValue(type, state)];
   if (!earlier || !present) return earlier === present || writes.length > 0 ? undefined : listedFields(type);
   const written = new Set(writes.flatMap(({ data }) => data.changedFields));
@@ -171,16 +171,14 @@ function correctedFields(
 
 /** The listed fields as reads show them, but without escrow, which regions move among themselves. */
 function publishedValue(type: EntityType, state: EntityState): JsonObject | undefined {
-  const listed = new Set(type.publish?.fields);
-  const fields = new Map([...type.fields].filter(([name]) => listed.has(name)));
-  let value = entityValue({ ...type, fields }, state);
-  if (!value) return undefined;
-  for (const name of boundedFields(type)) {
-    if (!listed.has(name)) continue;
+  const fields = declaredFields(type, type.publish?.fields ?? []);
+  let value = entityValue(type, state, undefined, fields);
+  for (const { name, policy } of fields) {
+    if (!value || !isBoundedCounter(policy)) continue;
     const { escrow: _escrow, ...units }: JsonObject = value[name] as JsonObject;
     value = { ...value, [name]: units };
   }
-  return shownValue(type, value);
+  return value;
 }
 
 /** @returns `undefined` if it is too large. If all fields are listed, the row shows that for most large values, which are then not computed */
@@ -189,7 +187,9 @@ function valueJson(
   { hashing }: RecordContext,
 ): string | undefined {
   const { fields = [], valueBytesMax: bytesMax = 0 } = type.publish ?? {};
-  if (valueLength > bytesMax && fields.length === type.fields.size) return undefined;
+  const areAllListed = fields.length === type.fields.size && !type.undeclaredKeys;
+  // The keys in the row are longer than the names in the record.
+  if (areAllListed && valueLength > bytesMax + state.fields.size * fieldKeyLengthMax) return undefined;
   const value = publishedValue(type, state);
   if (!value) return 'null';
   if (fields.length === 0) return '{}';

@@ -1,6 +1,7 @@
 import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { conflictWithSide, everyField } from '@atoll/core/conflicts/conflicts.js';
+import { policyOf } from '@atoll/core/crdt/field-key.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { applyEvent, type Applied, type Rebuild } from '@atoll/core/entity/apply-event.js';
 import { canRebuildFrom } from '@atoll/core/entity/checkpoint.js';
@@ -10,7 +11,7 @@ import {
   emptyEntity,
   type EntityState,
 } from '@atoll/core/entity/entity-state.js';
-import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { applyErased, isErased } from '@atoll/core/entity/erasure.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
@@ -94,11 +95,9 @@ export class WorkingEntity {
     return this.state.erased?.by;
   }
 
-  /** Whether `rebuild` has to succeed before the state is used. An entity with a faulty log does not change in this batch. */
+  /** Whether `rebuild` has to succeed before the state is used. */
   get needsRebuild(): boolean {
-    return (
-      this.waiting.length > 0 || (this.state.isOutdated === true && !this.context.data.faultOf(this.key))
-    );
+    return this.waiting.length > 0;
   }
 
   /** Whether an event that is ready has to stay pending. @param duplicates dots of the other events of its command */
@@ -112,10 +111,10 @@ export class WorkingEntity {
     return this.isPostponed;
   }
 
-  /** A client waits for an own or a strong event. An outdated entity needs its whole log anyway. */
+  /** A client waits for an own or a strong event. */
   private isPostponable({ dot, epoch }: Event): boolean {
     const { ownActor, data } = this.context;
-    if (dot.actor === ownActor || epoch !== undefined || this.committed.isOutdated) return false;
+    if (dot.actor === ownActor || epoch !== undefined) return false;
     const prepared = data.prepared(this.key);
     return !prepared || !includes(prepared.upTo, dot);
   }
@@ -160,8 +159,8 @@ export class WorkingEntity {
   rebuild(): MissingHistory | undefined {
     if (!this.needsRebuild) return undefined;
     const { type, entity, shard, state, waiting, added } = this;
-    const haveSeenAll = canRebuildFrom(type, { state, known: state.seen }, waiting);
-    if (haveSeenAll && !state.isOutdated) this.advance(rebuildFromLog(type, waiting, state), waiting);
+    const haveSeenAll = canRebuildFrom({ state, known: state.seen }, waiting);
+    if (haveSeenAll) this.advance(rebuildFromLog(type, waiting, state), waiting);
     else {
       const rebuilt = {
         type,
@@ -189,9 +188,9 @@ export class WorkingEntity {
     for (const event of events) {
       if (dependencies !== undefined || event.dependencies !== undefined)
         dependencies = combineDependencies(dependencies, event.dependencies, this.context.stableVectorOf);
-      const field = conflictWithSide(type, state, event)?.field;
-      if (field === undefined) continue;
-      const policy = field === everyField ? 'delete' : fieldOf(type, field).policy.name;
+      const fieldKey = conflictWithSide(type, state, event)?.fieldKey;
+      if (fieldKey === undefined) continue;
+      const policy = fieldKey === everyField ? 'delete' : policyOf(fieldKey).name;
       this.counts.conflicts.push({ type: type.name, policy });
     }
     this.state = dependencies === state.dependencies ? state : { ...state, dependencies };
@@ -207,7 +206,7 @@ export class WorkingEntity {
     if (
       this.unmeasuredBytes > Math.max(entityBytesMax - this.measuredLength, entityBytesMax * unmeasuredShare)
     ) {
-      this.measuredLength = cachedStateJson(this.type, this.state).length;
+      this.measuredLength = cachedStateJson(this.state).length;
       this.unmeasuredBytes = 0;
     }
     return this.measuredLength;
@@ -219,7 +218,7 @@ export class WorkingEntity {
     const { largeEntityBytes } = this.context.limits;
     const json =
       this.measuredLength > largeEntityBytes
-        ? { state: cachedStateJson(type, state), value: cachedValueJson(type, state) ?? null }
+        ? { state: cachedStateJson(state), value: cachedValueJson(state) ?? null }
         : undefined;
     const row = entityRow(type, this.entity, this.shard, state, json);
     this.valueLength = row.value?.length;

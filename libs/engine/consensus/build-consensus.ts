@@ -1,6 +1,6 @@
 import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
-import type { Schemas } from '../schemas/build-schemas.js';
+import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import type { Escrow } from '../escrow/build-escrow.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
@@ -27,7 +27,7 @@ export function buildConsensus(
   {
     owned: { clockGuard, commitHealth, owners, workQueue },
     memory: { entities },
-    schemas: { protocolVersions },
+    protocolVersions,
     replication: { peerTracker },
     antiEntropy: { antiEntropy, cursors },
     escrow: { decider },
@@ -38,7 +38,7 @@ export function buildConsensus(
   }: {
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
-    readonly schemas: Schemas;
+    readonly protocolVersions: ProtocolVersions;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly escrow: Escrow;

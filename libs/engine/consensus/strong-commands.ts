@@ -14,7 +14,7 @@ import type { PreparedCommand } from '../shard/prepared-command.js';
 import { type ShardState, checkStrongRead } from '../shard/shard-state.js';
 import { retry } from '../runtime/retry.js';
 import { withTimeout } from '../runtime/with-timeout.js';
-import type { CommittedEntities, CommittedValue } from '../shard/committed-entities.js';
+import type { CommittedEntities, KeyedValue } from '../shard/committed-entities.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import { isWaitingFor } from '../ports/stores/pending-rows.js';
 import { SingleFlight } from '../runtime/single-flight.js';
@@ -33,7 +33,7 @@ export interface StrongCommandsParts {
   readonly memberships: KnownMemberships;
   readonly decider: CommandDecider;
   readonly cursors: Pick<RegionCursors, 'waitUntilCovered'>;
-  readonly entities: Pick<CommittedEntities, 'read' | 'stateOf'>;
+  readonly entities: Pick<CommittedEntities, 'readByKey' | 'stateOf'>;
   /** Rejects what no region may send for that shard. @throws OperatingError */
   readonly checkCommand: (command: PreparedCommand, shard: number) => void;
 }
@@ -162,11 +162,11 @@ export class StrongCommands {
     const epoch = await this.checkLeadership(state, deadlineMillis, late);
     await this.untilApplied(state, [typeMovesEntity(shard), ...entities], deadlineMillis);
     this.checkModes(state, entities);
-    const values: CommittedValue[] = [];
+    const values: KeyedValue[] = [];
     let dependencies = emptySession;
     for (let from = 0; from < entities.length && !room.isFull; from += lookupsMax) {
       const some = entities.slice(from, from + lookupsMax);
-      const found = await Promise.all(some.map((entity) => this.parts.entities.read(entity)));
+      const found = await Promise.all(some.map((entity) => this.parts.entities.readByKey(entity)));
       for (const { dependencies: own, ...value } of found) {
         if (!room.take(value.value)) break;
         values.push(value);

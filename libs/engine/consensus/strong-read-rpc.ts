@@ -1,5 +1,7 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Epoch } from '@atoll/core/consensus/epoch.js';
+import { named, valueByName } from '@atoll/core/entity/declared-fields.js';
+import type { EntityRef, Place } from '@atoll/core/events/event.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { PeerUnavailable } from '../ports/peers.js';
@@ -14,7 +16,7 @@ import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import { retry } from '../runtime/retry.js';
 import { withTimeout } from '../runtime/with-timeout.js';
-import type { CommittedValue } from '../shard/committed-entities.js';
+import { typeNamed, type CommittedValue } from '../shard/committed-entities.js';
 import { answerMillis, unreachableLeader, type StrongCommands } from './strong-commands.js';
 import type { LeaderTracker } from './leader-tracker.js';
 import { ResponseRoom } from './response-room.js';
@@ -106,13 +108,13 @@ export class StrongReadRpc {
       const room = new ResponseRoom(limit ? responseBytesMax : Infinity);
       for (const result of await this.readUntilFound(missing, { ...options, room }, waitForOwner)) {
         const { shard, epoch, values, isSnapshot, dependencies } = result;
-        for (const { value } of values) limit?.add(value);
         const snapshot = isSnapshot ? result : undefined;
-        found
-          .get(shard)
-          ?.push(
-            ...values.map((value) => ({ ...value, epoch, snapshot, ...(dependencies && { dependencies }) })),
-          );
+        const asked = missing.find((read) => read.shard === shard)?.entities ?? [];
+        for (const [at, keyed] of values.slice(0, asked.length).entries()) {
+          const value = this.withNames(asked[at] as EntityRef, keyed);
+          limit?.add(value.value);
+          found.get(shard)?.push({ ...value, epoch, snapshot, ...(dependencies && { dependencies }) });
+        }
       }
     }
   }
@@ -131,6 +133,20 @@ export class StrongReadRpc {
       ? await this.readUntilFound(reads, options)
       : await this.readOnce(reads, options);
     return { kind: 'values', shards };
+  }
+
+  /** The leader may run another release, so only this process knows which fields its clients see. */
+  private withNames(
+    entity: EntityRef,
+    { value, seen, conflicts }: FoundValues['values'][number],
+  ): CommittedValue {
+    const { types, log } = this.context;
+    const type = typeNamed(entity.type, types);
+    return {
+      value: value && valueByName(type, value, { actor: log.identity.actor, isStable: () => true }),
+      seen,
+      conflicts: named(type, conflicts as readonly Place[]),
+    };
   }
 
   private newPatience(): ResponsePatience {

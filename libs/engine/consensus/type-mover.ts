@@ -1,6 +1,7 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { majorityOf } from '@atoll/core/sessions/acks.js';
+import { nameInKey } from '@atoll/core/crdt/field-key.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { findPromisedField, type EntityType } from '@atoll/core/entity/entity-type.js';
 import {
@@ -214,6 +215,6 @@ export function assertMayMove(type: EntityType, to: Consistency): void {
   const reason = to === 'strong' ? 'with escrow in the regions' : 'whose bounds only a leader can check';
   throw new OperatingError(
     'level_not_available',
-    `${type.name} cannot be moved to ${to}, because its field '${field}' is a bounded counter ${reason}`,
+    `${type.name} cannot be moved to ${to}, because its field '${nameInKey(field)}' is a bounded counter ${reason}`,
   );
 }

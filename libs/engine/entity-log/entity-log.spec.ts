@@ -65,9 +65,7 @@ it.each(['histories', 'replay'])(
     const { database, log, entityLog, whole, telemetry } = await start(['a', 'a']);
     const request = await whole('a');
     const { entity, present: state } = request;
-    const baseSnapshot = canonicalText(
-      encodeBaseSnapshot(type, { state, known: state.seen, untilMillis: 1 }),
-    );
+    const baseSnapshot = canonicalText(encodeBaseSnapshot({ state, known: state.seen, untilMillis: 1 }));
     const change = {
       entity,
       baseSnapshot,

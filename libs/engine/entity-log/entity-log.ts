@@ -19,6 +19,7 @@ import {
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import { openConflicts, sidesOf } from '@atoll/core/conflicts/conflicts.js';
+import { findPolicy } from '@atoll/core/crdt/field-key.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { decodeCheckpoint, type Checkpoint } from '@atoll/core/entity/checkpoint.js';
 import { decodeEntity, emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
@@ -249,7 +250,7 @@ export class EntityLog {
     // Events after the goal are read too: only the next event of an actor shows that one is missing.
     const upTo = goal.kind === 'state' ? union(outline.seen, goal.upTo) : outline.seen;
     const pageSizeFor = (events: readonly Event[]): number =>
-      pageSize ?? eventsAtOnce(type, { state, events }, 2 * limits.checkpointEvents);
+      pageSize ?? eventsAtOnce({ state, events }, 2 * limits.checkpointEvents);
     const steps = replay({ type, outline, start, baseSnapshot, pageSizeFor }, goal);
     const isShort =
       history && history.events.length <= limits.rebuildEventsMax && turnsToReplay(history.events) <= 1;
@@ -296,7 +297,7 @@ export class EntityLog {
       if (events.length > 0) visit?.(events);
       if (events.length < limit) return { kind: 'scanned' };
       above = events.reduce((end, { dot }) => withDot(end, dot), above);
-      limit = Math.min(2 * limit, eventsAtOnce(type, { state: present, events }, eventsMax));
+      limit = Math.min(2 * limit, eventsAtOnce({ state: present, events }, eventsMax));
       await yieldToOthers(clock);
       if (shouldStop?.()) return stopped(entity);
     }
@@ -423,7 +424,7 @@ export class EntityLog {
   /** @param erasures see `baseSnapshotOfRow` */
   async baseSnapshot(subject: TypedEntity, erasures?: VersionVector): Promise<FoundBaseSnapshot> {
     const [text] = await this.context.log.compaction.baseSnapshots([subject.entity], Infinity);
-    const found = baseSnapshotOfRow(subject, text, erasures);
+    const found = baseSnapshotOfRow(subject, text);
     return found.kind === 'found' ? found : this.faulty.report(subject, found);
   }
 
@@ -436,7 +437,7 @@ export class EntityLog {
     if (!usesCheckpoint) return { kind: 'start', start: baseSnapshot, baseSnapshot };
     const row = prepared ? undefined : await this.context.log.entities.checkpoint(entity);
     const checkpoint = row
-      ? decodeIfIntact(row.state, (json) => decodeCheckpoint(type, json))
+      ? decodeIfIntact(row.state, (json) => decodeCheckpoint(json))
       : (prepared ?? baseSnapshot);
     if (!checkpoint) return damaged(entity, 'its checkpoint cannot be decoded');
     const start = covers(checkpoint.state.seen, baseSnapshot.state.seen) ? checkpoint : baseSnapshot;
@@ -469,8 +470,7 @@ export class EntityLog {
 
   /** @param text the stored state; `undefined` if the entity has none */
   private withState(subject: TypedEntity, text: string | undefined): FoundEntity {
-    const present =
-      text === undefined ? emptyEntity : decodeIfIntact(text, (json) => decodeEntity(subject.type, json));
+    const present = text === undefined ? emptyEntity : decodeIfIntact(text, (json) => decodeEntity(json));
     if (!present) return this.faulty.report(subject, damaged(subject.entity, 'its state cannot be decoded'));
     return { ...subject, kind: 'logged', present };
   }
@@ -598,10 +598,10 @@ export class EntityLog {
   }
 
   /** A replay also needs the policy of each change. @param runs of applied events */
-  private checkForReplay({ type, entity, outline }: OutlinedEntity, runs: readonly Run[]): Events | LogFault {
+  private checkForReplay({ entity, outline }: OutlinedEntity, runs: readonly Run[]): Events | LogFault {
     const checked = this.check(outline.seen, runs);
     if (checked.kind !== 'events') return checked;
-    const unknown = checked.events.find((event) => !canReplay(type, event, outline.erasures));
+    const unknown = checked.events.find((event) => !canReplay(event, outline.erasures));
     return unknown ? unreadable(entity, unknown.dot) : checked;
   }
 
@@ -624,8 +624,7 @@ export class EntityLog {
     if (dot) {
       const read = await this.eventsOf(logged, [dot]);
       return (
-        read.kind !== 'events' ||
-        !read.events.every((event) => canReplay(logged.type, event, logged.present.erased?.by))
+        read.kind !== 'events' || !read.events.every((event) => canReplay(event, logged.present.erased?.by))
       );
     }
     const found = await this.baseSnapshot(logged);
@@ -646,7 +645,7 @@ function pageInMemory({ events }: History, { above, limit, onShortened }: PageRe
 }
 
 function outlined(logged: LoggedEntity): OutlinedEntity & LoggedEntity {
-  return { ...logged, outline: outlineOf(logged.type, logged.present) };
+  return { ...logged, outline: outlineOf(logged.present) };
 }
 
 /** One range for each actor that has events between the vectors. */
@@ -677,13 +676,11 @@ function predecessorOf({ dot: { actor }, context }: Event): Dot {
   return { actor, seq: seqOf(context, actor) };
 }
 
-/** A field is unknown after a custom policy, which this release does not have, has replaced its policy. No policy reads an erased event. */
-function canReplay(type: EntityType, event: Event, erasures: VersionVector | undefined): boolean {
+/** A later release may have applied a policy that this one does not know. No policy reads an erased event. */
+function canReplay(event: Event, erasures: VersionVector | undefined): boolean {
   if (event.isUnreadable) return false;
   return (
     isErased(event, erasures) ||
-    event.changes.every(
-      ({ field, change }) => type.fields.get(field)?.policy.readChange(change) !== undefined,
-    )
+    event.changes.every(({ fieldKey, change }) => findPolicy(fieldKey)?.readChange(change) !== undefined)
   );
 }

@@ -1,5 +1,4 @@
 import { cachedStateJson, type EntityState } from '@atoll/core/entity/entity-state.js';
-import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { Event } from '@atoll/core/events/event.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 
@@ -14,12 +13,8 @@ export interface KnownOfEntity {
 }
 
 /** The number of events of each actor that can be read at once, at most `eventsMax`: fewer if they are probably large. */
-export function eventsAtOnce(
-  type: EntityType,
-  { state, events = [] }: KnownOfEntity,
-  eventsMax: number,
-): number {
-  const { length } = cachedStateJson(type, state);
+export function eventsAtOnce({ state, events = [] }: KnownOfEntity, eventsMax: number): number {
+  const { length } = cachedStateJson(state);
   const bytesEach = Math.max(length, bytesOf(events) / Math.max(1, events.length));
   return Math.min(eventsMax, Math.max(eventsMin, Math.floor(bytesMax / bytesEach)));
 }
@@ -35,13 +30,10 @@ export function turnsToReplay(events: readonly Event[]): number {
   return (count + bytesOf(events) / changeLength) / replayedChangesMax;
 }
 
-/** The length of all strings in the changes and descriptions of events. The rest of an event is small. */
+/** The length of all strings in the changes of events. The rest of an event is small. */
 function bytesOf(events: readonly Event[]): number {
   let bytes = 0;
-  for (const { changes, description = null } of events) {
-    bytes += textLengthOf(description);
-    for (const { change } of changes) bytes += textLengthOf(change);
-  }
+  for (const { changes } of events) for (const { change } of changes) bytes += textLengthOf(change);
   return bytes;
 }
 

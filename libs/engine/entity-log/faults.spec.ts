@@ -1,6 +1,6 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { shardEntity } from '@atoll/core/consensus/records.js';
-import { counter } from '@atoll/core/crdt/policies.js';
+import { policyOf } from '@atoll/core/crdt/field-key.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
@@ -151,18 +151,6 @@ const callers: Readonly<Record<string, Caller>> = {
     afterwards: { us: 1, eu: 1, pending: 0 },
   },
   'a rebuild outside of batches': { ...retriedCommand, options: { limits: { rebuildEventsMax: 2 } } },
-  'a command on an outdated entity': {
-    async provoke(world) {
-      const { entities } = world.databases.get('us')!;
-      const row = entities.get('likes/a')!;
-      entities.set('likes/a', { ...row, state: row.state.replace('"count"', '"count.1"') });
-      await restart(world);
-      await like(world, 'eu');
-      await world.clock.advance(1_000);
-    },
-    result: (world) => like(world, 'us').then(() => likesIn(world, 'us')),
-    afterwards: 7,
-  },
   'a checkpoint': {
     options: { limits: { checkpointEvents: 6 } },
     async result(world) {
@@ -425,11 +413,11 @@ describe('a term start', () => {
 });
 
 it('a policy that throws during a replay counts as no damage, and does not stop the process', async () => {
-  const rebuild = (): never => {
+  const rebuild = vi.spyOn(policyOf('count:counter'), 'rebuild').mockImplementation(() => {
     throw new TypeError('a bug');
-  };
-  const fields = new Map([['count', { policy: { ...counter(), rebuild } }]]);
-  const { world } = await start({ types: likesWith({ fields, historyDays: 7 }), timing: shortDays });
+  });
+  onTestFinished(() => rebuild.mockRestore());
+  const { world } = await start({ types: likesWith({ historyDays: 7 }), timing: shortDays });
   await countToFive(world);
   const failure = expect.stringContaining('The replay of likes/a has failed: a bug') as string;
   expect(await verifyIn(world, 'us', { isDeep: true })).toEqual({

@@ -31,7 +31,7 @@ export interface Unfinished<Kind = 'too-long' | 'stopped'> {
   readonly detail: string;
 }
 
-/** A replay of intact events has thrown. The cause is unknown: a bug in Atoll or in a custom policy, or a wrong snapshot. */
+/** A replay of intact events has thrown. The cause is unknown: a bug in Atoll, or a wrong snapshot. */
 interface Failed {
   readonly kind: 'failed';
   readonly detail: string;

@@ -1,8 +1,6 @@
 import { formatDot, sameDot } from '@atoll/core/clocks/dot.js';
-import { covers, emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { decodeStoredEvent, unreadableType } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import {
@@ -13,7 +11,7 @@ import {
 import type { EventRow, PageSize } from '../ports/stores/event-store.js';
 import { EventsMissing, reportGap } from '../runtime/log-gap.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { damaged, unreadable, type LogFault } from './read-failures.js';
+import { damaged, type LogFault } from './read-failures.js';
 
 /** Events of one statement. At least three of the largest ones fit. */
 export const eventPage: PageSize = { limit: 1_024, bytesMax: 8 * 1024 * 1024 };
@@ -77,20 +75,13 @@ export function decodeIfIntact<Stored>(text: string, decode: (json: Json) => Sto
 
 export type FoundBaseSnapshot = { readonly kind: 'found'; readonly baseSnapshot: BaseSnapshot } | LogFault;
 
-/**
- * @param text `undefined` for an entity that has all its events
- * @param erasures that the caller applies first. A new one empties the state, so its fields need not be readable
- */
+/** @param text `undefined` for an entity that has all its events */
 export function baseSnapshotOfRow(
-  { type, entity }: { readonly type: EntityType; readonly entity: EntityRef },
+  { entity }: { readonly entity: EntityRef },
   text: string | undefined,
-  erasures = emptyVector,
 ): FoundBaseSnapshot {
-  const baseSnapshot =
-    text === undefined ? emptyBaseSnapshot : decodeIfIntact(text, (json) => decodeBaseSnapshot(type, json));
-  if (!baseSnapshot) return damaged(entity, 'its base snapshot cannot be decoded');
-  const { isOutdated, erased } = baseSnapshot.state;
-  return isOutdated && covers(erased?.by ?? emptyVector, erasures)
-    ? unreadable(entity)
-    : { kind: 'found', baseSnapshot };
+  const baseSnapshot = text === undefined ? emptyBaseSnapshot : decodeIfIntact(text, decodeBaseSnapshot);
+  return baseSnapshot
+    ? { kind: 'found', baseSnapshot }
+    : damaged(entity, 'its base snapshot cannot be decoded');
 }

@@ -235,7 +235,7 @@ export class Bookkeeping {
     if (this.parts.workQueue.stateOf(shard) === undefined) return;
     let state: EntityState;
     try {
-      state = decodeStoredState(type, entity, text);
+      state = decodeStoredState(entity, text);
     } catch {
       return; // Requests for the entity report the error.
     }

@@ -1,5 +1,5 @@
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
-import type { Schemas } from '../schemas/build-schemas.js';
+import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { Replication } from '../replication/build-replication.js';
@@ -23,7 +23,7 @@ export function buildEscrow(
   {
     owned: { workQueue },
     memory: { cache, entities },
-    schemas: { protocolVersions },
+    protocolVersions,
     replication: { ackTracker, peerTracker, stable },
     antiEntropy: { antiEntropy, escrowKnowledge },
     requests,
@@ -31,7 +31,7 @@ export function buildEscrow(
   }: {
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
-    readonly schemas: Schemas;
+    readonly protocolVersions: ProtocolVersions;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly requests: PeerRequests;

@@ -176,7 +176,7 @@ export class EscrowAdmin {
 }
 
 function escrowIn(type: EntityType, row: StateRow, region: string): readonly FoundEscrow[] {
-  const state = decodeStoredState(type, row.entity, row.state);
+  const state = decodeStoredState(row.entity, row.state);
   const escrow = escrowOfRegion(type, state, region);
   return escrow ? [{ shard: row.shard, holding: { entity: row.entity, region, ...escrow } }] : [];
 }

@@ -277,6 +277,7 @@ describe('escrow moved by an operator', () => {
 
   it('is not revoked from a region that sends heartbeats, to whichever region', async () => {
     const world = await filled();
+    await world.clock.advance(1_000);
     const revoke = () => world.run(world.region('eu').escrowAdmin.revoke('us', true));
     await expect(revoke()).rejects.toMatchObject({
       code: 'precondition_failed',

@@ -1,10 +1,11 @@
 import { regionOf, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { declaredName } from '@atoll/core/entity/declared-fields.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
-import { assert } from '@atoll/core/encoding/assert.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
-import { isBoundedCounter, type BoundedCounterPolicy } from '@atoll/core/crdt/escrow/bounded-counter.js';
+import { entityKey, type EntityRef, type FieldKey } from '@atoll/core/events/event.js';
+import type { BoundedCounterPolicy } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EscrowSide } from '@atoll/core/crdt/escrow/counter-change.js';
 import {
@@ -19,7 +20,14 @@ import type { EntityCache } from '../shard/entity-cache.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { storedVector } from '../shard/shard-state.js';
 import { PeerUnavailable, type EscrowRequest, type EscrowResponse } from '../ports/peers.js';
-import { escrowLeaseMillis, escrowFields, escrowOfRegion } from '../shard/escrow-fields.js';
+import {
+  boundedFields,
+  boundedPolicyOf,
+  isAmong,
+  escrowLeaseMillis,
+  escrowFields,
+  escrowOfRegion,
+} from '../shard/escrow-fields.js';
 import type { EscrowRevocation } from './escrow-revocation.js';
 import type { EscrowKnowledge } from '../anti-entropy/escrow-knowledge.js';
 import { isTransient } from '../runtime/errors.js';
@@ -120,8 +128,9 @@ export class EscrowTransfers {
     const [, index] = /^\/operations\/(\d+)\//.exec(error.fields[0]?.path ?? '') ?? [];
     const operation = operations[Number(index)];
     const side = operation === undefined ? undefined : sideOf(operation);
-    if (operation === undefined || side === undefined || this.fieldsOf(entity).length === 0) return undefined;
-    return { entity, shard, field: operation.field, side };
+    const type = this.context.userTypes.get(entity.type);
+    const fieldKey = this.fieldsOf(entity).find((key) => operation && isAmong([key], type, operation.field));
+    return fieldKey && side && { entity, shard, fieldKey, side };
   }
 
   /**
@@ -137,7 +146,7 @@ export class EscrowTransfers {
     deadlineMillis: number,
   ): Promise<{ readonly isExhausted: boolean; readonly results: string }> {
     const { clock, progress } = this.context;
-    const need = { amount: neededBy(operations, wanted) };
+    const need = { amount: neededBy(operations, wanted, this.context.userTypes.get(wanted.entity.type)) };
     const shortage = this.shortageOf(wanted);
     if (shortage === undefined)
       throw new OperatingError(
@@ -189,9 +198,12 @@ export class EscrowTransfers {
   /** To be called after a command was executed. Requests more escrow if this region runs low. */
   prefetch(shard: number, { entity, operations }: Command): void {
     const state = this.parts.cache.get(entityKey(entity))?.state;
-    for (const field of this.fieldsOf(entity)) {
-      const spending = operations.filter((one) => one.field === field && sideOf(one) === 'spend');
-      const wanted: WantedEscrow = { entity, shard, field, side: 'spend' };
+    const type = this.context.userTypes.get(entity.type);
+    for (const fieldKey of escrowFields(type)) {
+      const spending = operations.filter(
+        (one) => isAmong([fieldKey], type, one.field) && sideOf(one) === 'spend',
+      );
+      const wanted: WantedEscrow = { entity, shard, fieldKey, side: 'spend' };
       if (spending.length === 0 || !state || !this.isLow(this.supplyIn(state, wanted))) continue;
       if (spending.some(({ op }) => op === 'transfer'))
         this.pause(entity, this.context.timing.escrowPlacedMillis);
@@ -234,8 +246,8 @@ export class EscrowTransfers {
   private missingShares({ entity, shard, type, state }: CounterEntity): readonly WantedEscrow[] {
     if (state.liveUpdates.size === 0 || escrowLeaseMillis(type) !== undefined) return [];
     return escrowFields(type)
-      .filter((field) => type.fields.get(field)?.declaredIn === undefined)
-      .map((field): WantedEscrow => ({ entity, shard, field, side: 'spend' }))
+      .filter((fieldKey) => declaredName(type, fieldKey) !== undefined)
+      .map((fieldKey): WantedEscrow => ({ entity, shard, fieldKey, side: 'spend' }))
       .filter((wanted) => this.isLow(this.supplyIn(state, wanted)));
   }
 
@@ -252,7 +264,7 @@ export class EscrowTransfers {
     await shortage.round;
   }
 
-  private fieldsOf({ type }: EntityRef): readonly string[] {
+  private fieldsOf({ type }: EntityRef): readonly FieldKey[] {
     return escrowFields(this.context.userTypes.get(type));
   }
 
@@ -276,7 +288,7 @@ export class EscrowTransfers {
         throw new OperatingError('insufficient_escrow', 'the database that asks was removed or replaced');
       if (need !== 0 && regionOf(String(to)) < this.context.identity.region) continue;
       const side = of === 'increment' ? 'increment' : 'spend';
-      const shortage = this.shortages.get(wantedKey({ entity, shard, field, side }));
+      const shortage = this.shortages.get(wantedKey({ entity, shard, fieldKey: field as FieldKey, side }));
       if (shortage !== undefined && shortage.needs.size > 0)
         throw new OperatingError('insufficient_escrow', 'commands of this region need the escrow themselves');
     }
@@ -288,13 +300,21 @@ export class EscrowTransfers {
    *
    * @throws OperatingError if the outcome is unknown; a rejection is in the response
    */
-  async grant({ entity, field, side, to, need, want, mutationId }: EscrowRequest): Promise<EscrowResponse> {
+  async grant({
+    entity,
+    fieldKey,
+    side,
+    to,
+    need,
+    want,
+    mutationId,
+  }: EscrowRequest): Promise<EscrowResponse> {
     this.parts.protocolVersions.checkCompatible(regionOf(to));
     const command: Command = {
       entity,
       kind: 'update',
       mutationId,
-      operations: [{ field, op: 'grant', to, of: side, need, want }],
+      operations: [{ field: fieldKey, op: 'grant', to, of: side, need, want }],
     };
     try {
       const { dot } = await this.parts.ownCommands.submit(command, grantMillisMax);
@@ -317,8 +337,8 @@ export class EscrowTransfers {
     const state = await this.parts.entities.stateOf(entity);
     const isStable = (dot: Dot): boolean => includes(this.parts.stable(shard), dot);
     const operations: FieldOperation[] = [];
-    for (const [field, { policy }] of userTypes.get(entity.type)?.fields ?? []) {
-      if (!isBoundedCounter(policy)) continue;
+    for (const field of boundedFields(userTypes.get(entity.type))) {
+      const policy = boundedPolicyOf(field);
       const escrow = (state.fields.get(field) ?? policy.initial()) as Escrow;
       for (const side of ['spend', 'increment'] as const) {
         const by = usableBalanceOf(escrow, policy.initialEscrow, { region: identity.region, side, isStable });
@@ -372,10 +392,9 @@ export class EscrowTransfers {
     return this.supplyIn(await this.parts.entities.stateOf(wanted.entity), wanted);
   }
 
-  private supplyIn(state: EntityState, { entity, shard, field, side }: WantedEscrow): EscrowSupply {
-    const policy = this.context.userTypes.get(entity.type)?.fields.get(field)?.policy;
-    assert(policy !== undefined && isBoundedCounter(policy), 'only bounded counters have escrow');
-    const escrow = (state.fields.get(field) ?? policy.initial()) as Escrow;
+  private supplyIn(state: EntityState, { entity, shard, fieldKey, side }: WantedEscrow): EscrowSupply {
+    const policy = boundedPolicyOf(fieldKey);
+    const escrow = (state.fields.get(fieldKey) ?? policy.initial()) as Escrow;
     const { region } = this.context.identity;
     const stable = this.parts.stable(shard);
     const isStable = (dot: Dot): boolean =>
@@ -457,10 +476,10 @@ export class EscrowTransfers {
     amounts: { readonly need: number; readonly want: number },
   ): Promise<void> {
     const { identity, random, clock, peers, telemetry } = this.context;
-    const { entity, field, side, shard } = shortage.wanted;
+    const { entity, fieldKey, side, shard } = shortage.wanted;
     const request = shortage.unanswered.get(region) ?? {
       entity,
-      field,
+      fieldKey,
       side,
       to: identity.actor,
       ...amounts,
@@ -499,8 +518,8 @@ export class EscrowTransfers {
   }
 
   /** The initial escrow is usable once every region has received the claim. */
-  private async claimInitialEscrow({ entity, field }: WantedEscrow): Promise<void> {
-    const command: Command = { entity, kind: 'update', operations: [{ field, op: 'claim' }] };
+  private async claimInitialEscrow({ entity, fieldKey }: WantedEscrow): Promise<void> {
+    const command: Command = { entity, kind: 'update', operations: [{ field: fieldKey, op: 'claim' }] };
     await this.parts.ownCommands.submit(command, ownCommandMillisMax);
   }
 }
@@ -518,12 +537,12 @@ function describeResults({ results }: Shortage, { closed }: EscrowSupply): strin
 export interface WantedEscrow {
   readonly entity: EntityRef;
   readonly shard: number;
-  readonly field: string;
+  readonly fieldKey: FieldKey;
   readonly side: EscrowSide;
 }
 
-function wantedKey({ entity, field, side }: WantedEscrow): string {
-  return `${entity.type}/${entity.id} ${field} ${side}`;
+function wantedKey({ entity, fieldKey, side }: WantedEscrow): string {
+  return `${entity.type}/${entity.id} ${fieldKey} ${side}`;
 }
 
 interface HeldEscrow {
@@ -577,11 +596,13 @@ function supplyFor(
 /** The amount that the operations of a command take from one side of a field. */
 function neededBy(
   operations: readonly FieldOperation[],
-  { field, side }: Pick<WantedEscrow, 'field' | 'side'>,
+  { fieldKey, side }: WantedEscrow,
+  type: EntityType | undefined,
 ): number {
   let need = 0;
   for (const operation of operations) {
-    if (operation.field === field && sideOf(operation) === side) need += Number(operation.by);
+    if (isAmong([fieldKey], type, operation.field) && sideOf(operation) === side)
+      need += Number(operation.by);
   }
   return need;
 }

@@ -10,6 +10,7 @@ import {
   revocationVoters,
   escrowRevoked,
   escrowFields,
+  isAmong,
 } from '../shard/escrow-fields.js';
 import type { EscrowKnowledge } from '../anti-entropy/escrow-knowledge.js';
 import type { Command } from '../ports/commands.js';
@@ -39,15 +40,18 @@ export class LeasedWrites {
     const type = this.context.userTypes.get(entity.type);
     const fields = escrowFields(type);
     if (fields.length === 0 || escrowLeaseMillis(type) === undefined) return false;
-    return operations.some(({ field, op }) => fields.includes(field) && !withoutEscrow.has(op));
+    return operations.some(({ field, op }) => isAmong(fields, type, field) && !withoutEscrow.has(op));
   }
 
   /**
    * Whether the command changes other fields too. That is not allowed, because a revocation discards the whole event.
    */
   mixesFields(command: Command): boolean {
-    const fields = escrowFields(this.context.userTypes.get(command.entity.type));
-    return this.usesLease(command) && command.operations.some(({ field }) => !fields.includes(field));
+    const type = this.context.userTypes.get(command.entity.type);
+    return (
+      this.usesLease(command) &&
+      command.operations.some(({ field }) => !isAmong(escrowFields(type), type, field))
+    );
   }
 
   /**

@@ -1,6 +1,7 @@
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import type { Escrow, Reservation } from '@atoll/core/crdt/escrow/escrow.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { FieldKey } from '@atoll/core/events/event.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -53,7 +54,7 @@ export class ReservationExpiry implements BookkeepingTask {
   }
 
   /** Any region can become the leader of a strong type. */
-  private reservationsOf({ type, state }: CounterEntity, field: string): readonly Reservation[] {
+  private reservationsOf({ type, state }: CounterEntity, field: FieldKey): readonly Reservation[] {
     const all = (state.fields.get(field) as Escrow | undefined)?.reservations ?? [];
     if (type.consistency === 'strong') return all;
     return all.filter(({ dot }) => regionOf(dot.actor) === this.context.identity.region);

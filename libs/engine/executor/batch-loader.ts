@@ -39,21 +39,10 @@ export interface BatchLoaderParts {
   readonly bufferedEvents: BufferedEvents;
   readonly horizon: MutationHorizon;
   readonly knowledge: RegionKnowledge;
-  readonly knownTypes: Pick<TypeLearning, 'learnFromEvent'>;
-}
-
-/** The part of `KnownTypes` that keeps the types of this process up to date before it decides a batch. */
-export interface TypeLearning {
-  /** @throws LogUnavailable */
-  readStored(): Promise<void>;
-  /** @throws LogUnavailable */
-  learnFromEvent(event: Event): Promise<void>;
 }
 
 /** What this process knows of the whole deployment, and decisions depend on. */
 export interface RegionKnowledge {
-  readonly hasPolicyMismatch: BatchContext['hasPolicyMismatch'];
-  readonly arePoliciesCompared: BatchContext['arePoliciesCompared'];
   readonly actorOf: BatchContext['actorOf'];
   /** Cursors that satisfy dependencies, of any shard. */
   readonly causal: (shard: number) => VersionVector;
@@ -103,10 +92,6 @@ export class BatchLoader {
       loaded.set(one, data);
       for (const item of one.items) {
         if (item.kind === 'task' && item.before) await item.before();
-        // Before the events are stored: a database that has an event also has the description in it.
-        if (item.kind === 'event')
-          for (const { event } of eventsOf(item))
-            if (event.description !== undefined) await this.parts.knownTypes.learnFromEvent(event);
         for (const subject of subjectsOf(item))
           wanted.push({ data, subject, isNew: isSurelyNew(state, item, subject) });
       }
@@ -135,11 +120,12 @@ export class BatchLoader {
   contextFor(shard: ShardState, data: BatchData): BatchContext {
     const { auth, hashing, types, limits, log } = this.context;
     const { clockGuard, knowledge } = this.parts;
-    const { hasPolicyMismatch, arePoliciesCompared, causal } = knowledge;
+    const { causal } = knowledge;
     const { nowMillis, isTrusted: isClockTrusted } = clockGuard.reading();
     assert(shard.shard < log.identity.shards, 'the shard exists');
     return {
       types,
+      catalog: this.context.catalog.entries,
       ownActor: log.identity.actor,
       hashing,
       auth,
@@ -147,8 +133,6 @@ export class BatchLoader {
       isClockTrusted,
       limits,
       shardCount: log.identity.shards,
-      hasPolicyMismatch,
-      arePoliciesCompared,
       causalVectorOf: causal,
       actorOf: (region) => {
         const known = knowledge.actorOf(region);
@@ -201,6 +185,8 @@ export class BatchLoader {
   /** Loads what a decision was missing, and the same for the events that it will probably reach next. @throws LogUnavailable */
   async loadMissing(work: ShardWork, data: BatchData, need: Missing['need']): Promise<void> {
     switch (need.kind) {
+      case 'catalog':
+        return this.context.catalog.addWritten(need.write);
       case 'event':
         return this.loadEvents(work, data, need);
       case 'mutations': {
@@ -340,7 +326,7 @@ export class BatchLoader {
   private decode(row: StateRow): CachedEntity | undefined {
     const type = this.context.types.get(row.entity.type);
     if (!type) return undefined;
-    const state = decodeStoredState(type, row.entity, row.state);
+    const state = decodeStoredState(row.entity, row.state);
     const { entity, shard, state: text } = row;
     return { entity, shard, state, text };
   }

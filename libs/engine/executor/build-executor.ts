@@ -4,7 +4,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
 import { MutationHorizon } from '../shard/known-mutations.js';
-import { BatchLoader, type RegionKnowledge, type TypeLearning } from './batch-loader.js';
+import { BatchLoader, type RegionKnowledge } from './batch-loader.js';
 import { ClockGuard } from './clock-guard.js';
 import { CommitHealth } from './commit-health.js';
 import { Executor } from './executor.js';
@@ -38,7 +38,6 @@ export function buildExecutor(
     checkpoints,
     histories,
     rebuilds,
-    knownTypes,
     links,
     knowledge,
     onMoved,
@@ -50,7 +49,6 @@ export function buildExecutor(
     readonly checkpoints: Checkpoints;
     readonly histories: HistoryLoader;
     readonly rebuilds: Rebuilds;
-    readonly knownTypes: TypeLearning;
     readonly links: LinkDelays;
     readonly knowledge: RegionKnowledge;
     readonly onMoved: () => void;
@@ -68,7 +66,6 @@ export function buildExecutor(
     clockGuard,
     horizon,
     knowledge,
-    knownTypes,
   });
   const { causal } = knowledge;
   const executor = new Executor(context, {
@@ -92,7 +89,6 @@ export function buildExecutor(
     owners,
     horizon,
     listener,
-    knownTypes,
     onMoved,
     onDatabaseChange,
   });

@@ -1,4 +1,6 @@
-import { describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
+import { policyOf } from '@atoll/core/crdt/field-key.js';
+import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 import { counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { timingDefault } from '@atoll/engine/ports/limits.js';
@@ -288,8 +290,15 @@ describe('a bug in a merge policy', () => {
     ...plain,
     decide: (state, operation, stamp) =>
       operation.by === 13 ? fails() : plain.decide(state, operation, stamp),
-    apply: (state, stamped) => (isBroken ? fails() : plain.apply(state, stamped)),
   };
+  beforeEach(() => {
+    const apply = vi
+      .spyOn(policyOf('count:counter'), 'apply')
+      .mockImplementation((state, stamped) =>
+        isBroken ? fails() : (plain as AnyPolicy).apply(state, stamped),
+      );
+    return () => apply.mockRestore();
+  });
   const likes: EntityType = {
     name: 'likes',
     schemaVersion: 1,

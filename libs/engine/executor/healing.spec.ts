@@ -1,4 +1,5 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { policyOf } from '@atoll/core/crdt/field-key.js';
 import { addWinsMap, counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { SeededRandom } from '@atoll/test/simulation/harness/seeded-random.js';
@@ -133,7 +134,7 @@ async function heal(
   world.links.isolate('us', regions.slice(1));
   await writeFor(partitionMillis);
   for (const { counts } of world.telemetry.values()) counts.clear();
-  const rebuilds = vi.spyOn(lines, 'rebuild');
+  const rebuilds = vi.spyOn(policyOf('lines:map(counter)'), 'rebuild');
   onTestFinished(() => rebuilds.mockRestore());
   const applications = vi.spyOn(WorkingEntity.prototype, 'apply');
   onTestFinished(() => applications.mockRestore());

@@ -69,7 +69,7 @@ it('reads no history for a write whose client had read a very old version', asyn
   );
   await world.converged();
   expect(eventsRead(world) - before).toBe(0);
-  expect(conflictsOfAll(world)).toMatchObject([{ field: 'draft' }]);
+  expect(conflictsOfAll(world)).toMatchObject([{ fieldKey: 'draft:mv' }]);
 });
 
 it('reads the histories of a batch with one statement, and does not decide it again', async () => {
@@ -88,39 +88,19 @@ it('reads the histories of a batch with one statement, and does not decide it ag
       Promise.all(commands.map((command) => world.region(region).commands.handle(command, wait))),
     );
   reads.mockClear();
+  const repeated = world.count('batches_repeated_total');
   world.links.healAll();
   await world.converged();
   expect(world.count('rebuilds_total')).toBe(pair.length * commands.length);
   expect(reads).toHaveBeenCalledTimes(pair.length);
-  expect(world.count('batches_repeated_total')).toBe(0);
-});
-
-it('decides a batch again once for all commands that need a history', async () => {
-  const world = await MemoryWorld.started({ regions: ['us'], shards: 1, types });
-  const likeAll = (): Promise<unknown> =>
-    world.run(
-      Promise.all(
-        Array.from({ length: 20 }, (_, id) =>
-          world.region('us').commands.handle(world.incrementCommand(entity.type, `${id}`, 1), wait),
-        ),
-      ),
-    );
-  await likeAll();
-  const { entities } = world.databases.get('us')!;
-  // A state with a field of another revision is outdated.
-  for (const [key, row] of entities)
-    entities.set(key, { ...row, state: row.state.replace('"count"', '"count.1"') });
-  await world.restart('us');
-  await likeAll();
-  expect(new Set([...entities.values()].map(({ value }) => value))).toEqual(new Set(['{"count":2}']));
-  expect(world.count('batches_repeated_total')).toBe(1);
+  expect(world.count('batches_repeated_total')).toBe(repeated);
 });
 
 /** The open conflicts of the entity, after a check that all regions have the same. */
 function conflictsOfAll(world: MemoryWorld): readonly Conflict[] {
   const type = types.get(entity.type)!;
   const [first = [], ...others] = [...world.databases.values()].map(({ entities }) =>
-    openConflicts(type, decodeStoredState(type, entity, entities.get('post/viral')!.state)),
+    openConflicts(type, decodeStoredState(entity, entities.get('post/viral')!.state)),
   );
   for (const other of others) expect(other).toEqual(first);
   return first;
@@ -182,7 +162,7 @@ it('never reads a long history at once for an old delete', async () => {
   reads.mockRestore();
   expect(Math.max(...lengths)).toBeLessThanOrEqual(2 * limits.rebuildEventsMax);
   const expected = conflictsOfAll(world);
-  expect(expected).toMatchObject([{ field: '*' }]);
+  expect(expected).toMatchObject([{ fieldKey: '*' }]);
 });
 
 it('reads only a part of a long history with large values at once', async () => {
@@ -227,7 +207,7 @@ it('finds the same conflicts in all regions, however long the history is that an
   await world.converged();
   await world.clock.advance(5_000);
   const expected = conflictsOfAll(world);
-  expect(expected.map(({ field }) => field)).toContain('draft');
+  expect(expected.map(({ fieldKey }) => fieldKey)).toContain('draft:mv');
 });
 
 it.each([120, 400])(
@@ -251,7 +231,7 @@ it.each([120, 400])(
     resume();
     await world.converged();
     await world.clock.advance(5_000);
-    expect(conflictsOfAll(world).map(({ field }) => field)).toEqual(['*', 'draft', 'title']);
+    expect(conflictsOfAll(world).map(({ fieldKey }) => fieldKey)).toEqual(['*', 'draft:mv', 'title:lww']);
   },
 );
 
@@ -295,7 +275,7 @@ it('reads a long history only a few times for all writes of a region that return
   await world.converged();
   expect(eventsRead(world) - before).toBeLessThanOrEqual(10 * 500);
   const expected = conflictsOfAll(world);
-  expect(expected).toMatchObject([{ field: '*' }, { field: 'title' }]);
+  expect(expected).toMatchObject([{ fieldKey: '*' }, { fieldKey: 'title:lww' }]);
 });
 
 it('applies postponed events although the rest of the backlog does not arrive', async () => {

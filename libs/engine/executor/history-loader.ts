@@ -80,7 +80,6 @@ export class HistoryLoader {
     const results = new Map<One, HistoryResult>();
     let requests = entities.map((one) => {
       const usesCheckpoint =
-        !one.present.isOutdated &&
         one.present.events > Math.min(checkpointEventsMin(limits), limits.rebuildEventsMax);
       return {
         ...one,

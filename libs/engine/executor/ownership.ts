@@ -12,7 +12,6 @@ import type { ShardListener } from './shard-listener.js';
 import type { ShardOwners } from './shard-owners.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { TypeLearning } from './batch-loader.js';
 
 /** Part of a lease that this process relies on, because clocks run at slightly different rates. */
 const trustedLeasePart = 0.9;
@@ -32,7 +31,6 @@ export interface OwnershipParts {
   readonly listener: ShardListener;
   /** This process has released shards or taken some over. The others would notice that only with their next renewal. */
   readonly onMoved: () => void;
-  readonly knownTypes: Pick<TypeLearning, 'readStored'>;
   /** The database was replaced, or may have been. It may be called several times for the same change. */
   readonly onDatabaseChange: (change: DatabaseChange) => void;
 }
@@ -89,17 +87,6 @@ export class Ownership {
     await this.running;
   }
 
-  /** See `ShardOwners.whileNoneOwned`. */
-  private async makeChanges(): Promise<void> {
-    const { workQueue, listener } = this.parts;
-    for (const shard of workQueue.owned()) {
-      const state = workQueue.stateOf(shard);
-      if (state) await this.context.log.ownership.raiseOwnerEpoch(shard, state.fence.ownerEpoch);
-      listener.lost(shard);
-    }
-    this.parts.owners.makeChanges();
-  }
-
   /**
    * Ends the leases of shards, and removes this process from the live ones: the others would leave its share free for the time of
    * a lease. Call it after the executor has stopped: no transaction of this process is in progress then.
@@ -124,7 +111,6 @@ export class Ownership {
 
   private async updateLeases(): Promise<void> {
     try {
-      if (this.parts.owners.hasChanges) await this.makeChanges();
       const counted = await this.context.log.ownership.countRenewal();
       this.parts.owners.isDatabaseFailing = false;
       if (!counted) return this.databaseReplaced();
@@ -286,10 +272,8 @@ export class Ownership {
     const moves = await entityLog.records({ entity: typeMovesEntity(shard), shard }, stored);
     if (moves.kind !== 'events') return moves;
     const newest = await log.mutations.newestMutationMillis(this.context.allRegions);
-    // The former owner may run a later release, and have written fields of it.
-    await this.parts.knownTypes.readStored();
-    // It has replaced the policy of a field. This process does the same first, and then takes the shard over again.
-    if (this.parts.owners.hasChanges) return undefined;
+    // The former owner may have added types and keys.
+    await this.context.catalog.refresh();
     const mutations = new KnownMutations(newest, generationSize(log.identity.shards));
     // The former owner may have deleted mutation records by a clock that was ahead of the local clock.
     this.parts.horizon.raise(await log.mutations.mutationHorizonMillis());

@@ -33,7 +33,6 @@ export class ShardOwners {
   private live: readonly ProcessRow[] = [];
   /** By shard without an owner: since when, in monotonic milliseconds. */
   private vacantSince: ReadonlyMap<number, number> = new Map();
-  private readonly changes: (() => void)[] = [];
 
   /** The owner may have changed by now. */
   ownerOf(shard: number): ShardOwner | undefined {
@@ -63,24 +62,6 @@ export class ShardOwners {
   /** An owner did not answer, or is none any more: the owners are to be read again soon. */
   refresh(): void {
     this.outdated.notify();
-  }
-
-  /**
-   * Lets `Ownership` make a change while this process owns no shard, and take its shards over again. So nothing that was read or
-   * decided before the change is committed after it.
-   */
-  whileNoneOwned(change: () => void): void {
-    this.changes.push(change);
-    this.refresh();
-  }
-
-  get hasChanges(): boolean {
-    return this.changes.length > 0;
-  }
-
-  /** Call it only while this process owns no shard. */
-  makeChanges(): void {
-    for (const change of this.changes.splice(0)) change();
   }
 }
 

@@ -3,7 +3,6 @@ import type { OperatingError } from '@atoll/core/errors.js';
 import { ManualClock } from '@atoll/test/simulation/harness/manual-clock.js';
 import { limitsDefault } from '../ports/limits.js';
 import type { Clock } from '../ports/clock.js';
-import { pendingRow } from '../ports/stores/pending-rows.js';
 import { ReorderBuffer } from '../replication/reorder-buffer.js';
 import { eventsBesideDelayedWrites, eventsBesideWritesMax } from './take-batch.js';
 import { WorkQueue, type Worker } from './work-queue.js';
@@ -60,21 +59,6 @@ it('takes a command into the next batch although a backlog has queued more repla
     .nextBatch(workQueue.workers[0]!)
     .flatMap(({ items }) => items.map(({ kind }) => kind));
   expect([kinds.length, kinds.indexOf('command')]).toEqual([limitsDefault.batchItemsMax, 16]);
-});
-
-it('replays an event that was committed as pending while the policies of its region were compared', () => {
-  const workQueue = new WorkQueue(limitsDefault, new ManualClock());
-  const [state, worker, received] = [createShardState(0, image), workQueue.workers[0]!, stored(1, 1)];
-  workQueue.acquired(state);
-  workQueue.queueEvent(0, received);
-  workQueue.nextBatch(worker);
-  workQueue.replayEventsOf('us');
-  state.unapplied.add(pendingRow(received.event, { kind: 'policies' }));
-  workQueue.batchEnded(worker);
-  const items = workQueue.nextBatch(worker).flatMap((work) => work.items);
-  expect(items).toEqual([{ kind: 'replay', entity: received.event.entity }]);
-  workQueue.batchEnded(worker);
-  expect(workQueue.nextBatch(worker)).toEqual([]);
 });
 
 it('rejects held commands when their shard is lost', async () => {

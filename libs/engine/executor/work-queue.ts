@@ -59,8 +59,6 @@ interface BatchInProgress {
   /** Commands of the batch that may be put back. */
   commands: number;
   commandBytes: number;
-  /** Regions whose unapplied events are tried again after the batch. */
-  readonly regionsToReplay: Set<string>;
 }
 
 /** Commands of an entity that batches have passed over. They count as queued commands, but not as items. */
@@ -251,21 +249,6 @@ export class WorkQueue {
     this.itemQueued(worker);
   }
 
-  /** Tries the unapplied events of a region again, in all shards. */
-  replayEventsOf(region: string): void {
-    for (const worker of this.workers) {
-      // A batch in progress may add unapplied events, for a cause that has ended since its decision.
-      const batch = this.batchWith(worker);
-      if (batch) batch.regionsToReplay.add(region);
-      else this.replayIn(worker, region);
-    }
-  }
-
-  private replayIn({ shards }: Worker, region: string): void {
-    for (const [shard, { state }] of shards)
-      for (const entity of state.unapplied.entitiesOfRegion(region)) this.replay(shard, entity);
-  }
-
   /** Queues a task. Resolves with its result after the commit of its batch. @throws OperatingError owner_moved */
   task<T>(
     shard: number,
@@ -366,7 +349,6 @@ export class WorkQueue {
       workers,
       commands: commands - this.queuedCommands.total,
       commandBytes: commandBytes - this.queuedCommandBytes.total,
-      regionsToReplay: new Set(),
     });
     const isSeparate = workers.length === 1;
     this.isChained &&= isSeparate;
@@ -378,7 +360,6 @@ export class WorkQueue {
     const batch = this.inProgress.get(worker);
     if (!batch) return;
     this.inProgress.delete(worker);
-    for (const region of batch.regionsToReplay) for (const one of batch.workers) this.replayIn(one, region);
     for (const other of this.workers) if (other !== worker) other.wake.notify();
   }
 

@@ -1,5 +1,4 @@
 import type { EntityLog } from '../entity-log/entity-log.js';
-import type { Schemas } from '../schemas/build-schemas.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import { HistoryLoader } from '../executor/history-loader.js';
 import type { Replication } from '../replication/build-replication.js';
@@ -8,30 +7,27 @@ import type { Runnable } from '../runtime/runnable.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
 import { EntityCheckpoints } from './entity-checkpoints.js';
 import { MutationLogCleaner } from './mutation-log-cleaner.js';
-import { OutdatedEntities } from './outdated-entities.js';
 import { PostponedRebuilds } from './postponed-rebuilds.js';
 
 export type History = ReturnType<typeof buildHistory>;
 
-/** Works on what is stored, outside of batches: makes checkpoints, prepares rebuilds, computes outdated entities again, deletes old mutation records. */
+/** Works on what is stored, outside of batches: makes checkpoints, prepares rebuilds, deletes old mutation records. */
 export function buildHistory(
   context: RegionContext,
   {
     owned: { workQueue, horizon },
     memory: { entities },
-    schemas: { knownTypes },
     replication: { stable, peerTracker },
     entityLog,
   }: {
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
-    readonly schemas: Schemas;
     readonly replication: Replication;
     readonly entityLog: EntityLog;
   },
 ) {
   const cleaner = new MutationLogCleaner(context, { workQueue, peerTracker, horizon });
-  const checkpoints = new EntityCheckpoints(context, { entityLog, workQueue, entities, stable, knownTypes });
+  const checkpoints = new EntityCheckpoints(context, { entityLog, workQueue, entities, stable });
   const histories = new HistoryLoader(context, { entityLog, checkpoints });
   const rebuilds = new PostponedRebuilds(context, {
     workQueue,
@@ -41,18 +37,15 @@ export function buildHistory(
     checkpoints,
     peerTracker,
   });
-  const outdatedEntities = new OutdatedEntities(context, workQueue);
   const runnable: Runnable = {
     start() {
       cleaner.start();
       checkpoints.start();
-      outdatedEntities.start();
     },
     async stop() {
       await cleaner.stop();
       await Promise.all([checkpoints.stop(), rebuilds.stop()]);
-      await outdatedEntities.stop();
     },
   };
-  return { checkpoints, histories, rebuilds, outdatedEntities, runnable };
+  return { checkpoints, histories, rebuilds, runnable };
 }

@@ -2,7 +2,6 @@ import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { encodeCheckpoint, type Checkpoint } from '@atoll/core/entity/checkpoint.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
-import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { EntityLog, LoggedEntity, Replayed } from '../entity-log/entity-log.js';
 import { orFailed, type ReadFailure } from '../entity-log/read-failures.js';
@@ -11,7 +10,6 @@ import type { WorkQueue } from '../executor/work-queue.js';
 import { isTransient } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { KnownTypes } from '../schemas/known-types.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
 
 export interface EntityCheckpointsParts {
@@ -19,7 +17,6 @@ export interface EntityCheckpointsParts {
   readonly entities: Pick<CommittedEntities, 'stateOf'>;
   readonly entityLog: Pick<EntityLog, 'replay'>;
   readonly stable: (shard: number) => VersionVector;
-  readonly knownTypes: Pick<KnownTypes, 'hashOf'>;
 }
 
 interface Goal {
@@ -32,12 +29,6 @@ interface Grown {
   readonly entity: EntityRef;
   /** The entity's version when it had grown. The checkpoint is written once these events are stable. */
   readonly seen: VersionVector;
-}
-
-interface TypedCheckpoint {
-  /** By which the state was computed. A field may have another policy by now. */
-  readonly type: EntityType;
-  readonly checkpoint: Checkpoint;
 }
 
 /** How often it is checked which events have become stable, in milliseconds. */
@@ -60,7 +51,7 @@ export class EntityCheckpoints implements Checkpoints {
   private saving = Promise.resolve();
   private readonly grownEntities = new Map<string, Grown>();
   /** Checkpoints for the events that are stored now. Events that still arrive may not have seen them. */
-  private readonly unstableCheckpoints = new Map<string, TypedCheckpoint>();
+  private readonly unstableCheckpoints = new Map<string, Checkpoint>();
   private readonly checks: Interval;
 
   constructor(
@@ -116,19 +107,14 @@ export class EntityCheckpoints implements Checkpoints {
   }
 
   /** Keeps a checkpoint in memory for the next rebuilds. @param repairs their number when its replay began */
-  keep({ type, entity }: LoggedEntity, checkpoint: Checkpoint, repairs: number): void {
+  keep({ entity }: LoggedEntity, checkpoint: Checkpoint, repairs: number): void {
     if (repairs === this.repairs)
-      putBounded(this.unstableCheckpoints, entityKey(entity), { type, checkpoint }, unstableMax);
+      putBounded(this.unstableCheckpoints, entityKey(entity), checkpoint, unstableMax);
   }
 
   /** The last one that was kept. While a region is down, no event becomes stable, and the stored checkpoint falls behind. */
   unstable(entity: EntityRef): Checkpoint | undefined {
-    const { knownTypes } = this.parts;
-    const type = this.context.types.get(entity.type);
-    const kept = this.unstableCheckpoints.get(entityKey(entity));
-    return kept && type && knownTypes.hashOf(kept.type) === knownTypes.hashOf(type)
-      ? kept.checkpoint
-      : undefined;
+    return this.unstableCheckpoints.get(entityKey(entity));
   }
 
   private async saveStable(): Promise<void> {
@@ -164,7 +150,7 @@ export class EntityCheckpoints implements Checkpoints {
       entity,
       shard,
       events,
-      state: canonicalText(encodeCheckpoint(type, result.checkpoint)),
+      state: canonicalText(encodeCheckpoint(result.checkpoint)),
     });
     await this.saving;
     if (events >= (this.unstable(entity)?.state.events ?? 0))

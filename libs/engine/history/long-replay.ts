@@ -48,7 +48,7 @@ export class LongReplay {
   /** Replays now, unless a new removal is likely and could not use the result. */
   async begin(): Promise<void> {
     const { type, present, added } = this.rebuilt;
-    if (this.leavesNoEvents() && added.some((event) => removesSomething(type, event))) return;
+    if (this.leavesNoEvents() && added.some((event) => removesSomething(event))) return;
     const result = await this.replay(present, []);
     if (result.kind === 'replayed') this.early = result;
   }
@@ -80,7 +80,7 @@ export class LongReplay {
     const { state, known } = this.history.start;
     return since.every(
       (event) =>
-        includes(known, event.dot) || (covers(event.context, state.seen) && !discardsSomething(type, event)),
+        includes(known, event.dot) || (covers(event.context, state.seen) && !discardsSomething(event)),
     );
   }
 
@@ -95,15 +95,15 @@ export class LongReplay {
   /** With such events above it, a checkpoint would fit no new event. */
   private leavesNoEvents(): boolean {
     const { type, present } = this.rebuilt;
-    return this.eventsWith(present, []).some((event) => canReviseOthers(type, event));
+    return this.eventsWith(present, []).some((event) => canReviseOthers(event));
   }
 
   private fits(checkpoint: Checkpoint, present: EntityState, since: readonly Event[]): boolean {
     const { type } = this.rebuilt;
     const events = this.eventsWith(present, since);
-    const { attempts } = outlineAfter(type, present, events);
+    const { attempts } = outlineAfter(present, events);
     const above = events.filter(({ dot }) => !includes(checkpoint.state.seen, dot));
-    return canRebuildFrom(type, checkpoint, above, (dot) => attempts.get(dotKey(dot)) ?? []);
+    return canRebuildFrom(checkpoint, above, (dot) => attempts.get(dotKey(dot)) ?? []);
   }
 
   /** Applies new events to a checkpoint that has left none out. @returns `undefined` if an event needs the history */
@@ -114,7 +114,7 @@ export class LongReplay {
   ): Checkpoint | undefined {
     if (!covers(state.seen, known)) return undefined;
     const { type } = this.rebuilt;
-    const { attempts } = outlineAfter(type, present, this.eventsWith(present, since));
+    const { attempts } = outlineAfter(present, this.eventsWith(present, since));
     for (const event of since.toSorted((a, b) => causalSize(a.context) - causalSize(b.context))) {
       const result = applyEvent(type, state, event, attemptsOf(event.dot, attempts));
       if (result.kind !== 'applied') return undefined;
@@ -127,7 +127,7 @@ export class LongReplay {
     const { entityLog, rebuilt, history } = this;
     const { shouldStop } = this.options;
     const events = this.eventsWith(present, since);
-    const outline = outlineAfter(rebuilt.type, present, events);
+    const outline = outlineAfter(present, events);
     const upTo = this.leavesNoEvents() ? outline.seen : this.beforeLeftEvents(outline, events);
     return entityLog.replay(
       { ...rebuilt, present },

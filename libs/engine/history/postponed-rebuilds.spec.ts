@@ -1,6 +1,6 @@
-import { expect, it } from 'vitest';
-import { counter } from '@atoll/core/crdt/policies.js';
-import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { policyOf } from '@atoll/core/crdt/field-key.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
 import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
 import { like, likesIn } from '@atoll/test/simulation/harness/world-steps.js';
 
@@ -46,12 +46,11 @@ it.each([
 });
 
 it('serves other entities if a policy throws during the replay for a rebuild or a checkpoint', async () => {
-  const rebuild = (): never => {
+  const rebuild = vi.spyOn(policyOf('count:counter'), 'rebuild').mockImplementation(() => {
     throw new TypeError('a bug');
-  };
-  const fields = new Map([['count', { policy: { ...counter(), rebuild } }]]);
+  });
+  onTestFinished(() => rebuild.mockRestore());
   const { world, table, resume } = await withPostponedDelete({
-    types: new Map([['likes', { ...likes.get('likes')!, fields }]]),
     limits: { rebuildEventsMax: 2, checkpointEvents: 4 },
   });
   resume();

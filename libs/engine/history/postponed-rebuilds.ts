@@ -17,7 +17,7 @@ import { lastEvents } from '@atoll/core/retention/replay.js';
 import type { PreparedRebuild, RebuiltEntity } from '../batch/batch-data.js';
 import type { EntityLog, Events, History, LoggedEntity } from '../entity-log/entity-log.js';
 import { turnsToReplay } from '../entity-log/events-at-once.js';
-import { orFailed, stopped, type LogFault, type ReadFailure } from '../entity-log/read-failures.js';
+import { orFailed, type LogFault, type ReadFailure } from '../entity-log/read-failures.js';
 import type { HistoryLoader, Rebuilds } from '../executor/history-loader.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
@@ -120,11 +120,10 @@ export class PostponedRebuilds implements Rebuilds {
     if (!isWaiting) void this.queueAfterBacklog(state);
   }
 
-  /** `undefined` also after a repair or a change of the type. The batch then postpones the entity again. */
+  /** `undefined` also after a repair. The batch then postpones the entity again. */
   prepared(key: string): PreparedRebuild | undefined {
     const { prepared, repairs } = this.running.get(key) ?? {};
-    if (!prepared || repairs !== this.parts.checkpoints.repairs) return undefined;
-    return prepared.type === this.context.types.get(prepared.entity.type) ? prepared : undefined;
+    return repairs === this.parts.checkpoints.repairs ? prepared : undefined;
   }
 
   private async queueAfterBacklog(state: ShardState): Promise<void> {
@@ -284,8 +283,6 @@ export class PostponedRebuilds implements Rebuilds {
     before: LoggedEntity,
   ): Promise<{ readonly present: EntityState; readonly since: Events | ReadFailure }> {
     const present = await this.parts.entities.stateOf(before.entity);
-    if (before.type !== this.context.types.get(before.entity.type))
-      return { present, since: stopped(before.entity) };
     const range = { above: before.present.seen, upTo: present.seen };
     return { present, since: await this.scan({ ...before, present }, range, Infinity) };
   }

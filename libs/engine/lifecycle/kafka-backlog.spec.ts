@@ -26,7 +26,7 @@ async function stop(world: MemoryWorld, region: string): Promise<void> {
   for (const peers of world.network.of(region)) peers.crash();
 }
 
-/** eu is lost, and us starts. It buffers the events of eu until it stops waiting for the policies of eu. */
+/** eu is lost, and us starts. */
 async function switchToUs(world: MemoryWorld): Promise<void> {
   await stop(world, 'eu');
   await world.start('us');
@@ -49,6 +49,12 @@ function expireRecordsOfEu(world: MemoryWorld, cluster: string): void {
   partition.start += partition.records.splice(0).length;
 }
 
+/** The earliest record that us has not read arrives last, so us drops the others. */
+function delayNextRecord(world: MemoryWorld): void {
+  const { records } = world.clusters.cluster('us').partition('eu', 0);
+  records.push(...records.splice(1, 1));
+}
+
 function failFetchesWhile(isFailing: () => boolean) {
   return (_region: string, ports: RegionPorts): RegionPorts => {
     const fetch = ports.peers.fetch.bind(ports.peers);
@@ -63,9 +69,10 @@ describe.for([
   ['a replacement', replaceEu],
 ] as const)('%s', ([, endStreams]) => {
   it('keeps the events that a full reorder buffer has dropped', async () => {
-    const world = await started();
+    const world = await started({ limits: { ...limits, recordEventsMax: 1 } });
     await stop(world, 'us');
     await write(world, 'eu', 50);
+    delayNextRecord(world);
     await switchToUs(world);
     expireRecordsOfEu(world, 'eu');
     expect(world.count('reorder_dropped_total')).toBeGreaterThan(0);
@@ -74,9 +81,10 @@ describe.for([
   });
 
   it('keeps dropped events that many duplicates follow', async () => {
-    const world = await started();
+    const world = await started({ limits: { ...limits, recordEventsMax: 1 } });
     await stop(world, 'us');
     await write(world, 'eu', 5);
+    delayNextRecord(world);
     await switchToUs(world);
     expireRecordsOfEu(world, 'eu');
     const cluster = world.clusters.cluster('us');
@@ -111,27 +119,19 @@ describe.for([
   });
 });
 
-it('a removal that begins before the policies are compared keeps the dropped events', async () => {
-  const world = await started();
-  await stop(world, 'us');
-  await write(world, 'eu', 50);
-  await stop(world, 'eu');
-  await world.start('us');
-  await world.clock.advance(4_000);
-  await removeEu(world);
-  expect(await likesIn(world, 'us')).toBe(50);
-});
-
 it('a removal does not rely on what an abandoned one has read', async () => {
   let isConnected = true;
   const world = await started({
+    limits: { ...limits, recordEventsMax: 1 },
     observe(_, ports) {
       ports.transport.isConnected = () => isConnected;
       return ports;
     },
   });
   await stop(world, 'us');
-  await write(world, 'eu', 1);
+  await write(world, 'eu', 2);
+  // The first removal reads the topic to its end, and then waits for this gap.
+  world.clusters.cluster('us').partition('eu', 0).records.splice(1, 1);
   await stop(world, 'eu');
   await world.start('us');
   await world.clock.advance(4_000);
@@ -149,7 +149,7 @@ it('a removal does not rely on what an abandoned one has read', async () => {
   world.clock.after(1_000, () => (isConnected = true));
   world.clock.after(3_000, resume);
   await removeEu(world);
-  expect(await likesIn(world, 'us')).toBe(6);
+  expect(await likesIn(world, 'us')).toBe(7);
 });
 
 it('a removal waits for a gap that another region can close, and keeps the events behind it', async () => {
@@ -252,6 +252,7 @@ describe('a removal while Kafka is slow', () => {
     });
     for (const region of ['us', ...more]) await stop(world, region);
     await write(world, 'eu', 50);
+    delayNextRecord(world);
     await switchToUs(world);
     return world;
   }
@@ -323,6 +324,6 @@ describe('a removal while Kafka is slow', () => {
     const world = await withDropped();
     expireRecordsOfEu(world, 'us');
     await remove(world);
-    expect(await givenUpIn(world)).toEqual([expect.stringContaining('eu~1:0:2 is missing')]);
+    expect(await givenUpIn(world)).toEqual([expect.stringContaining('eu~1:0:3 is missing')]);
   });
 });

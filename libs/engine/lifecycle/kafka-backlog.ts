@@ -56,7 +56,6 @@ const idleMillisMax = 10_000;
 const causes: Readonly<Record<Cause, { readonly millisMax: number; readonly remedy: string }>> = {
   gap: { millisMax: 10_000, remedy: 'start a region that stores the missing event' },
   unread: { millisMax: 30_000, remedy: 'start the Kafka cluster, or follow the runbook atoll-isolated' },
-  uncompared: { millisMax: 30_000, remedy: 'start the region of the events' },
   paused: { millisMax: 30_000, remedy: pauseRemedy },
   stopped: { millisMax: 0, remedy: blockRemedy },
 };
@@ -236,8 +235,6 @@ function obstacleOf(stream: DeferredStream, shard: number): Obstacle | undefined
         cause,
         reason: `a stream is paused at ${next}, because too many events are pending or quarantined`,
       };
-    case 'uncompared':
-      return { cause, reason: `the policies of ${next} are not compared yet` };
     case 'stopped':
       return { cause, reason: `a stream is blocked before ${next}` };
     case 'dropped':

@@ -96,7 +96,7 @@ describe('a region that claims to have more events of another region', () => {
     for (let number = 1; number <= 100; number += 1) {
       const shards = [{ shard: 0, stored: new Map([['us~1', 9]]), applied: new Map(), lastSeq: 0 }];
       const sender = { region: 'eu', actor: 'eu~1', process: 'eu-2', number };
-      eu?.sendHeartbeat('us', { ...sender, echoes: [], shards, typeHashes: new Map() });
+      eu?.sendHeartbeat('us', { ...sender, echoes: [], shards });
       await world.clock.advance(250);
     }
     expect(claims).toBeGreaterThan(3);

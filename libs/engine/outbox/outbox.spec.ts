@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { addWinsSet, boundedCounter, counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
+import { boundedCounter, counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { MemoryRegionDatabase } from '@atoll/adapters/memory/memory-region-database.js';
@@ -199,28 +199,16 @@ describe('a public topic', () => {
     expect(await topicIn('us')).toMatchObject([{ type: 'Liked', origin: 'eu', metadata: { attempt: '2' } }]);
   });
 
-  it('has a quarantined write only when it is applied, and the values after a revision', async () => {
-    const releases = new Map(regions.map((region) => [region, published()]));
+  it('has a quarantined write only when it is applied', async () => {
+    const releases = new Map([['eu', published({ onDelete: 'delete-wins' })]]);
     await start({ releases });
-    const deploy = async (region: string, policy: AnyPolicy): Promise<void> => {
-      releases.set(region, published({}, policy));
-      await world.restart(region);
-      await world.clock.advance(3_000);
-    };
-    world.links.isolate('eu', ['us', 'ap']);
-    await deploy('us', addWinsSet());
-    await deploy('eu', counter());
-    await like(world, 'us', 'a', { ...liked, operations: [{ field: 'extra', op: 'add', element: 'red' }] });
-    await like(world, 'eu', 'b', { operations: [{ field: 'extra', op: 'increment', by: 1 }] });
-    world.links.healAll();
-    await world.clock.advance(5_000);
-    expect(await typesIn('eu')).toEqual(['updated']);
-    await deploy('eu', addWinsSet());
-    await world.clock.advance(3_000);
-    const last = new Map((await topicIn('eu')).map((record) => [record.subject, record]));
+    await like(world, 'us', 'a', liked);
+    await world.clock.advance(1_000);
+    expect(await typesIn('eu')).toEqual([]);
+    releases.clear();
+    await world.restart('eu');
+    await world.converged();
     expect(await effectsIn('eu', 'us')).toHaveLength(1);
-    expect(last.get('b')).toMatchObject({ cause: 'correction' });
-    expect(last.get('b')).not.toMatchObject({ value: { extra: 1 } });
   });
 
   it('has no bookkeeping, and takes back a sale that a revocation discards', async () => {

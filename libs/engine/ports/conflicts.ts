@@ -1,16 +1,17 @@
 import type { Dot } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
-import type { EntityRef, Event, Place } from '@atoll/core/events/event.js';
+import type { Named } from '@atoll/core/entity/declared-fields.js';
+import type { EntityRef, Event, FieldChange, Place } from '@atoll/core/events/event.js';
 import type { ConflictCount } from './stores/conflict-store.js';
 
 /** Places of open conflicts that the read of an entity names. The list of conflicts has the others. */
 export const placesPerReadMax = 100;
 
-/** Who decides the conflicts of a field: see `fieldsLeftToUsers`. */
+/** Who decides the conflicts of a field: see `isLeftToUsers`. */
 export type ConflictDecision = 'user' | 'rule';
 
-/** Removed types and removed fields never match. */
+/** Only declared types and fields match. */
 export interface ConflictQuery {
   /** `open`: in the present states. `past`: in the `met` of the events of the history. */
   readonly state: 'open' | 'past';
@@ -30,7 +31,8 @@ export interface ConflictQuery {
 }
 
 /** A command in a conflict, as its latest attempt made it. `changes` has only those at the place, or all for `*`. */
-export interface ConflictSide extends Pick<Event, 'time' | 'kind' | 'changes'> {
+export interface ConflictSide extends Pick<Event, 'time' | 'kind'> {
+  readonly changes: readonly Named<FieldChange>[];
   /** As the conflict names the command. */
   readonly dot: Dot;
   readonly kept: boolean;
@@ -40,7 +42,7 @@ export interface ConflictSide extends Pick<Event, 'time' | 'kind' | 'changes'> {
   readonly value?: JsonObject | undefined;
 }
 
-export interface ListedConflict extends Place {
+export interface ListedConflict extends Named<Place> {
   readonly entity: EntityRef;
   readonly shard: number;
   /** The name of the field's policy, or the delete rule for `*`. */
@@ -68,7 +70,7 @@ export interface ConflictPage {
   readonly next: string | undefined;
 }
 
-export interface FieldConflicts extends ConflictCount {
+export interface FieldConflicts extends Named<ConflictCount> {
   readonly type: string;
   readonly decision: ConflictDecision;
 }

@@ -1,9 +1,8 @@
-import { countConflicts, everyField } from '@atoll/core/conflicts/conflicts.js';
+import { countConflicts, isLeftToUsers } from '@atoll/core/conflicts/conflicts.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Edit } from '@atoll/core/encoding/edits-between.js';
 import { encodeEntity, storedValue, type EntityState } from '@atoll/core/entity/entity-state.js';
-import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
-import type { EntityRef } from '@atoll/core/events/event.js';
+import type { EntityRef, Place, TypeOptions } from '@atoll/core/events/event.js';
 
 /** Committed state of an entity. */
 export interface EntityRow {
@@ -13,7 +12,7 @@ export interface EntityRow {
   readonly state: string;
   /** See `storedValue`: without defaults, as canonical JSON; `null` if the entity does not exist. */
   readonly value: string | null;
-  /** The number of open conflicts per field, as canonical JSON. Absent if there are none. */
+  /** The number of open conflicts per field key, as canonical JSON. Absent if there are none. */
   readonly conflicts?: string;
   /** Present if no rule decides one of these conflicts. */
   readonly needsDecision?: true;
@@ -33,7 +32,7 @@ export interface WholeRow extends RowJson {
 export interface RowPatch {
   readonly state: readonly Edit[];
   readonly value: readonly Edit[];
-  /** The fields that may differ from the previous commit. */
+  /** The keys of the fields that may differ from the previous commit. */
   readonly changedFields: readonly string[];
 }
 
@@ -44,29 +43,26 @@ export interface WrittenRow extends EntityRow {
   readonly patch?: RowPatch;
 }
 
-function rowJson(type: EntityType, state: EntityState): RowJson {
-  const value = storedValue(type, state);
+function rowJson(state: EntityState): RowJson {
+  const value = storedValue(state);
   return {
-    state: canonicalText(encodeEntity(type, state)),
+    state: canonicalText(encodeEntity(state)),
     value: value === undefined ? null : canonicalText(value),
   };
 }
 
 /** All columns follow from the state: equal states have equal rows. */
 export function entityRow(
-  type: EntityType,
+  type: TypeOptions,
   entity: EntityRef,
   shard: number,
   state: EntityState,
-  json = rowJson(type, state),
+  json = rowJson(state),
 ): EntityRow {
   const row = { entity, shard, state: json.state, value: json.value };
   const counts = countConflicts(type, state);
   if (!counts) return row;
-  // Unlike in `fieldsLeftToUsers`, removed fields count: the row must stay correct when a release removes a field.
-  const needsDecision = Object.keys(counts).some((field) =>
-    field === everyField ? type.onDelete === 'update-wins' : fieldOf(type, field).policy.replacesObserved,
-  );
+  const needsDecision = Object.keys(counts).some((key) => isLeftToUsers(type, key as Place['fieldKey']));
   return { ...row, conflicts: canonicalText(counts), ...(needsDecision && { needsDecision }) };
 }
 

@@ -1,5 +1,6 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import type { BootstrapSource } from './region-database.js';
+import type { CatalogStore } from './stores/catalog-store.js';
 import type { CompactionStore } from './stores/compaction-store.js';
 import type { ConflictStore } from './stores/conflict-store.js';
 import type { EntityStore } from './stores/entity-store.js';
@@ -12,7 +13,6 @@ import type { OutboxStore } from './stores/outbox-store.js';
 import type { OwnershipStore } from './stores/ownership-store.js';
 import type { RetentionStore } from './stores/retention-store.js';
 import type { ShardStore } from './stores/shard-store.js';
-import type { TypeStore } from './stores/type-store.js';
 import type { VerificationStore } from './stores/verification-store.js';
 
 /** Identity of this region's database, fixed when the database was created. */
@@ -63,7 +63,7 @@ export interface Stores {
   readonly entities: EntityStore;
   readonly events: EventStore;
   readonly mutations: MutationStore;
-  readonly types: TypeStore;
+  readonly catalog: CatalogStore;
   readonly indexes: IndexStore;
   readonly conflicts: ConflictStore;
   readonly retention: RetentionStore;

@@ -1,7 +1,7 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { ErrorCode } from '@atoll/core/errors.js';
-import type { EntityRef } from '@atoll/core/events/event.js';
+import type { EntityRef, FieldKey } from '@atoll/core/events/event.js';
 import type { EscrowSide } from '@atoll/core/crdt/escrow/counter-change.js';
 import type { EventRange } from './stores/event-store.js';
 
@@ -58,13 +58,6 @@ export interface Heartbeat {
   /** Heartbeats that the sender received before it read the state in `shards`. */
   readonly echoes: readonly Echo[];
   readonly shards: readonly ShardHeartbeat[];
-  /** Type name to hash of its description. Receivers request the descriptions that they do not know (PROTOCOL §12). */
-  readonly typeHashes: ReadonlyMap<string, string>;
-  /**
-   * Per region whose types the sender has compared with its own: the types and fields that differ, as `cart` or `cart.note`. A
-   * receiver uses it for regions that it cannot reach (PROTOCOL §12). Absent if unknown.
-   */
-  readonly comparisons?: ReadonlyMap<string, readonly string[]>;
   /**
    * The sender's wall clock, read after the echoed heartbeats had arrived. Absent if the sender does not
    * trust its clock.
@@ -100,7 +93,7 @@ export interface Ack {
 /** A region requests escrow for a bounded counter from another region. A retried request transfers nothing twice. */
 export interface EscrowRequest {
   readonly entity: EntityRef;
-  readonly field: string;
+  readonly fieldKey: FieldKey;
   readonly side: EscrowSide;
   /** Actor of the requesting region. */
   readonly to: Actor;

@@ -69,8 +69,6 @@ export type CounterName =
   | 'forwarded_messages_total'
   | 'elections_won_total'
   | 'leadership_checks_total'
-  | 'policy_mismatch_total'
-  | 'policy_unverified_total'
   | 'heartbeat_records_failed_total'
   | 'escrow_requests_total'
   | 'escrow_revocations_total';

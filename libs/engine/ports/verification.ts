@@ -1,7 +1,7 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
 
 /** Why an entity is wrong in a region. docs/operating/runbooks/atoll-regions-differ.md explains each. */
-export const causes = ['log', 'row', 'order', 'impure', 'result'] as const;
+export const causes = ['log', 'row', 'order', 'result'] as const;
 export type Cause = (typeof causes)[number];
 
 export interface VerificationRequest {

@@ -19,10 +19,9 @@ import {
 } from '@atoll/core/encoding/codec.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { declaredName, typeDescription } from '@atoll/core/entity/description-codec.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { eventDepthMax } from '@atoll/core/events/event-codec.js';
-import { fieldNameLengthMax } from '@atoll/core/events/event.js';
+import { fieldKeyLengthMax } from '@atoll/core/events/event.js';
 import { shardsMax } from '@atoll/core/events/sharding.js';
 import type { Ack } from '@atoll/core/consensus/promises.js';
 import type { Position } from '@atoll/core/consensus/strong-log.js';
@@ -44,7 +43,7 @@ import { processReport } from './process-report.js';
 import { storedText, verificationRequests, verificationResponses } from './verification-messages.js';
 
 /*
- * Messages between regions about strong shards, escrow, schemas, joins and removals. A process sends them to the other
+ * Messages between regions about strong shards, escrow, joins and removals. A process sends them to the other
  * regions, or passes them on to the process of its own region that owns the shard. A request needs a handler, see `RequestTable`.
  *
  * Each message is declared once. Its type and its checked decoder follow from the schema, so a handler receives only
@@ -149,8 +148,6 @@ const shardRead = object({ shard, entities: list(object(entityFields), 1_000) })
 const request = variants({
   ...shardRequest,
   ...verificationRequests,
-  /** Asks for the descriptions of types, of which a heartbeat had the hashes. */
-  types: { names: list(declaredName, 10_000) },
   /** Asks what the region knows about the databases of the asking region. */
   database: {},
   /** The steps of a region that bootstraps its database, see `BootstrapStage`. `heads`: how far it has the streams. */
@@ -169,8 +166,9 @@ export type StrongReadRequest = Extract<Request, { readonly kind: 'read' }>;
 export type ShardRequest = Extract<Request, { readonly shard: number }>;
 
 /** The size of the entity bounds the keys in a path. */
-const place = object({ field: text(fieldNameLengthMax), path: list(text(Infinity), eventDepthMax) });
+const place = object({ fieldKey: text(fieldKeyLengthMax), path: list(text(Infinity), eventDepthMax) });
 
+/** By field keys: the two processes may run different releases. */
 const foundValue = object({
   value: orNull(anyObject(eventDepthMax)),
   seen: vector,
@@ -264,8 +262,6 @@ const response = variants({
   /** See `TableRows`. `isPartial`: `rows` is only a part, and the rest has to be requested. */
   'copied-tables': { rows: opaque, count: count(), next: orNull(opaque), isPartial: flag },
   'snapshot-closed': {},
-  /** The first of the requested types, in order; the others did not fit into the response and have to be requested again. */
-  types: { types: list(typeDescription, 10_000) },
   values: { shards: list(shardValues, shardsMax) },
   report: { report: processReport },
   ...verificationResponses,

@@ -10,7 +10,7 @@ import type { Request } from './messages.js';
 type PeerCall = Request['kind'] | 'fetch' | 'escrow';
 
 /** They return nothing of entities. A region learns from them that it was removed, or cannot join yet. */
-const openCalls: ReadonlySet<PeerCall> = new Set(['database', 'join', 'types']);
+const openCalls: ReadonlySet<PeerCall> = new Set(['database', 'join']);
 const copyingCalls: ReadonlySet<PeerCall> = new Set([
   'bootstrap-events',
   'open-snapshot',

@@ -35,8 +35,6 @@ export interface LinkStatus {
   readonly behindThere: number | null;
   /** Events that the Kafka cluster of the other region has not acknowledged yet. */
   readonly publishBacklog: number | null;
-  /** Types and fields that the two regions declare differently, as `cart` or `cart.note`. */
-  readonly incompatibleTypes: readonly string[];
   /** Names the protocol versions of both regions, if they do not work together. */
   readonly incompatibleVersion: string | null;
 }
@@ -105,7 +103,6 @@ const link = object({
   behindHere: nullable(count()),
   behindThere: nullable(count()),
   publishBacklog: nullable(count()),
-  incompatibleTypes: list(sentence, itemsMax),
   incompatibleVersion: nullable(sentence),
 });
 

@@ -1,9 +1,10 @@
+import { outputOf } from '@atoll/core/crdt/check-value.js';
 import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
 import type { ValueSchema } from '@atoll/core/crdt/policy.js';
-import { isStorable, outputOf, pointer } from '@atoll/core/crdt/validation.js';
+import { isStorable, pointer } from '@atoll/core/crdt/validation.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
-import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import {
   sortedTextBytesMax,
   type Bound,
@@ -194,7 +195,7 @@ function checkKey(type: EntityType, field: IndexedField, key: Json, path: string
 
 /** The `typeof` of all keys of a field, besides null; `undefined` if they can have several types. */
 function keyTypeOf(type: EntityType, { name }: IndexedField): string | undefined {
-  const { valueSchema } = definitionOf(fieldOf(type, name).policy.description);
+  const { valueSchema } = definitionOf(type.fields.get(name)?.policy.description);
   return scalarTypeOf(valueSchema)?.type.replace('integer', 'number');
 }
 

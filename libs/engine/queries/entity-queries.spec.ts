@@ -1,5 +1,6 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { z } from 'zod';
+import { fieldKeyOf, policyOf } from '@atoll/core/crdt/field-key.js';
 import type { FieldOperation } from '@atoll/core/entity/decide-change.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import type { Level } from '@atoll/core/sessions/level.js';
@@ -283,7 +284,8 @@ describe('posts', () => {
     await world.converged();
 
     const { queries, reader } = world.region('us');
-    const decode = vi.spyOn(postFields.rank.policy, 'decode');
+    const decode = vi.spyOn(policyOf(fieldKeyOf('rank', postFields.rank.policy)), 'decode');
+    onTestFinished(() => decode.mockRestore());
     const all = Object.keys(postFields);
     for (const [select, decoded] of [
       [all.slice(0, -1), 2],

@@ -124,7 +124,7 @@ const historyOf = (entity = doc) => world.run(world.region('ap').history.ofEntit
 async function forgeMet(lost: readonly Dot[]): Promise<void> {
   await world.converged();
   const stored = decodeEvent(Buffer.from(recordsOf().at(-1)!.bytes).toString())!;
-  const event = { ...stored, met: [{ field: 'title', path: [], kept: [], lost }] };
+  const event = { ...stored, met: [{ fieldKey: 'title:lww' as const, path: [], kept: [], lost }] };
   const bytes = Buffer.from(encodeEvent(event));
   await new MemoryEventLog(database()).verification.restoreEvent({
     event,
@@ -163,7 +163,9 @@ describe('an open conflict', () => {
       expect(await listed()).toEqual([]);
       expect(await listed({ state: 'past' })).toEqual([`${textOf(conflict!)} by ap~1:1`]);
       expect(database().entities.get('doc/a')).not.toHaveProperty('conflicts');
-      expect((await historyOf())[0]?.event.met).toMatchObject([{ field }]);
+      expect((await historyOf())[0]?.event.met?.map(({ fieldKey }) => fieldKey.split(':')[0])).toEqual([
+        field,
+      ]);
     },
   );
 

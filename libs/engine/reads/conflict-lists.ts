@@ -1,8 +1,8 @@
-import { everyField, fieldsLeftToUsers } from '@atoll/core/conflicts/conflicts.js';
+import { isLeftToUsers } from '@atoll/core/conflicts/conflicts.js';
 import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { count, list, object, optional, text } from '@atoll/core/encoding/codec.js';
-import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { isRemovedType } from '@atoll/core/entity/removed-fields.js';
+import { declaredName, declaredPlaces, named } from '@atoll/core/entity/declared-fields.js';
+import { isDeclared, type EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { fieldNameLengthMax, type EntityRef } from '@atoll/core/events/event.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
@@ -102,10 +102,10 @@ export class ConflictLists {
         const fields = chooseFields(type, { decision });
         if (fields.size === 0) continue;
         const range = { type: type.name, from: '', limit, needsDecision: decision === 'user' };
-        const counts = (await this.context.log.conflicts.countConflicts(range)).filter(({ field }) =>
-          fields.has(field),
+        const counts = (await this.context.log.conflicts.countConflicts(range)).filter(({ fieldKey }) =>
+          fields.has(fieldKey),
         );
-        found.push(...counts.map((one) => ({ ...one, type: type.name, decision })));
+        found.push(...named(type, counts).map((one) => ({ ...one, type: type.name, decision })));
       }
     }
     return found.sort(
@@ -158,7 +158,7 @@ export class ConflictLists {
       return (await log.conflicts.entitiesWithMet(range)).map((id) => ({ id, mayMatch: true }));
     const needsDecision = [...fields.values()].every((decision) => decision === 'user');
     const rows = await log.conflicts.entitiesWithConflicts({ ...range, needsDecision });
-    return rows.map((row) => ({ id: row.id, mayMatch: row.fields.some((field) => fields.has(field)) }));
+    return rows.map((row) => ({ id: row.id, mayMatch: row.fieldKeys.some((key) => fields.has(key)) }));
   }
 
   /** @returns the fault that has ended the list of the entity */
@@ -189,7 +189,7 @@ export class ConflictLists {
     const { userTypes } = this.context;
     const types = type === undefined ? [...userTypes.values()] : [typeNamed(type, userTypes)];
     return types
-      .filter((one) => !isRemovedType(one) && mayRead(one.name))
+      .filter((one) => isDeclared(one) && mayRead(one.name))
       .sort((a, b) => compareUtf8(a.name, b.name));
   }
 
@@ -214,11 +214,10 @@ export class ConflictLists {
 }
 
 function chooseFields(type: EntityType, query: Pick<ConflictQuery, 'field' | 'decision'>): ChosenFields {
-  const leftToUsers = fieldsLeftToUsers(type);
   return new Map(
-    [everyField, ...type.fields.keys()]
-      .filter((field) => !type.fields.get(field)?.isRemoved && field === (query.field ?? field))
-      .map((field) => [field, leftToUsers.includes(field) ? 'user' : 'rule'] as const)
+    declaredPlaces(type)
+      .filter((key) => query.field === undefined || query.field === declaredName(type, key))
+      .map((key) => [key, isLeftToUsers(type, key) ? 'user' : 'rule'] as const)
       .filter(([, decision]) => decision === (query.decision ?? decision)),
   );
 }

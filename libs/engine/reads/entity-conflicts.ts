@@ -1,16 +1,18 @@
 import { dotKey, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, union, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import {
-  comparePlaces,
+  comparePaths,
   everyField,
   isWithin,
   openConflicts,
   sidesOf,
 } from '@atoll/core/conflicts/conflicts.js';
 import { attemptsOf, compareEvents } from '@atoll/core/crdt/duplicates.js';
+import { policyOf } from '@atoll/core/crdt/field-key.js';
 import type { ChangeScope } from '@atoll/core/crdt/policy.js';
-import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
-import { fieldOf } from '@atoll/core/entity/entity-type.js';
+import { assert } from '@atoll/core/encoding/assert.js';
+import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
+import { declaredName, named, type Named } from '@atoll/core/entity/declared-fields.js';
 import { withoutErased } from '@atoll/core/entity/erasure.js';
 import { countedChanges } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Conflict, Event, FieldChange, Place } from '@atoll/core/events/event.js';
@@ -23,7 +25,7 @@ import { valueAtVersion, valueWithoutDelete } from './value-at-version.js';
 
 /** How far the conflicts of an entity are listed: open ones up to a place, past ones up to an entry of an event's `met`. */
 export interface PositionInEntity {
-  readonly place?: Place;
+  readonly place?: Named<Place>;
   readonly entry?: Dot & { readonly index: number };
 }
 
@@ -35,7 +37,7 @@ interface Step {
 }
 
 /** The fields of a type that a query matches, with `*`. */
-export type ChosenFields = ReadonlyMap<string, ConflictDecision>;
+export type ChosenFields = ReadonlyMap<Place['fieldKey'], ConflictDecision>;
 
 /** A position is part of a URL, and an element of a set can be as long as a request. */
 export const positionPathLengthMax = 128;
@@ -66,12 +68,12 @@ export class EntityConflicts {
     const { type, present } = this.logged;
     const remaining = openConflicts(type, present, [...this.fields.keys()])
       .map((conflict) => ({ conflict, place: this.shortened(conflict) }))
-      .filter(({ place }) => !after || comparePlaces(place, after) > 0)
-      .sort((a, b) => comparePlaces(a.place, b.place));
+      .filter(({ place }) => !after || comparePositions(place, after) > 0)
+      .sort((a, b) => comparePositions(a.place, b.place));
     for (const { conflict, place } of remaining) {
       const fault = await this.readSides(conflict);
       if (fault) return yield fault;
-      const values = withValues && conflict.field === everyField ? await this.valuesOf(conflict) : {};
+      const values = withValues && conflict.fieldKey === everyField ? await this.valuesOf(conflict) : {};
       yield {
         kind: 'step',
         position: { place },
@@ -95,16 +97,16 @@ export class EntityConflicts {
   }
 
   private async *metBy({ dot, met = [] }: Event, from: number): AsyncGenerator<Step | LogFault, void> {
-    for (const [index, named] of [...met.entries()].slice(from)) {
+    for (const [index, entry] of [...met.entries()].slice(from)) {
       const step = { kind: 'step', position: { entry: { ...dot, index } } } as const;
-      if (!this.fields.has(named.field)) {
+      if (!this.fields.has(entry.fieldKey)) {
         yield step;
         continue;
       }
-      const fault = await this.readSides(named);
+      const fault = await this.readSides(entry);
       if (fault) return yield fault;
-      const conflict = { ...this.listed(named), metBy: dot };
-      if (conflict.sides.length < sidesOf(named).length) {
+      const conflict = { ...this.listed(entry), metBy: dot };
+      if (conflict.sides.length < sidesOf(entry).length) {
         // A compaction may have deleted the event meanwhile, with only some of its sides.
         const found = await this.entityLog.baseSnapshot(this.logged);
         if (found.kind !== 'found') return yield found;
@@ -130,18 +132,29 @@ export class EntityConflicts {
 
   private listed(conflict: Conflict): ListedConflict {
     const { type, entity, shard } = this.logged;
-    const { field, path } = conflict;
+    const { fieldKey, path } = conflict;
     const sides = sidesOf(conflict).flatMap((dot, at): readonly ConflictSide[] => {
       const event = this.latestAttempt(dot);
       if (!event) return [];
       const { time, kind, caller, note } = event;
-      const counted = this.counted.get(event) ?? countedChanges(type, this.attempts(dot));
+      const counted = this.counted.get(event) ?? countedChanges(this.attempts(dot));
       this.counted.set(event, counted);
-      const changes = counted.filter((change) => this.isAt(conflict, change));
+      const changes = named(
+        type,
+        counted.filter((change) => this.isAt(conflict, change)),
+      );
       return [{ dot, kept: at < conflict.kept.length, time, kind, caller, note, changes }];
     });
-    const policy = field === everyField ? type.onDelete : fieldOf(type, field).policy.name;
-    return { entity, shard, field, path, policy, decision: this.fields.get(field) ?? 'rule', sides };
+    const policy = fieldKey === everyField ? type.onDelete : policyOf(fieldKey).name;
+    return {
+      entity,
+      shard,
+      field: this.nameOf(conflict),
+      path,
+      policy,
+      decision: this.fields.get(fieldKey) ?? 'rule',
+      sides,
+    };
   }
 
   /** What a user needs to bring back an entity after a delete. */
@@ -183,29 +196,41 @@ export class EntityConflicts {
 
   /** The removal of a key above the place is left out: a restore of the side must not repeat it. */
   private isAt(place: Place, change: FieldChange): boolean {
-    const { field } = change;
-    if (place.field !== field) return place.field === everyField;
+    const { fieldKey } = change;
+    if (place.fieldKey !== fieldKey) return place.fieldKey === everyField;
     const { path, removes } = this.scopes.get(change) ?? this.readScope(change);
-    return isWithin(place, { field, path }) && (removes === 'nothing' || path.length === place.path.length);
+    return (
+      isWithin(place, { fieldKey, path }) && (removes === 'nothing' || path.length === place.path.length)
+    );
   }
 
-  /** A change that the present policy cannot read is at every place of its field. */
   private readScope(change: FieldChange): ChangeScope {
-    const { policy } = fieldOf(this.logged.type, change.field);
-    const read: unknown = policy.readChange(change.change);
-    const scope: ChangeScope = read === undefined ? { path: [], removes: 'nothing' } : policy.scopeOf(read);
+    const policy = policyOf(change.fieldKey);
+    const scope = policy.scopeOf(policy.readChange(change.change));
     this.scopes.set(change, scope);
     return scope;
   }
 
+  private nameOf({ fieldKey }: Place): string {
+    const name = declaredName(this.logged.type, fieldKey);
+    assert(name !== undefined, 'a query chooses only declared fields');
+    return name;
+  }
+
   /** A long path is represented by its hash, also in the order of the list. */
-  private shortened({ field, path }: Place): Place {
+  private shortened(place: Place): Named<Place> {
+    const { path } = place;
     const text = canonicalText(path);
     return {
-      field,
+      field: this.nameOf(place),
       path: text.length > positionPathLengthMax ? [this.context.hashing.sha256OfText(text)] : path,
     };
   }
+}
+
+/** By name, because a position is part of a response. */
+function comparePositions(a: Named<Place>, b: Named<Place>): number {
+  return compareUtf8(a.field, b.field) || comparePaths(a.path, b.path);
 }
 
 /** The part of a version that comes before a dot in the order of `compareDots`. */

@@ -1,14 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { openConflicts, sidesOf } from '@atoll/core/conflicts/conflicts.js';
-import { boundedCounter, custom, lastWriterWins, removeWinsSet } from '@atoll/core/crdt/policies.js';
-import { entityValue } from '@atoll/core/entity/entity-state.js';
+import { boundedCounter, lastWriterWins, removeWinsSet } from '@atoll/core/crdt/policies.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
 import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
 import { regionContext } from '@atoll/test/simulation/harness/region-context.js';
+import { withUnknownPolicy } from '@atoll/test/simulation/harness/unknown-policy.js';
 import { randomBelow } from '@atoll/test/properties/entity-histories.js';
 import { EntityLog } from '../entity-log/entity-log.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
@@ -141,7 +142,7 @@ describe('an erasure', () => {
         const expected = [
           ...openConflicts(customer, rebuildFromLog(customer, later)),
           ...later.flatMap(({ met = [] }) => met),
-        ].map((conflict) => ({ field: conflict.field, dots: sidesOf(conflict) }));
+        ].map((conflict) => ({ field: conflict.fieldKey.split(':')[0], dots: sidesOf(conflict) }));
         conflictCount += expected.length;
         for (const region of regions) {
           const found = await conflictsIn(world, region);
@@ -185,7 +186,7 @@ describe('an erasure', () => {
     const { seen } = await name('us', 'Maria');
     await erase('us');
     const database = world.databases.get('us')!;
-    const present = decodeStoredState(customer, entity, database.entities.get('customer/acme:1')!.state);
+    const present = decodeStoredState(entity, database.entities.get('customer/acme:1')!.state);
     const entityLog = new EntityLog(regionContext({ log: new MemoryEventLog(database) }));
     const logged = { type: customer, entity, shard: 0, present };
     expect(await entityLog.replay(logged, { kind: 'state', upTo: seen })).toMatchObject({
@@ -212,23 +213,6 @@ describe('an erasure', () => {
     for (const region of regions) expect(await valueIn(region)).toBeUndefined();
   });
 
-  it('ends the conflicts of an entity that the same batch computes again', async () => {
-    const { world, name, erase } = await start('eventual');
-    world.links.isolate('us', ['eu', 'ap']);
-    await name('us', 'Maria 1');
-    await name('eu', 'Maria 2');
-    world.links.healAll();
-    await world.converged();
-    const { entities } = world.databases.get('us')!;
-    const row = entities.get('customer/acme:1')!;
-    // As a release with another revision of the field has stored it.
-    entities.set('customer/acme:1', { ...row, state: row.state.replace('"name":', '"name.1":') });
-    await world.restart('us');
-    expect(entities.get('customer/acme:1')).toHaveProperty('conflicts');
-    await erase('us');
-    expect(entities.get('customer/acme:1')).not.toHaveProperty('conflicts');
-  });
-
   it('resets a bounded counter, which can be used again when no sale can be concurrent', async () => {
     const types = release('eventual', { units: { policy: boundedCounter({ min: 0 }) } });
     const { world, change, erase, valueIn } = await start('eventual', { types });
@@ -248,22 +232,15 @@ describe('an erasure', () => {
 });
 
 describe('an erasure in a region that has quarantined an event', () => {
-  const policy = custom<string, string>({
-    name: 'nickname',
-    version: 1,
-    operations: ['call'],
-    initial: '',
-    decide: (_value, { word }) => ({ change: String(word) }),
-    apply: (value, word) => (word > value ? word : value),
-  });
-  const call = { field: 'nickname', op: 'call', word: 'Maria' };
-  /** Only ap has the functions of the policy. */
+  const call = { field: 'nickname', op: 'set', value: 'Maria' };
+  /** Only ap knows the policy. */
   const withPolicyInAp = (
     consistency: EntityType['consistency'],
     more: Readonly<Record<string, Field>> = {},
   ) => ({
     types: release(consistency, more),
-    releases: new Map([['ap', release(consistency, { ...more, nickname: { policy } })]]),
+    releases: new Map([['ap', release(consistency, { ...more, nickname: { policy: lastWriterWins() } })]]),
+    observe: withUnknownPolicy('nickname:lww', new Set(['us', 'eu'])),
   });
   const quarantinedIn = (world: MemoryWorld, count: number): Promise<void> =>
     world.clock.until(

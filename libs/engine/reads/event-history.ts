@@ -240,7 +240,7 @@ export class EventHistory {
     const without = withoutEffect(state, dot, event);
     if (without) return without;
     if (isRevoked(type, state, dot)) return 'discarded';
-    if (event && isSuperseded(type, state, event.changes)) return 'superseded';
+    if (event && isSuperseded(state, event.changes)) return 'superseded';
     return this.parts.stabilityTest(shard)(dot) ? 'converged' : 'applied';
   }
 

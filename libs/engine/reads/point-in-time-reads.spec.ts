@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { includes } from '@atoll/core/clocks/version-vector.js';
-import { entityValue } from '@atoll/core/entity/entity-state.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { addWinsMap, counter, defineAtoll, entity as entityOf, lastWriterWins, text } from '@atoll/schema';

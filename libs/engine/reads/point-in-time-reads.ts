@@ -8,6 +8,7 @@ import {
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import type { Json } from '@atoll/core/encoding/json.js';
+import { declaredFields } from '@atoll/core/entity/declared-fields.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { PeriodChanges, type Period } from '@atoll/core/entity/period-changes.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -106,7 +107,7 @@ export class PointInTimeReads {
     const entities: ChangedEntity[] = [];
     let bytes = 0;
     for await (const { entity, shard, state } of this.states(query)) {
-      const present = decodeStoredState(type, entity, state);
+      const present = decodeStoredState(entity, state);
       // No period begins before an erasure.
       const start = union(await cut.of(shard, present.seen), present.erased?.events ?? emptyVector);
       const logged = { type, entity, shard, present };
@@ -229,8 +230,8 @@ export class PointInTimeReads {
     );
     if (earlier.kind !== 'state') return failed(earlier);
     const deletedUnits: Record<string, Json> = {};
-    for (const [name, { policy }] of type.fields) {
-      const upTo = changes.beforeDeletesOf(name, summary.earlier);
+    for (const { name, fieldKey, policy } of declaredFields(type)) {
+      const upTo = changes.beforeDeletesOf(fieldKey, summary.earlier);
       if (!upTo || definitionOf(policy.description).kind !== 'units') continue;
       const before = await this.stateAfter(logged, upTo, deadlineMillis);
       if (before.kind !== 'state') return failed(before);

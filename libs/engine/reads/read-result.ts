@@ -1,6 +1,7 @@
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { Epoch } from '@atoll/core/consensus/epoch.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
+import type { Named } from '@atoll/core/entity/declared-fields.js';
 import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { EntityRef, Place } from '@atoll/core/events/event.js';
@@ -16,7 +17,9 @@ export interface ReadOutcome {
   readonly value: JsonObject | undefined;
   readonly seen: VersionVector;
   /** The states of the fields that have changes. Absent for strong reads, point-in-time reads and reads of several entities. */
-  readonly fields?: ReadonlyMap<string, unknown> | undefined;
+  readonly fields?: EntityState['fields'] | undefined;
+  /** See `undeclaredValues`. Only in a list that has asked for them. */
+  readonly undeclared?: JsonObject | undefined;
   /** The last erasure of each actor. Absent if there is none, and for strong reads and point-in-time reads. */
   readonly erasures?: VersionVector | undefined;
   /** What the client knows after this read. */
@@ -27,7 +30,7 @@ export interface ReadOutcome {
    * The first places of the open conflicts that a user decides, from the same state as `value`: of fields that keep concurrent
    * values, and between a delete and an update that brought the entity back.
    */
-  readonly conflicts: readonly Place[];
+  readonly conflicts: readonly Named<Place>[];
   /** True if an event of the entity is quarantined, so that `value` does not have it. */
   readonly quarantined: boolean;
   /** Upper bound on the age of anything that the value is missing, in whole milliseconds; `null` if unknown. */
@@ -84,10 +87,11 @@ export class ReadResult implements ReadOutcome {
   readonly entity: EntityRef;
   readonly value: JsonObject | undefined;
   readonly seen: VersionVector;
-  readonly conflicts: readonly Place[];
+  readonly conflicts: readonly Named<Place>[];
   readonly quarantined: boolean;
   stalenessMillis: number | null;
-  fields: ReadonlyMap<string, unknown> | undefined;
+  fields: EntityState['fields'] | undefined;
+  undeclared: JsonObject | undefined;
   private token: string | undefined;
 
   constructor(

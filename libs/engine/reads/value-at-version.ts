@@ -1,7 +1,7 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import { includes, union, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
-import { entityValue } from '@atoll/core/entity/entity-state.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
 import type { Event } from '@atoll/core/events/event.js';
 import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
 import { errorOf } from '../entity-log/read-failures.js';

@@ -1,5 +1,3 @@
-import type { Actor } from '@atoll/core/clocks/dot.js';
-import type { Event } from '@atoll/core/events/event.js';
 import { buildAntiEntropy } from '../anti-entropy/build-anti-entropy.js';
 import { buildConsensus } from '../consensus/build-consensus.js';
 import { LeaderAdmin } from '../consensus/leader-admin.js';
@@ -7,9 +5,6 @@ import { MembershipAdmin } from '../consensus/membership-admin.js';
 import { TypeAdmin } from '../consensus/type-admin.js';
 import { buildOutbox } from '../outbox/build-outbox.js';
 import { publishPage, type SnapshotRequest } from '../outbox/snapshots.js';
-import { AppliedTypes } from '../schemas/applied-types.js';
-import { buildSchemas } from '../schemas/build-schemas.js';
-import { ComparisonResults } from '../schemas/comparison-results.js';
 import { EntityLog } from '../entity-log/entity-log.js';
 import { buildEscrow } from '../escrow/build-escrow.js';
 import { EscrowAdmin } from '../escrow/escrow-admin.js';
@@ -22,6 +17,7 @@ import { buildHistory } from '../history/build-history.js';
 import { buildLifecycle } from '../lifecycle/build-lifecycle.js';
 import { LostCommits } from '../lifecycle/lost-commits.js';
 import { RemovalAdmin } from '../lifecycle/removal-admin.js';
+import { ownProtocol } from '../ports/protocol-version.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
 import type { RepairRequest } from '../ports/verification.js';
 import { PeerRequests } from '../protocol/peer-requests.js';
@@ -37,6 +33,8 @@ import { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import { ProgressSignal } from '../runtime/signal.js';
+import { CatalogCache } from '../schemas/catalog-cache.js';
+import { ProtocolVersions } from '../schemas/protocol-versions.js';
 import { buildShardMemory } from '../shard/build-shard-memory.js';
 import { buildVerification } from '../verification/build-verification.js';
 import { Repair } from '../verification/repair.js';
@@ -65,45 +63,36 @@ export interface ProcessListener {
  * function for the rest.
  */
 export function buildComponents(ports: RegionPorts, config: RegionProcessConfig, listener: ProcessListener) {
-  const types = new AppliedTypes(config.types);
-  const context = createContext(ports, config, types);
+  const catalog = new CatalogCache(config.types, ports);
+  const context = createContext(ports, config, catalog);
   const links = new LinkDelays(context.telemetry);
   const requests = new PeerRequests(context);
   const processRequests = new ProcessRequests(context);
   const ownCommands = new OwnCommands();
-  const comparisonResults = new ComparisonResults(context.peers.regions);
+  const { clock, telemetry, identity } = context;
+  const protocolVersions = new ProtocolVersions(config.protocol ?? ownProtocol, {
+    clock,
+    telemetry,
+    region: identity.region,
+  });
 
   const owned = buildOwnedShards(context);
   const { workQueue, owners, clockGuard } = owned;
   const entityLog = new EntityLog(context, ({ shard, entity }) => workQueue.replay(shard, entity));
-  const replication = buildReplication(context, owned, { policies: comparisonResults, processRequests });
+  const replication = buildReplication(context, owned, { protocolVersions, processRequests });
   const { stable, receiver, publisher, peerTracker, proofs } = replication;
   const memory = buildShardMemory(context, {
     faulty: entityLog.faulty,
     stabilityTest: replication.stabilityTest,
   });
-  const retryEventsOf = (from: string): void => {
-    receiver.policiesCompared(from);
-    workQueue.replayEventsOf(from);
-  };
-  const schemas = buildSchemas(context, {
-    owned,
-    types,
-    comparisonResults,
-    protocol: config.protocol,
-    requests,
-    onCompared: retryEventsOf,
-    onLearned: () => context.allRegions.forEach(retryEventsOf),
-  });
-  const { protocolVersions } = schemas;
-  const history = buildHistory(context, { entityLog, owned, memory, schemas, replication });
+  const history = buildHistory(context, { entityLog, owned, memory, replication });
   const lostCommits = new LostCommits(context, { proofs, onLoss: listener.onLoss });
-  const antiEntropy = buildAntiEntropy(context, { owned, replication, schemas, lostCommits, links });
+  const antiEntropy = buildAntiEntropy(context, { owned, replication, protocolVersions, lostCommits, links });
   const { cursors, staleness } = antiEntropy;
   const escrow = buildEscrow(context, {
     owned,
     memory,
-    schemas,
+    protocolVersions,
     replication,
     antiEntropy,
     requests,
@@ -114,7 +103,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     entityLog,
     owned,
     memory,
-    schemas,
+    protocolVersions,
     replication,
     antiEntropy,
     escrow,
@@ -136,7 +125,6 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const retention = buildRetention(context, {
     entityLog,
     owned,
-    schemas,
     replication,
     antiEntropy,
     ownCommands,
@@ -190,7 +178,6 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
 
   // The requests of other regions. This does not compile while a kind has no handler.
   const table: RequestTable = {
-    ...schemas.handlers,
     ...escrow.handlers,
     ...consensus.handlers,
     ...lifecycle.handlers,
@@ -238,7 +225,6 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     workQueue,
     receiver,
     publisher,
-    agreement: schemas.agreement,
     protocolVersions,
     cursors,
     leaders,
@@ -280,7 +266,6 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     largeEntities: memory.largeEntities,
     bufferedEvents: memory.bufferedEvents,
     checkpoints: history.checkpoints,
-    outdatedEntities: history.outdatedEntities,
     receiver,
     consumer: replication.consumer,
     publisher,
@@ -296,8 +281,6 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     bookkeeping: escrow.bookkeeping,
   });
   const knowledge = {
-    hasPolicyMismatch: (event: Event) => comparisonResults.isEventRejected(event),
-    arePoliciesCompared: (from: Actor) => comparisonResults.isCompared(from),
     actorOf: (from: string) => peerTracker.actorOf(from),
     causal: (shard: number) => cursors.vector(shard, 'causal'),
     stable,
@@ -312,7 +295,6 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
       checkpoints: history.checkpoints,
       histories: history.histories,
       rebuilds: history.rebuilds,
-      knownTypes: schemas.knownTypes,
       links,
       knowledge,
       onMoved() {
@@ -327,8 +309,8 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const runnables: readonly Runnable[] = [
     // It removes its problems from the status when it stops, so no component may read after it.
     entityLog.faulty,
-    // No event is applied before the process has the types that its region has learned.
-    schemas.runnable,
+    // No event is applied before the process has read it.
+    catalog,
     // Everything below commits through it. It releases the shards when it stops, and another process takes them over at once.
     executor,
     // It saves its offsets when it stops, which needs the shards.
@@ -353,7 +335,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const components = {
     requests,
     identity: { processId: context.processId, shards: context.identity.shards },
-    /** The types that clients can name. The map grows while the process learns from other regions. */
+    /** See `RegionContext.userTypes`. */
     types: context.userTypes,
 
     // For clients
@@ -398,15 +380,16 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
 function createContext(
   ports: RegionPorts,
   { closedRegions = [], ...config }: RegionProcessConfig,
-  types: AppliedTypes,
+  catalog: CatalogCache,
 ): RegionContext {
   return {
     ...ports,
     ...config,
     identity: ports.log.identity,
     origins: [...config.allRegions, ...closedRegions],
-    userTypes: types.ofUsers,
-    types: types.all,
+    catalog,
+    userTypes: catalog.userTypes,
+    types: catalog.types,
     progress: new ProgressSignal(ports.clock),
   };
 }

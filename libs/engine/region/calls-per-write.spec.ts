@@ -123,14 +123,14 @@ it('a write with acks does not wait for the interval of the publisher', async ()
   expect(await millisWithAcks()).toBeLessThanOrEqual(alone + 5);
 });
 
-it('an idle second costs a region 15 calls of its database, and 4 heartbeats to each other region', async () => {
+it('an idle second costs a region 16 calls of its database, and 4 heartbeats to each other region', async () => {
   const { world, calls } = await settledWorld();
   await world.clock.advance(idleSeconds * 1_000);
   for (const idle of calls.takeAll()) {
     const perSecond = (port: string): number =>
       Object.entries(idle).reduce((sum, [name, count]) => sum + (name.startsWith(port) ? count : 0), 0) /
       idleSeconds;
-    expect(Math.round(perSecond('log.'))).toBe(15);
+    expect(Math.round(perSecond('log.'))).toBe(16);
     expect(perSecond('peers.')).toBe(4 * (regions.length - 1));
     expect(perSecond('transport.')).toBe(1);
   }

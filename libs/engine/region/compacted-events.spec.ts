@@ -43,7 +43,7 @@ async function compactHistory(world: MemoryWorld): Promise<number> {
   const events = await storedEventsOf(log, note, 0);
   const state = rebuildFromLog(type, events);
   const untilMillis = events.at(-1)!.time.wallMillis;
-  const baseSnapshot = canonicalText(encodeBaseSnapshot(type, { state, known: state.seen, untilMillis }));
+  const baseSnapshot = canonicalText(encodeBaseSnapshot({ state, known: state.seen, untilMillis }));
   await log.compaction.compactEvents({ shard: 0, ownerEpoch: database.shard(0).ownerEpoch }, [
     {
       entity: note,
@@ -117,7 +117,7 @@ describe('an entity with a base snapshot', () => {
     const events = (await storedEventsOf(log, note, 0)).slice(0, 2);
     const state = rebuildFromLog(type, events);
     await compactHistory(world);
-    const text = canonicalText(encodeCheckpoint(type, { state, known: state.seen }));
+    const text = canonicalText(encodeCheckpoint({ state, known: state.seen }));
     await log.entities.saveCheckpoint({ entity: note, shard: 0, events: 2, state: text });
     await retryInBoth(world);
     await world.converged();

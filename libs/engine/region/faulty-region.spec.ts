@@ -1,10 +1,8 @@
 import { beforeEach, expect, it } from 'vitest';
-import { describeType } from '@atoll/core/entity/type-compatibility.js';
 import { decodeEvent, encodeEvent } from '@atoll/core/events/event-codec.js';
 import { testAuth, testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
-import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { injectRecord } from '@atoll/test/simulation/harness/cluster-faults.js';
-import { decodeRequest, encodeResponse } from '../protocol/messages.js';
 import { PeerRequests } from '../protocol/peer-requests.js';
 import { signReplacementRecord } from '../protocol/replacement-record.js';
 import { OriginProofs } from '../replication/origin-proofs.js';
@@ -13,7 +11,6 @@ import { OriginProofs } from '../replication/origin-proofs.js';
 
 const wait = { maxWaitMillis: 5_000 };
 const entity = { type: 'likes', id: 'a' };
-const declared = describeType(likes.get('likes')!);
 const signing = { auth: testAuth('eu'), hashing: testHashing };
 
 let world: MemoryWorld;
@@ -42,24 +39,6 @@ async function shownInAp(): Promise<unknown> {
   const { session } = await like('us');
   return (await world.run(world.region('ap').reader.read(entity, { ...wait, session }))).value;
 }
-
-it('a description does not replace a declared policy by one that no other region declares', async () => {
-  const fields = { count: { ...declared.fields['title']!, revision: 1 } };
-  const response = encodeResponse({ kind: 'types', types: [{ ...declared, fields }] }, testHashing);
-  world.changedResponses.set('eu', (request, real) =>
-    decodeRequest(request, testHashing).kind === 'types' ? response : real,
-  );
-  const eu = world.network.of('eu')[0]!;
-  const send = eu.sendHeartbeat.bind(eu);
-  eu.sendHeartbeat = (to, heartbeat) =>
-    send(to, { ...heartbeat, typeHashes: new Map([['likes', 'another']]) });
-  await world.clock.advance(1_000);
-  await stopEu();
-  for (const region of ['us', 'ap'])
-    expect((await world.run(world.region(region).reader.read(entity, wait))).value).toMatchObject({
-      count: 3,
-    });
-});
 
 it('events under ever new actors do not make the other regions reject each other', async () => {
   const first = decodeEvent(

@@ -1,7 +1,8 @@
-import { describe, expect, it } from 'vitest';
-import { counter } from '@atoll/core/crdt/policies.js';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { policyOf } from '@atoll/core/crdt/field-key.js';
+import { boundedCounter, counter } from '@atoll/core/crdt/policies.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
-import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { RegionProcess } from './region-process.js';
 
@@ -23,9 +24,14 @@ async function start(
     calls.mostInTurn = Math.max(calls.mostInTurn, calls.inTurn);
     return Reflect.apply(real[method], real, parameters);
   };
-  // A list calls `value` only of a custom policy.
-  const description = { name: 'counted', version: 1, custom: true };
-  const fields = new Map([['count', { policy: { ...real, description, [method]: counted } }]]);
+  // The declared policy decides, and the policy of the key does the rest.
+  const ofKey = vi.spyOn(policyOf('count:counter'), method).mockImplementation(counted);
+  onTestFinished(() => ofKey.mockRestore());
+  // With a bounded counter, a list decodes the states.
+  const fields = new Map<string, Field>([
+    ['count', { policy: { ...real, [method]: counted } }],
+    ['units', { policy: boundedCounter({ min: 0 }) }],
+  ]);
   const world = await MemoryWorld.started({
     regions,
     shards: 1,
@@ -79,7 +85,7 @@ describe('expensive work leaves turns of the event loop to others', () => {
     const seqs = writes.map(({ dot }) => dot.seq - refs.length);
     expect(seqs.pop()).toBeLessThan(15);
     expect(seqs).toEqual(seqs.toSorted((a, b) => a - b));
-    expect((await world.run(us.reader.read(first, wait))).value).toEqual({ count: 41 });
+    expect((await world.run(us.reader.read(first, wait))).value).toMatchObject({ count: 41 });
   });
 
   it.each<[string, EntityType['consistency'], (us: RegionProcess) => Promise<unknown>]>([
@@ -114,7 +120,7 @@ describe('expensive work leaves turns of the event loop to others', () => {
     await world.run(Promise.all(Array.from({ length: 60 }, () => increment(first, 1_000))));
     const { dot, shard } = await world.run(increment());
     const { value } = await world.run(us.pointInTime.read(first, { before: { dot, shard } }, wait));
-    expect(value).toEqual({ count: 60_001 });
+    expect(value).toMatchObject({ count: 60_001 });
     expect(calls.mostInTurn).toBeLessThan(40_000);
   }, 30_000);
 
@@ -134,7 +140,9 @@ describe('expensive work leaves turns of the event loop to others', () => {
       await world.run(Promise.all(writes));
       world.links.healAll();
       await world.converged();
-      expect((await world.run(us.reader.read(first, wait))).value).toEqual({ count: events * operations });
+      expect((await world.run(us.reader.read(first, wait))).value).toMatchObject({
+        count: events * operations,
+      });
       expect(calls.mostInTurn).toBeGreaterThan(0);
       expect(calls.mostInTurn).toBeLessThanOrEqual(inTurnMax);
     },

@@ -39,7 +39,7 @@ function writeInOtherDeployment(
       entity: { type: 'likes', id: 'a' },
       kind: 'update',
       schemaVersion: 1,
-      changes: [{ field: 'count', policyVersion: 1, change: { by: 100 } }],
+      changes: [{ fieldKey: 'count:counter', change: { by: 100 } }],
       context: new Map(),
       time: { wallMillis: world.clock.wallMillis(), counter: 0, actor },
       mutation: { id: world.newMutationId(region), digest: 'digest' },

@@ -117,7 +117,6 @@ function combineLinks(region: string, links: readonly LinkStatus[], total: Total
     behindHere: total(links.map(({ behindHere }) => behindHere)),
     behindThere: total(links.map(({ behindThere }) => behindThere)),
     publishBacklog: total(links.map(({ publishBacklog }) => publishBacklog)),
-    incompatibleTypes: [...new Set(links.flatMap(({ incompatibleTypes }) => incompatibleTypes))].sort(),
     incompatibleVersion: links.find((link) => link.incompatibleVersion !== null)?.incompatibleVersion ?? null,
   };
 }

@@ -1,647 +1,464 @@
-import { beforeEach, describe, expect, it } from 'vitest';
-import {
-  addWinsMap,
-  addWinsSet,
-  boundedCounter,
-  counter,
-  custom,
-  lastWriterWins,
-  orderedStatus,
-} from '@atoll/core/crdt/policies.js';
-import type { AnyPolicy, ValueSchema } from '@atoll/core/crdt/policy.js';
-import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
-import { describeType } from '@atoll/core/entity/type-compatibility.js';
+import { describe, expect, it } from 'vitest';
+import { defaultOptions } from '@atoll/core/events/type-options.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
-import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
-import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
-import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
-import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
-import { storedEventsOf } from '@atoll/test/simulation/harness/stored-events.js';
-import type { Command } from '../ports/commands.js';
-import type { RegionPorts } from '../ports/region-ports.js';
-import { decodeRequest, encodeResponse } from '../protocol/messages.js';
+import { shardOfEntity } from '@atoll/core/events/sharding.js';
+import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import { undeclaredKeysMax, undeclaredTypesMax } from '@atoll/core/entity/catalog.js';
+import { addWinsSet, boundedCounter, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
+import { emptyCluster } from '@atoll/test/simulation/harness/cluster-faults.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import { withUnknownPolicy } from '@atoll/test/simulation/harness/unknown-policy.js';
+import { removeIn } from '@atoll/test/simulation/harness/world-steps.js';
+import { verifyIn } from '@atoll/test/simulation/verification/verify-in.js';
+import type { ChangeNotification } from '../feed/change-feed.js';
+import type { Command, FieldOperation } from '../ports/commands.js';
+import { LogUnavailable } from '../ports/event-log.js';
 
-type Fields = Readonly<Record<string, AnyPolicy>>;
-
-const typeOf = (name: string, fields: Fields, more: Partial<EntityType> = {}): EntityType => ({
-  name,
-  schemaVersion: 1,
-  onDelete: 'update-wins',
-  consistency: 'eventual',
-  ...more,
-  fields: new Map(Object.entries(fields).map(([field, policy]) => [field, { policy }])),
-});
-const release = (...types: readonly EntityType[]): EntityTypes =>
-  new Map(types.map((type) => [type.name, type]));
-
-const oldFields = { title: lastWriterWins(), state: orderedStatus(['draft', 'sent']) };
-const newFields = {
-  ...oldFields,
-  state: orderedStatus(['draft', 'checked', 'sent']),
-  tags: addWinsSet(),
-  stock: boundedCounter({ min: 0 }),
-};
-const old = release(typeOf('note', oldFields));
-const next = release(typeOf('note', newFields, { schemaVersion: 2 }), typeOf('likes', { count: counter() }));
-const longest = custom({
-  name: 'longest',
-  version: 1,
-  operations: ['write'],
-  initial: '',
-  decide: () => ({ change: 'x' }),
-  apply: (value: string, change: string) => (change.length > value.length ? change : value),
-});
 const regions = ['us', 'eu', 'ap'];
+const shards = 2;
+const wait = { maxWaitMillis: 8_000 };
+
+const title = lastWriterWins();
+const byPrefix = { idBefore: ':' };
+type Entities = Parameters<typeof defineAtoll>[0]['entities'];
+const release = (entities: Entities): EntityTypes =>
+  defineAtoll({ entities: { note: entity({ fields: { title }, historyDays: 7 }), ...entities } }).entityTypes;
+const old = release({});
+const next = release({
+  note: entity({
+    fields: { title, tags: addWinsSet(), count: counter(), units: boundedCounter({ min: 0 }) },
+    historyDays: 7,
+    schemaVersion: 2,
+  }),
+  parcel: entity({ fields: { title }, onDelete: 'delete-wins', partitionBy: byPrefix, historyDays: 7 }),
+  stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
+});
+const withSeats = release({
+  seat: entity({ fields: { title, count: counter() }, consistency: 'strong', partitionBy: byPrefix }),
+});
+
+const note = { type: 'note', id: '1' };
+const parcel = { type: 'parcel', id: 'a:1' };
+const set = (value: string, field = 'title') => ({ field, op: 'set', value });
+const tag = (element: string) => ({ field: 'tags', op: 'add', element });
+const increment = (field: string, by = 1) => ({ field, op: 'increment', by });
 
 let releases: Map<string, EntityTypes>;
 let world: MemoryWorld;
 
-const wait = { maxWaitMillis: 5_000 };
-const note = { type: 'note', id: '1' };
-const set = (field: string, value: string): Command['operations'][number] => ({ field, op: 'set', value });
-
-const advance = (to: string): Command['operations'][number] => ({ field: 'state', op: 'advance', to });
-
-async function writeTo(
-  entity: EntityRef,
-  region: string,
-  ...operations: Command['operations']
+/** @param given by region or process; the others have the old release */
+async function start(
+  given: Readonly<Record<string, EntityTypes>>,
+  options: Partial<MemoryWorldOptions> = {},
 ): Promise<void> {
-  await world.run(world.region(region).commands.handle({ entity, kind: 'update', operations }, wait));
-  await world.clock.advance(100);
+  releases = new Map(Object.entries(given));
+  world = await MemoryWorld.started({ regions, shards, types: old, releases, ...options });
 }
-
-const write = (region: string, ...operations: Command['operations']): Promise<void> =>
-  writeTo(note, region, ...operations);
 
 async function deploy(region: string, types: EntityTypes): Promise<void> {
   releases.set(region, types);
   await world.restart(region);
 }
 
-/** What every region shows, which must be the same, and how many events it has quarantined. */
-async function everywhere(entity = note): Promise<unknown> {
-  await world.clock.advance(5_000);
-  const shown = await Promise.all(
-    regions.map(async (region) => {
-      const { value } = await world.run(world.region(region).reader.read(entity, { maxWaitMillis: 1_000 }));
-      const { stock, ...shared } = value ?? {};
-      // The rest of a bounded counter is what this region may spend.
-      const units = typeof stock === 'object' && stock !== null && 'value' in stock ? stock.value : undefined;
-      return {
-        value: units === undefined ? shared : { ...shared, stock: units },
-        quarantined: (
-          await world.run(world.region(region).log.shards.unapplied({ limit: 100, isQuarantined: true }))
-        ).length,
-      };
-    }),
+const send = (region: string, to: EntityRef, command: Partial<Command>) =>
+  world.run(
+    world.region(region).commands.handle({ entity: to, kind: 'update', operations: [], ...command }, wait),
   );
-  for (const one of shown) expect(one).toEqual(shown[0]);
-  return shown[0];
+const write = (region: string, to: EntityRef, ...operations: readonly FieldOperation[]) =>
+  send(region, to, { operations });
+const valueIn = async (region: string, of = note) =>
+  (await world.run(world.region(region).reader.read(of, wait))).value;
+const problemsIn = async (region: string) =>
+  (await world.run(world.region(region).status.read())).problems.map(({ problem }) => problem);
+const rowIn = (region: string, of: EntityRef) => world.databases.get(region)!.entities.get(entityKey(of));
+const writtenIn = (region: string, type: string) =>
+  world.databases.get(region)!.catalog.get(type)?.entry.written;
+
+/** The reasons, after the events have had time to arrive. */
+async function quarantinedIn(region: string): Promise<readonly unknown[]> {
+  await world.clock.advance(1_000);
+  const rows = await world.run(world.region(region).log.shards.unapplied({ limit: 9, isQuarantined: true }));
+  return rows.map(({ reason }) => reason);
 }
 
-beforeEach(async () => {
-  releases = new Map(regions.map((region) => [region, old]));
-  world = await MemoryWorld.started({ regions, shards: 2, releases });
-  await write('us', set('title', 'first'));
+/** The stored value, after a check that all regions have applied everything, and have equal rows. */
+async function storedEverywhere(of = note): Promise<unknown> {
   await world.converged();
-});
+  const isApplied = () =>
+    [...world.databases.values()].every((one) => one.shards.every(({ unapplied }) => unapplied.size === 0));
+  await world.clock.until(isApplied, 'all events are applied');
+  const [first, ...others] = regions.map((region) => rowIn(region, of)!);
+  for (const other of others) expect(other).toEqual(first);
+  return JSON.parse(first!.value ?? 'null');
+}
 
-const operationsOfUs: Command['operations'] = [
-  set('title', 'second'),
-  { field: 'state', op: 'advance', to: 'checked' },
-  { field: 'tags', op: 'add', element: 'red' },
-  { field: 'stock', op: 'increment', by: 5 },
-];
-
-describe('a release in one region', () => {
-  it('writes fields, statuses and types that the others show before they have it', async () => {
-    await deploy('us', next);
-    await write('us', ...operationsOfUs);
-    const likes = { type: 'likes', id: '1' };
-    await world.run(
-      world.region('us').commands.handle(world.incrementCommand('likes', '1', 2), { maxWaitMillis: 5_000 }),
-    );
-    await write('eu', set('title', 'third'));
-    await world.clock.advance(5_000);
-    expect(await everywhere()).toMatchObject({
-      value: { title: 'third', state: 'checked', tags: ['red'], stock: 5 },
-      quarantined: 0,
-    });
-    expect(await everywhere(likes)).toEqual({ value: { count: 2 }, quarantined: 0 });
-  });
-
-  it('can be taken back, and deployed again', async () => {
-    await deploy('us', next);
-    await write('us', ...operationsOfUs);
-    for (const region of regions) {
-      await deploy(region, old);
-      await write(region, set('title', `old ${region}`));
-    }
-    expect(await everywhere()).toMatchObject({ value: { title: 'old ap', tags: ['red'] }, quarantined: 0 });
-    for (const region of regions) await deploy(region, next);
-    await write('ap', { field: 'tags', op: 'add', element: 'blue' });
-    expect(await everywhere()).toMatchObject({
-      value: { title: 'old ap', state: 'checked', tags: ['blue', 'red'] },
-      quarantined: 0,
-    });
-  });
-
-  it('can be taken back before the others have received it', async () => {
-    world.links.isolate('us', regions);
-    await deploy('us', next);
-    await write('us', ...operationsOfUs);
-    await deploy('us', old);
-    world.links.reconnect('us', regions);
-    await world.clock.advance(10_000);
-    expect(await everywhere()).toEqual({
-      value: { title: 'second', state: 'checked', tags: ['red'], stock: 5 },
-      quarantined: 0,
-    });
-  });
-
-  it('marks events with the schema version of its code, also after it was taken back', async () => {
-    await deploy('us', next);
-    await everywhere();
-    await write('us', set('title', 'new release'));
-    await write('eu', set('title', 'old release'));
-    await deploy('us', old);
-    await write('us', set('title', 'taken back'));
-    await everywhere();
-    const events = await storedEventsOf(
-      new MemoryEventLog(world.databases.get('ap')!),
-      note,
-      world.shardOf('note', '1'),
-    );
-    const versions = events.map((event) => [event.dot.actor, event.schemaVersion]);
-    expect(versions).toEqual([
-      ['eu~1', 1],
-      ['us~1', 1],
-      ['us~1', 2],
-      ['us~1', 1],
-    ]);
-  });
-
-  it('renames a field: all regions show both, and each writes the one that it declares', async () => {
-    await deploy('us', release(typeOf('note', { heading: lastWriterWins(), state: oldFields.state })));
-    await write('us', set('heading', 'renamed'));
-    await expect(write('us', set('title', 'removed'))).rejects.toMatchObject({ code: 'unknown_field' });
-    await write('eu', set('title', 'still declared'));
-    expect(await everywhere()).toEqual({
-      value: { heading: 'renamed', title: 'still declared', state: 'draft' },
-      quarantined: 0,
-    });
-  });
-
-  it('reaches a region with an empty database, also when no code declares it any more', async () => {
-    await deploy('us', next);
-    await write('us', ...operationsOfUs);
-    await world.run(world.region('us').commands.handle(world.incrementCommand('likes', '1', 2), wait));
-    await deploy('us', old);
+describe('a field that only one region declares', () => {
+  it('is stored in all regions, and only the clients of that region read and write it', async () => {
+    await start({ us: next });
+    await write('us', note, set('first'), tag('red'));
     await world.converged();
-    const nowMillis = (): number => world.clock.wallMillis();
-    const empty = new MemoryDatabase({ region: 'eu', actor: 'eu~empty', shards: 2, nowMillis });
-    await world.restore('eu', empty.withActor('eu~2', ['eu~1']));
-    await world.clock.until(() => world.region('eu').lifecycle.rejection === undefined, 'eu has joined');
-    expect(await everywhere()).toEqual({
-      value: { title: 'second', state: 'checked', tags: ['red'], stock: 5 },
-      quarantined: 0,
-    });
-    expect(await everywhere({ type: 'likes', id: '1' })).toEqual({ value: { count: 2 }, quarantined: 0 });
+    await write('eu', note, set('second'));
+    expect(await storedEverywhere()).toEqual({ 'title:lww': 'second', 'tags:awset': ['red'] });
+    expect(await valueIn('us')).toMatchObject({ title: 'second', tags: ['red'], count: 0 });
+    expect(await valueIn('eu')).toEqual({ title: 'second' });
+    for (const operation of [tag('blue'), { ...tag('blue'), field: 'tags:awset' }])
+      await expect(write('eu', note, operation)).rejects.toMatchObject({ code: 'unknown_field' });
   });
 
-  it('alone accepts writes of its fields and types; the error of the others names it', async () => {
-    await deploy('us', next);
-    await everywhere();
-    await expect(write('eu', { field: 'tags', op: 'add', element: 'red' })).rejects.toMatchObject({
-      code: 'unknown_field',
-      message: expect.stringMatching(/note\.tags.* The release in us does\./) as string,
-    });
-    const command = world.incrementCommand('likes', '1', 2);
-    await expect(
-      world.run(world.region('eu').commands.handle(command, { maxWaitMillis: 5_000 })),
-    ).rejects.toMatchObject({ code: 'unknown_field' });
-    await expect(
-      world.run(
-        world
-          .region('eu')
-          .commands.handle({ ...command, kind: 'delete', operations: [] }, { maxWaitMillis: 5_000 }),
-      ),
-    ).rejects.toMatchObject({ code: 'unknown_type' });
-    // The share of a region whose clients cannot use it would be locked.
-    await write('us', { field: 'stock', op: 'increment', by: 30 });
-    await world.clock.advance(10_000);
+  it('is hidden by a rollback, and returns with its values and without a rebuild', async () => {
+    await start({ us: next });
     world.links.isolate('us', regions);
-    await write('us', { field: 'stock', op: 'spend', by: 30 });
+    await write('us', note, tag('red'));
+    await deploy('us', old);
+    await write('us', note, set('rolled back'));
+    expect(await valueIn('us')).toEqual({ title: 'rolled back' });
+    world.links.healAll();
+    expect(await storedEverywhere()).toEqual({ 'title:lww': 'rolled back', 'tags:awset': ['red'] });
+    await deploy('eu', next);
+    await write('eu', note, tag('blue'));
+    expect(await valueIn('eu')).toMatchObject({ title: 'rolled back', tags: ['blue', 'red'] });
+    expect(world.count('rebuilds_total')).toBe(0);
+    const history = await world.run(world.region('eu').history.ofEntity(note, { limit: 9 }));
+    expect(history.map(({ event }) => event.schemaVersion)).toEqual([2, 1, 2]);
   });
 
-  it('with a custom policy holds back only the entities in which it was written', async () => {
-    await deploy('us', release(typeOf('note', { ...oldFields, longest })));
-    await write('us', { field: 'longest', op: 'write' });
-    const other = { type: 'note', id: '2' };
-    const command: Command = { entity: other, kind: 'update', operations: [set('title', 'free')] };
-    await world.run(world.region('us').commands.handle(command, { maxWaitMillis: 5_000 }));
-    await world.clock.advance(5_000);
-    for (const region of ['eu', 'ap']) {
-      const read = await world.run(world.region(region).reader.read(other, { maxWaitMillis: 1_000 }));
-      expect(read.value).toMatchObject({ title: 'free' });
-      const rows = await world.run(
-        world.region(region).log.shards.unapplied({ limit: 100, isQuarantined: true }),
-      );
-      expect(rows.map(({ entity, reason }) => [entity.id, reason])).toEqual([['1', 'unknown_field']]);
-    }
-    for (const region of ['eu', 'ap']) await deploy(region, releases.get('us')!);
-    expect(await everywhere()).toMatchObject({ value: { longest: 'x' }, quarantined: 0 });
+  it('loses to a delete in another region what that region had received', async () => {
+    await start({ us: next });
+    await write('us', note, tag('red'), increment('count', 5));
+    await world.converged();
+    world.links.isolate('eu', regions);
+    await send('eu', note, { kind: 'delete' });
+    await write('us', note, increment('count'));
+    world.links.healAll();
+    await storedEverywhere();
+    expect(await valueIn('us')).toMatchObject({ tags: [], count: 1 });
+  });
+
+  it('is in no feed and no published record of another region', async () => {
+    const published = (types: EntityTypes): EntityTypes => {
+      const type = types.get('note')!;
+      const publish = { fields: [...type.fields.keys()], valueBytesMax: 1_000 };
+      return new Map([...types, ['note', { ...type, publish }]]);
+    };
+    await start({ us: published(next), eu: published(old) });
+    const changes: ChangeNotification[] = [];
+    const feed = world.region('eu').feeds.follow({ values: true }, async (one) => void changes.push(one));
+    await world.run(feed.started);
+    await write('us', parcel, set('hidden'));
+    await write('us', note, set('shown'), tag('hidden'));
+    await world.clock.advance(2_000);
+    const records = world.clusters.cluster('eu').published.get('note') ?? [];
+    expect(records).toMatchObject([{ data: { changedFields: ['title'], value: { title: 'shown' } } }]);
+    expect(changes).toMatchObject([{ entity: note, value: { title: 'shown' } }]);
+    expect(JSON.stringify([records, changes])).not.toMatch(/tags|hidden|:lww/);
   });
 });
 
-it('other regions learn the release of one process from another process of its region', async () => {
-  releases.set('us#2', next);
-  await world.start('us', 2);
-  await world.clock.advance(10_000);
-  const ids = Array.from({ length: 8 }, (_, id) => String(id));
-  // The process with the new release owns one of the shards.
-  const written = await Promise.allSettled(
-    ids.map((id) =>
-      world.run(world.region('us#2').commands.handle(world.incrementCommand('likes', id, 1), wait)),
+it('two policies of one name are two fields, and the status warns', async () => {
+  await start({ us: next, eu: release({ note: entity({ fields: { title, tags: counter() } }) }) });
+  await write('us', note, tag('red'));
+  await write('eu', note, increment('tags'));
+  expect(await storedEverywhere()).toEqual({ 'tags:awset': ['red'], 'tags:counter': 1 });
+  expect([await valueIn('us'), await valueIn('eu')]).toMatchObject([{ tags: ['red'] }, { tags: 1 }]);
+  expect(await problemsIn('eu')).toContainEqual(
+    expect.stringContaining(
+      'note.tags is counter in this release, and another release has written it as add-wins-set',
     ),
   );
-  const own = ids.filter((_, at) => written[at]?.status === 'fulfilled');
-  expect(own.length).toBeGreaterThan(0);
-  for (const id of own)
-    expect(await everywhere({ type: 'likes', id })).toEqual({ value: { count: 1 }, quarantined: 0 });
 });
 
-it('a process of the release before takes over the shards in which a new field was written', async () => {
-  const notes = Array.from({ length: 8 }, (_, id) => ({ type: 'note', id: `n${id}` }));
-  // No other region can describe the field to the process of the release before.
-  world.links.isolate('us', ['eu', 'ap']);
-  releases.set('us#2', next);
-  await world.start('us', 2);
-  await world.clock.advance(10_000);
-  const { owned } = await world.run(world.region('us#2').status.readLocal());
-  const isOwned = ({ type, id }: EntityRef): boolean => owned.includes(world.shardOf(type, id));
-  const [ofNew, ofOld] = [notes.find(isOwned)!, notes.find((one) => !isOwned(one))!];
-  const add = { field: 'tags', op: 'add', element: 'red' };
-  await writeTo(ofNew, 'us', add);
-  await expect(writeTo(ofOld, 'us#2', add)).rejects.toMatchObject({ code: 'unknown_field' });
-  await world.run(world.region('us#2').stop());
-  await world.clock.advance(10_000);
-  await writeTo(ofNew, 'us', set('title', 'taken over'));
-  world.links.reconnect('us', ['eu', 'ap']);
-  await world.clock.advance(10_000);
-  expect(await everywhere(ofNew)).toMatchObject({
-    value: { title: 'taken over', tags: ['red'] },
-    quarantined: 0,
+describe('a type that only one region declares', () => {
+  it('is applied by its options, and the clients of other regions cannot change it', async () => {
+    await start({ us: next });
+    await write('us', parcel, set('first'));
+    expect(await storedEverywhere(parcel)).toEqual({ 'title:lww': 'first' });
+    await expect(write('eu', parcel, set('second'))).rejects.toMatchObject({
+      code: expect.stringMatching(/^unknown_/),
+    });
+    world.links.isolate('eu', regions);
+    await send('eu', parcel, { kind: 'delete' });
+    await write('us', parcel, set('concurrent'));
+    world.links.healAll();
+    expect(await storedEverywhere(parcel)).toBeNull();
+  });
+
+  /** A parcel that eu has just applied in its second process. The first one owns the shard that the whole id would give. */
+  async function startWithFarParcel(): Promise<EntityRef> {
+    await start({ us: next }, { regionsWithTwoProcesses: ['eu'] });
+    await world.clock.advance(5_000);
+    const { owned } = await world.run(world.region('eu').status.readLocal());
+    const isOwned = (one: EntityRef, types: EntityTypes) =>
+      owned.includes(shardOfEntity(one, { shards, types }));
+    const parcels = Array.from({ length: 40 }, (_, at) => ({ type: 'parcel', id: `${at % 7}:${at}` }));
+    const far = parcels.find((one) => !isOwned(one, next) && isOwned(one, old))!;
+    await write('us', far, set('Maria'));
+    await world.converged();
+    return far;
+  }
+
+  it.each(['delete', 'erase'] as const)('takes a command to %s through any process', async (kind) => {
+    const far = await startWithFarParcel();
+    await world.clock.until(() => world.region('eu').types.has('parcel'), 'the process has read the catalog');
+    await send('eu', far, { kind });
+    expect(await storedEverywhere(far)).toBeNull();
+    expect(rowIn('us', far)?.state).not.toContain('Maria');
+  });
+
+  it('gets no event in a wrong shard from a process that reads the catalog while the command waits', async () => {
+    const far = await startWithFarParcel();
+    const resume = world.pauseReads('eu');
+    const erase = { entity: far, kind: 'erase', operations: [] } as const;
+    const outcome = Promise.allSettled([world.region('eu').commands.handle(erase, wait)]);
+    await world.clock.until(() => world.region('eu').types.has('parcel'), 'the process has read the catalog');
+    resume();
+    expect(await world.run(outcome)).toMatchObject([{ reason: { code: 'unavailable' } }]);
+    await send('eu', far, erase);
+    expect(await storedEverywhere(far)).toBeNull();
+  });
+
+  it('can be the first strong one, which the other regions confirm, delete and erase', async () => {
+    await start({});
+    await world.clock.advance(3_000);
+    await deploy('eu', withSeats);
+    await world.clock.advance(10_000);
+    const seats = ['a:1', 'b:1', 'c:1', 'd:1'].map((id) => ({ type: 'seat', id }));
+    for (const seat of seats) await write('eu', seat, set('Ann'));
+    for (const seat of seats) expect(await storedEverywhere(seat)).toEqual({ 'title:lww': 'Ann' });
+    await deploy('eu', old);
+    await world.clock.advance(10_000);
+    await send('us', seats[0]!, { kind: 'delete' });
+    await send('ap', seats[1]!, { kind: 'erase' });
+    for (const seat of seats.slice(0, 2)) expect(await storedEverywhere(seat)).toBeNull();
   });
 });
 
-describe('a strong type', () => {
-  const seat = { type: 'seat', id: '1' };
-  const withSeats = (fields: Fields): EntityTypes =>
-    release(typeOf('note', oldFields), typeOf('seat', fields, { consistency: 'strong' }));
-  const first = withSeats({ guest: lastWriterWins() });
-  const second = withSeats({ guest: lastWriterWins(), meal: lastWriterWins() });
+describe('other options of a type', () => {
+  const other = release({ parcel: entity({ fields: { title } }) });
 
-  async function lead(region: string): Promise<void> {
+  it('are quarantined until the region that has not written the type deploys the same ones', async () => {
+    await start({ us: next, eu: other });
+    const parcels = ['a:1', 'b:2', 'c:3', 'd:4'].map((id) => ({ type: 'parcel', id }));
+    for (const one of parcels) await write('us', one, set('first'));
+    expect(await quarantinedIn('eu')).toEqual(parcels.map(() => 'other_options'));
+    await write('eu', note, set('continues'));
+    await deploy('eu', next);
+    for (const one of parcels) expect(await storedEverywhere(one)).toEqual({ 'title:lww': 'first' });
+  });
+
+  it('in two processes of a region: only the one that has started last writes the type', async () => {
+    const deleteWins = release({ parcel: entity({ fields: { title }, onDelete: 'delete-wins' }) });
+    await start({ us: other, 'us#2': deleteWins });
+    await world.start('us', 2);
     await world.clock.advance(10_000);
-    await world.run(world.region(region).leaderAdmin.handover(world.shardOf('seat', '1'), region, false));
+    const { owned } = await world.run(world.region('us').status.readLocal());
+    const parcels = Array.from({ length: 9 }, (_, at) => ({ type: 'parcel', id: `${at}` }));
+    const isOfFirst = (one: EntityRef) => owned.includes(world.shardOf(one.type, one.id));
+    await expect(write('us', parcels.find(isOfFirst)!, set('first'))).rejects.toMatchObject({
+      code: 'unavailable',
+      message: expect.stringContaining('other options of parcel'),
+    });
+    const ofSecond = parcels.find((one) => !isOfFirst(one))!;
+    await write('us#2', ofSecond, set('second'));
+    expect(await storedEverywhere(ofSecond)).toEqual({ 'title:lww': 'second' });
+    for (const { catalog } of world.databases.values())
+      expect(catalog.get('parcel')?.entry.options.onDelete).toBe('delete-wins');
+  });
+});
+
+describe('the catalog', () => {
+  const seat = { type: 'seat', id: 'a:1' };
+  const change = (id: string, operation: FieldOperation) =>
+    ({ entity: { type: 'seat', id }, kind: 'update', operations: [operation] }) as const;
+
+  it('gets nothing from a dry run', async () => {
+    await start({ us: next });
+    const also = [{ entity: note, kind: 'update', operations: [tag('red')] }] as const;
+    await send('us', note, { operations: [set('first')], isDryRun: true });
+    await send('us', note, { operations: [set('first')], also, isDryRun: true });
+    expect(writtenIn('us', 'note')).toBeUndefined();
+  });
+
+  it('gets nothing from a rejected command, also if only its last change is invalid', async () => {
+    await start({}, { types: withSeats });
+    await world.clock.advance(5_000);
+    const invalid = increment('count', 0.5);
+    for (const command of [
+      { operations: [set('Ann'), invalid] },
+      { operations: [set('Ann')], also: [change('a:2', invalid)] },
+    ])
+      await expect(send('us', seat, command)).rejects.toMatchObject({ code: 'invalid_value' });
+    for (const region of regions) expect(writtenIn(region, 'seat')).toBeUndefined();
+  });
+
+  it('delays a first write and a first received event while the database cannot store it', async () => {
+    const failing = new Set(['us', 'eu']);
+    await start(
+      { us: next },
+      {
+        observe: (region, ports) => {
+          const { catalog } = ports.log;
+          const addWritten: typeof catalog.addWritten = (written) =>
+            failing.has(region) ? Promise.reject(new LogUnavailable('timeout')) : catalog.addWritten(written);
+          const changedAfter = (version: number) => catalog.changedAfter(version);
+          return { ...ports, log: { ...ports.log, catalog: { addWritten, changedAfter } } };
+        },
+      },
+    );
+    const command = { operations: [increment('count')], mutationId: world.newMutationId('us') };
+    await expect(send('us', note, command)).rejects.toMatchObject({ retryable: true });
+    failing.delete('us');
+    await world.clock.advance(3_000);
+    await send('us', note, command);
+    await world.clock.advance(3_000);
+    expect(rowIn('eu', note)).toBeUndefined();
+    failing.clear();
+    expect(await storedEverywhere()).toEqual({ 'count:counter': 1 });
+    expect(world.count('unexpected_errors_total')).toBe(0);
+  });
+
+  it('takes a limited number of undeclared keys, and an erasure ends the quarantine of a further one', async () => {
+    const names = Array.from({ length: undeclaredKeysMax + 1 }, (_, at) => `field${at}`);
+    const type = old.get('note')!;
+    const fields = new Map([
+      ...type.fields,
+      ...names.map((name) => [name, { policy: title.policy }] as const),
+    ]);
+    await start({ ap: new Map([['note', { ...type, fields }]]) });
+    const [further, ...taken] = names.map((name) => set('a', name));
+    const other = { ...note, id: '2' };
+    await write('ap', other, ...taken);
+    await world.converged();
+    await write('ap', note, further!);
+    expect(await quarantinedIn('us')).toEqual(['catalog_full']);
+    await write('eu', other, set('continues'));
+    await send('us', note, { kind: 'erase' });
+    expect(await storedEverywhere()).toBeNull();
+    expect(await storedEverywhere(other)).toMatchObject({ 'title:lww': 'continues' });
+    expect(writtenIn('us', 'note')).toHaveLength(undeclaredKeysMax + 1);
+  });
+
+  it('takes a limited number of undeclared types, and a deploy ends the quarantine of a further one', async () => {
+    await start({ us: next });
+    const { catalog } = world.databases.get('eu')!;
+    for (let at = 1; at < undeclaredTypesMax; at += 1) {
+      const entry = { type: `type${at}`, options: defaultOptions, declared: [], written: [] };
+      catalog.set(entry.type, { entry, version: 10 + at });
+    }
+    await write('us', { type: 'stock', id: '1' }, increment('units'));
+    expect(await quarantinedIn('eu')).toEqual([]);
+    await write('us', parcel, set('first'));
+    expect(await quarantinedIn('eu')).toEqual(['catalog_full']);
+    await deploy('eu', next);
+    expect(await storedEverywhere(parcel)).toEqual({ 'title:lww': 'first' });
+  });
+
+  it('takes no unknown policy, which holds back only its entity until an upgrade', async () => {
+    const behind = new Set(['eu']);
+    await start({ us: next }, { observe: withUnknownPolicy('tags:awset', behind) });
+    await write('us', note, tag('red'));
+    await write('us', { ...note, id: '2' }, set('continues'));
+    expect(await quarantinedIn('eu')).toEqual(['unknown_policy']);
+    expect(await valueIn('eu', { ...note, id: '2' })).toEqual({ title: 'continues' });
+    expect(writtenIn('eu', 'note')).toEqual(['title:lww']);
+    behind.clear();
+    await world.restart('eu');
+    expect(await storedEverywhere()).toEqual({ 'tags:awset': ['red'] });
+  });
+});
+
+describe.each([
+  ['field', note],
+  ['type', { type: 'stock', id: '1' }],
+])('the units of a bounded counter in a region whose rollback has removed the %s', (_what, item) => {
+  const spend = (by: number) => ({ field: 'units', op: 'spend', by });
+
+  async function startWithUnitsInEu(...operations: readonly FieldOperation[]): Promise<void> {
+    await start({ us: next, eu: next }, { limits: { escrowSharesMax: 0 } });
+    for (const operation of [increment('units', 9), ...operations]) await write('eu', item, operation);
+    await deploy('eu', old);
     await world.clock.advance(1_000);
   }
 
-  it('is written in any region as the release of the leader declares it', async () => {
-    for (const region of regions) await deploy(region, first);
-    await deploy('us', second);
-    await lead('eu');
-    await expect(writeTo(seat, 'us', set('meal', 'fish'))).rejects.toMatchObject({ code: 'unknown_field' });
-    await lead('us');
-    await writeTo(seat, 'ap', set('meal', 'rice'));
-    await lead('eu');
-    await writeTo(seat, 'ap', set('guest', 'Ann'));
-    expect(await everywhere(seat)).toEqual({ value: { guest: 'Ann', meal: 'rice' }, quarantined: 0 });
+  async function expectAllInUs(): Promise<void> {
+    await world.clock.advance(2_000);
+    expect(await valueIn('us', item)).toMatchObject({ units: { value: 9, escrowHere: 9 } });
+  }
+
+  it('are granted to another region', async () => {
+    await startWithUnitsInEu();
+    await write('us', item, spend(9));
+    expect(await valueIn('us', item)).toMatchObject({ units: { value: 0 } });
+    await storedEverywhere(item);
   });
 
-  it('can be the first one, and is confirmed by regions that do not declare it', async () => {
-    await deploy('us', first);
-    await lead('us');
-    await writeTo(seat, 'us', set('guest', 'Ann'));
+  it('are handed over', async () => {
+    await startWithUnitsInEu();
+    await world.run(world.region('eu').escrowAdmin.drain('us', true));
+    await expectAllInUs();
+  });
+
+  it('are free again when a reservation expires', async () => {
+    await startWithUnitsInEu({ field: 'units', op: 'reserve', by: 9, forMillis: 5_000 });
+    await expect(write('us', item, spend(9))).rejects.toMatchObject({ code: 'insufficient_escrow' });
+    await world.clock.advance(10_000);
+    await write('us', item, spend(9));
+  });
+
+  it('are revoked after its removal, by a region that does not declare them', async () => {
+    await startWithUnitsInEu();
+    world.links.isolate('eu', regions);
+    await world.clock.advance(5_000);
+    await removeIn(world, ['us', 'ap'], 'eu');
+    await world.clock.advance(2_000);
+    await world.run(world.region('ap').escrowAdmin.revoke('eu', true));
+    await world.clock.advance(2_000);
+    await write('us', item, spend(9));
+  });
+});
+
+describe('undeclared fields and types', () => {
+  const short = { retentionCheckMillis: 250, watermarkMillis: 500, historyDayMillis: 500 };
+  const deep = { isDeep: true };
+  const sound = { found: {}, skipped: [], entities: 2 };
+  const stored = { 'title:lww': 'first', 'count:counter': 3 };
+
+  async function startWithCompactedEvents(): Promise<void> {
+    await start({ us: next }, { hasGuards: true, timing: new Map(regions.map((region) => [region, short])) });
+    await write('us', note, increment('count', 3));
+    await world.converged();
+    await write('eu', note, set('first'));
+    await write('us', parcel, set('first'));
+    await world.clock.until(
+      () => [...world.databases.values()].every(({ baseSnapshots }) => baseSnapshots.has('note/1')),
+      'all regions have compacted the note',
+    );
+  }
+
+  it('are compacted, verified and repaired', async () => {
+    await startWithCompactedEvents();
+    for (const region of ['us', 'eu']) expect(await verifyIn(world, region, deep)).toEqual(sound);
+    for (const one of [note, parcel]) world.databases.get('eu')!.entities.delete(entityKey(one));
+    expect((await verifyIn(world, 'ap', deep)).found).toEqual({ 'eu 1': 'row', 'eu a:1': 'row' });
+    for (const one of [note, parcel])
+      await world.run(world.region('eu').repair({ entity: one, events: [], from: undefined, dryRun: false }));
+    expect(await storedEverywhere()).toEqual(stored);
+    expect(await storedEverywhere(parcel)).toEqual({ 'title:lww': 'first' });
+  });
+
+  it('reach an empty database, also when no region declares them any more', async () => {
+    await startWithCompactedEvents();
     await deploy('us', old);
-    expect(await everywhere(seat)).toEqual({ value: { guest: 'Ann' }, quarantined: 0 });
-  });
-});
-
-it('two releases insert different statuses at one place: a release with both ends the dispute', async () => {
-  const withStatuses = (...inserted: readonly string[]): EntityTypes =>
-    release(typeOf('note', { ...oldFields, state: orderedStatus(['draft', ...inserted, 'sent']) }));
-  for (const region of ['us', 'eu']) world.links.isolate(region, regions);
-  await deploy('us', withStatuses('checked'));
-  await deploy('eu', withStatuses('packed'));
-  await write('us', advance('checked'));
-  await write('eu', advance('packed'));
-  for (const region of ['us', 'eu']) world.links.reconnect(region, regions);
-  await world.clock.advance(10_000);
-  for (const region of ['us', 'eu'])
-    await expect(write(region, advance('sent'))).rejects.toMatchObject({ code: 'disputed_field' });
-  for (const region of ['us', 'eu']) await deploy(region, withStatuses('checked', 'packed'));
-  expect(await everywhere()).toMatchObject({ value: { state: 'packed' }, quarantined: 0 });
-  await write('ap', advance('sent'));
-  expect(await everywhere()).toMatchObject({ value: { state: 'sent' }, quarantined: 0 });
-});
-
-describe('a field that two releases declare differently', () => {
-  const withTags = (tags: AnyPolicy): EntityTypes => release(typeOf('note', { ...oldFields, tags }));
-  const add: Command['operations'][number] = { field: 'tags', op: 'add', element: 'red' };
-  const count: Command['operations'][number] = { field: 'tags', op: 'increment', by: 1 };
-
-  it('cannot be written in either region; everything else goes on', async () => {
-    await deploy('us', withTags(addWinsSet()));
-    await write('us', add);
-    await everywhere();
-    await deploy('eu', withTags(counter()));
-    await world.clock.advance(2_000);
-    for (const [region, operation] of [
-      ['us', add],
-      ['eu', count],
-    ] as const)
-      await expect(write(region, operation)).rejects.toMatchObject({
-        code: 'disputed_field',
-        message: expect.stringMatching(/(us and eu|eu and us) declare note\.tags differently/) as string,
-      });
-    await write('eu', set('title', 'goes on'));
-    expect(await everywhere()).toMatchObject({ value: { title: 'goes on', tags: ['red'] }, quarantined: 0 });
-  });
-
-  it('is rejected also before the first heartbeat names the other region', async () => {
-    await deploy('us', withTags(addWinsSet()));
-    await write('us', add);
-    await everywhere();
-    world.links.isolate('eu', regions);
-    await deploy('eu', withTags(counter()));
-    await expect(write('eu', count)).rejects.toMatchObject({
-      code: 'unknown_field',
-      message: expect.stringContaining('An earlier release declared note.tags') as string,
-    });
-    world.links.reconnect('eu', regions);
-    await world.clock.advance(10_000);
-    await expect(write('eu', count)).rejects.toMatchObject({ code: 'disputed_field' });
-  });
-
-  it.each([
-    ['the region that declared it later takes the other policy', 'eu', ['blue', 'red']],
-    ['the region that declared it first takes the other policy', 'us', 1],
-  ] as const)('can be written again when %s', async (_who, region, expected) => {
-    await deploy('us', withTags(addWinsSet()));
-    await write('us', add);
-    await everywhere();
-    await deploy('eu', withTags(counter()));
-    await world.clock.advance(2_000);
-    await deploy(region, releases.get(region === 'eu' ? 'us' : 'eu')!);
-    await world.clock.advance(5_000);
-    await write(region, region === 'eu' ? { ...add, element: 'blue' } : count);
-    expect(await everywhere()).toMatchObject({ value: { tags: expected }, quarantined: 0 });
-  });
-
-  it('cannot be written in either region if the first policy is a custom one', async () => {
-    await deploy('us', withTags(longest));
-    await world.clock.advance(2_000);
-    await deploy('eu', withTags(counter()));
-    await world.clock.advance(2_000);
-    await expect(write('eu', count)).rejects.toMatchObject({ code: 'disputed_field' });
-    await expect(write('us', { field: 'tags', op: 'write' })).rejects.toMatchObject({
-      code: 'disputed_field',
-    });
-  });
-
-  it('is computed again when a region that had written it takes a custom policy', async () => {
-    await deploy('us', withTags(longest));
-    await world.clock.advance(2_000);
-    world.links.isolate('eu', regions);
-    await deploy('eu', withTags(counter()));
-    await write('eu', count);
-    world.links.reconnect('eu', regions);
-    await world.clock.advance(10_000);
-    for (const region of ['eu', 'ap']) await deploy(region, withTags(longest));
-    await world.clock.advance(5_000);
-    await write('eu', { field: 'tags', op: 'write' });
-    expect(await everywhere()).toMatchObject({ value: { tags: 'x' }, quarantined: 0 });
-  });
-
-  it('cannot be written under a policy that a custom one has replaced', async () => {
-    for (const region of ['eu', 'ap']) await deploy(region, withTags(counter()));
-    world.links.isolate('us', regions);
-    await deploy('us', withTags(longest));
-    world.links.reconnect('us', regions);
-    await world.clock.advance(10_000);
-    await deploy('eu', withTags(longest));
-    await world.clock.advance(5_000);
-    await expect(write('ap', count)).rejects.toMatchObject({ code: 'disputed_field' });
-  });
-
-  it.each(['us', 'eu'])('has equal values when %s gives in, also if both had written it', async (region) => {
-    const others = regions.filter((one) => one !== 'ap');
-    world.links.isolate('us', regions);
-    world.links.isolate('eu', regions);
-    await deploy('us', withTags(addWinsSet()));
-    await deploy('eu', withTags(counter()));
-    await write('us', add);
-    await write('eu', count, set('title', 'by eu'));
-    for (const one of others) world.links.reconnect(one, regions);
-    await world.clock.advance(10_000);
-    await expect(write('us', add)).rejects.toMatchObject({ code: 'disputed_field' });
-    await deploy(region, releases.get(region === 'eu' ? 'us' : 'eu')!);
-    await world.clock.advance(10_000);
-    expect(await everywhere()).toMatchObject({
-      value: { title: 'by eu', tags: region === 'eu' ? ['red'] : 1 },
-      quarantined: 0,
-    });
-    await write('ap', set('title', 'goes on'));
-    await write(region, region === 'eu' ? { ...add, element: 'blue' } : count);
-    expect(await everywhere()).toMatchObject({
-      value: { title: 'goes on', tags: region === 'eu' ? ['blue', 'red'] : 2 },
-      quarantined: 0,
-    });
-  });
-});
-
-it('a policy that was corrected before it was written holds as soon as a second region declares it', async () => {
-  const withTags = (tags: AnyPolicy): EntityTypes => release(typeOf('note', { ...oldFields, tags }));
-  const add = { field: 'tags', op: 'add', element: 'red' };
-  await deploy('us', withTags(counter()));
-  await everywhere();
-  await deploy('us', old);
-  await deploy('eu', withTags(addWinsSet()));
-  await everywhere();
-  await expect(write('eu', add)).rejects.toThrow(/another policy.* when a second region has this release/);
-  await deploy('ap', withTags(addWinsSet()));
-  await everywhere();
-  await write('eu', add);
-  expect(await everywhere()).toMatchObject({ value: { tags: ['red'] }, quarantined: 0 });
-});
-
-it('a type that two releases declare differently is applied when the region that has not written it gives in', async () => {
-  const withParcels = (more: Partial<EntityType>): EntityTypes =>
-    release(typeOf('note', oldFields), typeOf('parcel', { title: lastWriterWins() }, more));
-  const parcels = ['a:1', 'b:2', 'c:3', 'd:4'].map((id) => ({ type: 'parcel', id }));
-  await deploy('us', withParcels({}));
-  await world.clock.advance(2_000);
-  await deploy('eu', withParcels({ onDelete: 'delete-wins', partitionBy: { idBefore: ':' } }));
-  await world.clock.advance(2_000);
-  for (const parcel of parcels) await writeTo(parcel, 'eu', set('title', 'by eu'));
-  await world.clock.advance(2_000);
-  expect(
-    await world.run(world.region('us').log.shards.unapplied({ limit: 100, isQuarantined: true })),
-  ).toHaveLength(parcels.length);
-  for (const region of ['us', 'ap']) await deploy(region, releases.get('eu')!);
-  for (const parcel of parcels)
-    expect(await everywhere(parcel)).toEqual({ value: { title: 'by eu' }, quarantined: 0 });
-});
-
-describe('a field whose policy was replaced', () => {
-  const withTags = (tags: AnyPolicy): EntityTypes => release(typeOf('note', { ...oldFields, tags }));
-  const add = (element: string): Command['operations'][number] => ({ field: 'tags', op: 'add', element });
-  const count: Command['operations'][number] = { field: 'tags', op: 'increment', by: 1 };
-
-  it('is computed again without the checkpoints of the policy before', async () => {
-    const limits = { rebuildEventsMax: 16 };
-    world = await MemoryWorld.started({ regions, shards: 2, releases, limits });
-    const writeTwice = async (title: string): Promise<void> => {
-      const command: Command = {
-        entity: note,
-        kind: 'update',
-        operations: [set('title', title)],
-        mutationId: world.newMutationId('us'),
-      };
-      world.links.isolate('us', regions);
-      for (const region of ['us', 'eu']) await world.run(world.region(region).commands.handle(command, wait));
-      world.links.reconnect('us', regions);
-      await world.clock.advance(10_000);
-    };
-    await deploy('us', withTags(addWinsSet()));
-    for (let written = 0; written < 40; written += 1) await write('us', add(`tag${written}`));
-    await world.clock.advance(5_000);
-    await writeTwice('earlier');
-    await deploy('eu', withTags(counter()));
-    await world.clock.advance(5_000);
-    await deploy('us', withTags(counter()));
-    await world.clock.advance(5_000);
-    await write('us', count);
-    await writeTwice('later');
-    await write('us', set('title', 'latest'));
-    expect(await everywhere()).toEqual({
-      value: { title: 'latest', state: 'draft', tags: 1 },
-      quarantined: 0,
-    });
-  });
-
-  it('is computed again although the state of another entity is damaged', async () => {
-    await deploy('us', withTags(addWinsSet()));
-    await write('us', add('red'));
-    await everywhere();
-    const rows = world.databases.get('ap')!.entities;
-    const [row] = rows.values();
-    const damaged = { ...row!, entity: { type: 'note', id: '0' }, state: '{}' };
-    rows.set(entityKey(damaged.entity), damaged);
-    await deploy('eu', withTags(counter()));
-    await world.clock.advance(2_000);
-    await deploy('us', withTags(counter()));
-    expect(await everywhere()).toMatchObject({ value: { tags: 0 }, quarantined: 0 });
-  });
-
-  it('can be written when the region with the other policy was removed', async () => {
-    await deploy('us', withTags(addWinsSet()));
-    await everywhere();
-    await deploy('eu', withTags(counter()));
-    await everywhere();
-    await expect(write('us', add('red'))).rejects.toMatchObject({ code: 'disputed_field' });
-    await world.takeOut('eu');
-    await write('us', add('red'));
-  });
-
-  it('is not written under the policy before by a process that takes over a shard', async () => {
-    await deploy('us', withTags(addWinsSet()));
-    await everywhere();
-    await deploy('eu', withTags(counter()));
-    await everywhere();
-    world.links.isolate('us', regions);
-    releases.set('us#2', withTags(counter()));
-    await world.start('us', 2);
-    await world.clock.advance(10_000);
-    const takenOver = (): number => world.telemetry.get('us')?.counts.get('shards_taken_over_total') ?? 0;
-    const before = takenOver();
-    await world.run(world.region('us#2').stop());
-    await world.clock.advance(10_000);
-    expect(takenOver() - before).toBe(2);
-  });
-});
-
-it('a value that was valid where it was written is applied everywhere, also when its time is over', async () => {
-  const future: ValueSchema = {
-    description: 'a time in the future',
-    check: (value) =>
-      Number(value) > world.clock.wallMillis()
-        ? { kind: 'valid', value }
-        : { kind: 'invalid', path: '', message: 'it is over' },
-  };
-  const types = release(typeOf('note', { ...oldFields, slots: addWinsMap(lastWriterWins(future)) }));
-  for (const region of regions) await deploy(region, types);
-  world.links.isolate('us', regions);
-  const at = world.clock.wallMillis() + 10_000;
-  await write('us', { field: 'slots', op: 'at', key: 'dentist', then: { op: 'set', value: at } });
-  await world.clock.advance(20_000);
-  world.links.reconnect('us', regions);
-  await world.clock.advance(20_000);
-  expect(await everywhere()).toMatchObject({ value: { slots: { dentist: at } }, quarantined: 0 });
-});
-
-it('a faulty region that describes ever more fields does not stop replication between the others', async () => {
-  let round = 0;
-  const observe = (region: string, ports: RegionPorts): RegionPorts => {
-    if (region !== 'ap') return ports;
-    const send = ports.peers.sendHeartbeat.bind(ports.peers);
-    ports.peers.sendHeartbeat = (to, heartbeat) =>
-      send(to, { ...heartbeat, typeHashes: new Map([['note', `hash ${round}`]]) });
-    return ports;
-  };
-  world = await MemoryWorld.started({ regions, shards: 2, releases, observe });
-  world.changedResponses.set('ap', (request, response) => {
-    if (decodeRequest(request, testHashing).kind !== 'types') return response;
-    const fields = Array.from({ length: 600 }, (_, at) => [`field${round}_${at}`, counter()] as const);
-    const types = [describeType(typeOf('note', Object.fromEntries(fields)))];
-    return encodeResponse({ kind: 'types', types }, testHashing);
-  });
-  for (round = 1; round < 4; round += 1) await world.clock.advance(300);
-  world.links.isolate('ap', regions);
-  await deploy('us', next);
-  await write('eu', set('title', 'goes on'));
-  await world.clock.advance(1_000);
-  const { value } = await world.run(world.region('us').reader.read(note, wait));
-  expect(value?.title).toBe('goes on');
-  expect(world.region('eu').types.get('note')?.fields.size).toBe(1_000);
-});
-
-describe('a field counts as removed', () => {
-  const isRemovedIn = (process: string): boolean =>
-    world.region(process).types.get('note')?.fields.get('tags')?.isRemoved === true;
-
-  it('at no time while one process of one region declares it, and in all regions after that', async () => {
-    releases.set('us#2', next);
-    await world.start('us', 2);
-    for (let step = 0; step < 100; step += 1) {
-      await world.clock.advance(100);
-      expect(regions.filter(isRemovedIn)).toEqual([]);
-    }
-    await world.run(world.region('us#2').stop());
-    await deploy('us', old);
-    await world.clock.advance(5_000);
-    expect(regions.filter(isRemovedIn)).toEqual(regions);
-  });
-
-  it('not in a region that starts while the only one that declares it is silent', async () => {
-    await deploy('us', next);
-    await everywhere();
-    world.links.isolate('us', regions);
-    await deploy('eu', old);
-    await world.clock.advance(15_000);
-    expect(regions.filter(isRemovedIn)).toEqual([]);
+    const reaches = (state: string) =>
+      world.clock.until(() => world.region('eu').lifecycle.standing.state === state, `eu is ${state}`);
+    emptyCluster(world.clusters.cluster('eu'));
+    await world.restore('eu', world.emptyDatabase('eu'));
+    await reaches('stopped');
+    expect((await world.run(world.guarded('eu').join(true))).reason).toContain('bootstraps its database');
+    await reaches('serving');
+    expect(await storedEverywhere()).toEqual(stored);
+    expect(writtenIn('eu', 'note')).toEqual(['count:counter', 'title:lww']);
+    expect(await verifyIn(world, 'eu', deep)).toEqual(sound);
+    await send('eu', parcel, { kind: 'erase' });
+    expect(await storedEverywhere(parcel)).toBeNull();
   });
 });

@@ -8,7 +8,6 @@ import type { TypeMover } from '../consensus/type-mover.js';
 import type { Bookkeeping } from '../escrow/bookkeeping.js';
 import type { EntityCheckpoints } from '../history/entity-checkpoints.js';
 import type { CommittedBatch, ShardListener } from '../executor/shard-listener.js';
-import type { OutdatedEntities } from '../history/outdated-entities.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { FeedEventCache } from '../feed/feed-event-cache.js';
 import type { OutboxRelay } from '../outbox/outbox-relay.js';
@@ -30,7 +29,6 @@ export interface ShardSubscribersParts {
   readonly workQueue: WorkQueue;
   readonly cache: EntityCache;
   readonly checkpoints: EntityCheckpoints;
-  readonly outdatedEntities: OutdatedEntities;
   readonly largeEntities: Pick<LargeEntities, 'lost'>;
   readonly bufferedEvents: BufferedEvents;
   readonly receiver: Receiver;
@@ -67,7 +65,6 @@ export class ShardSubscribers implements ShardListener {
     this.parts.publisher.acquired(state, image.publishedOffsets);
     this.parts.relay.acquired();
     this.parts.bookkeeping.acquired();
-    this.parts.outdatedEntities.acquired();
     for (const entity of retryable(image.unapplied)) this.parts.workQueue.replay(shard, entity);
     this.parts.dependencies.committed(state, image.unapplied);
     this.parts.leaders.acquired(state);
@@ -117,12 +114,9 @@ export class ShardSubscribers implements ShardListener {
 }
 
 /**
- * Entities with events that the last owner could not apply, and this process perhaps can: it may have newer code, or know the
- * policies of more regions.
+ * Entities with events that the last owner could not apply, and this process perhaps can: it may have another release.
  */
 function retryable(unapplied: readonly UnappliedRow[]): Iterable<UnappliedRow['entity']> {
-  const rows = unapplied.filter(
-    (row) => row.state === 'quarantined' || isWaitingFor(row, 'rebuilding') || isWaitingFor(row, 'policies'),
-  );
+  const rows = unapplied.filter((row) => row.state === 'quarantined' || isWaitingFor(row, 'rebuilding'));
   return new Map(rows.map(({ entity }) => [entityKey(entity), entity])).values();
 }

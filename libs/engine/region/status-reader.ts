@@ -8,7 +8,6 @@ import type { ClockGuard } from '../executor/clock-guard.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { Publisher } from '../replication/publisher.js';
 import type { Receiver } from '../replication/receiver.js';
-import type { PolicyAgreement } from '../schemas/policy-agreement.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { Staleness } from '../anti-entropy/staleness.js';
 import type { CommitHealth } from '../executor/commit-health.js';
@@ -42,7 +41,6 @@ export interface StatusReaderParts {
   readonly publisher: Publisher;
   readonly relay: Pick<OutboxRelay, 'backlog'>;
   readonly antiEntropy: AntiEntropy;
-  readonly agreement: PolicyAgreement;
   readonly clockGuard: Pick<ClockGuard, 'reading'>;
   readonly cursors: RegionCursors;
   readonly admission: Pick<Admission, 'inProgress'>;
@@ -268,7 +266,7 @@ export class StatusReader {
   }
 
   private link(region: string, stoppedStreams: LocalStatus['stoppedStreams']): LinkStatus {
-    const { antiEntropy, publisher, agreement, workQueue } = this.parts;
+    const { antiEntropy, publisher, workQueue } = this.parts;
     const removals = workQueue.owned().map((shard) => workQueue.stateOf(shard)?.actors.removed.has(region));
     const { lastHeartbeatMillisAgo, behindHere, behindThere } = antiEntropy.linkProgress(region);
     const blockedStreams = stoppedStreams.filter(({ dot }) => regionOf(dot.actor) === region).length;
@@ -281,7 +279,6 @@ export class StatusReader {
       behindHere,
       behindThere,
       publishBacklog: publisher.backlog(region),
-      incompatibleTypes: agreement.incompatibleWith(region),
       incompatibleVersion: this.parts.protocolVersions.rejectionOf(region) ?? null,
     };
   }

@@ -2,12 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { boundedCounter, counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
-import {
-  appliedOtherwise,
-  likes,
-  MemoryWorld,
-  type MemoryWorldOptions,
-} from '@atoll/test/simulation/harness/memory-world.js';
+import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
 import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
 import { like, likesIn, removeIn } from '@atoll/test/simulation/harness/world-steps.js';
 import type { OperatorStep, UnfinishedOperation } from '../ports/unfinished-operation.js';
@@ -455,18 +450,13 @@ describe.each([
 
 it('a deploy shows while the releases do not work together', async () => {
   const protocols = new Map([['us', { version: 3, oldest: 2 }]]);
-  const releases = new Map([['eu', appliedOtherwise(likes, 'likes')]]);
-  const world = await started({ protocols, releases });
+  const world = await started({ protocols });
   await world.clock.advance(2_000);
   const differences = (await operationsIn(world, 'ap')).map(({ subject, pendingIn }) => [
     subject,
     ...pendingIn,
   ]);
-  expect(differences).toEqual([
-    ['likes.count', 'ap', 'eu'],
-    ['likes.title', 'ap', 'eu'],
-    ['the protocol version', 'ap', 'us'],
-  ]);
+  expect(differences).toEqual([['the protocol version', 'ap', 'us']]);
 });
 
 it('does not wait for a removed region in a further removal because an empty database does not know the first one', async () => {

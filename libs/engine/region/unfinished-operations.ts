@@ -275,27 +275,24 @@ function moveOf({ type, shards }: TypeModes, facts: OperationFacts): UnfinishedO
  * differences between releases do no harm (PROTOCOL §12).
  */
 function deploys({ region, links, shards }: OperationFacts): readonly UnfinishedOperation[] {
-  const differences = links
-    .filter((link) => !isRemovalComplete(shards, link.region))
-    .flatMap(({ region: other, incompatibleTypes, incompatibleVersion }) =>
-      [...(incompatibleVersion === null ? [] : ['the protocol version']), ...incompatibleTypes].map(
-        (subject) => ({ subject, other }),
-      ),
-    );
-  return [...Map.groupBy(differences, ({ subject }) => subject)].map(([subject, found]) => {
-    const pendingIn = [region, ...found.map(({ other }) => other)].sort();
-    const steps = pendingIn.map((one) => ({ action: 'deploy', region: one }) as const);
-    return {
+  const others = links.filter(
+    (link) => link.incompatibleVersion !== null && !isRemovalComplete(shards, link.region),
+  );
+  if (others.length === 0) return [];
+  const pendingIn = [region, ...others.map((link) => link.region)].sort();
+  const steps = pendingIn.map((one) => ({ action: 'deploy', region: one }) as const);
+  return [
+    {
       operation: 'deploy',
-      subject,
+      subject: 'the protocol version',
       doneIn: [],
       pendingIn,
       pendingShards: [],
       isHarmful: true,
       forward: steps,
       back: steps,
-    };
-  });
+    },
+  ];
 }
 
 function allRegions({ region, links }: OperationFacts): readonly string[] {

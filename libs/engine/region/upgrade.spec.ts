@@ -46,7 +46,6 @@ const increment = (region: string, type: string): Promise<unknown> =>
 /** The likes that each region shows after one more like in every region. */
 async function likeEverywhere(): Promise<readonly unknown[]> {
   for (const region of regions) await increment(region, 'likes');
-  // Longer than the wait for a region whose types cannot be compared.
   await world.clock.advance(15_000);
   const reads = regions.map((region) => world.region(region).reader.read({ type: 'likes', id: '1' }, wait));
   return (await world.run(Promise.all(reads))).map(({ value }) => value?.count);
@@ -79,7 +78,7 @@ describe('a region that skips a version', () => {
     expect(() => decodeResponse(response, testHashing)).toThrow(reason);
     const escrow = {
       entity: { type: 'likes', id: '1' },
-      field: 'count',
+      fieldKey: 'count:counter',
       side: 'spend',
       need: 1,
       want: 1,
@@ -109,7 +108,6 @@ describe('a region that skips a version', () => {
     await world.run(world.region('us').stop());
     await world.clock.advance(15_000);
     expect(world.cursorOf('eu', 'us', 'likes', '1').applied).toBe(0);
-    expect(world.count('policy_unverified_total')).toBe(0);
   });
 
   it('does not keep the others from writing strong types', async () => {

@@ -3,6 +3,7 @@ import type { OwnedShards } from '../executor/build-executor.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
+import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import { AcceptedActors } from './accepted-actors.js';
 import { AckTracker } from './acks.js';
 import { Consumer } from './consumer.js';
@@ -10,7 +11,7 @@ import { MissingRanges } from './missing-ranges.js';
 import { OriginProofs } from './origin-proofs.js';
 import { PeerTracker } from './peer-tracker.js';
 import { Publisher } from './publisher.js';
-import { Receiver, type ComparedPolicies } from './receiver.js';
+import { Receiver } from './receiver.js';
 
 export type Replication = ReturnType<typeof buildReplication>;
 
@@ -19,9 +20,9 @@ export function buildReplication(
   context: RegionContext,
   { workQueue, owners }: OwnedShards,
   {
-    policies,
+    protocolVersions,
     processRequests,
-  }: { readonly policies: ComparedPolicies; readonly processRequests: ProcessRequests },
+  }: { readonly protocolVersions: ProtocolVersions; readonly processRequests: ProcessRequests },
 ) {
   const { limits, identity, auth, hashing } = context;
   const peerTracker = new PeerTracker(context, { workQueue, owners });
@@ -34,7 +35,7 @@ export function buildReplication(
   const isReporting = (from: string, shard: number): boolean => peerTracker.isReporting(from, shard);
   const missing = new MissingRanges({ limits, isReporting });
   const acceptedActors = new AcceptedActors(context, { workQueue });
-  const receiver = new Receiver(context, { proofs, acceptedActors, workQueue, missing, policies });
+  const receiver = new Receiver(context, { proofs, acceptedActors, workQueue, missing, protocolVersions });
   const consumer = new Consumer(context, { receiver, workQueue });
   const consuming: Runnable = {
     start: () => consumer.start(),

@@ -2,12 +2,13 @@ import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { decodeStoredEvent, previousHashIn } from '@atoll/core/events/event-codec.js';
 import { unpackEvents } from '@atoll/core/events/event-pack.js';
-import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js';
+import type { Event, StoredEvent } from '@atoll/core/events/event.js';
 import { isChain, type StoredCursor } from '@atoll/core/events/sequence.js';
-import { belongsToShard } from '@atoll/core/consensus/records.js';
+import { isInItsShard } from '@atoll/core/consensus/records.js';
 import { isLost, isReplaced, takesFromKafka, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import { receives, serves } from '@atoll/core/lifecycle/join-state.js';
 import type { WorkQueue } from '../executor/work-queue.js';
+import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import { isReplacing, type ShardState } from '../shard/shard-state.js';
 import type { ProvenEvents } from '../ports/peers.js';
 import type { IncomingRecord } from '../ports/transport.js';
@@ -23,15 +24,7 @@ export interface ReceiverParts {
   readonly acceptedActors: Pick<AcceptedActors, 'admit' | 'isAccepted'>;
   readonly workQueue: WorkQueue;
   readonly missing: MissingRanges;
-  readonly policies: ComparedPolicies;
-}
-
-/** The part of `ComparisonResults` that decides about events (PROTOCOL §12). */
-export interface ComparedPolicies {
-  /** Whether events of this type from this region are rejected because the policies differ. */
-  isRejected(region: string, type: string): boolean;
-  /** Whether the policies of the actor's region were compared. Its events are buffered until then. */
-  isCompared(actor: Actor): boolean;
+  readonly protocolVersions: Pick<ProtocolVersions, 'rejectionOf'>;
 }
 
 /** A stream with events that have arrived, and were buffered or dropped. */
@@ -41,12 +34,11 @@ export interface DeferredStream {
   readonly seq: number;
   /**
    * - `stopped`: an event cannot be stored.
-   * - `paused`: it has too many unapplied events.
-   * - `uncompared`: the policies of its region are not compared yet.
+   * - `paused`: it has too many unapplied events, or its region runs an incompatible version.
    * - `gap`: its next event has not arrived.
    * - `dropped`: its next event may have been dropped, and would be queued now.
    */
-  readonly cause: 'stopped' | 'paused' | 'uncompared' | 'gap' | 'dropped';
+  readonly cause: 'stopped' | 'paused' | 'gap' | 'dropped';
 }
 
 /** Of the events of a stream that were buffered or dropped. */
@@ -188,9 +180,11 @@ export class Receiver {
   /**
    * Whether the events of a stream are dropped, because it has helped to fill the index of unapplied events (INV-15). They are
    * fetched when there is room. Other streams continue, so the earliest event that pending ones wait for can always arrive.
+   * The streams of a region with an incompatible version pause too.
    */
   isPaused(shard: number, actor: Actor | undefined): boolean {
-    const { workQueue } = this.parts;
+    const { protocolVersions, workQueue } = this.parts;
+    if (actor !== undefined && protocolVersions.rejectionOf(regionOf(actor)) !== undefined) return true;
     const seqs = actor === undefined ? undefined : workQueue.stateOf(shard)?.unapplied.seqsOf(actor);
     if (!seqs || seqs.decidedCount < pausedEventsMin) return false;
     const bytes = workQueue
@@ -263,7 +257,6 @@ export class Receiver {
         if (seq > last || !isTaken) return [];
         if (stoppedStreams.has(actor)) return { actor, seq, cause: 'stopped' };
         if (this.isPaused(shard, actor)) return { actor, seq, cause: 'paused' };
-        if (!this.parts.policies.isCompared(actor)) return { actor, seq, cause: 'uncompared' };
         return { actor, seq, cause: seq < firstDropped ? 'gap' : 'dropped' };
       },
     );
@@ -300,12 +293,6 @@ export class Receiver {
     this.deferred.delete(shard);
     this.reorderBuffer.dropShard(shard);
     this.groups.dropShard(shard);
-  }
-
-  /** Queues the events of a region that were buffered until its policies were compared. */
-  policiesCompared(region: string): void {
-    for (const { shard, actor } of this.reorderBuffer.streamsHeld())
-      if (this.heads.has(shard) && regionOf(actor) === region) this.queueBuffered(shard, actor);
   }
 
   /** The events of a record that its origin has signed, with a database of this deployment. */
@@ -370,7 +357,7 @@ export class Receiver {
     const region = regionOf(event.dot.actor);
     if (event.shard !== shard || event.dot.actor === identity.actor || !origins.includes(region))
       return false;
-    return this.areActorsAccepted(event) && this.isInItsShard(event.entity, shard, region);
+    return this.areActorsAccepted(event) && isInItsShard(event, identity.shards);
   }
 
   /**
@@ -414,16 +401,6 @@ export class Receiver {
     if (named.size >= limits.actorsPerRegionMax * origins.length + endedCount) return false;
     named.add(actor);
     return true;
-  }
-
-  /** A region that declares a type otherwise may place it otherwise. Its events are stored and quarantined. */
-  private isInItsShard(entity: EntityRef, shard: number, region: string): boolean {
-    const { identity, userTypes: types } = this.context;
-    const { policies } = this.parts;
-    return (
-      belongsToShard(entity, shard, { shards: identity.shards, types }) ||
-      policies.isRejected(region, entity.type)
-    );
   }
 
   private reject(reason: string): readonly never[] {
@@ -478,12 +455,11 @@ export class Receiver {
     if (!this.heads.has(shard)) return;
     const next = this.nextSeq(shard, dot.actor);
     if (dot.seq < next) return this.parts.workQueue.queueEvent(shard, stored);
-    const isCompared = this.parts.policies.isCompared(dot.actor);
-    if (dot.seq > next || !isCompared) {
+    if (dot.seq > next) {
       const isBuffered = this.reorderBuffer.hold(shard, stored);
       this.context.telemetry.count(isBuffered ? 'reorder_buffered_total' : 'reorder_dropped_total');
       this.noteDeferred(shard, dot, isBuffered ? 'buffered' : 'dropped');
-      this.noteMissing(shard, dot.actor, isCompared ? dot.seq - 1 : dot.seq);
+      this.noteMissing(shard, dot.actor, dot.seq - 1);
       return;
     }
     if (!this.queue(shard, stored)) return;

@@ -13,12 +13,9 @@ import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { countErased, withoutErased } from '@atoll/core/entity/erasure.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
-import { countsForStability } from '@atoll/core/lifecycle/removals.js';
+import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import { encodeBaseSnapshot, keptEvents, type BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
 import { eventsWithin, firstPageEvents } from '@atoll/core/retention/replay.js';
-import type { ComparisonResults } from '../schemas/comparison-results.js';
-import type { KnownTypes } from '../schemas/known-types.js';
 import {
   entitiesAtOnce,
   type EntityLog,
@@ -38,7 +35,7 @@ import { ownerOf, type CompactionTarget } from './watermarks.js';
 
 /** Why the base snapshot of an entity cannot move. */
 export interface Obstacle {
-  readonly cause: 'policies' | 'damage' | 'replay';
+  readonly cause: 'release' | 'damage' | 'replay';
   /** A sentence without a full stop. */
   readonly detail: string;
 }
@@ -46,8 +43,6 @@ export interface Obstacle {
 export interface BaseSnapshotsParts {
   readonly entityLog: EntityLog;
   readonly workQueue: Pick<WorkQueue, 'task'>;
-  readonly knownTypes: Pick<KnownTypes, 'makeFinal' | 'isFinalIn'>;
-  readonly comparisonResults: Pick<ComparisonResults, 'of'>;
 }
 
 interface Move {
@@ -100,7 +95,7 @@ export class BaseSnapshots {
       const changes: BaseSnapshotChange[] = [];
       for (const [at, logged] of requests.entries()) {
         const history = histories[at]?.kind === 'events' ? histories[at] : undefined;
-        const move = await this.nextBaseSnapshot(state, logged, history, target);
+        const move = await this.nextBaseSnapshot(logged, history, target);
         if (!move) continue;
         const result = 'cause' in move ? move : await this.changeFor(logged, move, hasMet[at] === true);
         if ('cause' in result) obstacle ??= result;
@@ -193,33 +188,26 @@ export class BaseSnapshots {
    * @throws LogUnavailable
    */
   private async nextBaseSnapshot(
-    state: ShardState,
     logged: LoggedEntity,
     history: History | undefined,
     { upTo, next }: CompactionTarget,
   ): Promise<Move | Obstacle | undefined> {
-    const { type, entity, present } = logged;
-    if (present.isOutdated)
-      return { cause: 'policies', detail: `${entityKey(entity)} has a field with another policy` };
+    const { entity, present } = logged;
     // The base snapshot does not have the changes that these have erased, also if they are later than `next`.
     let known = present.erased?.by ?? emptyVector;
     let untilMillis = 0;
-    const fields = new Set<string>();
     const visit = (page: readonly Event[]): void => {
       const events = eventsWithin(next, page);
       for (const { dot } of events) known = withDot(known, dot);
       // No policy reads an erased event, and its timestamp may be far ahead.
-      for (const { time, changes } of withoutErased(events, present.erased?.by)) {
+      for (const { time } of withoutErased(events, present.erased?.by)) {
         untilMillis = Math.max(untilMillis, time.wallMillis);
-        for (const { field } of changes) fields.add(field);
       }
     };
     const goal = { kind: 'checkpoint', upTo, considered: next, pending: [] } as const;
     const replayed = this.parts.entityLog.replay(logged, goal, { history, pageSize: firstPageEvents, visit });
     const result = await orFailed(this.context.telemetry, entity, replayed);
     if (result.kind !== 'replayed') return obstacleOf(result);
-    const obstacle = await this.requireFinal(state, type, fields);
-    if (obstacle) return obstacle;
     const { checkpoint, baseSnapshot: before } = result;
     if (checkpoint.state.events === 0) return undefined;
     const moved = {
@@ -254,7 +242,7 @@ export class BaseSnapshots {
     }
     return {
       entity,
-      baseSnapshot: canonicalText(encodeBaseSnapshot(type, after)),
+      baseSnapshot: canonicalText(encodeBaseSnapshot(after)),
       events,
       eventsBefore: before.state.events,
       upTo: seen,
@@ -262,33 +250,9 @@ export class BaseSnapshots {
       untilMillis: after.untilMillis,
     };
   }
-
-  /** A revision needs all changes of its field, so no region may make one after the first is compacted. @throws LogUnavailable */
-  private async requireFinal(
-    { actors }: ShardState,
-    type: EntityType,
-    fields: ReadonlySet<string>,
-  ): Promise<Obstacle | undefined> {
-    const { identity, peers } = this.context;
-    const { comparisonResults, knownTypes } = this.parts;
-    const others = peers.regions.filter((region) => countsForStability(actors, region));
-    const regions = [identity.region, ...others];
-    // Two regions that take each other's policy at once give different policies the same revision.
-    const isAlike = (field: string): boolean =>
-      others.every((region) => comparisonResults.of(region)?.has(`${type.name}.${field}`) === false);
-    const open = [...fields].filter(
-      (field) => !isAlike(field) || !knownTypes.isFinalIn(regions, type, field),
-    );
-    if (open.length === 0) return undefined;
-    await knownTypes.makeFinal(type.name, open.filter(isAlike), others);
-    return {
-      cause: 'policies',
-      detail: `not all regions have confirmed the policy of ${type.name}.${open[0]}`,
-    };
-  }
 }
 
 function obstacleOf({ kind, detail }: ReadFailure): Obstacle {
   if (kind === 'damaged') return { cause: 'damage', detail };
-  return { cause: kind === 'unreadable' ? 'policies' : 'replay', detail };
+  return { cause: kind === 'unreadable' ? 'release' : 'replay', detail };
 }

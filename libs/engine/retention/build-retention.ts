@@ -1,6 +1,5 @@
 import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
-import type { Schemas } from '../schemas/build-schemas.js';
 import type { OwnedShards } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
@@ -17,14 +16,12 @@ export function buildRetention(
   context: RegionContext,
   {
     owned: { workQueue },
-    schemas: { knownTypes, comparisonResults },
     replication: { peerTracker },
     antiEntropy: { staleness },
     ownCommands,
     entityLog,
   }: {
     readonly owned: OwnedShards;
-    readonly schemas: Schemas;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly ownCommands: OwnCommands;
@@ -32,7 +29,7 @@ export function buildRetention(
   },
 ) {
   const watermarks = new Watermarks(context, peerTracker);
-  const baseSnapshots = new BaseSnapshots(context, { entityLog, workQueue, knownTypes, comparisonResults });
+  const baseSnapshots = new BaseSnapshots(context, { entityLog, workQueue });
   const erasures = new Erasures(context, { watermarks, baseSnapshots });
   const restartRecords = new RestartRecords(context, { workQueue, peerTracker });
   return {

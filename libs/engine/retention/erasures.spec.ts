@@ -26,7 +26,7 @@ const { entityTypes: types } = schema.defineAtoll({
 });
 const regions = ['us', 'eu', 'ap'];
 const wait = { maxWaitMillis: 5_000 };
-/** Longer than 7 watermarks and the confirmation of a policy. */
+/** Longer than 7 watermarks. */
 const historyMillis = 10_000;
 
 async function start(type: string, options: Partial<MemoryWorldOptions> = {}) {
@@ -96,8 +96,6 @@ describe('erased events', () => {
       expect((await historyIn(region)).map(({ kind }) => kind)).toEqual(['update', 'delete']);
       const earlier = world.region(region).pointInTime.read(entity, { atMillis: beforeMillis }, wait);
       expect((await world.run(earlier)).value).toBeUndefined();
-      // The type keeps all its other events, so a deploy can still replace a policy.
-      expect(JSON.stringify([...world.databases.get(region)!.types.values()])).not.toContain('isFinal');
       expect(await valueIn(region)).toMatchObject({
         register: 'Ada',
         values: 'Ada',

@@ -50,7 +50,7 @@ export class Erasures {
   ): Promise<Obstacle | undefined> {
     const { log, types } = this.context;
     const type = types.get(entity.type);
-    // Another process of this region has applied the erasure, and this process has not learned its type yet.
+    // Another process of this region has applied the erasure, and this process has not read its type from the catalog yet.
     if (!type) return undefined;
     const result = await this.parts.baseSnapshots.deleteErased(state, type, entity, watermark);
     if (result === 'kept') return undefined;

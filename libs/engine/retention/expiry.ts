@@ -98,7 +98,7 @@ export class Expiry {
     const { entity, shard } = row;
     if (!old) return true;
     try {
-      const written = writtenVersion(decodeStoredState(type, entity, row.state));
+      const written = writtenVersion(decodeStoredState(entity, row.state));
       if (!covers(old, written)) return true;
       const regions = this.freshRegions(shard);
       if (!regions) return false;

@@ -4,7 +4,7 @@ import type { Telemetry } from '../ports/telemetry.js';
 const remedies = {
   region: 'Bring the region back, or give it up with atoll region remove',
   quarantine: 'Resolve the quarantined events',
-  policies: 'Deploy one schema in all regions',
+  release: 'Deploy the later release of Atoll again',
   damage: 'Run atoll verify --deep, and repair what it names',
   replay: 'Look at the error in the log of the process',
   database: 'Repair the row if one is named, or look at the log of Postgres',

@@ -1,42 +1,32 @@
 import { describe, expect, it, vi } from 'vitest';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
-import { describeType } from '@atoll/core/entity/type-compatibility.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import {
-  addWinsSet,
-  counter,
-  defineAtoll,
-  entity as entityOf,
-  multiValue,
-  removeWinsSet,
-} from '@atoll/schema';
+import { counter, defineAtoll, entity as entityOf, multiValue } from '@atoll/schema';
 import type { ShardTable } from '@atoll/adapters/memory/memory-database.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
-import { MemoryEntityStore } from '@atoll/adapters/memory/stores/memory-entity-store.js';
 import { MemoryEventStore } from '@atoll/adapters/memory/stores/memory-event-store.js';
 import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
 import { LogUnavailable } from '../ports/event-log.js';
 
 const fields = { count: counter(), name: multiValue() };
-const release = (more = {}) =>
-  defineAtoll({
-    entities: {
-      note: entityOf({ fields: { ...fields, ...more }, historyDays: 7 }),
-      page: entityOf({ fields }),
-    },
-  }).entityTypes;
+const { entityTypes: types } = defineAtoll({
+  entities: {
+    note: entityOf({ fields, historyDays: 7 }),
+    page: entityOf({ fields }),
+  },
+});
 const regions = ['us', 'eu'];
 const note = { type: 'note', id: 'a' };
 const wait = { maxWaitMillis: 5_000 };
 const increment = { field: 'count', op: 'increment', by: 1 };
-/** Longer than 7 watermarks and the confirmation of a policy. */
+/** Longer than 7 watermarks. */
 const historyMillis = 8_000;
 
 function start(options: Partial<MemoryWorldOptions> = {}): Promise<MemoryWorld> {
   const short = { retentionCheckMillis: 250, watermarkMillis: 500, historyDayMillis: 500 };
   const timing = new Map(regions.map((region) => [region, short]));
-  return MemoryWorld.started({ regions, types: release(), shards: 1, timing, ...options });
+  return MemoryWorld.started({ regions, types, shards: 1, timing, ...options });
 }
 
 function write(world: MemoryWorld, region: string, operation: FieldOperation, more: Partial<Command> = {}) {
@@ -108,8 +98,7 @@ describe('retention', () => {
     onTestFinished(() => reads.mockRestore());
     await world.clock.advance(historyMillis);
     expect(ids.filter((id) => storedIn(world, 'eu', `note/${id}`) > 0)).toEqual([]);
-    // Each of two regions reads them twice: the first round only makes the policy final.
-    expect(reads.mock.calls.length).toBeLessThanOrEqual(2 * 2 * Math.ceil(ids.length / 64));
+    expect(reads.mock.calls.length).toBeLessThanOrEqual(regions.length * Math.ceil(ids.length / 64));
   });
 
   it('compacts nothing that a region is missing, says why, and begins to count when it returns', async () => {
@@ -229,146 +218,6 @@ describe('retention', () => {
     await conflictsIn(world, 'eu');
     expect(await problemsOf(world, 'eu')).toMatch(/note\/a is damaged/);
     await write(world, 'eu', increment, { entity: { type: 'note', id: 'b' } });
-  });
-});
-
-describe('the policy of a field', () => {
-  const [adds, removes] = [release({ tags: addWinsSet() }), release({ tags: removeWinsSet() })];
-  const tag = { field: 'tags', op: 'add', element: 'tea' };
-
-  async function startReleases() {
-    const releases = new Map(regions.map((region) => [region, release()]));
-    const world = await start({ releases });
-    const deploy = async (region: string, types: typeof adds): Promise<void> => {
-      releases.set(region, types);
-      await world.restart(region);
-      await world.clock.advance(4_000);
-    };
-    return { world, deploy };
-  }
-
-  it('cannot be replaced after a change of it was compacted', async () => {
-    const { world, deploy } = await startReleases();
-    await deploy('us', adds);
-    await write(world, 'us', tag);
-    await world.clock.advance(historyMillis);
-    expect(storedIn(world, 'us')).toBe(0);
-    await deploy('eu', removes);
-    expect(world.databases.get('us')!.findUnreadable(removes)).not.toEqual([]);
-  });
-
-  it('stays final and keeps its compacted changes when a returning region brings a revision with that policy', async () => {
-    const { world, deploy } = await startReleases();
-    for (const region of regions) await deploy(region, adds);
-    await write(world, 'us', tag);
-    await world.clock.advance(historyMillis);
-    expect(storedIn(world, 'us')).toBe(0);
-    // A removed region is not asked before a compaction. It can end its own dispute meanwhile.
-    const described = describeType(adds.get('note')!);
-    const tags = { ...described.fields.tags!, revision: 1 };
-    world.databases.get('eu')!.learnTypes([{ ...described, fields: { tags } }]);
-    await deploy('eu', adds);
-    for (const region of regions) {
-      expect(await valueIn(world, region)).toMatchObject({ tags: ['tea'] });
-      expect(world.databases.get(region)!.types.get('note')?.fields.tags).toMatchObject({
-        revision: 1,
-        isFinal: true,
-      });
-    }
-    await write(world, 'us', { ...tag, element: 'rum' });
-    await world.clock.advance(historyMillis);
-    expect([storedIn(world, 'eu'), (await valueIn(world, 'eu'))?.tags]).toEqual([0, ['rum', 'tea']]);
-  });
-
-  it('does not become final while two regions apply different policies with the same revision', async () => {
-    const { world, deploy } = await startReleases();
-    world.links.isolate('us', ['eu']);
-    await deploy('us', adds);
-    await write(world, 'us', tag);
-    await deploy('eu', removes);
-    world.links.healAll();
-    await world.clock.advance(4_000);
-    // Each takes the policy of the other, and then removes the field.
-    world.links.isolate('us', ['eu']);
-    await deploy('us', removes);
-    await deploy('eu', adds);
-    for (const region of regions) await deploy(region, release());
-    // Until eu applies the change without a comparison. A quarantined event would hold the log anyway.
-    await world.clock.advance(15_000);
-    world.links.healAll();
-    await world.clock.advance(2 * historyMillis);
-    for (const region of regions) {
-      expect(storedIn(world, region)).toBe(1);
-      expect(world.databases.get(region)!.types.get('note')?.fields.tags?.isFinal).toBeUndefined();
-    }
-    for (const region of ['eu', 'us']) await deploy(region, adds);
-    await world.clock.advance(2 * historyMillis);
-    for (const region of regions)
-      expect([storedIn(world, region), (await valueIn(world, region))?.tags]).toEqual([0, ['tea']]);
-  });
-
-  it('holds its events during a dispute, and a revision keeps what other fields have compacted', async () => {
-    const { world, deploy } = await startReleases();
-    await write(world, 'us', increment);
-    await apart(world, (region) => write(world, region, { field: 'name', op: 'set', value: region }));
-    await world.clock.advance(historyMillis);
-    await deploy('us', adds);
-    await write(world, 'us', tag);
-    await world.converged();
-    await deploy('eu', removes);
-    await world.clock.advance(historyMillis);
-    expect(await problemsOf(world, 'us')).toMatch(/policy of note\.tags/);
-    await deploy('us', removes);
-    await world.clock.advance(4_000);
-    for (const region of regions) {
-      expect(await valueIn(world, region)).toMatchObject({ count: 1, tags: ['tea'] });
-      expect(await conflictsIn(world, region)).toMatchObject([{ sides: { length: 2 } }]);
-    }
-  });
-
-  it('gets a revision that leaves the base snapshot of a deleted entity readable', async () => {
-    const { world, deploy } = await startReleases();
-    await write(world, 'us', increment);
-    await write(world, 'us', increment, { kind: 'delete', operations: [] });
-    await world.clock.advance(historyMillis);
-    await deploy('us', adds);
-    await deploy('eu', removes);
-    await deploy('us', removes);
-    await write(world, 'us', tag);
-    await world.clock.advance(historyMillis);
-    for (const region of regions) {
-      expect(await valueIn(world, region)).toMatchObject({ count: 0, tags: ['tea'] });
-      expect(storedIn(world, region)).toBe(0);
-    }
-  });
-
-  it('gets a revision, and a retry counts once in the batch that updates a compacted entity', async ({
-    onTestFinished,
-  }) => {
-    const { world, deploy } = await startReleases();
-    await write(world, 'us', increment);
-    await write(world, 'us', increment, { kind: 'delete', operations: [] });
-    await world.clock.advance(historyMillis);
-    // The search for outdated entities must not find it first.
-    const search = vi
-      .spyOn(MemoryEntityStore.prototype, 'listStates')
-      .mockRejectedValue(new LogUnavailable('timeout'));
-    onTestFinished(() => search.mockRestore());
-    await deploy('us', adds);
-    await deploy('eu', removes);
-    await deploy('us', removes);
-    // While the batch of another entity waits, both attempts are queued for the next one.
-    const resume = world.pauseReads('us');
-    const submit = (region: string, command: Command) => world.region(region).commands.handle(command, wait);
-    const writes = [submit('us', world.incrementCommand('note', 'b', 1))];
-    await world.clock.advance(20);
-    const retried = { ...world.incrementCommand('note', 'a', 1), mutationId: world.newMutationId('us') };
-    writes.push(...regions.map((region) => submit(region, retried)));
-    await world.clock.advance(100);
-    resume();
-    await world.run(Promise.all(writes));
-    await world.converged();
-    for (const region of regions) expect(await valueIn(world, region), region).toMatchObject({ count: 1 });
   });
 });
 

@@ -40,7 +40,7 @@ const stepsMax = 200;
 /** Makes the watermarks of the owned shards, and compacts the events that are older than the `historyDays` of their type (PROTOCOL §16). */
 export class Retention {
   private readonly rounds: Interval;
-  /** The shards that were held in the last round. One round is normal, while the regions confirm a policy. */
+  /** The shards that were held in the last round. A hold is reported only if it lasts longer than one round. */
   private hindered: ReadonlySet<number> = new Set();
 
   constructor(

@@ -35,7 +35,7 @@ const [cart, stock] = [
 const wait = { maxWaitMillis: 10_000 };
 const tea = (by: number) => ({ field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by } });
 const units = (op: string, by: number) => ({ field: 'units', op, by });
-/** Longer than 7 watermarks and the confirmation of a policy. */
+/** Longer than 7 watermarks. */
 const historyMillis = 8_000;
 
 function write(world: MemoryWorld, region: string, operation: FieldOperation, more: Partial<Command> = {}) {
@@ -97,7 +97,7 @@ it('counts a command once that is retried in another region', async () => {
   const mutationId = world.newMutationId('us');
   world.links.isolate('us', ['eu', 'ap']);
   for (const region of ['us', 'eu']) await write(world, region, tea(1), { mutationId });
-  expect(await resultOf(world)).toMatchObject({ cart: { lines: { tea: 7 } }, conflicts: [] });
+  expect(await resultOf(world)).toMatchObject({ cart: { 'lines:map(counter)': { tea: 7 } }, conflicts: [] });
 });
 
 it('applies a removal that arrives later than the history is long', async () => {
@@ -107,7 +107,7 @@ it('applies a removal that arrives later than the history is long', async () => 
   await write(world, 'us', tea(1));
   await world.clock.advance(2 * historyMillis);
   await write(world, 'us', tea(3));
-  expect(await resultOf(world)).toMatchObject({ cart: { lines: { tea: 4 } } });
+  expect(await resultOf(world)).toMatchObject({ cart: { 'lines:map(counter)': { tea: 4 } } });
 });
 
 it('finds the conflicts of concurrent writes, and of a value that its client had not read', async () => {
@@ -129,7 +129,7 @@ it('shows what a delete has removed', async () => {
     world.region('eu').conflicts.page({ state: 'open', ...cart, limit: 1 }),
   );
   expect(conflicts[0]?.removed).toMatchObject({ lines: { tea: 6 } });
-  expect(await resultOf(world)).toMatchObject({ cart: { lines: { tea: 1 } } });
+  expect(await resultOf(world)).toMatchObject({ cart: { 'lines:map(counter)': { tea: 1 } } });
 });
 
 it('discards a sale that is concurrent with a revocation of escrow', async () => {
@@ -139,5 +139,5 @@ it('discards a sale that is concurrent with a revocation of escrow', async () =>
   expect(eventsIn(world, 'us')).toBe(2);
   await write(world, 'eu', units('spend', 45));
   expect(world.count('escrow_revocations_total')).toBe(1);
-  expect(await resultOf(world)).toMatchObject({ stock: { units: { value: 5 } } });
+  expect(await resultOf(world)).toMatchObject({ stock: { 'units:bounded(0,,1000)': { value: 5 } } });
 });

@@ -98,10 +98,10 @@ const changeBytes = 56;
 
 /** Faster than `memoryOf`, because each event is counted several times. */
 export function memoryOfEvent(event: Event): number {
-  const { entity, mutation, context, changes, description, observed, met, dependencies } = event;
+  const { entity, mutation, context, changes, options, observed, met, dependencies } = event;
   let bytes = eventBytes + memoryOfText(entity.id) + mutation.id.length + memoryOfTable(context.size);
-  for (const { change } of changes) bytes += changeBytes + memoryOf(change);
-  bytes += memoryOf(description) + memoryOf(observed) + memoryOf(met) + memoryOf(dependencies);
+  for (const { fieldKey, change } of changes) bytes += changeBytes + fieldKey.length + memoryOf(change);
+  bytes += memoryOf(options) + memoryOf(observed) + memoryOf(met) + memoryOf(dependencies);
   bytes += memoryOf(event.domainEvent) + memoryOf(event.metadata);
   return bytes + memoryOf(event.trace) + memoryOf(event.note) + memoryOf(event.user);
 }

@@ -1,7 +1,17 @@
+import type { Catalog, CatalogWrite } from '@atoll/core/entity/catalog.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { RegionIdentity } from '../ports/event-log.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
 import type { ProgressSignal } from './signal.js';
+
+/** The catalog of the database, as far as this process has read it (PROTOCOL §12). */
+export interface ProcessCatalog {
+  readonly entries: Catalog;
+  /** Reads what other processes have added. @throws LogUnavailable */
+  refresh(): Promise<void>;
+  /** @throws LogUnavailable */
+  addWritten(write: CatalogWrite): Promise<void>;
+}
 
 /** What all components of a region process share. Everything else that a component needs is a named argument of its own. */
 export interface RegionContext
@@ -9,7 +19,8 @@ export interface RegionContext
   readonly identity: RegionIdentity;
   /** The regions whose events are stored: the configured ones, and those that were closed. */
   readonly origins: readonly string[];
-  /** The types that clients can name. The map grows, see `KnownTypes`. */
+  readonly catalog: ProcessCatalog;
+  /** The types that the release declares, and those that only the catalog has. The map grows with the catalog. */
   readonly userTypes: EntityTypes;
   /** The same types, and those of the service itself. */
   readonly types: EntityTypes;

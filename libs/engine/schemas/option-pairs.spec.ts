@@ -11,15 +11,6 @@ type Indexes = Readonly<Record<string, { readonly by?: readonly string[]; readon
 const set = { op: 'set', value: 'a' };
 const increment = { op: 'increment', by: 2 };
 const add = { op: 'add', element: 'a' };
-const sum = schema.custom({
-  name: 'sum',
-  version: 1,
-  operations: ['increment'],
-  initial: 0 as number,
-  decide: (_value, { by }) => ({ change: Number(by) }),
-  apply: (value, by) => value + by,
-  samples: [increment],
-});
 
 const inMap = ([field, then, value]: Case): Case => [
   schema.addWinsMap(field),
@@ -40,7 +31,7 @@ const nestable: readonly Case[] = [
   [schema.minRegister(), { op: 'lower', value: 1 }, 1],
   [schema.orderedStatus(['open', 'paid']), { op: 'advance', to: 'paid' }, 'paid'],
   [schema.text(), { op: 'splice', index: 0, delete: 0, insert: 'a' }, 'aa'],
-  [sum, increment, 4],
+  [schema.multiValue(undefined, { merge: ([first]) => first ?? null }), set, 'a'],
   inMap([schema.counter(), increment, 4]),
 ];
 const withoutLease: readonly Case[] = [

@@ -9,10 +9,10 @@ import { EntityCache, type CachedEntity } from './entity-cache.js';
 
 const type = entityTypeOf({ name: lastWriterWins() }, 'update-wins');
 const types = new Map([[type.name, type]]);
-const first: Event = eventOf('us:1', { changes: [['name', { value: 'tea' }]] });
-const second: Event = eventOf('us:2', { context: 'us:1', changes: [['name', { value: 'rum' }]] });
+const first: Event = eventOf('us:1', { changes: [['name:lww', { value: 'tea' }]] });
+const second: Event = eventOf('us:2', { context: 'us:1', changes: [['name:lww', { value: 'rum' }]] });
 const state = rebuildFromLog(type, [first, second]);
-const text = canonicalText(encodeEntity(type, state));
+const text = canonicalText(encodeEntity(state));
 
 function cached(id: string, changes: Partial<CachedEntity> = {}): CachedEntity {
   return { entity: { type: type.name, id }, shard: 0, state, text, ...changes };
@@ -35,7 +35,7 @@ test('decodes an entity again that was encoded after a while without use', () =>
   const after = cache.get('a');
   expect(after?.state).not.toBe(state);
   expect(after).toMatchObject({ entity: before.entity, shard: 3 });
-  expect(canonicalText(encodeEntity(type, after?.state ?? state))).toBe(text);
+  expect(canonicalText(encodeEntity(after?.state ?? state))).toBe(text);
   expect(cache.get('a')).toBe(after);
 });
 
@@ -44,7 +44,7 @@ test('replaces an encoded entity when it is set again', () => {
   cache.set('a', cached('a'));
   fill(cache, 0, 20);
   const older = rebuildFromLog(type, [first]);
-  cache.set('a', cached('a', { state: older, text: canonicalText(encodeEntity(type, older)) }));
+  cache.set('a', cached('a', { state: older, text: canonicalText(encodeEntity(older)) }));
   fill(cache, 20, 40);
   expect(cache.get('a')?.state.seen).toEqual(vectorOf('us:1'));
 });

@@ -114,7 +114,7 @@ export class EntityCache {
   private decode(key: string, { entity, shard, text, whole }: EncodedEntity): CachedEntity | undefined {
     const type = this.parts.types.get(entity.type);
     if (!type) return undefined;
-    return this.set(key, { entity, shard, state: decodeEntity(type, parseJson(text) as Json), text, whole });
+    return this.set(key, { entity, shard, state: decodeEntity(parseJson(text) as Json), text, whole });
   }
 
   private encode(key: string, decoded: DecodedEntity): void {

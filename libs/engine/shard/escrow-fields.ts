@@ -1,5 +1,9 @@
+import { policyOf } from '@atoll/core/crdt/field-key.js';
+import { assert } from '@atoll/core/encoding/assert.js';
+import { fieldOfOperation, knownKeys } from '@atoll/core/entity/declared-fields.js';
 import type { EntityTypes, EntityType } from '@atoll/core/entity/entity-type.js';
-import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
+import { isBoundedCounter, type BoundedCounterPolicy } from '@atoll/core/crdt/escrow/bounded-counter.js';
+import type { FieldKey } from '@atoll/core/events/event.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import { regionOf, sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { canonicalDotOf } from '@atoll/core/crdt/duplicates.js';
@@ -9,22 +13,32 @@ import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { actorsWithEscrow, balanceOf, type Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import type { Command } from '../ports/commands.js';
 
-const fieldsByType = new WeakMap<EntityType, readonly string[]>();
+const keysByType = new WeakMap<EntityType, readonly FieldKey[]>();
 
-/** Names of the bounded counters of a type. */
-export function boundedFields(type: EntityType | undefined): readonly string[] {
+/** The keys of the bounded counters of a type, declared or not. Otherwise units would stay in a region after its rollback. */
+export function boundedFields(type: EntityType | undefined): readonly FieldKey[] {
   if (!type) return [];
-  let names = fieldsByType.get(type);
-  if (!names) {
-    names = [...type.fields].filter(([, { policy }]) => isBoundedCounter(policy)).map(([field]) => field);
-    fieldsByType.set(type, names);
-  }
-  return names;
+  let keys = keysByType.get(type);
+  if (!keys) keysByType.set(type, (keys = knownKeys(type).filter((key) => isBoundedCounter(policyOf(key)))));
+  return keys;
 }
 
-/** Names of the bounded counters whose units the regions hold in escrow. For a strong type, the leader checks the bounds instead. */
-export function escrowFields(type: EntityType | undefined): readonly string[] {
+/** The bounded counters whose units the regions hold in escrow. For a strong type, the leader checks the bounds instead. */
+export function escrowFields(type: EntityType | undefined): readonly FieldKey[] {
   return type?.consistency === 'strong' ? [] : boundedFields(type);
+}
+
+/** The policy of one of these keys. */
+export function boundedPolicyOf(fieldKey: FieldKey): BoundedCounterPolicy {
+  const policy = policyOf(fieldKey);
+  assert(isBoundedCounter(policy), 'only bounded counters have escrow');
+  return policy;
+}
+
+/** Whether `field` of an operation, a name or a key, is one of these keys. */
+export function isAmong(keys: readonly FieldKey[], type: EntityType | undefined, field: string): boolean {
+  const fieldKey = type && fieldOfOperation(type, field)?.fieldKey;
+  return fieldKey !== undefined && keys.includes(fieldKey);
 }
 
 /** The index of the first operation that only regions may send; `undefined` if there is none. */
@@ -41,14 +55,13 @@ export function internalOperationIndex(
 
 /** The escrow lease of a type's bounded counters, in milliseconds. All counters of a type have the same. */
 export function escrowLeaseMillis(type: EntityType | undefined): number | undefined {
-  for (const { policy } of type?.fields.values() ?? [])
-    if (isBoundedCounter(policy)) return policy.leaseMillis;
-  return undefined;
+  const [first] = boundedFields(type);
+  return first && boundedPolicyOf(first).leaseMillis;
 }
 
 function* escrowIn(type: EntityType, state: EntityState): Generator<Escrow> {
-  for (const [field, { policy }] of type.fields) {
-    const escrow = isBoundedCounter(policy) ? state.fields.get(field) : undefined;
+  for (const fieldKey of boundedFields(type)) {
+    const escrow = state.fields.get(fieldKey);
     if (escrow !== undefined) yield escrow as Escrow;
   }
 }
@@ -96,11 +109,11 @@ export function escrowOfRegion(
 ): { readonly actor: Actor; readonly spend: number; readonly increment: number } | undefined {
   const sums = { spend: 0, increment: 0 };
   let actor: Actor | undefined;
-  for (const [field, { policy }] of type.fields) {
-    const escrow = isBoundedCounter(policy) ? (state.fields.get(field) as Escrow | undefined) : undefined;
-    if (escrow === undefined || !isBoundedCounter(policy)) continue;
+  for (const fieldKey of boundedFields(type)) {
+    const escrow = state.fields.get(fieldKey) as Escrow | undefined;
+    if (escrow === undefined) continue;
     for (const side of ['spend', 'increment'] as const)
-      sums[side] += Number(balanceOf(escrow, policy.initialEscrow, region, side));
+      sums[side] += Number(balanceOf(escrow, boundedPolicyOf(fieldKey).initialEscrow, region, side));
     actor ??= actorsWithEscrow(escrow).find((one) => regionOf(one) === region);
   }
   return actor !== undefined && sums.spend + sums.increment > 0 ? { actor, ...sums } : undefined;

@@ -45,7 +45,7 @@ export function partsOf(command: PreparedCommand): readonly PreparedCommand[] {
 }
 
 /** Base64url characters, 132 bits. */
-const digestCharacters = 22;
+export const digestCharacters = 22;
 
 export function digestOfText(text: string, hashing: Hashing): string {
   return hashing.sha256OfText(text).slice(0, digestCharacters);

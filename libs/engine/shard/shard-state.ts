@@ -60,8 +60,6 @@ export interface ShardState {
   leaseUntilMillis: number;
   readonly strong: StrongShard;
   readonly mutations: KnownMutations;
-  /** The fields that events of this owner have described. A type that changes is another object, so it is described again. */
-  readonly described: WeakMap<EntityType, ReadonlySet<string>>;
   actors: ShardActors;
   /** Whether the shard receives, votes and serves follows from it (PROTOCOL §9). Only `noteJoinFact` changes it. */
   joinState: JoinState;
@@ -111,7 +109,6 @@ export function createShardState(
     leaseUntilMillis,
     strong,
     mutations,
-    described: new WeakMap(),
     actors: image.actors,
     joinState: initialJoinState(image.actors),
     restartSeq: image.restartSeq,

@@ -1,4 +1,4 @@
-import { dotKey, regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
+import { dotKey, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { entityKey } from '@atoll/core/events/event.js';
@@ -91,17 +91,6 @@ export class UnappliedIndex {
   /** Keys of all entities with unapplied events. */
   entityKeys(): Iterable<string> {
     return this.byEntity.keys();
-  }
-
-  /** Entities with unapplied events of a region, each once. */
-  *entitiesOfRegion(region: string): Generator<UnappliedRow['entity'], void> {
-    for (const rows of this.byEntity.values()) {
-      for (const { dot, entity } of rows.values()) {
-        if (regionOf(dot.actor) !== region) continue;
-        yield entity;
-        break;
-      }
-    }
   }
 
   /** Sequence numbers of an actor's unapplied events; `undefined` if there are none. */

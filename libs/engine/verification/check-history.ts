@@ -86,7 +86,7 @@ export async function checkHistory(
   const attempts = new Map(start.attempts);
   for (const dots of commands.values())
     if (dots.length > 1) for (const dot of dots) attempts.set(dotKey(dot), dots);
-  const ofStart = outlineOf(type, start);
+  const ofStart = outlineOf(start);
   const outlineAt = (upTo: VersionVector): LogOutline => ({
     seen: ofStart.seen,
     attempts,
@@ -131,7 +131,7 @@ async function readHistory(entityLog: EntityLog, history: HistoryToCheck, stored
       if (ofActor.length < firstPageEvents) ofActor.push(event);
       getOrPut(commands, commandKey(event), () => []).push(dot);
       if (event.erasure !== undefined) erasures.push(event);
-      if (discardsSomething(type, event)) discarding.push(dot);
+      if (discardsSomething(event)) discarding.push(dot);
       if (includes(cut, dot))
         dependencies = combineDependencies(dependencies, event.dependencies, () => emptyVector);
     }

@@ -283,8 +283,7 @@ function differing(responses: readonly DigestsResponse[]): readonly string[] {
 
 /** Of regions with intact logs and different replays, those are named that are not in a majority. */
 export function causeOf({ cause, replay }: Examined, all: readonly Examined[]): Cause | undefined {
-  if (replay === undefined || cause === 'impure') return cause;
-  if (all.some((one) => one.cause === 'impure')) return undefined;
+  if (replay === undefined) return cause;
   const replays = all.flatMap((one) => one.replay ?? []);
   return 2 * replays.filter((one) => one === replay).length > replays.length ? cause : 'result';
 }

@@ -1,7 +1,7 @@
 import { covers, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import type { Json } from '@atoll/core/encoding/json.js';
+import { withCatalog } from '@atoll/core/entity/catalog.js';
 import {
   decodeEntity,
   encodeEntity,
@@ -9,10 +9,10 @@ import {
   type EntityState,
 } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { describeType, type TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { EntityRef } from '@atoll/core/events/event.js';
+import type { EntityRef, TypeOptions } from '@atoll/core/events/event.js';
 import { hashToShard, shardOfEntity } from '@atoll/core/events/sharding.js';
+import { defaultOptions, encodeOptions } from '@atoll/core/events/type-options.js';
 import type { BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
 import { eventsWithin, firstPageEvents } from '@atoll/core/retention/replay.js';
 import { vectorOf } from '../anti-entropy/region-cursors.js';
@@ -27,7 +27,6 @@ import {
 } from '../entity-log/entity-log.js';
 import { orFailed, type ReadFailure } from '../entity-log/read-failures.js';
 import { baseSnapshotOfRow, decodeIfIntact, eventPage } from '../entity-log/stored-rows.js';
-import { sleep } from '../ports/clock.js';
 import { entityRow, type EntityRow } from '../ports/entity-row.js';
 import type { Request, Response } from '../protocol/messages.js';
 import { rangeEntitiesMax } from '../protocol/verification-messages.js';
@@ -49,12 +48,9 @@ const pageBytesMax = 4 * 1024 * 1024;
 
 /** For all replays of one entity. */
 const entityMillisMax = 10_000;
-/** A policy that reads the clock then gets another time. */
-const secondReplayDelayMillis = 2;
 
 /** The replay of an entity whose base snapshot cannot be decoded. No state has this digest. */
 const unreadableBaseSnapshot = 'unreadable';
-const laterRelease: Examined = { problem: 'another process of the region has a later release' };
 
 /** An entity as it was read. `state` is `undefined` if it has no row, or that cannot be decoded. */
 interface Subject extends TypedEntity {
@@ -91,17 +87,9 @@ const verdict = (isCorrect: boolean): Verdict => ({ kind: isCorrect ? 'correct' 
 /** An entity that `inspect` cannot replay. */
 const suspect = { digest: '', isCorrect: false };
 
-/** Regions with equal digests compute equal states from equal events. Defaults are not part of a state. */
-export function rulesOf({ hashing }: RegionContext, type: EntityType): string {
-  return hashing.sha256OfText(rulesText(describeType(type))).slice(0, 11);
-}
-
-function rulesText({ onDelete, fields }: TypeDescription): string {
-  const policies = Object.entries(fields).map(([name, { policy, revision = 0 }]): [string, Json] => [
-    name,
-    [policy, revision],
-  ]);
-  return canonicalText([storedFormat, onDelete, Object.fromEntries(policies)]);
+/** Regions with equal digests compute equal states from equal events. */
+export function rulesOf({ hashing }: RegionContext, options: TypeOptions): string {
+  return hashing.sha256OfText(canonicalText([storedFormat, encodeOptions(options)])).slice(0, 11);
 }
 
 /** What one region computes about the entities of a type at a consistent cut (PROTOCOL §18). Methods throw `LogUnavailable`. */
@@ -119,13 +107,17 @@ export class EntityChecks {
     entityLog: EntityLog,
     request: Pick<DigestsRequest, 'type' | 'rules' | 'cut'>,
   ): Promise<EntityChecks> {
-    const type = context.userTypes.get(request.type);
-    if (!type || rulesOf(context, type) !== request.rules)
+    const cursors = await context.log.shards.cursors(true);
+    await context.catalog.refresh();
+    const known = context.userTypes.get(request.type);
+    if (known && rulesOf(context, known) !== request.rules)
       throw new OperatingError(
         'precondition_failed',
-        `it has other fields or policies of ${request.type}; retry the verification after the deploy`,
+        `it has other options of ${request.type}, or stores states in another format; retry the verification after the deploy`,
       );
-    const cursors = await context.log.shards.cursors(true);
+    // The region has applied no event of the type, so it has no entity that other options would change.
+    const type =
+      known ?? withCatalog(undefined, { type: request.type, options: defaultOptions, declared: [] });
     if (!request.cut.every((vector, shard) => covers(vectorOf(cursors.get(shard) ?? [], 'applied'), vector)))
       throw new OperatingError('not_caught_up', 'its database is missing events that it had reported');
     return new EntityChecks(context, entityLog, type, (shard) => request.cut[shard] ?? emptyVector);
@@ -228,15 +220,9 @@ export class EntityChecks {
     const replay = this.digestOf(first.checkpoint.state);
     const found = { replay, ...(unproven.length > 0 && { unproven }) };
 
-    await sleep(this.context.clock, secondReplayDelayMillis);
-    const second = await log.replay(cut);
-    if (second.kind !== 'replayed') return this.explain(subject, second);
-    if (this.digestOf(second.checkpoint.state) !== replay) return { ...found, cause: 'impure' };
-
     const row = await this.judge(subject, replay, log);
     if (row.kind === 'correct') return found;
     if (row.kind !== 'wrong') return this.explain(subject, row);
-    if (!(await this.isTypeCurrent())) return laterRelease;
     const events = eventsWithin(cut, firstEvents);
     // With a checkpoint as their start, the first events do not follow the base snapshot.
     const isOrdered =
@@ -252,13 +238,7 @@ export class EntityChecks {
     if (failure.kind !== 'damaged')
       return { problem: failure.detail.slice(0, 500).toWellFormed(), mayPass: failure.kind === 'compacted' };
     if (failure.dot) return { cause: 'log' };
-    return (await this.isTypeCurrent()) ? { replay: unreadableBaseSnapshot, cause: 'result' } : laterRelease;
-  }
-
-  /** Whether this process knows the type as the database does. If not, it may misread a correct row of another process. */
-  private async isTypeCurrent(): Promise<boolean> {
-    const stored = (await this.context.log.types.learnTypes([])).find(({ name }) => name === this.type.name);
-    return stored === undefined || rulesText(stored) === rulesText(describeType(this.type));
+    return { replay: unreadableBaseSnapshot, cause: 'result' };
   }
 
   /** Checks the events above the base snapshot, or above the checkpoint of a very long history. */
@@ -351,9 +331,6 @@ export class EntityChecks {
   private async judge(subject: Subject, atCut: string, replays: Replays): Promise<Verdict> {
     const { row, state } = subject;
     if (!row || !state) return verdict(!row && atCut === '');
-    // The owner of the shard computes it again (PROTOCOL §12).
-    if (state.isOutdated)
-      return verdict([...this.type.fields.values()].some(({ revision }) => revision !== undefined));
     if (state.events === 0 || !this.hasColumnsOf(subject, row, state)) return { kind: 'wrong' };
     // A row that is missing events of its base snapshot cannot be replayed.
     if (!covers(state.seen, replays.baseSnapshot.known)) return { kind: 'wrong' };
@@ -394,7 +371,7 @@ export class EntityChecks {
 
   private isWithinCut(subject: Subject): boolean {
     const { state } = subject;
-    return state !== undefined && !state.isOutdated && covers(this.cutOf(subject), state.seen);
+    return state !== undefined && covers(this.cutOf(subject), state.seen);
   }
 
   private isLong(state: EntityState, baseSnapshot: BaseSnapshot): boolean {
@@ -444,7 +421,7 @@ export class EntityChecks {
   private subjectOf(entity: EntityRef, row: EntityRow | undefined): Subject {
     const { type, context } = this;
     const shard = shardOfEntity(entity, { shards: context.identity.shards, types: context.types });
-    const state = row && decodeIfIntact(row.state, (json) => decodeEntity(type, json));
+    const state = row && decodeIfIntact(row.state, (json) => decodeEntity(json));
     return { type, entity, shard, row, state };
   }
 
@@ -452,7 +429,7 @@ export class EntityChecks {
   private digestOf(state: EntityState): string {
     if (state.events === 0) return '';
     const equal = { ...state, dependencies: undefined };
-    return this.context.hashing.sha256OfText(canonicalText(encodeEntity(this.type, equal))).slice(0, 22);
+    return this.context.hashing.sha256OfText(canonicalText(encodeEntity(equal))).slice(0, 22);
   }
 
   private cutOf({ shard }: Subject): VersionVector {

@@ -111,7 +111,6 @@ export class Repair {
     );
     const own: Examined = all.get(context.identity.region) ?? {};
     const others = regions.others.flatMap((region) => all.get(region) ?? []);
-    if (own.cause === 'impure') throw new RepairRejected('a policy is not pure; deploy one that is');
     if (own.mayPass) throw new RepairRejected(`${own.problem}; retry the repair`);
     const trusted = this.trusted(all, ({ replay }) => replay)?.replay;
     const isProven = baseSnapshotBefore === undefined && own.unproven === undefined;

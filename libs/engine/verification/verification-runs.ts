@@ -26,8 +26,8 @@ import { typeNamed } from '../shard/committed-entities.js';
 import { AskedRegions, type AskedRegionsParts } from './asked-regions.js';
 import { Comparison, position } from './comparison.js';
 
-const differences = object({ log: count(), row: count(), order: count(), impure: count(), result: count() });
-const noDifferences = { log: 0, row: 0, order: 0, impure: 0, result: 0 };
+const differences = object({ log: count(), row: count(), order: count(), result: count() });
+const noDifferences = { log: 0, row: 0, order: 0, result: 0 };
 
 /** A run between two steps. The caller keeps it, so that each step can reach another process. */
 const progress = object({

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { shardEntity } from '@atoll/core/consensus/records.js';
-import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
+import { lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { decodeEntity } from '@atoll/core/entity/entity-state.js';
@@ -9,12 +9,16 @@ import { entityKey } from '@atoll/core/events/event.js';
 import { encodeBaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
 import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
-import { likes, MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
+import {
+  appliedOtherwise,
+  likes,
+  MemoryWorld,
+  type MemoryWorldOptions,
+} from '@atoll/test/simulation/harness/memory-world.js';
 import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
 import { like, likesIn, removeIn } from '@atoll/test/simulation/harness/world-steps.js';
 import {
   damages,
-  faultyTypes,
   lastEventOf,
   raiseCounter,
   type DamageKind,
@@ -104,10 +108,8 @@ async function compactEvents(world: MemoryWorld, id: string, inRegions = regions
   const entity = { type: 'likes', id };
   const shard = world.shardOf('likes', id);
   for (const database of inRegions.map((region) => world.databases.get(region)!)) {
-    const state = decodeEntity(type, JSON.parse(database.entities.get(`likes/${id}`)!.state) as Json);
-    const baseSnapshot = canonicalText(
-      encodeBaseSnapshot(type, { state, known: state.seen, untilMillis: 0 }),
-    );
+    const state = decodeEntity(JSON.parse(database.entities.get(`likes/${id}`)!.state) as Json);
+    const baseSnapshot = canonicalText(encodeBaseSnapshot({ state, known: state.seen, untilMillis: 0 }));
     const change = {
       entity,
       baseSnapshot,
@@ -179,26 +181,6 @@ describe('a verification', () => {
       expect(await found(world, { ...shallow, type: 'likes', id })).toEqual({ [`eu ${id}`]: 'log' });
   });
 
-  it('names policies that depend on the order or are not pure, and a repair rejects the second', async () => {
-    const types = faultyTypes();
-    const world = await MemoryWorld.started({ regions, types });
-    const writes = regions.flatMap((region) =>
-      [...types.keys()].map((name) => {
-        const operations = [{ field: 'word', op: 'put', value: region }];
-        return world
-          .region(region)
-          .commands.handle({ entity: { type: name, id: name }, kind: 'update', operations }, wait);
-      }),
-    );
-    await world.run(Promise.all(writes));
-    await world.converged();
-    const named = Object.entries(await found(world, shallow)).map(
-      ([name, cause]) => `${name.slice(3)} ${cause}`,
-    );
-    expect(new Set(named)).toEqual(new Set(['ordered order', 'impure impure']));
-    expect(await repair(world, '', { entity: { type: 'impure', id: 'impure' } })).toBe('rejected');
-  });
-
   it('finds a changed timestamp, which no value shows', async () => {
     const world = await worldWith([]);
     await like(world, 'us', 'a', title('x'));
@@ -218,22 +200,19 @@ describe('a verification', () => {
     await world.converged();
     const row = rowOf(world, 'b');
     const state = {
-      ...decodeEntity(type, JSON.parse(row.state) as Json),
+      ...decodeEntity(JSON.parse(row.state) as Json),
       dependencies: new Map([[0, new Map([['us~1', 1]])]]),
     };
     damage(world, 'b', 'earlier row', { earlier: entityRow(type, row.entity, row.shard, state) });
     expect(await verifyIn(world, 'us', deep)).toEqual({ found: {}, skipped: [], entities: 2 });
   });
 
-  it('does not compare a type for which a region has other policies', async () => {
-    const releases = new Map([['ap', likesWith({ title: { policy: counter() } })]]);
+  it('does not compare a type for which a region has other options', async () => {
+    const releases = new Map([['ap', appliedOtherwise(likes, 'likes')]]);
     const world = await MemoryWorld.started({ regions, releases });
     await like(world, 'us');
     const { found: named, skipped } = await verifyIn(world, 'us', deep);
-    expect([named, skipped]).toEqual([
-      {},
-      [expect.stringContaining('ap was not compared: it has other fields or policies')],
-    ]);
+    expect([named, skipped]).toEqual([{}, [expect.stringMatching(/ap was not compared: .*other/)]]);
   });
 
   it('is incomplete while a region is down, compares the others, and keeps the time of the last complete one', async () => {
@@ -560,10 +539,10 @@ describe('a repair', () => {
 
   const damagedConflicts: Readonly<Record<string, (row: EntityRow) => EntityRow>> = {
     'no count of conflicts': ({ conflicts: _, ...row }) => row,
-    'another count of conflicts': (row) => ({ ...row, conflicts: '{"title":2}' }),
+    'another count of conflicts': (row) => ({ ...row, conflicts: '{"title:lww":2}' }),
     'a false need for a decision': (row) => ({ ...row, needsDecision: true }),
     'other heads': ({ entity, shard, state }) => {
-      const decoded = decodeEntity(type, JSON.parse(state) as Json);
+      const decoded = decodeEntity(JSON.parse(state) as Json);
       return entityRow(type, entity, shard, { ...decoded, heads: decoded.heads.slice(1) });
     },
   };
@@ -571,7 +550,7 @@ describe('a repair', () => {
   it.each(Object.entries(damagedConflicts))('finds and rebuilds a row with %s', async (_name, change) => {
     const world = await worldWithConflict();
     const correct = rowOf(world, 'a');
-    expect(correct.conflicts).toBe('{"title":1}');
+    expect(correct.conflicts).toBe('{"title:lww":1}');
     world.databases.get('eu')!.entities.set('likes/a', change(correct));
     expect(await found(world, shallow)).toEqual({ 'eu a': 'row' });
     expect(await repair(world, 'a')).toBe('repaired');
@@ -684,7 +663,7 @@ describe('a repair', () => {
     }
     world.changedResponses.set('ap', (_request, payload) => {
       const response = decodeResponse(payload, testHashing);
-      const entities = [{ replay: 'false', cause: 'impure' as const }];
+      const entities = [{ replay: 'false', cause: 'order' as const }];
       return response.kind === 'examined' ? encodeResponse({ ...response, entities }, testHashing) : payload;
     });
     for (const id of ['based', 'sound']) await repair(world, id);

@@ -22,7 +22,7 @@ export interface CommandRules {
  * Rejects what no client may send, whatever the state of the entities is. The batch checks the rest, because it needs
  * that state: values, permitted transitions, and mutation ids that were used before.
  *
- * @throws OperatingError unknown_type, too_large, invalid_value, unknown_operation, cross_partition, duplicate_entity
+ * @throws OperatingError unknown_type, unknown_field, too_large, invalid_value, unknown_operation, cross_partition, duplicate_entity
  */
 export function validateCommand(command: Command, rules: CommandRules): void {
   const parts = partsOf(command);
@@ -31,6 +31,13 @@ export function validateCommand(command: Command, rules: CommandRules): void {
       throw new OperatingError('unknown_type', `there is no entity type ${entity.type}`);
   validateParts(command, rules);
   for (const [index, part] of parts.entries()) {
+    const keyAt = part.operations.findIndex(({ field }) => field.includes(':'));
+    if (keyAt >= 0)
+      throw rejection(
+        'unknown_field',
+        `${pathOf(command, index)}/operations/${keyAt}/field`,
+        'the name of a field has no colon',
+      );
     const at = internalOperationIndex(rules.types, part);
     if (at === undefined) continue;
     const detail = `clients cannot send the operation '${part.operations[at]?.op}': regions use it among themselves`;

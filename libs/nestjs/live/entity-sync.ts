@@ -235,7 +235,9 @@ export class EntitySync {
           'permission_denied',
           `Only the service can change the units of '${operation.field}'.`,
         );
-      const { field } = operation;
+      const { field, op } = operation;
+      // It reaches data that no rule can see.
+      if (op === 'clear') return rejection('permission_denied', `Only the service can clear '${field}'.`);
       const shown = equivalentOperation(definitionOf(fields[field]?.policy), operation);
       if (shown === undefined)
         return rejection('unknown_operation', `A browser cannot set '${field}' to this value.`);

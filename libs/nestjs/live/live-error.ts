@@ -38,7 +38,6 @@ export function reasonOf(error: AtollError): string {
 
 /** These errors end without a change of the input: when an operator has corrected a token or a release, or with a new session. */
 const codesOfDeployment: ReadonlySet<string> = new Set([
-  'disputed_field',
   'entity_damaged',
   'entity_quarantined',
   'internal',

@@ -5,7 +5,7 @@ import { z } from 'zod';
 import { operations, type OperationName } from '@atoll/api/operations.js';
 import type { OperationDefinition } from '@atoll/api/operations/definition.js';
 import type { Grant } from '@atoll/region/config/access-settings.js';
-import { custom, defineAtoll, entity, lastWriterWins, multiValue } from '@atoll/schema';
+import { defineAtoll, entity, lastWriterWins, multiValue } from '@atoll/schema';
 import { useFastClock } from '../../fast-clock.js';
 import { openFeed } from '../feed-client.js';
 import { GrpcTestClient, problemOfStatus } from '../grpc-client.js';
@@ -17,32 +17,17 @@ import { apiServerStartMillisMax, MemoryApiServers } from '../memory-api-servers
 useFastClock();
 
 const marker = 'MARKER';
-/** A policy throws these changes, so a verification has them in its error. */
-const failingChanges = new Set<string>();
 
 const fields = { value: lastWriterWins() };
 const strong = entity({ fields, consistency: 'strong', partitionBy: { idBefore: ':' } });
-const length = custom({
-  name: 'length',
-  version: 1,
-  initial: 0,
-  operations: ['set'],
-  samples: [{ op: 'set', value: 'a' }],
-  decide: (_sum: number, { value }) => ({ change: String(value) }),
-  apply(sum: number, change: string) {
-    if (failingChanges.has(change)) throw new Error(change);
-    return sum + change.length;
-  },
-});
 const indexed = entity({
   fields: {
     ...fields,
-    length,
     [`siblings${marker}`]: multiValue(),
   },
   indexes: { byValue: { by: ['value'] } },
   events: { revealed: z.string() },
-  publish: { fields: ['value', 'length', `siblings${marker}`] },
+  publish: { fields: ['value', `siblings${marker}`] },
 });
 const schema = defineAtoll({
   entities: { note: entity({ fields }), ledger: strong, secret: indexed, vault: strong },
@@ -111,10 +96,15 @@ beforeAll(async () => {
   await prepare('ChangeEntity', { path: { type: 'vault', id: 'a:1' }, body: set(marker) });
   await prepare('ChangeEntity', {
     path: { ...secret, id: 'replayed' },
-    body: set(marker, 'length'),
+    body: set(marker),
     headers: { 'atoll-acks': 'all' },
   });
-  failingChanges.add(marker);
+  // A verification finds this row, which has the state of another entity.
+  const { entities } = servers.databases.get('us')!;
+  entities.set('secret/replayed', {
+    ...entities.get('secret/replayed')!,
+    state: entities.get('secret/1')!.state,
+  });
 });
 afterAll(async () => {
   for (const { grpc } of processes) grpc.close();
@@ -144,7 +134,6 @@ const revealing = {
   SummarizeConflicts: () => [{}],
   DescribeTypes: () => [{}],
   GetWrite: () => [{ path: { mutationId: 'last' } }],
-  Verify: () => [{ body: { ...secret, id: 'replayed', deep: true } }],
   GetErasures: () => [{ query: { ...secret, id: 'erased' } }],
 } satisfies Partial<Record<OperationName, () => ApiRequest[]>>;
 
@@ -174,6 +163,7 @@ const requests: Record<OperationName, () => ApiRequest[]> = {
     { body: { changes: ['ledger', 'vault'].map((type) => ({ type, id: 'a:1', ...set('x') })) } },
   ],
   EraseEntity: () => [{ body: { ...secret, reason: 'x', ...apply } }],
+  Verify: () => [{ body: { ...secret, id: 'replayed', deep: true } }],
   Repair: () => [{ body: { entity: secret, ...apply } }],
   MoveType: () => [{ path, body: { to: 'strong', ...apply } }],
   PublishType: () => [{ path, body: apply }],
@@ -285,8 +275,8 @@ describe('a token with types', () => {
   });
 
   it('shows an operator the ids of all types', async () => {
-    const { skipped } = await send('onCall', 'Verify', requests.Verify()[0]!);
-    expect(skipped).toContain('us cannot replay secret/replayed');
+    const response = await send('onCall', 'Verify', requests.Verify()[0]!);
+    expect(JSON.stringify([response.findings, response.skipped])).toContain('replayed');
   });
 
   it('is counted when it is missing a role or a permission', async () => {

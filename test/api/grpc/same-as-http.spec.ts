@@ -5,7 +5,7 @@ import { parseDot } from '@atoll/core/clocks/dot.js';
 import { errorCodes, type ErrorCode } from '@atoll/core/errors.js';
 import type { RegionFact } from '@atoll/core/lifecycle/region-state.js';
 import type { ReaderParts } from '@atoll/engine/reads/reader.js';
-import { boundedCounter, counter, custom, defineAtoll, entity, lastWriterWins, text } from '@atoll/schema';
+import { boundedCounter, counter, defineAtoll, entity, lastWriterWins, text } from '@atoll/schema';
 import { useFastClock } from '../../fast-clock.js';
 import { GrpcTestClient } from '../grpc-client.js';
 import { furtherPropertiesOf } from '../http-client.js';
@@ -29,19 +29,10 @@ const entities = {
   stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
   log: entity({ fields: { views: counter() } }),
 };
-const lines = custom({
-  name: 'lines',
-  version: 1,
-  initial: 0,
-  operations: ['add'],
-  samples: [{ op: 'add' }],
-  decide: () => ({ change: 1 }),
-  apply: (count: number) => count + 1,
-});
 const schema = defineAtoll({ entities });
-/** The other regions do not have the functions of `lines`, so they quarantine its events. */
+/** The other regions have another delete rule for `log`, so they quarantine its events. */
 const schemaOfEu = defineAtoll({
-  entities: { ...entities, log: entity({ fields: { views: counter(), lines } }) },
+  entities: { ...entities, log: entity({ fields: { views: counter() }, onDelete: 'delete-wins' }) },
 });
 
 const cart = (id: string) => ({ type: 'cart', id });
@@ -229,7 +220,7 @@ async function sendChange(
 /** The staleness of an entity with a quarantined event is the age of that event. */
 async function readStale(send: Send, fallback: string): Promise<void> {
   const path = { type: 'log', id: 'stale' };
-  await prepare('ChangeEntity', { path, body: { operations: [{ field: 'lines', op: 'add' }] } }, eu);
+  await prepare('ChangeEntity', { path, body: view }, eu);
   await send('GetEntity', { path, headers: { 'atoll-consistency': `bounded;max=1500ms;else=${fallback}` } });
 }
 

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { parseDot } from '@atoll/core/clocks/dot.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import { newMutationId } from '@atoll/client';
-import { boundedCounter, counter, custom, defineAtoll, entity, minRegister } from '@atoll/schema';
+import { boundedCounter, counter, defineAtoll, entity } from '@atoll/schema';
 import { hashToShard } from '@atoll/core/events/sharding.js';
 import { feedClientsMax, pageSizeMax } from '@atoll/api/limits.js';
 import { errorCatalogue } from '@atoll/api/error-catalogue.js';
@@ -28,21 +28,20 @@ const account = entity({
 });
 const bench = entity({ fields: { left: counter() }, indexes: { byLeft: { orderBy: 'left' } } });
 const carts = defineAtoll({
-  entities: { ...apiSchema.entities, payment, ticket, account, bench },
+  entities: {
+    ...apiSchema.entities,
+    payment,
+    ticket,
+    account,
+    bench,
+    memo: entity({ fields: bench.fields }),
+  },
 });
-const notes = custom({
-  name: 'notes',
-  version: 1,
-  initial: 0,
-  operations: ['add'],
-  samples: [{ op: 'add' }],
-  decide: () => ({ change: 1 }),
-  apply: (count: number) => count + 1,
-});
-/** us does not have the functions of `notes`, so it quarantines the carts in which they were written. */
+/** us has another delete rule for `memo`, so it quarantines the memos of eu. */
 const otherCarts = defineAtoll({
   entities: {
-    cart: entity({ fields: { ...apiSchema.entities.cart.fields, notes, best: minRegister() } }),
+    cart: apiSchema.entities.cart,
+    memo: entity({ fields: bench.fields, onDelete: 'delete-wins' }),
     payment,
     ticket,
     account,
@@ -89,7 +88,7 @@ const quarantined = ((): string => {
     hashToShard({ type: 'cart', id }, 4),
   );
   for (let count = 0; ; count += 1) {
-    if (!written.includes(hashToShard({ type: 'cart', id: `quarantined-${count}` }, 4)))
+    if (!written.includes(hashToShard({ type: 'memo', id: `quarantined-${count}` }, 4)))
       return `quarantined-${count}`;
   }
 })();
@@ -171,24 +170,13 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
     await send(base.us, { url: '/v1/entities/cart/siblings/changes', body: blind });
     return patch('siblings', { slot: 'two' });
   },
-  disputed_field: () =>
-    vi.waitFor(
-      async () => {
-        const operations = [{ field: 'best', op: 'raise', value: 1 }];
-        const body = JSON.stringify({ operations });
-        const response = await send(base.us, { url: '/v1/entities/cart/late/changes', body });
-        expect(response.status).toBe(409);
-        return response;
-      },
-      { timeout: apiServerStartMillisMax },
-    ),
   async entity_quarantined() {
-    const operations = [{ field: 'notes', op: 'add' }];
+    const operations = [{ field: 'left', op: 'increment', by: 1 }];
     const { body } = await send(base.eu, {
-      url: `/v1/entities/cart/${quarantined}/changes`,
+      url: `/v1/entities/memo/${quarantined}/changes`,
       body: JSON.stringify({ operations }),
     });
-    return get(`/v1/entities/cart/${quarantined}`, {
+    return get(`/v1/entities/memo/${quarantined}`, {
       'atoll-session': body.session,
       'atoll-max-wait': '8000',
     });
@@ -370,7 +358,7 @@ async function staleRead(fallback: string, code: ErrorCode): Promise<TestRespons
   await scenarios.entity_quarantined?.();
   const headers = { 'atoll-consistency': `bounded;max=1500ms;else=${fallback}` };
   for (;;) {
-    const response = await get(`/v1/entities/cart/${quarantined}`, headers);
+    const response = await get(`/v1/entities/memo/${quarantined}`, headers);
     if (response.body.code === code) return response;
   }
 }

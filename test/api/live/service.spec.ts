@@ -345,6 +345,17 @@ describe('a rule that reads the value', () => {
     });
   });
 
+  it('cannot allow clear, or restoring', async () => {
+    const { us, sync } = startService();
+    await likeIn('us', 'cleared');
+    expect((await sync('cleared', [update({ field: 'any', op: 'clear' })])).outcomes).toMatchObject([
+      { code: 'permission_denied' },
+    ]);
+    const writes = vi.spyOn(us, 'change');
+    await sync('cleared', [{ ...update(like), restoring: true } as SyncChange]);
+    expect(writes.mock.calls.map(([, body]) => 'restoring' in body)).toEqual([false]);
+  });
+
   it('needs one write while others change other fields, whatever it does with its value', async () => {
     const change: ItemRules['change'] = async ({ value }) => {
       await likeIn('us', 'typed');

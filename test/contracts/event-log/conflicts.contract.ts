@@ -14,8 +14,8 @@ const withMet = (dot: Dot, entity = cart('1')) => storedEvent({ dot, entity, has
 const size = { limit: 9, bytesMax: 100_000 };
 
 const rows: readonly EntityRow[] = [
-  { ...conflictedRow(cart('😀'), { '*': 1, lines: 3 }), value: null },
-  { ...conflictedRow(cart('b'), { lines: 2, name: 1 }), needsDecision: true },
+  { ...conflictedRow(cart('😀'), { '*': 1, 'lines:map(lww)': 3 }), value: null },
+  { ...conflictedRow(cart('b'), { 'lines:map(lww)': 2, 'name:mv': 1 }), needsDecision: true },
   conflictedRow(cart('B')),
   entityRow(cart('a')),
   conflictedRow({ type: 'profile', id: 'a' }),
@@ -32,7 +32,7 @@ export function conflictsContract(opened: Opened): void {
     expect(await idsIn(log)).toEqual(['B', 'b', '😀']);
     expect(await idsIn(log, { from: 'b', limit: 1 })).toEqual(['b']);
     expect(await log.conflicts.entitiesWithConflicts({ ...allCarts, needsDecision: true })).toEqual([
-      { id: 'b', fields: ['lines', 'name'] },
+      { id: 'b', fieldKeys: ['lines:map(lww)', 'name:mv'] },
     ]);
   });
 
@@ -41,11 +41,19 @@ export function conflictsContract(opened: Opened): void {
     await (await Writer.of(log)).write({ entities: rows });
     const counts = async (range: Partial<OpenRange>) =>
       (await log.conflicts.countConflicts({ ...allCarts, ...range }))
-        .map(({ field, conflicts, entities }) => `${field} ${conflicts} in ${entities}`)
+        .map(({ fieldKey, conflicts, entities }) => `${fieldKey} ${conflicts} in ${entities}`)
         .sort();
-    expect(await counts({})).toEqual(['* 1 in 1', 'lines 5 in 2', 'name 1 in 1', 'note 1 in 1']);
-    expect(await counts({ limit: 1 })).toEqual(['note 1 in 1']);
-    expect(await counts({ limit: 1, needsDecision: true })).toEqual(['lines 2 in 1', 'name 1 in 1']);
+    expect(await counts({})).toEqual([
+      '* 1 in 1',
+      'lines:map(lww) 5 in 2',
+      'name:mv 1 in 1',
+      'note:lww 1 in 1',
+    ]);
+    expect(await counts({ limit: 1 })).toEqual(['note:lww 1 in 1']);
+    expect(await counts({ limit: 1, needsDecision: true })).toEqual([
+      'lines:map(lww) 2 in 1',
+      'name:mv 1 in 1',
+    ]);
   });
 
   test.each(['commit', 'repair'])('replaces the conflicts of a row with each %s', async (how) => {
@@ -53,7 +61,12 @@ export function conflictsContract(opened: Opened): void {
     const writer = await Writer.of(log);
     const entity = cart('1');
     const toDecide: EntityRow = { ...conflictedRow(entity), needsDecision: true };
-    for (const row of [toDecide, conflictedRow(entity, { lines: 2 }), toDecide, entityRow(entity)]) {
+    for (const row of [
+      toDecide,
+      conflictedRow(entity, { 'lines:map(lww)': 2 }),
+      toDecide,
+      entityRow(entity),
+    ]) {
       const { fence } = writer.next({});
       if (how === 'commit') await writer.write({ entities: [row] });
       else

@@ -1,6 +1,9 @@
 import { createHash } from 'node:crypto';
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import { editsBetween } from '@atoll/core/encoding/edits-between.js';
+import type { JsonObject } from '@atoll/core/encoding/json.js';
+import { declaredField } from '@atoll/core/entity/declared-fields.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { encodeEvent } from '@atoll/core/events/event-codec.js';
 import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js';
 import type { EntityRow, WrittenRow } from '@atoll/engine/ports/entity-row.js';
@@ -9,6 +12,7 @@ import type { OpenRange } from '@atoll/engine/ports/stores/conflict-store.js';
 import type { MutationRow } from '@atoll/engine/ports/stores/mutation-store.js';
 import type { Fence } from '@atoll/engine/ports/stores/ownership-store.js';
 import type { CursorRow, ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
+import { defineAtoll, entity as declareEntity, lastWriterWins, type Fields } from '@atoll/schema';
 
 /** A region of the implementation under test. */
 export interface EventLogRegion {
@@ -32,6 +36,18 @@ export function cart(id: string): EntityRef {
   return { type: 'cart', id };
 }
 
+/** A declared type. */
+export function typeWith(name: string, fields: Fields = { note: lastWriterWins() }): EntityType {
+  return defineAtoll({ entities: { [name]: declareEntity({ fields }) } }).entityTypes.get(name)!;
+}
+
+/** The stored form of a value: it has keys in place of the names. */
+export function byKeys(type: EntityType, value: JsonObject): JsonObject {
+  return Object.fromEntries(
+    Object.entries(value).map(([name, one]) => [declaredField(type, name)!.fieldKey, one]),
+  );
+}
+
 /** A valid encoded event. `padding` sets its size. */
 export function storedEvent(
   given: Pick<Event, 'dot' | 'entity'> & {
@@ -48,12 +64,12 @@ export function storedEvent(
     entity,
     kind: 'update',
     schemaVersion: 1,
-    changes: [{ field: 'note', policyVersion: 1, change: padding }],
+    changes: [{ fieldKey: 'note:lww', change: padding }],
     context: new Map(),
     time: { wallMillis: 1_700_000_000_000, counter: dot.seq, actor: dot.actor },
     mutation: { id: `m-${dot.actor}-${shard}-${dot.seq}`, digest: 'digest' },
     ...(given.hasMet && {
-      met: [{ field: 'note', path: [], kept: [], lost: [{ actor: otherActor, seq: 1 }] }],
+      met: [{ fieldKey: 'note:lww', path: [], kept: [], lost: [{ actor: otherActor, seq: 1 }] }],
     }),
   };
   const bytes = new TextEncoder().encode(encodeEvent(event));
@@ -107,7 +123,7 @@ export function mutationRow(dot: Dot, changes: Partial<MutationRow> = {}): Mutat
 
 export function conflictedRow(
   entity: EntityRef,
-  counts: Readonly<Record<string, number>> = { note: 1 },
+  counts: Readonly<Record<string, number>> = { 'note:lww': 1 },
 ): EntityRow {
   return { ...entityRow(entity), conflicts: JSON.stringify(counts) };
 }

@@ -1,8 +1,9 @@
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { FieldOperation } from '@atoll/core/entity/decide-change.js';
+import { declaredField } from '@atoll/core/entity/declared-fields.js';
 import { encodeEntity, storedValue } from '@atoll/core/entity/entity-state.js';
-import { fieldOf, type EntityType } from '@atoll/core/entity/entity-type.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { IndexDefinition } from '@atoll/core/entity/index-definition.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
@@ -29,17 +30,17 @@ export const set = (field: string, value: Json): FieldOperation => ({ field, op:
 export function rowAfter(type: EntityType, id: string, ...operations: readonly FieldOperation[]): EntityRow {
   const events = operations.map(({ field, ...operation }, at) => {
     const dot = `r${at}:1`;
-    const { policy } = fieldOf(type, field);
+    const { policy, fieldKey } = declaredField(type, field)!;
     const decision = policy.decide(policy.initial(), operation, { ...eventOf(dot), hasObserved: false });
     if (decision.kind === 'rejected') throw new Error(decision.detail);
-    return eventOf(dot, { changes: [[field, policy.writeChange(decision.change)]] });
+    return { ...eventOf(dot), changes: [{ fieldKey, change: policy.writeChange(decision.change) }] };
   });
   const state = rebuildFromLog(type, events.length > 0 ? events : [eventOf('us:1')]);
   return {
     entity: { type: type.name, id },
     shard: 0,
-    state: canonicalText(encodeEntity(type, state)),
-    value: canonicalText(storedValue(type, state) ?? null),
+    state: canonicalText(encodeEntity(state)),
+    value: canonicalText(storedValue(state) ?? null),
   };
 }
 

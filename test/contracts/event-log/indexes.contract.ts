@@ -11,7 +11,6 @@ import {
   addWinsSet,
   boundedCounter,
   counter,
-  custom,
   flag,
   growOnlyCounter,
   lastWriterWins,
@@ -22,7 +21,7 @@ import {
   removeWinsSet,
 } from '@atoll/schema';
 import { SeededRandom } from '../../simulation/harness/seeded-random.js';
-import { cart, cursorRow, entityRow, otherActor, Writer } from './fixtures.js';
+import { cart, cursorRow, entityRow, otherActor, patchedRow, wholeRow, Writer } from './fixtures.js';
 import {
   build,
   indexedCart,
@@ -364,41 +363,41 @@ export function indexesContract(opened: () => { readonly log: EventLog; readonly
     );
   });
 
-  test('take U+0000, a lone surrogate and NaN from a custom policy', async () => {
-    const odd = custom({
-      name: 'odd',
-      version: 1,
-      initial: 0,
-      operations: ['count'],
-      samples: [{ op: 'count' }],
-      decide: () => ({ change: 1 }),
-      apply: (value: number, change: number) => value + change,
-      value: () => ({ text: '\0\\\0\ud800', average: NaN, '\0': '\\u0000' }),
+  test('take U+0000 and a lone surrogate that another region has written', async () => {
+    const of = (owner: string): EntityRow => ({
+      ...row('a'),
+      value: JSON.stringify({ 'odd:lww': { text: '\0\\\0\ud800', '\0': '\\u0000' }, 'owner:lww': owner }),
     });
-    const { type: withOdd, index } = indexedCart({ ...fields, odd }, { by: ['owner'] });
-    const of = (owner: string): EntityRow =>
-      rowAfter(withOdd, 'a', set('owner', owner), { field: 'odd', op: 'count' });
     await expectAfter(
       [[of('ada')], [of('\\u0000')]],
       [
-        [{ index, where: ['\\u0000'] }, ['a']],
-        [{ index, where: ['ada'] }, []],
+        [{ index: byOwner, where: ['\\u0000'] }, ['a']],
+        [{ index: byOwner, where: ['ada'] }, []],
       ],
     );
   });
 
-  test('take a value that an earlier policy of the field has left', async () => {
-    const units = indexedCart({ rank: boundedCounter({ min: 0 }) }, { orderBy: 'rank' }).index;
-    const left = (id: string, value: Json): EntityRow => ({
-      ...row(id),
-      value: JSON.stringify({ rank: value, tags: value, title: value }),
-    });
+  test('show each release only the writes under its own policy', async () => {
+    const counted = indexedCart({ rank: counter() }, { by: ['rank'] });
+    const registered = indexedCart(fields, { by: ['rank'] }).index;
     await expectAfter(
-      [[left('a', 7), left('b', { siblings: 1 }), left('c', 'x')]],
+      [[row('a', set('rank', 7)), rowAfter(counted.type, 'b', { field: 'rank', op: 'increment', by: 7 })]],
       [
-        [{ index: byTag, where: [7] }, ['a']],
-        [{ index: byTitle, where: [null, { siblings: 1 }] }, ['b']],
-        [{ index: units }, ['b', 'a', 'c']],
+        [{ index: registered, where: [7] }, ['a']],
+        [{ index: counted.index, where: [7] }, ['b']],
+        [{ index: counted.index, where: [0] }, ['a']],
+      ],
+    );
+  });
+
+  test('follow the patches of a large row, also for a field key with a comma', async () => {
+    const stock = indexedCart({ units: boundedCounter({ min: 0 }) }, { orderBy: 'units' });
+    const of = (by: number): EntityRow => rowAfter(stock.type, 'a', { field: 'units', op: 'increment', by });
+    await expectAfter(
+      [[wholeRow(of(1))], [patchedRow(of(1), of(2), ['note:lww', 'units:bounded(0,)'])]],
+      [
+        [{ index: stock.index, range: { lt: 2 } }, []],
+        [{ index: stock.index, range: { gte: 2 } }, ['a']],
       ],
     );
   });

@@ -83,11 +83,13 @@ export function patchesContract(opened: () => { readonly log: EventLog }): void 
         expect(await pagesOf(log, { index, where: [board] })).toEqual([board === present ? ['a'] : []]);
     };
     await writer.write({ entities: [wholeRow(first)] });
-    await writer.write({ entities: [patchedRow(first, rowOf('a', 'built'), ['board'])] });
+    await writer.write({ entities: [patchedRow(first, rowOf('a', 'built'), ['board:lww'])] });
     await build(log, index);
     await expectOnlyOn('built');
-    await writer.write({ entities: [patchedRow(first, rowOf('a', 'moved', '1'), ['note', 'board'])] });
-    await writer.write({ entities: [patchedRow(first, rowOf('a', 'moved', '2'), ['note'])] });
+    await writer.write({
+      entities: [patchedRow(first, rowOf('a', 'moved', '1'), ['note:lww', 'board:lww'])],
+    });
+    await writer.write({ entities: [patchedRow(first, rowOf('a', 'moved', '2'), ['note:lww'])] });
     await expectOnlyOn('moved');
     expect((await pageOf(log, { index, where: ['moved'] })).rows).toMatchObject([rowOf('a', 'moved', '2')]);
     const { fence } = writer.next({});

@@ -118,7 +118,7 @@ export function readsContract(opened: Opened): void {
       unapplied: [
         { dot: dotAt(2), entity, state: 'pending', reason: undecidedReason },
         { dot: dotAt(4), entity, state: 'pending', waitsFor: { actor: 'ap~c', seq: 1 } },
-        { dot: dotAt(5), entity, state: 'quarantined', reason: 'unknown_field' },
+        { dot: dotAt(5), entity, state: 'quarantined', reason: 'unknown_policy' },
       ],
     });
     await (await Writer.of(log, 1)).write({ discarded: [discardedAt(3)] });

@@ -1,7 +1,6 @@
 import {
   addWinsMap,
   addWinsSet,
-  custom,
   defineAtoll,
   entity,
   lastWriterWins,
@@ -11,19 +10,6 @@ import {
 } from '@atoll/schema';
 import { withHistory } from './with-history.js';
 
-const greatest = custom<string, string, { op: 'offer'; word: string }>({
-  name: 'greatest',
-  version: 1,
-  operations: ['offer'],
-  initial: '',
-  decide: (_value, { word }) => ({ change: String(word) }),
-  apply: (value, word) => (word > value ? word : value),
-  samples: [
-    { op: 'offer', word: 'a' },
-    { op: 'offer', word: 'b' },
-  ],
-});
-
 const customer = entity({
   fields: {
     register: lastWriterWins(),
@@ -32,7 +18,6 @@ const customer = entity({
     removed: removeWinsSet(),
     map: addWinsMap(lastWriterWins()),
     text: text(),
-    own: greatest,
   },
   // The entries of an order have the text itself, and the others a hash of it.
   indexes: { byRegister: { orderBy: 'register' }, byElement: { by: ['added'] } },

@@ -17,7 +17,7 @@ import { historyDays } from './with-history.js';
 const regions = ['us', 'eu', 'ap'];
 const entity = { type: 'customer', id: '42' };
 const marker = 'Lindqvist_';
-const places = ['register', 'values', 'added', 'removed', 'key', 'entry', 'text', 'own', 'note'];
+const places = ['register', 'values', 'added', 'removed', 'key', 'entry', 'text', 'note'];
 /** It has topics of its own, so the test can delete their records. */
 const deployment = `erasure-${randomBytes(3).toString('hex')}`;
 const topics = regions.map((region) => eventTopicOf(region, deployment));
@@ -34,7 +34,6 @@ async function write(harness: FaultHarness, region: string, id: string, prefix: 
     { field: 'removed', op: 'remove', element: word('removed') },
     { field: 'map', op: 'at', key: word('key'), then: { op: 'set', value: word('entry') } },
     { field: 'text', op: 'splice', index: 0, delete: 0, insert: `${word('text')}.` },
-    { field: 'own', op: 'offer', word: word('own') },
   ];
   const client = harness.client(region);
   const { version: observed } = await client.read({ ...entity, id });
@@ -95,10 +94,8 @@ it(
       await until(async () => 'atoll.index_entry' in (await markersInDatabase(marker, url)));
       const found = await markersInDatabase(marker, url);
       expect(found['atoll.event']).toEqual(wordsOf(['us', 'eu']));
-      // A state has no notes, and only the greater word of the custom policy.
-      expect(found['atoll.entity']).toEqual(
-        wordsOf(['us', 'eu']).filter((word) => !/note|own_eu/.test(word)),
-      );
+      // A state has no notes.
+      expect(found['atoll.entity']).toEqual(wordsOf(['us', 'eu']).filter((word) => !word.includes('note')));
       expect(Object.keys(found)).toContain('atoll.event_view');
     }
 

@@ -4,7 +4,7 @@ import type { LiveObject, LiveRows } from '@atoll/client/live';
 import { liveText, type LiveText } from '@atoll/client/live-text';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
-import { entityValue } from '@atoll/core/entity/entity-state.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import type { Command } from '@atoll/engine/ports/commands.js';
 import { timingDefault } from '@atoll/engine/ports/limits.js';
@@ -14,7 +14,7 @@ import type { SeededRandom } from '../harness/seeded-random.js';
 import { storedEntities } from '../checks/commit-checks.js';
 import type { ClientHistory } from '../checks/history-checks.js';
 import { request } from '../world/clients.js';
-import { accounts, addedField, visitsField } from '../world/entity-types.js';
+import { accounts, commonTypes, lastingField, partIn, visitsField } from '../world/entity-types.js';
 import type { SimWorld } from '../world/sim-world.js';
 import type { Swarm } from '../world/swarm.js';
 import { QueueChecks } from './queue-checks.js';
@@ -349,6 +349,9 @@ export class Browsers {
     if (this.world.observer.isForked) return undefined;
     const stored = this.storedValue();
     const textOf = (value: unknown): string => canonicalText((value ?? null) as Json);
+    // A browser gets a new field only with its next stream, which `checkEnd` checks. Only some releases merge the siblings of `word`.
+    const partOf = (value: unknown): unknown =>
+      value && { ...partIn(commonTypes.get(this.entity.type)!, value as object), word: null };
     for (const { name, tabs } of this.users)
       for (const { object, text, list } of tabs) {
         const { value, state } = object.current();
@@ -366,14 +369,13 @@ export class Browsers {
   /** A release adds a field without a new version. */
   private whyFieldIsMissing(): string | undefined {
     const { world, entity } = this;
-    const isDeclared = world.regions.every((region) => {
-      const field = world.anyProcess(region)?.service.types.get(entity.type)?.fields.get(addedField);
-      return field !== undefined && !field.declaredIn;
-    });
+    const isDeclared = world.regions.every((region) =>
+      world.anyProcess(region)?.service.types.get(entity.type)?.fields.has(lastingField),
+    );
     if (!isDeclared || world.observer.isForked) return undefined;
     const values = this.users.flatMap(({ tabs }) => tabs.map(({ object }) => object.current().value));
-    return values.some((value) => value && !Object.hasOwn(value, addedField))
-      ? `a tab does not have the field ${addedField}`
+    return values.some((value) => value && !Object.hasOwn(value, lastingField))
+      ? `a tab does not have the field ${lastingField}`
       : undefined;
   }
 
@@ -382,18 +384,13 @@ export class Browsers {
     const isShown = ({ entity }: { readonly entity: EntityRef }): boolean =>
       entityKey(entity) === entityKey(this.entity);
     const found = [...storedEntities(this.world.databases[0]!)].find(isShown);
-    return found && entityValue(found.type, found.state);
+    return found && entityValue(commonTypes.get(found.type.name)!, found.state);
   }
 }
 
 function whyPending({ name, tabs }: User, when: string): string | undefined {
   const isPending = tabs.some(({ object }) => object.current().pending > 0);
   return isPending ? `a change of ${name} is pending ${when}` : undefined;
-}
-
-/** A browser gets a new field only with its next stream. `checkEnd` checks that. */
-function partOf(value: unknown): unknown {
-  return value && { ...value, [addedField]: null };
 }
 
 function difference(shown: string, stored: string): string {

@@ -2,6 +2,7 @@ import type { EntityRef, JsonObject, Seen } from '@atoll/api/types.js';
 import { RequestIds, union, type EntityRecord } from '@atoll/client/internal';
 import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
+import { declaredName, named } from '@atoll/core/entity/declared-fields.js';
 import { addsSomething, type EntityType } from '@atoll/core/entity/entity-type.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { BrokenInvariant, withoutErased } from '../checks/commit-checks.js';
@@ -126,7 +127,7 @@ export class QueueChecks {
   }
 
   private mayWin(event: Event, steps: readonly string[]): boolean {
-    const hasAddedField = event.changes.some(({ field }) => !this.type.fields.has(field));
+    const hasAddedField = event.changes.some(({ fieldKey }) => !declaredName(this.type, fieldKey));
     return steps.some((step) => this.winsOver(event, step) || (step === '-/' && hasAddedField));
   }
 
@@ -140,11 +141,11 @@ export class QueueChecks {
 
   private stepsOf({ kind, changes: all }: Event): readonly string[] {
     if (kind === 'delete') return ['-/'];
-    const changes = all.filter(({ field }) => this.type.fields.has(field));
-    const steps = changes
+    const changes = all.filter(({ fieldKey }) => declaredName(this.type, fieldKey));
+    const steps = named(this.type, changes)
       .filter(({ field }) => field === 'cells' || field === 'bans')
       .map(({ field, change }) => stepOf(field, change as JsonObject));
-    return changes.length > 0 && addsSomething(this.type, { changes }) ? ['+/', ...steps] : steps;
+    return changes.length > 0 && addsSomething({ changes }) ? ['+/', ...steps] : steps;
   }
 
   private fail(sentence: string): void {

@@ -86,6 +86,7 @@ type Methods =
   | 'readMany'
   | 'query'
   | 'history'
+  | 'conflicts'
   | 'change'
   | 'remove'
   | 'changes'
@@ -134,6 +135,9 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
   readonly history: RegionClient['history'] = ({ type, id }, query, options) =>
     this.execute('GetHistory', { path: { type, id }, query }, options);
 
+  readonly conflicts: RegionClient['conflicts'] = (query = {}, options) =>
+    this.execute('ListConflicts', { query }, options);
+
   readonly change: RegionClient['change'] = ({ type, id }, change, options) =>
     this.execute('ChangeEntity', { path: { type, id }, body: change }, options);
 
@@ -154,6 +158,7 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
     const opening = this.call<string>(options, async (api, request, process) => {
       const feed = api.follow(readCall('FollowChanges', request, { query }), async (notification) => {
         if (faults.unreachable.has(this.region)) return stop();
+        world.observer.textReceived(JSON.stringify(notification));
         notifications.push(notification);
         changed.notify();
       });
@@ -235,9 +240,14 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
     const response = await Promise.race([world.respond(answer, (maxWaitMillis + 10_000) / pace), aborted]);
     if (response === undefined || random.chance(faults.responseLoss))
       throw new NoResponse(`${region} has not responded`, true);
-    if (response instanceof OperatingError)
-      throw new RequestRejected(problemOf(response, { requestId: '', region }) as never);
-    return JSON.parse(JSON.stringify(response.body), (key, value: unknown) =>
+    if (response instanceof OperatingError) {
+      const problem = problemOf(response, { requestId: '', region });
+      world.observer.textReceived(JSON.stringify(problem));
+      throw new RequestRejected(problem as never);
+    }
+    const text = JSON.stringify(response.body);
+    world.observer.textReceived(text);
+    return JSON.parse(text, (key, value: unknown) =>
       key === 'stalenessMs' && typeof value === 'number' ? value * pace : value,
     ) as Body;
   }

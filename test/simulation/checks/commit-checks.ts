@@ -10,15 +10,16 @@ import {
 } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
+import { policyOf } from '@atoll/core/crdt/field-key.js';
+import { withCatalog } from '@atoll/core/entity/catalog.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { everyField, openConflicts } from '@atoll/core/conflicts/conflicts.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
-import { decodeEntity, type EntityState, entityValue } from '@atoll/core/entity/entity-state.js';
+import { decodeEntity, storedValue, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { withDescriptions } from '@atoll/core/entity/known-types.js';
-import type { TypeDescription } from '@atoll/core/entity/type-compatibility.js';
 import { balanceOf, regionsWithEscrow, type Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
@@ -76,9 +77,9 @@ export class CommitChecks {
     }
     for (const row of part.entities) {
       const name = entityKey(row.entity);
-      const type = typesOfRelease.first.get(row.entity.type);
+      const type = typesOfRelease.second.get(row.entity.type);
       if (!type) continue;
-      const state = decodeEntity(type, parseJson(row.state) as Json);
+      const state = decodeEntity(parseJson(row.state) as Json);
       checkBounds(`${name} in ${region}`, type, state);
       if (nonNullTypes.includes(type.name)) checkNonNull(row.entity, entityValue(type, state));
       const isOfClient = ([actor, seq]: [string, number]): boolean =>
@@ -88,18 +89,17 @@ export class CommitChecks {
         `§11: ${name} exists in ${region} without the write of a client`,
       );
       checkConflictCounts(`${name} in ${region}`, row, type, state);
-      // The fields that all releases declare alike.
-      const value = canonicalText(
-        [...type.fields].map(([field, { policy }]) =>
-          policy.value(state.fields.get(field) ?? policy.initial()),
-        ),
-      );
+      // Also of a deleted entity, which has no stored value.
+      const fields = [...state.fields].map(([fieldKey, field]) => [
+        fieldKey,
+        policyOf(fieldKey).value(field),
+      ]);
+      const value = `${row.value} ${canonicalText(Object.fromEntries(fields) as JsonObject)}`;
       const key = `${name} ${canonicalText([...state.seen].sort() as unknown as Json)}`;
       const known = this.valuesBySeen.get(key) ?? value;
       check(known === value, `INV-4: equal seen, different values: ${key}: ${known} and ${value}`);
       this.valuesBySeen.set(key, value);
-      // Not at `*`: whether an update adds something there also depends on the field that releases dispute.
-      const conflicts = JSON.stringify(openConflicts(type, state, [...type.fields.keys()]));
+      const conflicts = JSON.stringify(openConflicts(type, state));
       const first = getOrPut(this.conflictsBySeen, key, () => conflicts);
       check(first === conflicts, `INV-7: equal seen, different conflicts: ${key}: ${first} and ${conflicts}`);
     }
@@ -135,7 +135,7 @@ export function isBookkeepingEvent({ changes }: Event): boolean {
   );
 }
 
-/** The row counts the open conflicts of its state, in each field of this type. */
+/** The row counts the open conflicts of its state, at each key. */
 export function checkConflictCounts(
   name: string,
   row: EntityRow,
@@ -143,7 +143,7 @@ export function checkConflictCounts(
   state: EntityState,
 ): void {
   const counts = parseJson(row.conflicts ?? '{}') as JsonObject;
-  for (const field of [everyField, ...type.fields.keys()]) {
+  for (const field of [everyField, ...state.fields.keys()] as const) {
     const { length } = openConflicts(type, state, [field]);
     check(
       length === (counts[field] ?? 0),
@@ -154,9 +154,9 @@ export function checkConflictCounts(
 
 /** INV-12: every bounded counter is within its bounds, and no region holds negative escrow, at any time. */
 function checkBounds(name: string, type: EntityType, state: EntityState): void {
-  for (const [field, { policy }] of type.fields) {
-    if (!isBoundedCounter(policy) || !state.fields.has(field)) continue;
-    const escrow = state.fields.get(field) as Escrow;
+  for (const [field, stored] of state.fields) {
+    const [policy, escrow] = [policyOf(field), stored as Escrow];
+    if (!isBoundedCounter(policy)) continue;
     const { value } = policy.value(escrow) as { readonly value: number };
     const { min, max = Infinity } = policy.bounds;
     check(value >= min && value <= max, `INV-12: ${field} of ${name} is ${value}`);
@@ -191,35 +191,22 @@ function cursorsOf({ shards }: MemoryDatabase): string {
   return streams.sort().join(', ');
 }
 
-/** Combining the descriptions again for each compaction would take 8% of the run time. */
-const combinedTypes = new WeakMap<TypeDescription, EntityType | undefined>();
-
-function typeOf(database: MemoryDatabase, name: string): EntityType | undefined {
-  const description = database.types.get(name);
-  if (!description) return typesOfRelease.second.get(name);
-  if (!combinedTypes.has(description))
-    combinedTypes.set(description, withDescriptions(typesOfRelease.second, [description]).get(name));
-  return combinedTypes.get(description);
+/** With all keys that the database has applied, whichever release has written them. */
+function typeOf({ catalog }: MemoryDatabase, name: string): EntityType | undefined {
+  const [declared, row] = [typesOfRelease.second.get(name), catalog.get(name)];
+  return declared && row ? withCatalog(declared, row.entry) : declared;
 }
 
-/** The entities of clients, as the last release reads them. @param entities default: all */
+/** The entities of clients. @param entities default: all */
 export function storedEntities(database: MemoryDatabase, entities?: readonly EntityRef[]) {
   const rows = entities?.flatMap((entity) => database.entities.get(entityKey(entity)) ?? []);
   return (rows ?? [...database.entities.values()]).flatMap(({ entity, shard, state }) => {
     const type = typeOf(database, entity.type);
-    return type ? [{ entity, shard, type, state: decodeEntity(type, parseJson(state) as Json) }] : [];
+    return type ? [{ entity, shard, type, state: decodeEntity(parseJson(state) as Json) }] : [];
   });
 }
 
-/** `undefined` if each state is stored under the policies that its region knows. */
-export function whyOutdated(databases: readonly MemoryDatabase[]): string | undefined {
-  for (const database of databases)
-    for (const { entity, state } of storedEntities(database))
-      if (state.isOutdated) return `${entityKey(entity)} is outdated in ${database.identity.region}`;
-  return undefined;
-}
-
-/** Checks that the states of each region are those of a fresh replay of the log (INV-1, INV-4, INV-6). */
+/** Checks that all regions have equal rows, with the values of a fresh replay of the log (INV-1, INV-4, INV-6). */
 export function checkConverged(databases: readonly MemoryDatabase[]): void {
   const [first] = databases;
   check(first !== undefined && whyNotQuiet(databases) === undefined, 'the regions store the same events');
@@ -235,10 +222,20 @@ export function checkConverged(databases: readonly MemoryDatabase[]): void {
       const found = stored.get(key);
       check(found !== undefined, `INV-1: ${key} has no state in ${region}`);
       checkClosed(`${key} in ${region}`, found.state.seen, events);
-      const shown = canonicalText(entityValue(found.type, found.state) ?? null);
-      check(shown === value, `INV-4: ${key} is ${shown} in ${region}, and its log gives ${value}`);
+      const row = database.entities.get(key)!;
+      for (const shown of [row.value ?? 'null', canonicalText(storedValue(found.state) ?? null)])
+        check(shown === value, `INV-4: ${key} is ${shown} in ${region}, and its log gives ${value}`);
+      const [own, other] = [row, first.entities.get(key)!].map(({ state }) => equalPartOf(state));
+      check(own === other, `INV-4: ${key} has the state ${own} in ${region}, and ${other} in another region`);
     }
   }
+}
+
+/** The text of a state without the part that may differ between regions (INV-4). */
+export function equalPartOf(state: string): string {
+  if (!state.startsWith('{')) return state;
+  const { dependencies: _dependencies, ...equal } = parseJson(state) as JsonObject;
+  return canonicalText(equal);
 }
 
 function discardedIn({ shards }: MemoryDatabase): string {
@@ -251,7 +248,7 @@ export function replayToPointInTime(
   entity: EntityRef,
   draw: (times: readonly number[]) => number,
 ) {
-  const type = withDescriptions(typesOfRelease[release], [...database.types.values()]).get(entity.type);
+  const type = typesOfRelease[release].get(entity.type);
   const events = database.shards.flatMap(({ histories, discarded }) =>
     (histories.get(entityKey(entity)) ?? [])
       .filter((record) => !discarded.has(dotKey(record)))
@@ -287,7 +284,7 @@ function replay(database: MemoryDatabase) {
       if (!entity || !type) continue;
       entities.set(key, {
         events,
-        value: canonicalText(entityValue(type, rebuildFromLog(type, withoutErased(events))) ?? null),
+        value: canonicalText(storedValue(rebuildFromLog(type, withoutErased(events))) ?? null),
       });
     }
   return entities;

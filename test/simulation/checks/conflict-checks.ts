@@ -6,9 +6,11 @@ import {
   includes,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
-import { everyField, fieldsLeftToUsers, openConflicts, sidesOf } from '@atoll/core/conflicts/conflicts.js';
+import { everyField, isLeftToUsers, openConflicts, sidesOf } from '@atoll/core/conflicts/conflicts.js';
+import { policyOf } from '@atoll/core/crdt/field-key.js';
+import { named as withNames, type Named } from '@atoll/core/entity/declared-fields.js';
 import type { Json } from '@atoll/core/encoding/json.js';
-import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { isErased } from '@atoll/core/entity/erasure.js';
 import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { entityKey, type Conflict, type EntityRef, type Event } from '@atoll/core/events/event.js';
@@ -51,7 +53,11 @@ interface Replayed {
 export class ConflictChecks {
   private readonly replayed: readonly Replayed[];
 
-  constructor(private readonly world: ObservedWorld) {
+  /** @param declared the types of the release that all regions run */
+  constructor(
+    private readonly world: ObservedWorld,
+    private readonly declared: EntityTypes,
+  ) {
     const database = world.databases[0]!;
     this.replayed = storedEntities(database).map(({ entity, type }) => {
       const events = logOf(database, entity);
@@ -71,18 +77,14 @@ export class ConflictChecks {
     const unnamed = new Map<EntityRef, readonly JudgedWrite[]>();
     for (const replayed of this.replayed) {
       const { entity, type, events } = replayed;
-      const origins = observer.origins.of(this.world.databases[0]!, type, events);
+      const onLostBranch = observer.origins.onLostBranch(this.world.databases[0]!, events);
       check(
-        observer.isForked || origins.onLostBranch.length === 0,
+        observer.isForked || onLostBranch.length === 0,
         `INV-8: without a fork, a context in ${entityKey(entity)} names other events than its region had seen`,
       );
-      const { writes, violations } = judgeConflicts(type, events, replayed, origins);
+      const { writes, violations } = judgeConflicts(type, events, replayed, { onLostBranch });
       check(violations.length === 0, `§4: in ${entityKey(entity)}, ${violations.join('; ')}`);
       for (const { fate } of writes) this.world.tally(`write ${fate}`);
-      if (
-        writes.some(({ field, fate }) => fate === 'named' && type.fields.get(field)?.revision !== undefined)
-      )
-        this.world.tally('write of a revised field named');
       for (const situation of situationsOf(replayed)) this.world.tally(situation);
       const behind = writes.filter(({ fate }) => fate === 'behind a named write');
       if (behind.length > 0) unnamed.set(entity, behind);
@@ -97,7 +99,7 @@ export class ConflictChecks {
       const row = database.entities.get(entityKey(entity))!;
       const name = `${entityKey(entity)} in ${region}`;
       checkConflictCounts(name, row, type, state);
-      const needsDecision = openConflicts(type, state, fieldsLeftToUsers(type)).length > 0;
+      const needsDecision = openConflicts(type, state).some(({ fieldKey }) => isLeftToUsers(type, fieldKey));
       check(
         needsDecision === (row.needsDecision ?? false),
         `§4: needsDecision of ${name} is ${row.needsDecision}`,
@@ -118,12 +120,12 @@ export class ConflictChecks {
   ): void {
     const name = `INV-7: the ${state} conflicts of ${sources.map(({ identity }) => identity.region).join()}`;
     for (const { entity, seen, events, [state]: named } of this.replayed) {
-      const logged = withSidesAmong(withoutErased(events), named);
+      const logged = withNames(this.declared.get(entity.type)!, withSidesAmong(withoutErased(events), named));
       const key = entityKey(entity);
       // Regions write to entities with leases by themselves.
       if (sources.some(({ entities }) => !covers(seen, seenOf(entities.get(key)!.state)))) continue;
       const compacted = sources.map((database) => baseSnapshotVersion(database, entity));
-      const isInHistory = ({ metBy }: LoggedConflict): boolean =>
+      const isInHistory = ({ metBy }: Named<LoggedConflict>): boolean =>
         !metBy || !compacted.some((version) => includes(version, metBy));
       const listed = all.filter((one) => entityKey(one.entity) === key).map((one) => textOf(withDots(one)));
       const allowed = new Set(logged.map(textOf));
@@ -201,24 +203,21 @@ function withSidesAmong(
     .filter((one) => sidesOf(one).length > 0);
 }
 
-function withDots({ field, path, sides, metBy }: ListedConflict): LoggedConflict {
+function withDots({ field, path, sides, metBy }: ListedConflict): Named<LoggedConflict> {
   const dotsOf = (isKept: boolean): readonly Dot[] =>
     sides.filter(({ kept }) => kept === isKept).map(({ dot }) => dot);
   return { field, path, kept: dotsOf(true), lost: dotsOf(false), metBy };
 }
 
-function textOf({ field, path, kept, lost, metBy }: LoggedConflict): string {
+function textOf({ field, path, kept, lost, metBy }: Named<LoggedConflict>): string {
   const sides = `kept ${kept.map(dotKey).join()}, lost ${lost.map(dotKey).join()}`;
   return `${[field, ...path].join('/')} (${sides}${metBy ? `, met by ${dotKey(metBy)}` : ''})`;
 }
 
 /** The policies and features that the conflicts of an entity involve. */
 function* situationsOf({ type, events, open, past }: Replayed): Iterable<string> {
-  for (const { field } of [...open, ...past]) {
-    const declared = type.fields.get(field);
-    yield `conflict of ${field === everyField ? type.onDelete : declared?.policy.name}`;
-    if (declared?.revision !== undefined) yield 'conflict of a revised field';
-  }
+  for (const { fieldKey } of [...open, ...past])
+    yield `conflict of ${fieldKey === everyField ? type.onDelete : policyOf(fieldKey).name}`;
   const left = withoutErased(events);
   for (const event of events.filter(({ met }) => met)) {
     if (!left.includes(event)) yield 'conflict erased';
@@ -226,8 +225,8 @@ function* situationsOf({ type, events, open, past }: Replayed): Iterable<string>
     if (events.some((other) => other !== event && other.mutation.id === event.mutation.id))
       yield 'conflict met by a retried command';
   }
-  const withDeletes = [...open, ...past].filter(({ field }) => field === everyField);
+  const withDeletes = [...open, ...past].filter(({ fieldKey }) => fieldKey === everyField);
   const sides = new Set(withDeletes.flatMap(sidesOf).map(dotKey));
-  for (const { field } of events.flatMap(({ dot, changes }) => (sides.has(dotKey(dot)) ? changes : [])))
-    yield `delete concurrent with ${type.fields.get(field)?.policy.name}`;
+  for (const { fieldKey } of events.flatMap(({ dot, changes }) => (sides.has(dotKey(dot)) ? changes : [])))
+    yield `delete concurrent with ${policyOf(fieldKey).name}`;
 }

@@ -1,11 +1,11 @@
 import { encodeVersion } from '@atoll/api/etag.js';
 import { AtollError, type Changed, type EntityApi } from '@atoll/client';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
-import type { Json } from '@atoll/core/encoding/json.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
 import { createSimClient } from '../browsers/sim-service.js';
 import { request } from '../world/clients.js';
+import { commonTypes, partIn } from '../world/entity-types.js';
 import type { SimWorld } from '../world/sim-world.js';
 import type { Swarm } from '../world/swarm.js';
 
@@ -29,8 +29,7 @@ export class FollowedCopy {
     private readonly random: SeededRandom,
     scope: 'entity' | 'type',
   ) {
-    // Not every release has the type `late`.
-    const { type, id } = random.pick(swarm.entities.filter((one) => one.type !== 'late'));
+    const { type, id } = random.pick(swarm.entities.filter((one) => commonTypes.has(one.type)));
     this.type = type;
     this.id = scope === 'entity' ? id : undefined;
   }
@@ -44,9 +43,9 @@ export class FollowedCopy {
   }
 
   async checkEnd(eventually: (whyNot: () => Promise<string | undefined>) => Promise<void>): Promise<void> {
-    const { world, swarm } = this;
-    // The guide demands that after lost writes, and after a deploy that changes how values are read.
-    const isRebuilt = world.observer.lost.size > 0 || world.observer.isForked || swarm.has('disputes');
+    const { world } = this;
+    // The guide demands that after lost writes.
+    const isRebuilt = world.observer.lost.size > 0 || world.observer.isForked;
     if (isRebuilt) this.interrupt('to rebuild');
     await eventually(() => this.whyNotEqual());
     if (!isRebuilt) world.tally('follower equal to its region');
@@ -109,10 +108,11 @@ export class FollowedCopy {
     );
     if (page === undefined || page instanceof OperatingError)
       return `${type} cannot be listed: ${String(page)}`;
-    // Values also depend on the release, and those of bounded counters on the region.
-    const hasValues = !this.swarm.has('deploys') && !this.swarm.has('disputes');
+    // Only some releases merge the siblings of `word`. The values of bounded counters depend on the region.
+    const textOf = (value: unknown): string =>
+      canonicalText({ ...partIn(commonTypes.get(type)!, value as object), word: null });
     const lineOf = (id: string, version: string, value: unknown): string =>
-      `${id} ${version} ${hasValues ? canonicalText(value as Json).replaceAll(/"escrowHere":\d+,/g, '') : ''}`;
+      `${id} ${version} ${textOf(value).replaceAll(/"escrowHere":\d+,/g, '')}`;
     const stored = page.outcomes
       .filter(({ entity }) => entity.id === (this.id ?? entity.id))
       .map(({ entity, seen, value }) => lineOf(entity.id, encodeVersion(seen), value));

@@ -30,7 +30,7 @@ function checkSum(database: MemoryDatabase): void {
   for (const key of partition) {
     const { value, state = '' } = database.entities.get(key) ?? {};
     if (state.includes('"erased"')) return;
-    sum += value ? ((parseJson(value) as { readonly coins?: number }).coins ?? 0) : 0;
+    sum += value ? ((parseJson(value) as Record<string, number>)['coins:counter'] ?? 0) : 0;
   }
   if (sum !== 0)
     throw new BrokenInvariant(

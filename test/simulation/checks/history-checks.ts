@@ -1,15 +1,23 @@
 import { checkPlace } from '../../histories/consistency/linearizability.js';
+import { declaredFields } from '@atoll/core/entity/declared-fields.js';
+import { storedValue } from '@atoll/core/entity/entity-state.js';
 import type { PlaceOperation } from '@atoll/demo/history/single-place.js';
 import { dotKey, formatDot, sameDot } from '@atoll/core/clocks/dot.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
-import type { Escrow } from '@atoll/core/crdt/escrow/escrow.js';
+import { balancesByRegion, type Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
-import { entityValue } from '@atoll/core/entity/entity-state.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Command, CommandPart, FieldOperation, WriteOutcome } from '@atoll/engine/ports/commands.js';
 import type { MutationRow } from '@atoll/engine/ports/stores/mutation-store.js';
 import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
-import { accounts, visitsField } from '../world/entity-types.js';
+import {
+  accounts,
+  addedField,
+  commonTypes,
+  releases,
+  typesOfRelease,
+  visitsField,
+} from '../world/entity-types.js';
 import { check, readEvent, storedEntities } from './commit-checks.js';
 import type { Observer } from './observer.js';
 
@@ -41,7 +49,18 @@ export interface ClientHistory {
 /** Ids of entities that only the checks write. */
 export const probePrefix = 'probe:';
 
-const counterFields = [visitsField, 'count', 'coins', 'units', 'held', 'left', 'seats'];
+const counterFields = [visitsField, addedField, 'count', 'coins', 'units', 'held', 'left', 'seats', 'spare'];
+
+/** The counters that any release declares in a type. */
+function countersOf(type: string) {
+  const fields = releases.flatMap((release) =>
+    declaredFields(typesOfRelease[release].get(type) ?? { fields: new Map() }),
+  );
+  const counters = fields.filter(
+    ({ name, policy }) => counterFields.includes(name) && policy.name.endsWith('counter'),
+  );
+  return new Map(counters.map((field) => [field.fieldKey, field])).values();
+}
 
 const partsOf = (command: Command): readonly CommandPart[] => [command, ...(command.also ?? [])];
 
@@ -57,7 +76,7 @@ function operationsOn({ command }: SentCommand, entity: EntityRef, field: string
 
 function amountOf(sent: SentCommand, entity: EntityRef, field: string): number {
   const signs: Readonly<Record<string, number>> = { increment: 1, refund: 1, spend: -1 };
-  return sum(operationsOn(sent, entity, field).map(({ op, by }) => (signs[op] ?? 0) * Number(by)));
+  return sum(operationsOn(sent, entity, field).map(({ op, by }) => (signs[op] ?? 0) * Number(by ?? 0)));
 }
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0);
@@ -88,17 +107,23 @@ export class HistoryChecks {
     }
     for (const { entity, type, state } of storedEntities(this.database)) {
       if (this.wasDeleted(entity) || entity.id.startsWith(probePrefix)) continue;
-      const value = entityValue(type, state);
-      for (const [field, { policy }] of type.fields) {
-        if (!counterFields.includes(field)) continue;
-        const shown = value?.[field] ?? 0;
-        if (!isBoundedCounter(policy) || !value) this.checkCounter(entity, field, Number(shown), new Set());
-        else if (state.fields.has(field)) {
+      const value = storedValue(state);
+      for (const { name: field, fieldKey, policy } of countersOf(type.name)) {
+        const shown = value?.[fieldKey] ?? 0;
+        if (!isBoundedCounter(policy) || !value?.[fieldKey])
+          this.checkCounter(entity, field, Number(shown), new Set());
+        else {
           const { value: free, reserved = 0 } = shown as {
             readonly value: number;
             readonly reserved?: number;
           };
-          const { discarded } = (state.fields.get(field) as Escrow).revocations;
+          const escrow = state.fields.get(fieldKey) as Escrow;
+          const { discarded } = escrow.revocations;
+          const held = sum([...balancesByRegion(escrow, policy.initialEscrow, 'spend').values()].map(Number));
+          check(
+            type.consistency === 'strong' || reserved > 0 || held === free - policy.bounds.min,
+            `INV-12: ${fieldKey} of ${entityKey(entity)} is ${free}, and the regions hold ${held} units`,
+          );
           // Of a retried command, the canonical attempt counts.
           const undone = [...discarded].filter((dot) =>
             sameDot(state.attempts.get(dotKey(dot))?.[0] ?? dot, dot),
@@ -190,6 +215,8 @@ export class HistoryChecks {
     return this.history.commands.find(
       (sent) =>
         this.mustCount(sent) &&
+        // A process announces only the types that its release declares.
+        commonTypes.has(sent.command.entity.type) &&
         !isTransfer(sent.command) &&
         sent.acknowledgements.every(({ outcome }) => outcome.changed) &&
         !this.recordsOf(sent).some(isAnnounced),

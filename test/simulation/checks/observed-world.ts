@@ -1,3 +1,4 @@
+import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { ManualClock } from '../harness/manual-clock.js';
 import type { MemoryClusters } from '@atoll/adapters/memory/memory-clusters.js';
 import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
@@ -11,6 +12,8 @@ export interface ObservedWorld {
   readonly clusters: MemoryClusters;
   readonly databases: readonly MemoryDatabase[];
   database(region: string): { readonly memory: MemoryDatabase };
+  /** The types of the processes of a region, if all of them run one release. */
+  declaredIn(region: string): EntityTypes | undefined;
   /** Adds a line to the trace. */
   note(line: string): void;
   /** Counts a situation. */

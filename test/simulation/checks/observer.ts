@@ -2,6 +2,7 @@ import { dotKey, formatDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { driftMillisMax } from '@atoll/core/clocks/hybrid-timestamp.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { isLogEntity } from '@atoll/core/consensus/records.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { unpackEvents } from '@atoll/core/events/event-pack.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
@@ -13,6 +14,7 @@ import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
 import type { ReadOutcome } from '@atoll/engine/reads/read-result.js';
 import { isAwaited } from '@atoll/engine/shard/unapplied-seqs.js';
 import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
+import { addressField } from '../world/entity-types.js';
 import type { ObservedWorld } from './observed-world.js';
 import { CausalOracle, type KnownEvent } from './causal-oracle.js';
 import {
@@ -30,6 +32,7 @@ import { EventOrigins } from './event-origins.js';
 import { checkGroups } from './group-checks.js';
 import { GuaranteeChecks, type CheckedRead } from './guarantee-checks.js';
 import { checkOutbox, checkValuesPublished } from './publishing-checks.js';
+import { checkAddress, checkDeclaredFields, checkNoKey, checkOwnEvent } from './release-checks.js';
 import { checkLoss, RetentionChecks, type Compaction } from './retention-checks.js';
 import { StrongChecks } from './strong-checks.js';
 
@@ -155,6 +158,18 @@ export class Observer {
     if (value && nonNullTypes.includes(entity.type))
       this.world.tally(`required field of ${entity.type} read`);
     this.check(() => checkNonNull(entity, value));
+    this.check(() => checkAddress(value?.[addressField]));
+    this.textReceived(JSON.stringify(value ?? null));
+  }
+
+  /** @param type as the process that was asked declares it */
+  fieldsShown(type: EntityType, read: ReadOutcome): void {
+    this.check(() => checkDeclaredFields(type, read));
+  }
+
+  /** A response or an error that a client has received. */
+  textReceived(text: string): void {
+    this.check(() => checkNoKey(text));
   }
 
   wasRead(
@@ -323,7 +338,8 @@ export class Observer {
       throw new BrokenInvariant(`${name} writes its waiting events again and again`);
   }
 
-  private eventStored({ identity }: MemoryDatabase, event: Event): void {
+  private eventStored(memory: MemoryDatabase, event: Event): void {
+    const { identity } = memory;
     const { entity, dot, shard, mutation, time } = event;
     if (dot.actor !== identity.actor) return;
     // PROTOCOL §10: also if the wall clock of the process is wrong.
@@ -332,6 +348,7 @@ export class Observer {
       throw new BrokenInvariant(`§10: ${dotKey(dot)} is stamped ${aheadMillis} ms ahead of the time`);
     if (mutation.id.includes('.restart.')) this.world.tally('restart record');
     if (isLogEntity(entity)) return;
+    checkOwnEvent(this.world, memory, event, this.world.declaredIn(identity.region));
     if (event.erasure !== undefined)
       this.world.tally(event.epoch === undefined ? 'erasure' : 'strong erasure');
     if (event.note === 'expired') {

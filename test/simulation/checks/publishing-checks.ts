@@ -2,7 +2,8 @@ import { dotKey, regionOf } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
-import { decodeEntity, entityValue } from '@atoll/core/entity/entity-state.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
+import { decodeEntity } from '@atoll/core/entity/entity-state.js';
 import { isBookkeeping } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type Event } from '@atoll/core/events/event.js';
 import type { PublishedRecord } from '@atoll/core/events/published-event.js';
@@ -10,10 +11,11 @@ import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
 import { isDiscarded } from '@atoll/engine/shard/escrow-fields.js';
 import { testHashing } from '../harness/memory-auth.js';
 import { findSeq, type MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
-import { typesOfRelease, unlistedFields } from '../world/entity-types.js';
+import { commonTypes, unlistedFields } from '../world/entity-types.js';
 import { check, readEvent, storedEntities, withoutErased } from './commit-checks.js';
 import { logOf } from './erasure-checks.js';
 import type { ObservedWorld } from './observed-world.js';
+import { checkNoKey } from './release-checks.js';
 
 interface RunFacts {
   /** These regions have not applied the events that they have copied. */
@@ -40,6 +42,7 @@ export function checkOutbox(
       `${name} keeps records of the erased ${entityKey(entity)}`,
     );
   for (const { entity, body } of outbox) {
+    checkNoKey(body);
     const { metadata, changedFields, value } = (JSON.parse(body) as PublishedRecord).data;
     check(
       ![...changedFields, ...Object.keys(value ?? {})].some((field) => unlistedFields.has(field)),
@@ -80,12 +83,10 @@ export function checkValuesPublished(
 ): void {
   const published = new Set(outbox.map(({ entity }) => entityKey(entity)));
   for (const row of entities) {
-    const [key, type] = [entityKey(row.entity), typesOfRelease.first.get(row.entity.type)];
+    const [key, type] = [entityKey(row.entity), commonTypes.get(row.entity.type)];
     if (!type || published.has(key)) continue;
     const [before, after] = [rowsBefore.get(key), row].map((one) =>
-      textWithoutEscrow(
-        one && listedPart(entityValue(type, decodeEntity(type, JSON.parse(one.state) as Json))),
-      ),
+      textWithoutEscrow(one && listedPart(entityValue(type, decodeEntity(JSON.parse(one.state) as Json)))),
     );
     check(
       before === after,
@@ -99,7 +100,7 @@ export function checkPublishedCommands(world: ObservedWorld, run: RunFacts): voi
   const database = world.databases[0]!;
   const { hasLosses, hasMoves } = run;
   for (const { entity, type, state } of storedEntities(database)) {
-    if (!typesOfRelease.first.has(entity.type)) continue;
+    if (!commonTypes.has(entity.type)) continue;
     const log = logOf(database, entity);
     const records = world.regions
       .flatMap((region) => world.clusters.cluster(region).published.get(entity.type) ?? [])
@@ -117,7 +118,7 @@ export function checkPublishedCommands(world: ObservedWorld, run: RunFacts): voi
         );
     for (const event of withoutErased(log)) {
       if (event.erasure !== undefined || isDiscarded(type, state, event.dot)) continue;
-      if (isBookkeeping(type, event) && !event.domainEvent) continue;
+      if (isBookkeeping(event) && !event.domainEvent) continue;
       checkCommand(world, event, byId.get(idOf(event)) ?? [], run);
     }
   }

@@ -1,7 +1,8 @@
 import { compare, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
-import { decodeEntity, entityValue } from '@atoll/core/entity/entity-state.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
+import { decodeEntity } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { keysOf, matchesWhere, type IndexDefinition } from '@atoll/core/entity/index-definition.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
@@ -44,16 +45,18 @@ export function checkPages(
   pages: readonly ObservedPage[],
 ): number {
   const matches = (value: JsonObject): boolean => groups.some((keys) => matchesWhere(index, keys, value));
+  const byKey = (value: JsonObject): JsonObject =>
+    Object.fromEntries(index.by.map(({ name, fieldKey }) => [fieldKey, value[name] ?? null]));
   const returned = pages.flatMap(({ outcomes }) => outcomes);
   for (const { entity, value } of returned)
     check(
-      value !== undefined && matches(value),
+      value !== undefined && matches(byKey(value)),
       `§14: a query for ${JSON.stringify(groups)} returned ${entityKey(entity)} as ${JSON.stringify(value)}`,
     );
   const placeOf = (row: EntityRow | undefined): string | undefined => {
     const value = JSON.parse(row?.value ?? 'null') as JsonObject | null;
     if (!value || !matches(value)) return undefined;
-    return JSON.stringify(index.orderBy && keysOf(index.orderBy, value));
+    return JSON.stringify(index.orderBy && keysOf(index.orderBy, value[index.orderBy.fieldKey]));
   };
   let unchanged = 0;
   for (const [id, row] of pages[0]?.before ?? []) {
@@ -73,8 +76,7 @@ export function checkStoredValues(type: EntityType, { outcomes, before, after }:
   for (const { entity, value = {}, seen, conflicts } of outcomes) {
     const row = after.get(entity.id);
     if (!row || row.state !== before.get(entity.id)?.state) continue;
-    const state = decodeEntity(type, JSON.parse(row.state) as Json);
-    if (state.isOutdated) continue;
+    const state = decodeEntity(JSON.parse(row.state) as Json);
     const names = Object.keys(value).filter((name) => !type.fields.get(name)?.policy.localValue);
     const textOf = (of: JsonObject = {}): string => canonicalText(names.map((name) => of[name] ?? null));
     check(

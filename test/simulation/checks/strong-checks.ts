@@ -1,10 +1,12 @@
 import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { firstMembership, isMajority, type Membership } from '@atoll/core/consensus/membership.js';
-import { isMembership, readMemberships } from '@atoll/core/consensus/records.js';
+import { isMembership, membershipType, readMemberships } from '@atoll/core/consensus/records.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import type { JsonObject } from '@atoll/core/encoding/json.js';
+import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
+import { decodeEntity } from '@atoll/core/entity/entity-state.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import { lastCompactedVector } from '@atoll/engine/ports/stores/compaction-store.js';
@@ -45,8 +47,9 @@ export class StrongChecks {
   }
 
   /** All databases must show the same sequence of memberships. */
-  private addMemberships({ value }: EntityRow): void {
-    const decided = readMemberships(value ? (parseJson(value) as JsonObject) : undefined) ?? [];
+  private addMemberships({ state }: EntityRow): void {
+    const decided =
+      readMemberships(entityValue(membershipType, decodeEntity(parseJson(state) as Json))) ?? [];
     for (const [at, membership] of decided.entries()) {
       const [one, other] = [this.known[at] ?? membership, membership].map((each) => JSON.stringify(each));
       check(one === other, `INV-11: membership ${membership.number} was decided twice: ${one} and ${other}`);

@@ -1,12 +1,10 @@
-import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
-import type { JsonObject } from '@atoll/core/encoding/json.js';
-import { entityValue } from '@atoll/core/entity/entity-state.js';
+import { entityValue } from '@atoll/core/entity/declared-fields.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import type { PublishedChange } from '@atoll/core/events/published-event.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
 import { request } from '../world/clients.js';
-import { addedField, typesOfRelease } from '../world/entity-types.js';
+import { commonTypes, partIn, typesOfRelease } from '../world/entity-types.js';
 import type { SimWorld } from '../world/sim-world.js';
 import type { Swarm } from '../world/swarm.js';
 import { storedEntities } from './commit-checks.js';
@@ -53,14 +51,19 @@ export class TopicConsumers {
       if (database.shards.some(({ outbox }) => outbox.length > 0))
         return `the outbox of ${region} is not empty`;
       const projection = this.project(region, actor);
-      for (const { entity, type, state } of storedEntities(database)) {
-        if (!typesOfRelease[this.world.releaseOf(region)].has(entity.type)) continue;
+      const declared = typesOfRelease[this.world.releaseOf(region)];
+      for (const { entity, state } of storedEntities(database)) {
+        // A deploy publishes nothing, so a record can be of any release. `checkEnd` has published the later types again.
+        const type =
+          (this.swarm.has('deploys') && commonTypes.get(entity.type)) || declared.get(entity.type)!;
         const { value = null, valueOmitted } = projection.get(entityKey(entity)) ?? {};
         projection.delete(entityKey(entity));
         const stored = listedPart(entityValue(type, state)) ?? null;
         // The projection reads such an entity from its region.
         if (valueOmitted && stored) continue;
-        const [found, expected] = comparable(value as JsonObject | null, stored);
+        const [found, expected] = [value ? partIn(type, value as object) : null, stored].map(
+          textWithoutEscrow,
+        );
         if (found !== expected)
           return `the projection of ${region} has ${found} for ${entityKey(entity)}, not ${expected}`;
       }
@@ -96,14 +99,4 @@ export class TopicConsumers {
     } while (after !== undefined);
     return undefined;
   }
-}
-
-/** A deploy publishes nothing. So the added field counts only if the record has it, and the empty values of its policies are equal. */
-function comparable(found: JsonObject | null, expected: JsonObject | null): readonly string[] {
-  return [found, expected].map((value) => {
-    if (!value) return 'null';
-    const { [addedField]: added = null, ...others } = value;
-    const isEmpty = ['null', '[]', '0'].includes(canonicalText(added));
-    return textWithoutEscrow(isEmpty || found?.[addedField] === undefined ? others : value);
-  });
 }

@@ -1,8 +1,7 @@
 import { assert } from '@atoll/core/encoding/assert.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
 import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
-import type { JsonObject } from '@atoll/core/encoding/json.js';
-import type { EntityTypes, Field } from '@atoll/core/entity/entity-type.js';
+import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { Memberships } from '@atoll/core/consensus/membership.js';
 import { sleep } from '@atoll/engine/ports/clock.js';
 import type { Command } from '@atoll/engine/ports/commands.js';
@@ -79,15 +78,12 @@ export const likes: EntityTypes = new Map([
   ],
 ]);
 
-/** The types, of which one applies all its fields by other rules, as the descriptions of its policies say. */
+/** The types, of which one has another `onDelete`. A region with them quarantines the events of that type from the other regions. */
 export function appliedOtherwise(types: EntityTypes, name: string): EntityTypes {
   const type = types.get(name);
   assert(type !== undefined, `there is no type ${name}`);
-  const fields = [...type.fields].map(([field, { policy }]): [string, Field] => {
-    const description = { ...(policy.description as JsonObject), option: 'another' };
-    return [field, { policy: { ...policy, description } }];
-  });
-  return new Map([...types, [name, { ...type, fields: new Map(fields) }]]);
+  const onDelete = type.onDelete === 'update-wins' ? 'delete-wins' : 'update-wins';
+  return new Map([...types, [name, { ...type, onDelete }]]);
 }
 
 /**

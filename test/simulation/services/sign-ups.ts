@@ -64,10 +64,12 @@ export function checkUniqueValues(database: MemoryDatabase): void {
       value ? { id, value: JSON.parse(value) as Record<string, string> } : [],
     );
   const users = existing('user');
-  const values = users.flatMap(({ value }) => unique.fields.map((field) => `${field} ${value[field]}`));
+  const values = users.flatMap(({ value }) =>
+    unique.fields.map((field) => `${field} ${value[`${field}:lww`]}`),
+  );
   check(new Set(values).size === values.length, `a unique value has two owners: ${values.sort().join()}`);
   const claimed = existing('claim')
-    .map(({ value }) => value['owner'])
+    .map(({ value }) => value['owner:lww'])
     .sort()
     .join();
   const needed = users

@@ -1,35 +1,13 @@
-import { custom } from '@atoll/core/crdt/policies.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { decodeEntity, storedValue } from '@atoll/core/entity/entity-state.js';
-import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type { Cause } from '@atoll/engine/ports/verification.js';
 import { testHashing } from '../harness/memory-auth.js';
 import type { EventRecord, MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
-
-/** The types `ordered` and `impure`, whose field `word` has a faulty policy with the operation `put`. */
-export function faultyTypes(): EntityTypes {
-  let calls = 0;
-  const typeOf = (name: string, apply: (value: string, word: string) => string): [string, EntityType] => {
-    const policy = custom<string, string>({
-      name,
-      version: 1,
-      operations: ['put'],
-      initial: '',
-      decide: (_value, { value }) => ({ change: value as string }),
-      apply,
-    });
-    const fields = new Map([['word', { policy }]]);
-    return [name, { name, schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual', fields }];
-  };
-  return new Map([
-    typeOf('ordered', (value, word) => value + word),
-    typeOf('impure', () => String((calls += 1))),
-  ]);
-}
 
 /** An entity in one database. Its last event has raised the counter `field`. */
 export interface Victim {
@@ -65,7 +43,9 @@ export const damages = {
   'value changed': {
     cause: 'row',
     plant: (victim) =>
-      changeRow(victim, ({ value }) => ({ value: value!.replace(`"${victim.field}":`, '$&9') })),
+      changeRow(victim, ({ value }) => ({
+        value: value!.replace(new RegExp(keyPattern(victim.field)), '$&9'),
+      })),
   },
   'conflict counts changed': {
     cause: 'row',
@@ -119,9 +99,12 @@ export const damages = {
 } satisfies Record<string, Damage>;
 export type DamageKind = keyof typeof damages;
 
+/** The key of a field in JSON, with any policy. */
+const keyPattern = (field: string): string => `"${field}:[^"]+":`;
+
 /** In the text of a state or a base snapshot. */
 export const raiseCounter = (text: string, field: string): string =>
-  text.replace(new RegExp(`"${field}":\\{"[^"]+":\\[?`), '$&9');
+  text.replace(new RegExp(`${keyPattern(field)}\\{"[^"]+":\\[?`), '$&9');
 
 /** In the text of an event. */
 export const raiseIncrement = (text: string): string => text.replace('"by":', '$&7');
@@ -135,7 +118,7 @@ function changeRow({ database, entity }: Victim, change: (row: EntityRow) => Par
 function changeState(victim: Victim, change: (state: string) => string): void {
   changeRow(victim, (row) => {
     const state = change(row.state);
-    const value = storedValue(victim.type, decodeEntity(victim.type, parseJson(state) as Json));
+    const value = storedValue(decodeEntity(parseJson(state) as Json));
     return { state, value: canonicalText(value!) };
   });
 }

@@ -1,8 +1,4 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
-import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
-import type { JsonObject } from '@atoll/core/encoding/json.js';
-import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { withDescriptions } from '@atoll/core/entity/known-types.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Command, FieldOperation } from '@atoll/engine/ports/commands.js';
@@ -11,9 +7,9 @@ import type { Cause, Finding } from '@atoll/engine/ports/verification.js';
 import { testHashing } from '../harness/memory-auth.js';
 import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
-import { check, whyNotQuiet } from '../checks/commit-checks.js';
+import { check, equalPartOf, whyNotQuiet } from '../checks/commit-checks.js';
 import { request } from '../world/clients.js';
-import { requiredOperations, typesOfRelease, visitsField } from '../world/entity-types.js';
+import { requiredOperations, typesOfRelease, visitsField, visitsKey } from '../world/entity-types.js';
 import { causeFaults } from '../world/faults.js';
 import type { SimWorld } from '../world/sim-world.js';
 import type { Swarm } from '../world/swarm.js';
@@ -31,8 +27,6 @@ interface Planned {
 
 const visit: FieldOperation = { field: visitsField, op: 'increment', by: 1 };
 const busy: EntityRef = { type: 'likes', id: 'busy' };
-const ordered: EntityRef = { type: 'ordered', id: 'a' };
-const impure: EntityRef = { type: 'impure', id: 'a' };
 
 /** Damage that fits an entity of any type. */
 const anyDamage: readonly Omit<Planned, 'entity'>[] = [
@@ -53,7 +47,7 @@ const anyDamage: readonly Omit<Planned, 'entity'>[] = [
 
 /**
  * The last part of a run with `repair`. It damages the entities that clients have used, and further ones. While another entity is
- * written all the time, a verification must name exactly these, and repairs must leave only the policy that is not pure.
+ * written all the time, a verification must name exactly these, and repairs must leave none.
  */
 export class DamagedRegions {
   /** By region and entity: what a verification must name. */
@@ -195,12 +189,6 @@ export class DamagedRegions {
       );
       await this.eventually(() => whyNotQuiet(world.databases));
     };
-    const put = (region: string, entity: EntityRef) =>
-      this.write(region, entity, [{ field: 'word', op: 'put', value: region }]);
-    await Promise.all([
-      ...world.regions.map((region) => put(region, ordered)),
-      put(random.pick(world.regions), impure),
-    ]);
     await writeAll();
     const earlier = new Map(world.databases[0]!.entities);
     await writeAll();
@@ -259,7 +247,7 @@ export class DamagedRegions {
     };
     for (const one of isEverywhere ? world.regions : [region]) {
       const database = world.database(one).memory;
-      const type = withDescriptions(typesOfRelease.second, [...database.types.values()]).get(entity.type)!;
+      const type = typesOfRelease.second.get(entity.type)!;
       allow(database);
       plant({ database, entity, type, field: visitsField, earlier: earlier! });
       allow(database);
@@ -287,22 +275,10 @@ export class DamagedRegions {
   }
 
   private checkNamed(findings: readonly Finding[]): void {
-    const { regions, databases } = this.world;
     const named = new Map(
       findings.map(({ region, entity, cause }) => [`${region} ${entity && entityKey(entity)}`, cause]),
     );
     const wanted = new Map(this.causes);
-    for (const region of regions) wanted.set(`${region} ${entityKey(impure)}`, 'impure');
-    // One of the orders may be that of a replay.
-    const inOrder = [...named].filter(
-      ([name, cause]) => name.endsWith(entityKey(ordered)) && cause === 'order',
-    );
-    const words = new Set(databases.map(({ entities }) => entities.get(entityKey(ordered))?.value));
-    check(
-      inOrder.length >= words.size - 1,
-      `§18: ${words.size} orders, and ${inOrder.length} regions are named`,
-    );
-    for (const [name, cause] of inOrder) wanted.set(name, cause);
     // A region replays a changed event only if no hash contradicts it.
     for (const [name, kind] of this.suspected)
       if (damages[kind].cause === 'result' || named.has(name)) wanted.set(name, 'result');
@@ -347,7 +323,7 @@ export class DamagedRegions {
 
   /** @returns what a verification has still found */
   private async repairRest(): Promise<string | undefined> {
-    const left = (await this.verifyCompletely()).filter(({ cause }) => cause !== 'impure');
+    const left = await this.verifyCompletely();
     if (left.length === 0) return undefined;
     await this.repair(left);
     return `repairs leave ${JSON.stringify(left)}`;
@@ -372,7 +348,7 @@ export class DamagedRegions {
     for (const { entities, identity } of this.world.databases) {
       const { value } = entities.get(entityKey(busy))!;
       check(
-        value === `{"${visitsField}":${this.busyWrites}}`,
+        value === `{"${visitsKey}":${this.busyWrites}}`,
         `§18: ${identity.region} has ${value} of ${this.busyWrites} writes`,
       );
     }
@@ -411,11 +387,4 @@ function partsOf(
         .join(),
     ],
   ]);
-}
-
-/** INV-4. */
-function equalPartOf(state: string): string {
-  if (!state.startsWith('{')) return state;
-  const { dependencies: _dependencies, ...equal } = parseJson(state) as JsonObject;
-  return canonicalText(equal);
 }

@@ -1,6 +1,7 @@
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
-import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { dotKey, formatDot, regionOf } from '@atoll/core/clocks/dot.js';
+import type { JsonObject } from '@atoll/core/encoding/json.js';
+import { isDeclared, type EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Acks } from '@atoll/core/sessions/acks.js';
@@ -24,7 +25,16 @@ import {
   versionIn,
   type ObservedPage,
 } from '../checks/query-checks.js';
-import { accounts, drawOperations, eventName, indexesOf, vault, visitsField } from './entity-types.js';
+import {
+  accounts,
+  drawOperations,
+  eventName,
+  indexesOf,
+  operationsToSendBack,
+  typesOfRelease,
+  vault,
+  visitsField,
+} from './entity-types.js';
 import type { SimWorld } from './sim-world.js';
 import type { Swarm } from './swarm.js';
 
@@ -50,6 +60,11 @@ export function request<T>(
   return world.respond(process.call(admitted), clientTimeoutMillis);
 }
 
+/** The API server reads only types that its release declares. */
+function requireDeclared({ types }: RegionProcess, type: string): void {
+  if (!isDeclared(types.get(type))) throw new OperatingError('unknown_type', `${type} is not declared`);
+}
+
 /** One client. It uses the features of its run on the entities that all clients share, and records the responses. */
 export class Client {
   private region: string;
@@ -61,6 +76,8 @@ export class Client {
     string,
     { readonly seen: VersionVector; readonly owner?: string | null }
   >();
+  /** By entity: the value of the last read. */
+  private readonly lastRead = new Map<string, JsonObject | undefined>();
 
   constructor(
     private readonly world: SimWorld,
@@ -151,16 +168,17 @@ export class Client {
     const erasureChance = entity.id === 'b' ? 0.06 : entity.id === 'p:c' ? 0.03 : 0;
     if (swarm.has('erasures') && random.chance(erasureChance))
       return this.submit({ entity, kind: 'erase', operations: [] });
-    const operations = drawOperations(
-      { type: entity.type, release: world.releaseOf(this.region) },
-      random,
-      unique,
-    );
+    const sentBack = operationsToSendBack(this.lastRead.get(entityKey(entity)) ?? {}, `${unique}/0`);
+    const operations =
+      sentBack.length > 0 && random.chance(0.4)
+        ? sentBack
+        : drawOperations({ type: entity.type, release: world.releaseOf(this.region) }, random, unique);
     const known = this.known.get(entityKey(entity));
     const part: CommandPart = { entity, kind: 'update', operations };
     if (known?.owner !== undefined && random.chance(0.5))
       return this.submit({ ...part, ifMatch: [known.seen] }, known.owner);
-    return this.submit(known && entity.type === 'slot' ? { ...part, observed: known.seen } : part);
+    const hasSiblings = entity.type === 'slot' || entity.type === 'note';
+    return this.submit(known && hasSiblings ? { ...part, observed: known.seen } : part);
   }
 
   /** Moves coins between two or three entities with the same partition key. */
@@ -244,6 +262,13 @@ export class Client {
       return response?.retryable === false;
     }
     acknowledge(response, acks);
+    const hasFloor = JSON.stringify(command.operations).includes('"floor"');
+    if (
+      hasFloor &&
+      !response.replayed &&
+      world.declaredIn(regionOf(response.dot.actor)) === typesOfRelease.first
+    )
+      world.tally('property kept by an older release');
     // The response to a retry is read from its event. Only here do the records of commands outlast their events.
     const event = formatDot(response.dot, response.shard);
     if (response.replayed && world.databases.some((one) => compactedFrom(one).events.has(event))) return true;
@@ -258,12 +283,18 @@ export class Client {
     const past = session === undefined ? new Set<string>() : world.observer.oracle.pastOf(this.id);
     const invokedMillis = world.now;
     const options = { level, maxWaitMillis, ...(session !== undefined && { session }) };
-    const read = await request(world, region, (service) => service.reader.read(entity, options));
+    const read = await request(world, region, async (service) => {
+      requireDeclared(service, entity.type);
+      const outcome = await service.reader.read(entity, options);
+      world.observer.fieldsShown(service.types.get(entity.type)!, outcome);
+      return outcome;
+    });
     if (read === undefined || read instanceof OperatingError)
       return this.rejected(`${level.kind} read in ${region}`, read);
     world.tally(`${level.kind} read`);
     world.observer.wasRead(region, read, { level, atMillis: invokedMillis });
     world.observer.valueShown(read);
+    this.lastRead.set(entityKey(entity), read.value);
     this.received(region, past, read, 'read');
     if (level.kind !== 'strong') return;
     this.history.strongReads.push({ entity, value: read.value, invokedMillis, completedMillis: world.now });
@@ -328,10 +359,9 @@ export class Client {
     const [before, invokedMillis] = [rowsOf(memory, type), world.now];
     const options = { level, maxWaitMillis, ...(session !== undefined && { session }) };
     const page = await request(world, region, async (service) => {
-      const known = service.types.get(type);
+      requireDeclared(service, type);
       const outcome = await service.queries.query(type, query, options);
-      // The process can learn a field or a policy during the query.
-      return { ...outcome, knownType: known === service.types.get(type) ? known : undefined };
+      return { ...outcome, knownType: service.types.get(type) };
     });
     if (page === undefined || page instanceof OperatingError) {
       this.rejected(`${level.kind} query in ${region}`, page);
@@ -376,8 +406,8 @@ export class Client {
     const { world, region } = this;
     const level: Level = { kind: this.random.pick(['eventual', 'strong'] as const) };
     const reads = await request(world, region, (service) => {
-      const entities =
-        this.swarm.has('deploys') || this.swarm.has('disputes') ? [...accounts, vault] : accounts;
+      const entities = this.swarm.has('deploys') ? [...accounts, vault] : accounts;
+      for (const { type } of entities) requireDeclared(service, type);
       return service.reader.readMany(entities, { level, maxWaitMillis });
     });
     if (reads === undefined || reads instanceof OperatingError) return;
@@ -417,6 +447,8 @@ export class Client {
     const code = rejection?.code ?? 'no response';
     this.world.note(`rejected: ${what}: ${code}`);
     this.world.tally(code);
+    if (rejection)
+      this.world.observer.textReceived(JSON.stringify([rejection.message, rejection.properties]));
     if (code === 'session_lost_writes' && sent === this.session)
       this.session = rejection?.properties['session'] as string;
   }

@@ -1,12 +1,12 @@
-import type { EntityType, EntityTypes, DeleteRule, Field } from '@atoll/core/entity/entity-type.js';
+import { fieldKeyOf } from '@atoll/core/crdt/field-key.js';
+import type { EntityType, EntityTypes, Field } from '@atoll/core/entity/entity-type.js';
 import type { IndexDefinition, IndexedField } from '@atoll/core/entity/index-definition.js';
-import type { EntityRef } from '@atoll/core/events/event.js';
+import type { DeleteRule, EntityRef } from '@atoll/core/events/event.js';
 import {
   addWinsMap,
   addWinsSet,
   boundedCounter,
   counter,
-  custom,
   flag,
   growOnlyCounter,
   lastWriterWins,
@@ -17,7 +17,8 @@ import {
   removeWinsSet,
   text,
 } from '@atoll/core/crdt/policies.js';
-import type { Json } from '@atoll/core/encoding/json.js';
+import type { ValueSchema } from '@atoll/core/crdt/policy.js';
+import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
 import type { PartitionRule } from '@atoll/core/events/sharding.js';
 import type { FieldOperation } from '@atoll/engine/ports/commands.js';
@@ -65,19 +66,67 @@ const trade: Draw = (random) => {
   return { op: 'transfer', to: random.pick(simRegions), by };
 };
 
-/** A custom policy that keeps the longest word, or the greater of two equally long ones. */
-const longest = custom<string, string>({
-  name: 'longest',
-  version: 1,
-  operations: ['offer'],
-  initial: '',
-  decide: (_value, { word }) =>
-    typeof word === 'string' ? { change: word } : { reject: 'word is a string', path: '/word' },
-  apply: (value, word) => {
-    if (word.length !== value.length) return word.length > value.length ? word : value;
-    return word > value ? word : value;
-  },
+export const addressField = 'address';
+
+/** A street says which floor its address was written with. */
+export function floorOf(street: string): number | undefined {
+  const [, floor] = /, floor (\d+)$/.exec(street) ?? [];
+  return floor === undefined ? undefined : Number(floor);
+}
+
+/** Its value schema drops the other properties, as that of zod does. */
+function addressWith(properties: readonly string[]): SimField {
+  const schema: ValueSchema = {
+    description: {},
+    check(value) {
+      const kept = Object.entries(value as JsonObject).filter(([name]) => properties.includes(name));
+      return { kind: 'valid', value: Object.fromEntries(kept) };
+    },
+  };
+  const draw: Draw = (random, unique): ReturnType<Draw> => {
+    const floor = random.between(1, 9);
+    if (!properties.includes('floor')) return { op: 'set', value: { street: unique } };
+    return { op: 'set', value: { street: `${unique}, floor ${floor}`, floor } };
+  };
+  return { policy: lastWriterWins(schema), draw };
+}
+
+/** A client sends back the status that it has read, or the address with another street. Another release may have written these. */
+export function operationsToSendBack(read: JsonObject, unique: string): readonly FieldOperation[] {
+  const { state, [addressField]: address } = read;
+  if (typeof state === 'string') return [{ field: 'state', op: 'advance', to: state }];
+  if (!address) return [];
+  const { street, ...others } = address as JsonObject;
+  const value = { ...others, street: (street as string).replace(/^[^,]*/, unique) };
+  return [{ field: addressField, op: 'set', value }];
+}
+
+/** @param inserted a further status before `packed` */
+function statusWith(inserted?: string): SimField {
+  const ranked = states.map((to, rank) => ({ to, rank }));
+  if (inserted !== undefined) ranked.splice(2, 0, { to: inserted, rank: 1.5 });
+  const names = ranked.map(({ to }) => to);
+  return {
+    policy: orderedStatus(
+      names,
+      ranked.map(({ rank }) => rank),
+    ),
+    // The last statuses are rare, because they hide the others for ever.
+    draw: (random) => ({ op: 'advance', to: random.pick(random.chance(0.9) ? names.slice(0, -2) : names) }),
+  };
+}
+
+const splice: Draw = (random) => ({
+  op: 'splice',
+  index: 0,
+  delete: 0,
+  insert: random.pick(['ab', 'c', 'xyz']),
 });
+const word: Draw = (random) => ({
+  op: 'set',
+  value: 'w'.repeat(random.between(1, 6)) + random.between(0, 9),
+});
+const units: SimField = { policy: boundedCounter({ min: 0 }), draw: trade };
 
 /** A few heartbeats. */
 const ticketLeaseMillis = 250;
@@ -140,6 +189,7 @@ const fieldsByType: Readonly<
     fields: {
       ...browserFields,
       name: { policy: lastWriterWins(), draw: set },
+      [addressField]: addressWith(['street']),
       tags: { policy: addWinsSet(), draw: element },
       blocked: { policy: removeWinsSet(), draw: element },
       links: { policy: addWinsMap(lastWriterWins()), draw: atKey(set) },
@@ -167,10 +217,7 @@ const fieldsByType: Readonly<
         policy: minRegister(),
         draw: (random) => ({ op: 'lower', value: random.between(0, 1_000) }),
       },
-      state: {
-        policy: orderedStatus(states),
-        draw: (random) => ({ op: 'advance', to: random.pick(states) }),
-      },
+      state: statusWith(),
     },
   },
   stock: {
@@ -184,14 +231,8 @@ const fieldsByType: Readonly<
     onDelete: 'update-wins',
     fields: {
       ...browserFields,
-      body: {
-        policy: text(),
-        draw: (random) => ({ op: 'splice', index: 0, delete: 0, insert: random.pick(['ab', 'c', 'xyz']) }),
-      },
-      word: {
-        policy: longest,
-        draw: (random) => ({ op: 'offer', word: 'w'.repeat(random.between(1, 6)) + random.between(0, 9) }),
-      },
+      body: { policy: text(), draw: splice },
+      word: { policy: multiValue(), draw: word },
     },
   },
   /** Escrow with a lease, which other regions can take over. */
@@ -211,6 +252,7 @@ const fieldsByType: Readonly<
       ...browserFields,
       owner: { policy: lastWriterWins(), draw: set },
       coins: { policy: counter() },
+      [addressField]: addressWith(['street']),
     },
   },
   /** The same, in later releases only. */
@@ -242,11 +284,20 @@ const fieldsByType: Readonly<
     partitionBy: { idBefore: ':' },
     fields: { owner: { policy: lastWriterWins() } },
   },
-  /** In later releases only. */
+  /** These three are in later releases only. */
   late: {
     onDelete: 'update-wins',
     fields: { count: { policy: counter(), draw: increment } },
   },
+  locker: {
+    onDelete: 'delete-wins',
+    consistency: 'strong',
+    partitionBy: { idBefore: ':' },
+    fields: { count: { policy: counter(), draw: increment }, units },
+  },
+  depot: { onDelete: 'delete-wins', fields: { units } },
+  /** Only later releases give it a bounded counter. */
+  shelf: { onDelete: 'update-wins', fields: { [addressField]: addressWith(['street']) } },
   /** The type of a read excludes `null` for the title: here by its default, and below by the leader. */
   draft: { onDelete: 'update-wins', fields: { title: { ...requiredTitle, fallback: '' }, tags: wholeTags } },
   article: {
@@ -260,7 +311,7 @@ const fieldsByType: Readonly<
 export const mergedTypes = ['likes', 'cart', 'profile', 'slot', 'viewing', 'note'];
 
 /** Types with bounded counters, and strong ones with required fields. */
-export const unmovableTypes = ['stock', 'ticket', 'wallet', 'article'];
+export const unmovableTypes = ['stock', 'ticket', 'wallet', 'article', 'locker', 'depot', 'shelf'];
 
 /** Entities with one partition key. */
 export const accounts: readonly EntityRef[] = ['p:a', 'p:b', 'p:c'].map((id) => ({ type: 'account', id }));
@@ -268,12 +319,26 @@ export const vault: EntityRef = { type: 'vault', id: 'p:d' };
 
 /** Every type has this counter. It only grows, so its value shows which commands a read includes. */
 export const visitsField = 'visits';
-/** Later releases add this field to every type. */
+export const visitsKey = fieldKeyOf(visitsField, growOnlyCounter());
+/** The releases `second` and `rival` add this field to every type, with different policies. */
 export const addedField = 'extra';
+/** All later releases add this field to every type. */
+export const lastingField = 'tallies';
 
-/** `second` adds types and a field. `rival` adds the same, but its field has another policy. */
-export const releases = ['first', 'second', 'rival'] as const;
+/**
+ * - `second` adds types, fields, a property, a status and an index.
+ * - `rival` adds the same, but with another policy for one field, and another status at the same rank.
+ * - `third` follows `second`. It removes two fields, changes a default, and adds a `merge`.
+ */
+export const releases = ['first', 'second', 'rival', 'third'] as const;
 export type Release = (typeof releases)[number];
+
+/** It can start on any database, because it does not have the field with two policies. */
+export const lastRelease: Release = 'third';
+
+export const hasAddedField = (release: Release): boolean => release === 'second' || release === 'rival';
+
+const laterTypes = ['late', 'locker', 'depot', vault.type];
 
 const addWins: SimField = { policy: addWinsSet(), draw: element };
 const removeWins: SimField = { policy: removeWinsSet(), draw: element };
@@ -281,7 +346,7 @@ const oneValue: SimField = { policy: lastWriterWins(), draw: set };
 const allValues: SimField = { policy: multiValue(), draw: set };
 const sum: SimField = { policy: counter(), draw: increment };
 
-/** The sets can read each other's changes, and so can the registers. So a revision makes, changes and ends conflicts. */
+/** Both sets accept the same operations, and so do both registers. So two attempts of one command can write two keys. */
 const addedFields = new Map<string, Partial<Record<Release, SimField>>>([
   ['cart', { second: removeWins, rival: addWins }],
   ['viewing', { second: addWins, rival: removeWins }],
@@ -294,14 +359,49 @@ function addedFieldOf(type: string, release: Release): SimField | undefined {
   return (addedFields.get(type) ?? { second: addWins, rival: sum })[release];
 }
 
+type FieldsByType = Readonly<Record<string, Readonly<Record<string, SimField>>>>;
+
+const withFloor = { [addressField]: addressWith(['street', 'floor']) };
+const tallies: SimField = { policy: addWinsMap(counter()), draw: atKey(increment) };
+const longest = (words: readonly Json[]): Json =>
+  (words as readonly string[]).reduce((a, b) => (b.length > a.length ? b : a));
+
+const laterFields: FieldsByType = {
+  likes: { remark: { policy: text(), draw: splice } },
+  profile: withFloor,
+  account: withFloor,
+  viewing: { state: statusWith('checked') },
+  stock: { spare: units },
+  wallet: { spare: units },
+  shelf: { ...withFloor, spare: units },
+  ticket: { spare: { policy: boundedCounter({ min: 0 }, { leaseMillis: ticketLeaseMillis }), draw: trade } },
+};
+
+const changedFields: Partial<Record<Release, FieldsByType>> = {
+  rival: { viewing: { state: statusWith('held') } },
+  third: {
+    draft: { title: { ...requiredTitle, fallback: 'untitled' } },
+    note: { word: { policy: multiValue(undefined, longest), draw: word } },
+  },
+};
+
+const visits: SimField = { policy: growOnlyCounter(), draw: increment };
+
 function fieldsOf(type: string, release: Release): Readonly<Record<string, SimField>> {
   const added = addedFieldOf(type, release);
-  const visits = { policy: growOnlyCounter(), draw: increment };
-  return { ...fieldsByType[type]?.fields, [visitsField]: visits, ...(added && { [addedField]: added }) };
+  const fields: Record<string, SimField> = {
+    ...fieldsByType[type]?.fields,
+    [visitsField]: visits,
+    ...(release !== 'first' && { ...laterFields[type], [lastingField]: tallies }),
+    ...changedFields[release]?.[type],
+    ...(added && { [addedField]: added }),
+  };
+  if (release === 'third') delete fields['labels'];
+  return fields;
 }
 
 /** A field that entities are found by, with the keys that clients ask for. */
-interface QueriedField extends IndexedField {
+interface QueriedField extends Omit<IndexedField, 'fieldKey'> {
   readonly keys: readonly Json[];
 }
 
@@ -319,13 +419,17 @@ export function indexesOf(
   type: string,
   release: Release,
 ): ReadonlyMap<string, { readonly index: IndexDefinition; readonly keys: readonly Json[] }> {
-  const visits: IndexedField = { name: visitsField, shape: 'value', missing: 0 };
+  const withKey = (field: Omit<IndexedField, 'fieldKey'>): IndexedField => ({
+    ...field,
+    fieldKey: fieldKeyOf(field.name, fieldsOf(type, release)[field.name]!.policy),
+  });
+  const byVisits = withKey({ name: visitsField, shape: 'value', missing: 0 });
   const addsSet = release === 'second' && addedFieldOf(type, release)?.draw === element;
   const fields = [queriedFields.get(type) ?? [], addsSet ? queriedSet(addedField) : []].flat();
   return new Map([
-    [visitsField, { index: { type, by: [], orderBy: visits }, keys: [] }],
+    [visitsField, { index: { type, by: [], orderBy: byVisits }, keys: [] }],
     ...fields.map(({ keys, ...field }) => {
-      const index = { type, by: [field], orderBy: field.name === addedField ? null : visits };
+      const index = { type, by: [withKey(field)], orderBy: field.name === addedField ? null : byVisits };
       return [field.name, { index, keys }] as const;
     }),
   ]);
@@ -333,7 +437,7 @@ export function indexesOf(
 
 function declare(release: Release): EntityTypes {
   const declared = Object.entries(fieldsByType).filter(
-    ([name]) => release !== 'first' || (name !== 'late' && name !== vault.type),
+    ([name]) => release !== 'first' || !laterTypes.includes(name),
   );
   return new Map(
     declared.map(
@@ -366,7 +470,24 @@ export const typesOfRelease: Readonly<Record<Release, EntityTypes>> = {
   first: declare('first'),
   second: declare('second'),
   rival: declare('rival'),
+  third: declare('third'),
 };
+
+/** The types of the first release, with the fields that all releases show alike. */
+export const commonTypes: EntityTypes = new Map(
+  [...typesOfRelease.first].map(([name, type]) => {
+    const isCommon = ([field, { fallback }]: [string, Field]): boolean => {
+      const last = typesOfRelease.third.get(name)!.fields.get(field);
+      return last !== undefined && last.fallback === fallback;
+    };
+    return [name, { ...type, fields: new Map([...type.fields].filter(isCommon)) }];
+  }),
+);
+
+/** The properties of a value that are fields of the type. */
+export function partIn({ fields }: EntityType, value: object): JsonObject {
+  return Object.fromEntries(Object.entries(value).filter(([name]) => fields.has(name)));
+}
 
 /** Draws one to three operations on an entity of the type, as a client of this release sends them. */
 export function drawOperations(

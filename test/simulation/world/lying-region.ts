@@ -137,7 +137,7 @@ function withFalseMet(bytes: Uint8Array): Uint8Array {
   if (!decoded) return bytes;
   const { met, ...event } = decoded;
   const seen = [...event.context].map(([actor, seq]) => ({ actor, seq }));
-  const invented = { field: '*', path: [], kept: [], lost: seen.length > 0 ? seen : [event.dot] };
+  const invented = { fieldKey: '*' as const, path: [], kept: [], lost: seen.length > 0 ? seen : [event.dot] };
   return Buffer.from(encodeEvent(met ? event : { ...event, met: [invented] }));
 }
 

@@ -2,12 +2,6 @@ import { isDeepStrictEqual } from 'node:util';
 import { dotKey, regionOf } from '@atoll/core/clocks/dot.js';
 import type { VoterChange } from '@atoll/core/consensus/membership.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import {
-  describeType,
-  findDifferences,
-  hasFinalField,
-  type TypeDescription,
-} from '@atoll/core/entity/type-compatibility.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey } from '@atoll/core/events/event.js';
 import type { TypeMove } from '@atoll/engine/consensus/type-admin.js';
@@ -19,14 +13,14 @@ import type { Region } from '@atoll/engine/region/build-region.js';
 import type { ServiceStatus } from '@atoll/engine/region/region-status.js';
 import { recreateTopic } from '../harness/cluster-faults.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
-import { requiredOperations, typesOfRelease, visitsField, type Release } from './entity-types.js';
+import { commonTypes, lastRelease, requiredOperations, visitsField } from './entity-types.js';
 import type { SimProcess } from './sim-process.js';
 import type { SimWorld } from './sim-world.js';
 import type { Feature, Swarm } from './swarm.js';
 
 const commandMillisMax = 25_000;
 /** How often each kind of planned work is done in a run, if not four times. */
-const timesPlanned: Partial<Record<Feature, number>> = { moves: 8, disputes: 1, escrow: 1 };
+const timesPlanned: Partial<Record<Feature, number>> = { moves: 8, escrow: 1 };
 
 const statusMillisMax = 3_000;
 const waitMillis = 1_200;
@@ -41,20 +35,13 @@ export class Operator {
   /** Regions that the operator does not expect back with their data. */
   private readonly givenUp = new Map<string, { readonly isDestroyed: boolean }>();
   private isEndingFork = false;
-  /** The only region that may get the rival release. */
-  private readonly rivalRegion: string;
-  /** The first region that disputes the rival release. */
-  private firstOpponent: string | undefined;
-  private readonly removed = new Set<string | undefined>();
   private readonly pendingSince = new Map<string, number>();
 
   constructor(
     private readonly world: SimWorld,
     private readonly random: SeededRandom,
     private readonly swarm: Swarm,
-  ) {
-    this.rivalRegion = random.pick(world.regions);
-  }
+  ) {}
 
   isDestroyed(region: string): boolean {
     return this.givenUp.get(region)?.isDestroyed === true;
@@ -95,9 +82,8 @@ export class Operator {
   async doPlannedWork(): Promise<void> {
     const { world, swarm } = this;
     const work: Partial<Record<Feature, (random: SeededRandom, region: string) => Promise<unknown>>> = {
-      deploys: (random, region) => world.deploy(region, random.chance(0.8) ? 'second' : 'first'),
-      disputes: (random, region) =>
-        swarm.has('lateDisputes') ? this.deployRivalFirst(random) : this.deployRivals(random, region),
+      deploys: (random, region) =>
+        random.chance(0.5) ? world.restart(region) : Promise.resolve(world.anyProcess(region)?.stop()),
       escrow: (random, region) => {
         if (random.chance(0.4))
           return this.run(region, 'escrow resume', ({ process }) => process.escrowAdmin.resume(true));
@@ -127,43 +113,10 @@ export class Operator {
     const repeat = (feature: Feature): readonly Promise<void>[] =>
       Array.from({ length: timesPlanned[feature] ?? 4 }, async (_, at) => {
         const random = this.random.branch(`${feature} ${at}`);
-        await world.pause(random.fraction() * swarm.spanMillis * (feature === 'disputes' ? 0.6 : 1));
+        await world.pause(random.fraction() * swarm.spanMillis);
         await work[feature]?.(random, random.pick(world.regions));
       });
     await Promise.all(swarm.features.filter((feature) => work[feature]).flatMap(repeat));
-  }
-
-  /** Two teams release the same field with different policies, often without noticing each other at first. */
-  private async deployRivals(random: SeededRandom, region: string): Promise<void> {
-    const { world, rivalRegion } = this;
-    const reconnect = world.links.separate(rivalRegion, random.chance(0.7) ? world.others(rivalRegion) : []);
-    const other = region === rivalRegion ? random.pick(world.others(region)) : region;
-    this.firstOpponent ??= other;
-    await Promise.all([world.deploy(rivalRegion, 'rival'), world.deploy(other, 'second')]);
-    await world.pause(random.between(1_000, 4_000));
-    reconnect();
-  }
-
-  /** All regions apply the rival policy for some time. The dispute then holds changes that are stable, or the policy is final already. */
-  private async deployRivalFirst(random: SeededRandom): Promise<void> {
-    const { world, rivalRegion } = this;
-    await world.deploy(rivalRegion, 'rival');
-    await world.pause(random.between(300, 2_000));
-    await world.deploy(random.pick(world.others(rivalRegion)), 'second');
-  }
-
-  /** The release that all regions get in the end. A final policy cannot be replaced (PROTOCOL §16). */
-  lastRelease(): Release {
-    const hasFinalRival = (stored: TypeDescription): boolean => {
-      const second = typesOfRelease.second.get(stored.name);
-      const differences = second ? findDifferences(stored, describeType(second)) : [];
-      return differences.some(({ field }) => hasFinalField(stored, field));
-    };
-    // Regions do not wait for a removed one, which may be the only one that declares another policy.
-    const wasUndisputed = this.swarm.has('lateDisputes') || this.removed.has(this.firstOpponent);
-    const isFinal =
-      wasUndisputed && this.world.databases.some(({ types }) => [...types.values()].some(hasFinalRival));
-    return isFinal ? 'rival' : 'second';
   }
 
   moveType(region: string, { type, to, isAbort }: Omit<TypeMove, 'dryRun'>) {
@@ -218,12 +171,6 @@ export class Operator {
     return undefined;
   }
 
-  /** Brings one release to all regions, which also ends a dispute. */
-  async finishDeploys(release: Release): Promise<void> {
-    for (const region of this.world.regions)
-      if (this.world.releaseOf(region) !== release) await this.world.deploy(region, release);
-  }
-
   private async attend(region: string, random: SeededRandom): Promise<void> {
     const process = this.world.anyProcess(region);
     if (!process) return;
@@ -264,6 +211,7 @@ export class Operator {
       if (cause?.kind !== 'predecessor' || cause.dot.actor !== identity.actor) continue;
       const name = `write ${entityKey(row.entity)} for ${dotKey(row.dot)}`;
       if (world.now - getOrPut(this.pendingSince, name, () => world.now) < pendingMillisMax) continue;
+      if (!commonTypes.has(row.entity.type)) await world.deploy(region, lastRelease);
       const operations = [
         { field: visitsField, op: 'increment', by: 0 },
         ...requiredOperations(row.entity.type),
@@ -293,7 +241,7 @@ export class Operator {
         return void (await this.run(from, `voter ${step.change.kind} ${step.change.region}`, ({ process }) =>
           process.membershipAdmin.change(step.change, options),
         ));
-      // `remove` stops the region, faults start it and end its waits, and `finishDeploys` deploys. No region stays away.
+      // `remove` stops the region, faults start it and end its waits, and the end of the run deploys. No region stays away.
       case 'stop':
       case 'start':
       case 'deploy':
@@ -381,7 +329,6 @@ export class Operator {
   }
 
   private remove(region: string, from: string): Promise<unknown> {
-    this.removed.add(region);
     return this.run(from, `region remove ${region}`, ({ process }) =>
       process.removalAdmin.remove(region, { apply: true, waitMillis }),
     );

@@ -3,7 +3,7 @@ import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { Command, FieldOperation } from '@atoll/engine/ports/commands.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
 import type { Client } from './clients.js';
-import { addedField, drawFieldOperation, visitsField } from './entity-types.js';
+import { addedField, drawFieldOperation, hasAddedField, visitsField } from './entity-types.js';
 import type { SimWorld } from './sim-world.js';
 
 /** Each with a field in which concurrent writes have a conflict. */
@@ -65,11 +65,11 @@ export class QuietEntities {
     await Promise.all(regions.map(set));
   }
 
-  /** A migration: when a release adds the field, its region writes it in each entity. A revision then concerns them all. */
+  /** A migration: when a release adds the field, its region writes it in each entity. */
   private async fillAddedField(region: string): Promise<void> {
     const { world } = this;
     const isDeployed = (): boolean =>
-      world.releaseOf(region) !== 'first' &&
+      hasAddedField(world.releaseOf(region)) &&
       world.processesOf(region).some(({ service }) => !service.lifecycle.rejection);
     for (; !isDeployed(); await world.pause(pollMillis)) if (world.now >= this.untilMillis) return;
     const random = this.random.branch(`migration ${region}`);
@@ -83,7 +83,7 @@ export class QuietEntities {
       );
       return this.client.sendAtOnce(update(entity, operation), [region]);
     };
-    if (release !== 'first') await Promise.all(quiet.map(fill));
+    if (hasAddedField(release)) await Promise.all(quiet.map(fill));
   }
 
   private unique(): string {

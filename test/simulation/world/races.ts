@@ -2,7 +2,7 @@ import type { EntityRef } from '@atoll/core/events/event.js';
 import type { Command } from '@atoll/engine/ports/commands.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
 import type { Client } from './clients.js';
-import { addedField, drawFieldOperation, drawOperations } from './entity-types.js';
+import { addedField, drawFieldOperation, drawOperations, hasAddedField } from './entity-types.js';
 import type { SimWorld } from './sim-world.js';
 import type { Swarm } from './swarm.js';
 
@@ -42,8 +42,8 @@ export class Races {
     const first = random.pick(world.regions);
     const regions = [first, random.pick(world.others(first))];
     const written = { type: entity.type, release: world.releaseOf(first) };
-    const isDisputed = swarm.has('disputes') && written.release !== 'first' && random.chance(0.6);
-    const field = isDisputed ? addedField : drawOperations(written, random, '')[0]!.field;
+    const isAdded = swarm.has('deploys') && hasAddedField(written.release) && random.chance(0.3);
+    const field = isAdded ? addedField : drawOperations(written, random, '')[0]!.field;
     const drawCommand = (): Command => {
       if (swarm.has('erasures') && random.chance(0.02)) return { entity, kind: 'erase', operations: [] };
       if (random.chance(0.12)) return { entity, kind: 'delete', operations: [] };

@@ -6,6 +6,7 @@ import type { SeededRandom } from '../harness/seeded-random.js';
 import { check } from '../checks/commit-checks.js';
 import { checkSidesStored, ConflictChecks } from '../checks/conflict-checks.js';
 import { command } from '../verification/verify-regions.js';
+import { typesOfRelease } from './entity-types.js';
 import type { SimWorld } from './sim-world.js';
 
 /** More than any entity has. */
@@ -13,7 +14,7 @@ const historyEventsMax = 10_000;
 
 /** A user looks for lost writes in the lists and histories of the regions, after these have become equal. */
 export async function reviewConflicts(world: SimWorld, random: SeededRandom): Promise<void> {
-  const checks = new ConflictChecks(world);
+  const checks = new ConflictChecks(world, typesOfRelease[world.releaseOf(world.regions[0]!)]);
   const unnamed = checks.checkPromise(world.observer);
   for (const database of world.databases) {
     checks.checkColumns(database);

@@ -12,7 +12,7 @@ import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { MemoryNetwork } from '@atoll/adapters/memory/memory-peers.js';
 import { MemoryTelemetry } from '../harness/memory-telemetry.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
-import { faultyTypes } from '../verification/damage.js';
+import { BrokenInvariant } from '../checks/commit-checks.js';
 import { Observer } from '../checks/observer.js';
 import { releases, typesOfRelease, withPublishing, type Release } from './entity-types.js';
 import type { LyingRegion } from './lying-region.js';
@@ -66,7 +66,8 @@ interface Site {
   readonly database: SimDatabase;
   /** Names of its processes. */
   readonly slots: readonly string[];
-  release: Release;
+  /** The release of each later start. Absent: each start draws one. */
+  deployed?: Release;
   /** Number of reasons why no process starts. */
   holds: number;
   brokerOutages: number;
@@ -93,10 +94,10 @@ export class SimWorld {
   liar: LyingRegion | undefined;
   /** Changes what regions respond to each other. */
   changeResponse: ((region: string, payload: Uint8Array) => Uint8Array) | undefined;
-  private readonly faultyTypes = faultyTypes();
   private readonly sites = new Map<string, Site>();
   private readonly network: MemoryNetwork;
   private readonly processes = new Map<string, SimProcess>();
+  private readonly startedReleases = new WeakMap<MemoryDatabase, readonly Release[]>();
   private mutationCount = 0;
   private processCount = 0;
 
@@ -199,17 +200,28 @@ export class SimWorld {
     return living.length === 0 ? undefined : this.random.pick(living);
   }
 
+  /** The release that the clients of a region expect: that of one of its processes. */
   releaseOf(region: string): Release {
-    return this.site(region).release;
+    const { slots, deployed = 'first' } = this.site(region);
+    return this.processes.get(this.random.pick(slots))?.release ?? deployed;
   }
 
-  /** Restarts the processes of a region one after the other with a release, unless that cannot read its database. */
+  /** The types of the processes of a region, if all of them run one release. */
+  declaredIn(region: string): EntityTypes | undefined {
+    const [release, other] = new Set(this.processesOf(region).map((process) => process.release));
+    return release && !other ? typesOfRelease[release] : undefined;
+  }
+
+  /** Restarts the processes of a region that run another release. The region keeps this one from now on. */
   async deploy(region: string, release: Release): Promise<void> {
-    const site = this.site(region);
-    if (site.database.memory.findUnreadable(typesOfRelease[release]).length > 0) return;
-    this.note(`deploy ${release} in ${region}`);
-    site.release = release;
-    await this.restart(region);
+    this.site(region).deployed = release;
+    for (const process of this.processesOf(region)) if (process.release !== release) await process.stop();
+  }
+
+  /** `undefined` if all processes run. */
+  whyNotStarted(): string | undefined {
+    const ended = [...this.processes.values()].find(({ life }) => !life.isAlive);
+    return ended && `${ended.id} has not started again`;
   }
 
   async restart(region: string): Promise<void> {
@@ -273,16 +285,9 @@ export class SimWorld {
     const { database } = site;
     if (site.holds > 0 || this.processes.get(slot)?.life.isAlive) return;
     if (database.outages > 0) return this.spawnLater(slot, region);
-    // The operator takes a release back if the process does not start with it.
-    site.release =
-      [site.release, ...releases].find(
-        (one) => database.memory.findUnreadable(typesOfRelease[one]).length === 0,
-      ) ?? site.release;
-    const released = typesOfRelease[site.release];
-    const declared = new Map([
-      ...(this.shape.publishes ? withPublishing(released) : released),
-      ...(this.shape.hasFaultyTypes ? this.faultyTypes : []),
-    ]);
+    const release = site.deployed ?? this.drawRelease(slot, database.memory);
+    const released = typesOfRelease[release];
+    const declared = this.shape.publishes ? withPublishing(released) : released;
     const hasHistory = this.shape.compactsEvents === true && region !== this.shape.archive;
     const types = hasHistory ? withHistoryDays(declared, this.shape) : declared;
     database.memory.declareTypes(types);
@@ -293,6 +298,7 @@ export class SimWorld {
       region,
       regions: this.regions,
       address: id,
+      release,
       types,
       clock: this.clock,
       skewMillis: this.random.between(-40, 40),
@@ -315,11 +321,26 @@ export class SimWorld {
       },
     });
     this.processes.set(slot, process);
-    this.note(`start of ${id} as ${database.memory.identity.actor}`);
+    this.note(`start of ${id} with the release ${release} as ${database.memory.identity.actor}`);
     // A process exits if its database is down at its start.
     process.engine
       .start()
       .catch((error: unknown) => (isStorageError(error) ? process.crash() : this.fail(error)));
+  }
+
+  /** Any release that can start on the database. The first is the most frequent, because it hides the most. */
+  private drawRelease(slot: string, memory: MemoryDatabase): Release {
+    const possible = releases.filter((one) => memory.findUnreadable(typesOfRelease[one]).length === 0);
+    const earlier = this.startedReleases.get(memory) ?? [];
+    const rejected = earlier.find((one) => !possible.includes(one));
+    if (rejected) this.fail(new BrokenInvariant(`§12: ${slot} cannot roll back to the release ${rejected}`));
+    const release = this.random.chance(0.25) ? 'first' : this.random.pick(possible);
+    this.startedReleases.set(memory, [...earlier, release]);
+    const before = this.processes.get(slot)?.release ?? release;
+    if (releases.indexOf(release) < releases.indexOf(before)) this.tally('rollback');
+    if (this.processesOf(memory.identity.region).some((other) => other.release !== release))
+      this.tally('two releases in one region');
+    return release;
   }
 
   private spawnLater(slot: string, region: string): void {
@@ -357,7 +378,7 @@ export class SimWorld {
       slots: this.shape.regionsWithTwoProcesses.includes(region)
         ? [`${region}-a`, `${region}-b`]
         : [`${region}-a`],
-      release: 'first',
+      ...(!this.shape.mixesReleases && { deployed: 'first' }),
       holds: 0,
       brokerOutages: 0,
       actors: 1,

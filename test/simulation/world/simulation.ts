@@ -13,7 +13,6 @@ import {
   checkNonNull,
   replayToPointInTime,
   whyNotQuiet,
-  whyOutdated,
 } from '../checks/commit-checks.js';
 import { compactedFrom, withCompacted } from '../checks/compacted-events.js';
 import { checkErased, whyNotErased } from '../checks/erasure-checks.js';
@@ -26,12 +25,14 @@ import { TopicConsumers } from '../checks/topic-consumers.js';
 import { checkUniqueValues, raceForAddresses } from '../services/sign-ups.js';
 import { DamagedRegions } from '../verification/damaged-regions.js';
 import { verifyMeanwhile, verifyUndamaged } from '../verification/verify-regions.js';
+import { readThroughApi } from './api-reader.js';
 import { Client, request } from './clients.js';
 import { causeDisasters } from './disasters.js';
 import { whyNotSettled } from '../checks/bookkeeping-checks.js';
-import { accounts, unmovableTypes, visitsField } from './entity-types.js';
+import { accounts, lastRelease, unmovableTypes, visitsField } from './entity-types.js';
 import { causeFaults, causeLongOutage } from './faults.js';
 import { FeedFollower } from './feed-follower.js';
+import { sendHostileEvents } from './hostile-events.js';
 import { LyingRegion, twinOf, writeAsTwin } from './lying-region.js';
 import { Operator } from './operator.js';
 import { QuietEntities } from './quiet-entities.js';
@@ -61,8 +62,6 @@ const recoveryMillisMax = 90_000;
 const forgedRecordMillis = 100;
 /** Regions without faults compact an event within this time, unless it stays. */
 const historyMillisMax = 1_500;
-/** Most disputes end only after the last fault. These races write the field under its new revision. */
-const racesAfterDisputeMillis = 400;
 const pollMillis = 200;
 
 const randomOf = (seed: number): SeededRandom => new SeededRandom(seed).branch('run');
@@ -140,6 +139,12 @@ async function simulateSwarm(swarm: Swarm, random: SeededRandom): Promise<Simula
           Infinity,
         );
     }
+    if (swarm.has('liar'))
+      await complete(
+        world,
+        sendHostileEvents(world, random.branch('hostile events'), (whyNot) => eventually(world, whyNot)),
+        Infinity,
+      );
   } catch (error) {
     failure = error instanceof Error ? error : new Error(String(error));
     for (const line of world.databases.flatMap(describeShards)) world.note(line);
@@ -216,6 +221,7 @@ async function causeTrouble({
     browsers?.run(untilMillis),
     consumers?.run(untilMillis),
     ...copies.map((copy) => copy.run(untilMillis)),
+    swarm.has('deploys') && readThroughApi(world, swarm, random.branch('API reader'), untilMillis),
     operator.doPlannedWork(),
     causeFaults(world, random.branch('faults'), swarm.spanMillis),
     causeDisasters({ world, operator, random: random.branch('disasters') }, swarm),
@@ -261,19 +267,15 @@ async function eventually(
 /** Liveness: every region serves, accepts writes, and sees them become stable; types can be moved. */
 async function recover(run: Run): Promise<void> {
   const { world, swarm, operator } = run;
-  const isDeployed = swarm.has('deploys') || swarm.has('disputes');
-  const whyNotWell = async (): Promise<string | undefined> => {
-    const release = operator.lastRelease();
-    if (isDeployed) await operator.finishDeploys(release);
-    const behind = world.regions.find((region) => isDeployed && world.releaseOf(region) !== release);
-    if (behind !== undefined) return `${behind} cannot take the last release`;
-    return (await operator.findProblem()) ?? whyNotQuiet(world.databases);
-  };
+  const whyNotWell = async (): Promise<string | undefined> =>
+    (await operator.findProblem()) ?? whyNotQuiet(world.databases);
   await eventually(world, whyNotWell);
-  if (operator.lastRelease() === 'rival') world.tally('rival policy final');
-  if (swarm.has('disputes') && run.races) {
-    await run.races.run(world.now + racesAfterDisputeMillis);
-    await eventually(world, whyNotWell);
+  if (swarm.has('deploys')) {
+    // The regions become equal, and end all reservations, while they still run different releases.
+    await eventually(world, () => whyNotSettled(world) ?? whyNotQuiet(world.databases));
+    checkConverged(world.databases.map(withCompacted));
+    await Promise.all(world.regions.map((region) => world.deploy(region, lastRelease)));
+    await eventually(world, async () => world.whyNotStarted() ?? (await whyNotWell()));
   }
   if (swarm.archive !== undefined) {
     await restartAfterCompaction(run, swarm.archive);
@@ -348,9 +350,7 @@ async function checkEnd(run: Run): Promise<void> {
   // After that, no region creates an event by itself.
   if (swarm.has('expiry'))
     await eventually(world, () => whyNotExpired(world) ?? whyNotQuiet(world.databases));
-  await eventually(world, () => whyNotSettled(world.databases) ?? whyNotQuiet(world.databases));
-  // States are computed again in the background after a revision.
-  await eventually(world, () => whyOutdated(world.databases));
+  await eventually(world, () => whyNotSettled(world) ?? whyNotQuiet(world.databases));
   const databases = world.databases.map(withCompacted);
   check(
     !world.telemetry.counts.has('log_gaps_total') || observer.lostDatabases > 0,

@@ -39,9 +39,8 @@ const featureShares = {
   moves: 0.5,
   voters: 0.35,
   handovers: 0.5,
-  deploys: 0.5,
-  // Two releases give one field different policies.
-  disputes: 0.35,
+  // Each process draws a release at each start.
+  deploys: 0.8,
   liar: 0.25,
   // Another deployment with the same name and keys writes into the topics.
   twin: 0.3,
@@ -56,8 +55,6 @@ const featureShares = {
   archives: 0.4,
   // A Kafka cluster is down for longer than the history.
   outages: 0.35,
-  // With `disputes`: the rival policy is in use before the other one is deployed.
-  lateDisputes: 0.6,
   // Verifications run all the time. At the end, rows, events and base snapshots are damaged, and then repaired.
   repair: 0.1,
   // Rows above 150 bytes are stored as patches, and sets and maps have chunks of two entries.
@@ -69,14 +66,7 @@ const featureShares = {
 } as const;
 
 /** Only runs with `retention` have watermarks. */
-const needWatermarks: readonly Feature[] = [
-  'erasures',
-  'expiry',
-  'quietEntities',
-  'archives',
-  'outages',
-  'lateDisputes',
-];
+const needWatermarks: readonly Feature[] = ['erasures', 'expiry', 'quietEntities', 'archives', 'outages'];
 
 /** Few of these share a run: with two regions down, most steps of an operator are rejected. */
 const disasterWeights = { restores: 3, forks: 2, destruction: 4, removals: 2 } as const;
@@ -93,6 +83,8 @@ export interface Shape {
   readonly driftPart?: number;
   /** The databases are empty, and the regions first have to join each other. */
   readonly isFirstStart?: boolean;
+  /** Each process draws a release at each start. Default: all run the first. */
+  readonly mixesReleases?: boolean;
   /** All types have `historyDays`. */
   readonly compactsEvents?: boolean;
   /** With `compactsEvents`: the eventual types have `expires`. */
@@ -101,8 +93,6 @@ export interface Shape {
   readonly keepsSomeEvents?: boolean;
   /** With `compactsEvents`: the region that declares no `historyDays`. */
   readonly archive?: string;
-  /** All releases also declare `faultyTypes`. */
-  readonly hasFaultyTypes?: boolean;
   /** All types have `publish`, and an event. */
   readonly publishes?: boolean;
   /** They replace the defaults. */
@@ -139,7 +129,6 @@ export function drawSwarm(random: SeededRandom): Swarm {
   const drawn = features
     .filter((feature) => others.includes(feature) || disasters.includes(feature))
     .filter((feature) => feature !== 'twin' || !isRestored)
-    .filter((feature) => feature !== 'lateDisputes' || others.includes('disputes'))
     // All regions must declare `expires`.
     .filter((feature) => feature !== 'archives' || !others.includes('expiry'));
   const kept = drawn.filter((feature) => drawn.includes('retention') || !needWatermarks.includes(feature));
@@ -152,7 +141,9 @@ export function drawSwarm(random: SeededRandom): Swarm {
     ...(has('leases') ? ['ticket'] : []),
     ...(has('objects') ? ['draft', 'article'] : []),
     ...(has('wallets') ? ['wallet'] : []),
-    ...(has('deploys') && random.chance(0.5) ? ['late'] : []),
+    ...(has('deploys') && random.chance(0.7) ? [random.pick(['late', 'locker'])] : []),
+    // A release without their bounded counters would let the operator move them.
+    ...(has('deploys') && !has('moves') ? [random.pick(['shelf', 'shelf', 'depot'])] : []),
   ];
   const entities = [
     ...[...new Set(types)].flatMap((type) =>
@@ -170,11 +161,11 @@ export function drawSwarm(random: SeededRandom): Swarm {
     // Far more than real clocks. It makes the check of staleness less exact.
     driftPart: has('leases') && random.chance(0.5) ? 0.25 : 0,
     isFirstStart: random.chance(0.2) || has('twin'),
+    mixesReleases: has('deploys'),
     compactsEvents: has('retention'),
     expires: has('expiry'),
     keepsSomeEvents: has('erasures'),
     ...(has('archives') && { archive: random.branch('archive').pick(regions) }),
-    hasFaultyTypes: has('repair'),
     publishes: has('publishing'),
     limits: {
       ...(has('patches') && { largeEntityBytes: 150 }),

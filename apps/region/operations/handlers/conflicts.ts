@@ -3,7 +3,7 @@ import type { Conflict, ConflictQuery } from '@atoll/api/types.js';
 import { pageBytesMax, summarizedEntitiesMax } from '@atoll/api/limits.js';
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { everyField } from '@atoll/core/conflicts/conflicts.js';
-import { unknownField } from '@atoll/core/entity/decide-change.js';
+import { unknownField } from '@atoll/core/entity/declared-fields.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { ListedConflict } from '@atoll/engine/ports/conflicts.js';
@@ -11,7 +11,8 @@ import { hasPermission } from '../../access/permissions.js';
 import type { ApiContext } from '../api-context.js';
 import type { Handlers } from '../call.js';
 import { requirePermission } from '../check-permissions.js';
-import { assertType, changesForClients, valueForClients } from './entities.js';
+import { assertType, changesForClients } from './entities.js';
+import { valueForClients } from './merged-value.js';
 import { encodeVersion } from '../result.js';
 
 export function conflictHandlers(context: ApiContext): Handlers<keyof typeof conflictOperations> {
@@ -38,17 +39,15 @@ export function conflictHandlers(context: ApiContext): Handlers<keyof typeof con
   };
 }
 
-/** @throws OperatingError unknown_field, also for a removed field */
+/** @throws OperatingError unknown_field */
 function assertField(type: EntityType, name: string): void {
-  const field = type.fields.get(name);
-  if (name === everyField || (field && !field.isRemoved)) return;
+  if (name === everyField || type.fields.has(name)) return;
   const error = { path: '/query/field', code: 'unknown_field', detail: unknownField(type, name) } as const;
   throw new OperatingError(error.code, error.detail, { fields: [error] });
 }
 
 function conflictResponse(context: ApiContext, conflict: ListedConflict, query: ConflictQuery): Conflict {
   const { entity, shard, metBy, version } = conflict;
-  const type = context.types.get(entity.type);
   const hasValues = conflict.field === everyField && query.state === 'open' && query.id !== undefined;
   return {
     type: entity.type,
@@ -65,7 +64,7 @@ function conflictResponse(context: ApiContext, conflict: ListedConflict, query: 
       caller: side.caller ?? null,
       note: side.note ?? null,
       kind: side.kind,
-      changes: changesForClients(type, side.changes).map(({ field, change }) => ({ field, change })),
+      changes: changesForClients(side.changes),
       ...(hasValues && side.kind === 'update' && { value: valueForClients(context, entity, side.value) }),
     })),
     metBy: metBy ? formatDot(metBy, shard) : null,

@@ -33,7 +33,7 @@ const textsOf: Readonly<Record<UnfinishedOperation['operation'], (subject: strin
   }),
   deploy: (subject) => ({
     summary: `The releases of the regions differ in ${subject}`,
-    effect: 'The regions do not apply the events of each other that depend on it.',
+    effect: 'The regions do not receive the events of each other.',
   }),
 };
 

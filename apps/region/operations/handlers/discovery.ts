@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import type { discoveryOperations } from '@atoll/api/operations/discovery.js';
 import { assert } from '@atoll/core/encoding/assert.js';
-import { describeForClients } from '@atoll/core/entity/type-compatibility.js';
+import { describeType } from '@atoll/core/entity/describe-type.js';
 import type { ProcessRoute } from '@atoll/engine/executor/shard-owners.js';
 import { hasPermission } from '../../access/permissions.js';
 import type { ApiContext } from '../api-context.js';
@@ -19,7 +19,7 @@ export function discoveryHandlers(context: ApiContext): Handlers<keyof typeof di
 
     async DescribeTypes({ request: { caller } }) {
       const readable = shownTypes(context).filter(({ name }) => hasPermission(caller, 'read', name));
-      return { body: { region, types: readable.map(describeForClients) } };
+      return { body: { region, types: readable.map(describeType) } };
     },
 
     /** What a client needs to call the owner of a shard (ADR 0001). */

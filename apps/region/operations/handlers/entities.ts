@@ -5,16 +5,14 @@ import type { entityOperations } from '@atoll/api/operations/entities.js';
 import type { ChangedPage, HistoryPage, ListedEntity, QueryPage } from '@atoll/api/types.js';
 import { formatDot, parseDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { effectsOf } from '@atoll/core/conflicts/unseen-effects.js';
-import type { JsonObject } from '@atoll/core/encoding/json.js';
 import type { TextState } from '@atoll/core/crdt/text/text-state.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { decodeBase64, encodeBase64 } from '@atoll/core/encoding/base64.js';
-import { unknownField } from '@atoll/core/entity/decide-change.js';
+import { declaredField, named, unknownField, type Named } from '@atoll/core/entity/declared-fields.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import type { ChangeStamp } from '@atoll/core/entity/period-changes.js';
-import { isRemovedType, removedValues, shownChange, shownValue } from '@atoll/core/entity/removed-fields.js';
-import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import type { EntityRef, FieldChange } from '@atoll/core/events/event.js';
+import { isDeclared, type EntityType } from '@atoll/core/entity/entity-type.js';
+import type { FieldChange } from '@atoll/core/events/event.js';
 import type { ChangedEntity } from '@atoll/engine/ports/point-in-time.js';
 import { countedEntitiesMax, countedEntriesMax, pageBytesMax } from '@atoll/api/limits.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
@@ -28,6 +26,7 @@ import { encodeVersion, epochField, vectorObject, type Result } from '../result.
 import type { ApiContext } from '../api-context.js';
 import type { Call, Handlers } from '../call.js';
 import { inCanonicalOrder } from './canonical-order.js';
+import { valueForClients } from './merged-value.js';
 import { nextInRegion, readArrival } from './region-pages.js';
 import { restorableValue } from './restorable-value.js';
 
@@ -85,12 +84,13 @@ export function entityHandlers(context: ApiContext): Handlers<keyof typeof entit
         limit: page.limit,
         bytesMax: pageBytesMax,
         withDeleted: page.deleted,
-        select: page.removed ? undefined : select,
+        select,
+        withUndeclared: page.removed,
       });
       const next = isLast ? null : (outcomes.at(-1)?.entity.id ?? null);
       const entities = await service.reader.slices.map(outcomes, (outcome) => ({
         ...listedEntity(context, outcome, select),
-        ...(page.removed && { removed: inCanonicalOrder(removedValues(known, outcome.value ?? {})) }),
+        ...(page.removed && { removed: inCanonicalOrder(outcome.undeclared ?? {}) }),
       }));
       return {
         body: { entities, next, region, session: request.session ?? null, position },
@@ -174,7 +174,7 @@ type Select = readonly string[] | undefined;
 function readSelect(type: EntityType, given: Select | string): Select {
   const isInUrl = typeof given === 'string';
   const names = isInUrl ? given.split(',').filter((name) => name !== '') : given;
-  const unknown = names?.find((name) => !type.fields.has(name) || type.fields.get(name)?.isRemoved);
+  const unknown = names?.find((name) => !type.fields.has(name));
   if (unknown === undefined) return names && [...new Set(names)].sort();
   const [code, detail] = ['unknown_field', unknownField(type, unknown)] as const;
   throw new OperatingError(code, detail, {
@@ -197,16 +197,16 @@ async function waitForSession(
     await service.queries.awaitSession(type, session, { maxWaitMillis });
 }
 
-/** The types that some release declares. */
+/** The types that the release declares. */
 export function shownTypes({ types }: Pick<ApiContext, 'types'>): readonly EntityType[] {
-  return [...types.values()].filter((type) => !isRemovedType(type));
+  return [...types.values()].filter(isDeclared);
 }
 
-/** @throws OperatingError unknown_type, also for a removed type */
+/** @throws OperatingError unknown_type, also for a type that only the catalog has */
 export function assertType(context: ApiContext, name: string): EntityType {
   const type = assertKnownType(context, name);
-  if (!isRemovedType(type)) return type;
-  const detail = `The entity type '${name}' was removed from the schema. Clients can only delete its entities.`;
+  if (isDeclared(type)) return type;
+  const detail = `The release in this region does not declare the entity type '${name}'. Clients can only delete its entities.`;
   throw new OperatingError('unknown_type', detail);
 }
 
@@ -220,26 +220,8 @@ export function assertKnownType(context: ApiContext, name: string): EntityType {
   throw new OperatingError('unknown_type', `There is no entity type '${name}'. The types are ${names}.`);
 }
 
-/** The value of an entity in a response. */
-export function valueForClients(
-  { types }: ApiContext,
-  entity: EntityRef,
-  value: JsonObject | undefined,
-): JsonObject | null {
-  if (value === undefined) return null;
-  const type = types.get(entity.type);
-  return inCanonicalOrder(type ? shownValue(type, value) : value);
-}
-
-/** The changes of an event in a response, without removed fields and properties. */
-export function changesForClients(
-  type: EntityType | undefined,
-  changes: readonly FieldChange[],
-): FieldChange[] {
-  return changes.flatMap(({ field, policyVersion, change }) => {
-    const shown = shownChange(type, field, change);
-    return shown === undefined ? [] : [{ field, policyVersion, change: inCanonicalOrder(shown) }];
-  });
+export function changesForClients(changes: readonly Named<FieldChange>[]): Named<FieldChange>[] {
+  return changes.map(({ field, change }) => ({ field, change: inCanonicalOrder(change) }));
 }
 
 function readOptions({ level, session, maxWaitMillis, failsFast }: RequestContext): ReadOptions {
@@ -290,11 +272,12 @@ function textDifferences(
   const rejection = (code: ErrorCode, name: string, detail: string): OperatingError =>
     new OperatingError(code, detail, { fields: [{ path: `/texts/${name}`, code, detail }] });
   const differences = Object.entries(stateVectors).map(([name, base64]) => {
-    const { policy, isRemoved } = type.fields.get(name) ?? {};
-    if (policy === undefined || isRemoved) throw rejection('unknown_field', name, unknownField(type, name));
+    const field = declaredField(type, name);
+    if (!field) throw rejection('unknown_field', name, unknownField(type, name));
+    const { fieldKey, policy } = field;
     if (definitionOf(policy.description).kind !== 'text')
       throw rejection('invalid_request', name, `${type.name}.${name} is not a text field.`);
-    const { content } = (fields.get(name) ?? policy.initial()) as TextState;
+    const { content } = (fields.get(fieldKey) ?? policy.initial()) as TextState;
     const stateVector = decodeBase64(base64);
     const difference = stateVector && content.differenceFrom(stateVector);
     if (!difference)
@@ -410,21 +393,19 @@ function historyEntry(
     dot: formatDot(event.dot, event.shard),
     origin: regionOf(event.dot.actor),
     kind: event.erasure === undefined ? event.kind : 'erase',
-    changes: changesForClients(type, event.changes),
+    changes: changesForClients(named(type, event.changes)),
     effects: state === 'applied' ? effectsOf(type, event) : [],
     context: vectorObject(event.context),
     observed: event.observed === undefined ? null : vectorObject(event.observed),
     time: { wallMillis: event.time.wallMillis, counter: event.time.counter },
     schemaVersion: event.schemaVersion,
     mutationId: event.mutation.id,
-    met: (event.met ?? [])
-      .filter(({ field }) => !type.fields.get(field)?.isRemoved)
-      .map((conflict) => ({
-        field: conflict.field,
-        path: conflict.path,
-        kept: conflict.kept.map((dot) => formatDot(dot, event.shard)),
-        lost: conflict.lost.map((dot) => formatDot(dot, event.shard)),
-      })),
+    met: named(type, event.met ?? []).map((conflict) => ({
+      field: conflict.field,
+      path: conflict.path,
+      kept: conflict.kept.map((dot) => formatDot(dot, event.shard)),
+      lost: conflict.lost.map((dot) => formatDot(dot, event.shard)),
+    })),
     metOmitted: event.metOmitted ?? 0,
     lost,
     hash,

@@ -1,14 +1,14 @@
 import { parseETag } from '@atoll/api/etag.js';
 import type { ResponseOf } from '@atoll/api/operations.js';
 import type { feedOperations } from '@atoll/api/operations/feed.js';
-import { isRemovedType } from '@atoll/core/entity/removed-fields.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { FairShare } from '@atoll/engine/overload/fair-share.js';
 import { feedClientsMax } from '@atoll/api/limits.js';
 import type { ChangeNotification } from '@atoll/engine/feed/change-feed.js';
 import type { RunningFeed } from '@atoll/engine/feed/change-feeds.js';
 import { encodeVersion, vectorObject } from '../result.js';
-import { assertType, valueForClients } from './entities.js';
+import { assertType } from './entities.js';
+import { valueForClients } from './merged-value.js';
 import { onAccessEnd } from '../../access/caller.js';
 import { denialOf } from '../check-permissions.js';
 import type { ApiContext } from '../api-context.js';
@@ -51,8 +51,7 @@ export function createFeeds(context: ApiContext) {
       };
       let hasAccess = true;
       const feed = service.feeds.follow(query, async (notification) => {
-        const known = context.types.get(notification.entity.type);
-        if (!hasAccess || (known && isRemovedType(known))) return;
+        if (!hasAccess) return;
         await deliver(changeNotificationResponse(context, notification));
       });
       open.add(feed);
@@ -100,14 +99,13 @@ function changeNotificationResponse(
   notification: ChangeNotification,
 ): ResponseOf<'FollowChanges'> {
   const { position, entity, value, seen, changedFields, cause, dot, time } = notification;
-  const fields = context.types.get(entity.type)?.fields;
   return {
     position,
     ...entity,
     value: valueForClients(context, entity, value),
     version: encodeVersion(seen),
     seen: vectorObject(seen),
-    changedFields: changedFields.filter((name) => !fields?.get(name)?.isRemoved),
+    changedFields,
     ...(notification.isErasure && { erased: true }),
     ...(notification.isExpiry && { expired: true }),
     ...(notification.domainEvent && { event: notification.domainEvent }),

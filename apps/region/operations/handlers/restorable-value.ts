@@ -1,8 +1,8 @@
 import type { ChangedInPeriod } from '@atoll/api/types.js';
-import { outputOf } from '@atoll/core/crdt/validation.js';
+import { outputOf } from '@atoll/core/crdt/check-value.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { isObject, propertyOf, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
-import { fieldOf, type EntityType, type Field } from '@atoll/core/entity/entity-type.js';
+import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import type { PolicyDefinition } from '@atoll/core/policies/policy-definition.js';
 import { siblingsOf } from '@atoll/core/policies/registers.js';
@@ -32,7 +32,7 @@ export function restorableValue(
   const left: LeftField[] = [];
   for (const [field, before] of Object.entries(earlier ?? {})) {
     const { value, reason } = restorableField(
-      fieldOf(type, field),
+      type.fields.get(field) as Field,
       before,
       present?.[field],
       deletedUnits[field],
@@ -44,14 +44,13 @@ export function restorableValue(
 }
 
 function restorableField(
-  { policy, disputedWith }: Field,
+  { policy }: Field,
   earlier: Json,
   present: Json | undefined,
   deletedUnits: Json | undefined,
 ): RestorableField {
   const definition = definitionOf(policy.description);
   const now = present ?? definition.initial;
-  if (disputedWith) return sameValue(earlier, now) ? {} : { reason: 'the regions declare it differently' };
   if (definition.kind === 'units')
     return restorableUnits(earlier as JsonObject, now as JsonObject, deletedUnits);
   let rejected: Json | undefined;

@@ -4,8 +4,8 @@ import type { BatchOutcome, Change, DryRunResult, TransactionResult, WriteResult
 import { problemOf, type Problem } from '@atoll/api/problem.js';
 import { formatDot } from '@atoll/core/clocks/dot.js';
 import type { Json } from '@atoll/core/encoding/json.js';
+import { unknownField } from '@atoll/core/entity/declared-fields.js';
 import { OperatingError, type FieldError } from '@atoll/core/errors.js';
-import { unknownField } from '@atoll/core/entity/decide-change.js';
 import type { Annotations } from '@atoll/core/events/annotations.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
@@ -22,6 +22,7 @@ import type { ApiContext } from '../api-context.js';
 import type { Call, Handlers } from '../call.js';
 import { requirePermission } from '../check-permissions.js';
 import { assertKnownType, assertType } from './entities.js';
+import { conditionsForSiblings } from './merged-value.js';
 import { escapePointer } from '../parse-json-body.js';
 import { readConditions, readMutationId, readPrecondition, type RequestContext } from '../request-context.js';
 import {
@@ -183,9 +184,14 @@ async function submit(
 ): Promise<WriteOutcome> {
   assertWritable(context, command);
   const { maxWaitMillis, failsFast, acks } = request;
-  return context.service.commands
-    .handle({ ...command, ...commandHeaders(request) }, { maxWaitMillis, failsFast, acks })
-    .catch(throwIncompleteWrite);
+  const { commands } = context.service;
+  const sent = { ...command, ...commandHeaders(request) };
+  const options = { maxWaitMillis, failsFast, acks };
+  return commands.handle(sent, options).catch(async (error: unknown) => {
+    const conditions = await conditionsForSiblings(context, command.entity, request, error);
+    if (conditions === undefined) throwIncompleteWrite(error);
+    return commands.handle({ ...sent, conditions }, options).catch(throwIncompleteWrite);
+  });
 }
 
 function assertWritable(context: ApiContext, { kind, entity }: Pick<CommandPart, 'kind' | 'entity'>): void {
@@ -427,8 +433,7 @@ function assertRegisters({ types }: ApiContext, type: string, names: readonly st
   for (const name of names) {
     const field = declared.fields.get(name);
     const policy = field?.policy.name;
-    // A field that the code does not declare can be sent back or cleared, whatever its policy.
-    if (field?.declaredIn || isRegister(definitionOf(field?.policy.description))) continue;
+    if (isRegister(definitionOf(field?.policy.description))) continue;
     const path = `/${escapePointer(name)}`;
     const code = policy === undefined ? 'unknown_field' : 'unknown_operation';
     const detail =

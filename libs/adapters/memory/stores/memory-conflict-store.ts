@@ -2,7 +2,7 @@ import { compareDots, dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import type { EntityRef } from '@atoll/core/events/event.js';
+import type { EntityRef, FieldKey } from '@atoll/core/events/event.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type {
   ConflictCount,
@@ -20,14 +20,14 @@ export class MemoryConflictStore implements ConflictStore {
   async entitiesWithConflicts(range: OpenRange): Promise<readonly ConflictedEntity[]> {
     return this.conflictedRows(range).map((row) => ({
       id: row.entity.id,
-      fields: Object.keys(countsOf(row)),
+      fieldKeys: Object.keys(countsOf(row)) as FieldKey[],
     }));
   }
 
   async countConflicts(range: OpenRange): Promise<readonly ConflictCount[]> {
     const counts = this.conflictedRows(range).flatMap((row) => Object.entries(countsOf(row)));
     return [...Map.groupBy(counts, ([field]) => field)].map(([field, ofField]) => ({
-      field,
+      fieldKey: field as FieldKey,
       conflicts: ofField.reduce((sum, [, count]) => sum + count, 0),
       entities: ofField.length,
     }));

@@ -20,7 +20,7 @@ export function scanIndex(
   return entities
     .flatMap((row) => {
       const value = parseJson(row.value ?? '{}') as JsonObject;
-      const [key = null] = index.orderBy ? keysOf(index.orderBy, value) : [];
+      const [key = null] = index.orderBy ? keysOf(index.orderBy, value[index.orderBy.fieldKey]) : [];
       if (!groups.some((where) => matchesWhere(index, where, value)) || !isInRange(key, range)) return [];
       return [{ row, position: { sortKey: sortKeyOf(key), id: row.entity.id } }];
     })

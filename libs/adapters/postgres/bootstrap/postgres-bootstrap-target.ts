@@ -10,8 +10,8 @@ import { copiedTables, compactedEvents, unpackRows, type CopiedTable } from './c
 /** The processes of a region read these small tables also during its bootstrap. So their pages wait in `bootstrap_page` until the end. */
 const storedLast: ReadonlySet<string> = new Set([
   'actor',
+  'catalog',
   'cursor',
-  'known_type',
   'last_compacted',
   'shard_owner',
 ]);

@@ -1,7 +1,8 @@
 import pg from 'pg';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
+import type { JsonObject } from '@atoll/core/encoding/json.js';
 import type { RegionPorts } from '@atoll/engine/ports/region-ports.js';
-import { Writer } from '@atoll/test/contracts/event-log/fixtures.js';
+import { byKeys, typeWith, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
 import { build, indexedCart, pagesOf } from '@atoll/test/contracts/event-log/index-fixtures.js';
 import { startStack, type OwnedDevStack } from '@atoll/devstack/stack.js';
 import {
@@ -22,6 +23,7 @@ import type { MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-w
 import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
 
 const index = { ...indexedCart(postFields, { by: ['board'] }).index, type: 'post' };
+const postType = typeWith('post', postFields);
 const entity = { type: 'post', id: 'a' };
 const moveToNews = { field: 'board', op: 'set', value: 'news' };
 const page = { limit: 9, bytesMax: 1e7 };
@@ -52,7 +54,7 @@ afterAll(async () => {
 });
 beforeEach(async () => {
   log = await openPostgresEventLog({ url: stack.region('us').postgresUrl, region: 'us', shards: 1 });
-  await log.createTypeViews([{ name: 'post', fields: [] }]);
+  await log.createTypeViews([postType]);
   await build(log, index);
   writer = await Writer.of(log);
 });
@@ -129,8 +131,10 @@ test.each([
     await write('a', moveToNews);
     await flush();
     expect(await log.verification.entityRows('post', '', page)).toEqual([row()]);
-    for (const view of ['atoll.entity_view', 'atoll_data.post'])
-      expect(await selectOne(`select value from ${view}`)).toEqual(JSON.parse(row().value!));
+    const stored = JSON.parse(row().value!) as JsonObject;
+    expect(await selectOne('select value from atoll.entity_view')).toEqual(stored);
+    const viewed = (await selectOne('select value from atoll_data.post')) as JsonObject;
+    expect(byKeys(postType, viewed)).toEqual(expect.objectContaining(stored));
     expect(await pagesOf(log, { index, where: ['news'] })).toEqual([['a']]);
   },
   180_000,

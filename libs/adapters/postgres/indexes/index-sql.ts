@@ -39,7 +39,7 @@ export function triggerSql(type: string, indexes: readonly StoredIndex[]): strin
   const name = (purpose: string): string => quoted(shortened(`${purpose}_${type}`));
   const indexed = indexes
     .flatMap(({ definition }) => fieldsOf(definition))
-    .map((field) => literal(field.name));
+    .map((field) => literal(field.fieldKey));
   const body = `
     declare
       entity_id text := coalesce(new.id, old.id);
@@ -63,14 +63,14 @@ export function triggerSql(type: string, indexes: readonly StoredIndex[]): strin
     ${trigger('unindex', 'delete', 'old')}`;
 }
 
-function fieldsOf({ by, orderBy }: IndexDefinition): readonly { readonly name: string }[] {
+function fieldsOf({ by, orderBy }: IndexDefinition): readonly IndexedField[] {
   return orderBy ? [...by, orderBy] : by;
 }
 
 /** An entry may exist already, or be missing, while the index is built. */
 function replaceEntries({ id, definition }: StoredIndex): string {
   const changes = fieldsOf(definition).map(
-    ({ name }) => `before -> ${literal(name)} is distinct from after -> ${literal(name)}`,
+    ({ fieldKey }) => `before -> ${literal(fieldKey)} is distinct from after -> ${literal(fieldKey)}`,
   );
   const keyIn = (value: string): string =>
     `case when ${value} is not null then ${keySql(id, bySql(definition, value), sortKeySql(definition, value))} end`;
@@ -205,6 +205,6 @@ function severalKeysSql(field: IndexedField, value: string): string {
   return `case jsonb_typeof(${keys}) when 'array' then ${keys} else jsonb_build_array(${shown}) end`;
 }
 
-function fieldSql({ name, missing }: IndexedField, value: string): string {
-  return `coalesce(nullif(${value} -> ${literal(name)}, 'null'), ${jsonLiteral(missing)})`;
+function fieldSql({ fieldKey, missing }: IndexedField, value: string): string {
+  return `coalesce(nullif(${value} -> ${literal(fieldKey)}, 'null'), ${jsonLiteral(missing)})`;
 }

@@ -1,11 +1,11 @@
 import pg from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest';
-import type { Json } from '@atoll/core/encoding/json.js';
+import type { JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { addWinsSet, lastWriterWins } from '@atoll/schema';
 import { scanIndex } from '../../memory/stores/scan-index.js';
-import { cart, cursorRow, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
+import { byKeys, cart, cursorRow, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
 import {
   build,
   indexedCart,
@@ -21,7 +21,6 @@ import { sized } from '@atoll/test/scenario-size.js';
 import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
 import type { ParameterWriter } from '../protocol/binary-query.js';
 import { ByteWriter } from '../protocol/byte-writer.js';
-import { viewedType } from '../views/type-views.js';
 
 // What only Postgres has. The answers of queries are in `test/contracts/event-log/indexes.contract.ts`.
 
@@ -65,12 +64,12 @@ const countOf = async (rows: string): Promise<number> =>
 
 const idOf = (number: number): string => `${number}`.padStart(6, '0');
 
-function row(number: number, value: Json, shard = 0): EntityRow {
+function row(number: number, value: JsonObject | null, shard = 0): EntityRow {
   return {
     entity: cart(idOf(number)),
     shard,
     state: '{}',
-    value: value === null ? null : JSON.stringify(value),
+    value: value === null ? null : JSON.stringify(byKeys(type, value)),
   };
 }
 
@@ -83,7 +82,7 @@ async function insertCarts(count: number, properties: string): Promise<void> {
 }
 
 const moveTo = (board: string, number: number): string =>
-  `update atoll.entity set value = '{"board":"${board}"}' where id = '${idOf(number)}'`;
+  `update atoll.entity set value = '{"board:lww":"${board}"}' where id = '${idOf(number)}'`;
 
 const idsOn = async (log: PostgresEventLog, board: string): Promise<readonly string[]> =>
   (await pagesOf(log, { index: byBoard, where: [board] })).flat();
@@ -104,7 +103,7 @@ afterAll(() => database?.drop());
 describe('the build of an index', () => {
   test('does not begin while a commit runs that does not have the trigger, and lets other commits pass', async () => {
     const log = await open();
-    await insertCarts(2, `'board', 'a'`);
+    await insertCarts(2, `'board:lww', 'a'`);
     const commit = await holding(moveTo('b', 0));
     await log.indexes.declareIndexes([byBoard]);
     expect(await countOf('atoll.entity_index')).toBe(0);
@@ -126,7 +125,7 @@ describe('the build of an index', () => {
 
   test('ends a step at a locked row, waits for it in the next one, and reads its new value', async () => {
     const log = await open();
-    await insertCarts(3, `'board', 'a'`);
+    await insertCarts(3, `'board:lww', 'a'`);
     await log.indexes.declareIndexes([byBoard]);
     const commit = await holding(moveTo('b', 1));
     expect(await log.indexes.buildIndex(byBoard)).toEqual({ isReady: false, done: 1, total: 3 });
@@ -142,7 +141,7 @@ describe('the build of an index', () => {
 
   test('passes a deleted entity without a lock, and has it if a commit creates it again', async () => {
     const log = await open();
-    await insertCarts(2, `'board', 'a'`);
+    await insertCarts(2, `'board:lww', 'a'`);
     await query(`update atoll.entity set value = null where id = '${idOf(0)}'`);
     await log.indexes.declareIndexes([byBoard]);
     const commit = await holding(moveTo('a', 0));
@@ -154,7 +153,7 @@ describe('the build of an index', () => {
   test('equals a scan although two processes write, one without the index, and the builder is killed', async () => {
     const [count, boards] = [1_000, 5];
     const [declaring, withoutIndex, builder] = [await open(), await open(), await open('builder')];
-    await insertCarts(count, `'board', n % ${boards}, 'rank', n, 'tags', array[n % 7]`);
+    await insertCarts(count, `'board:lww', n % ${boards}, 'rank:lww', n, 'tags:awset', array[n % 7]`);
     // No process writes this cart. The builder is killed while it waits for it.
     const last = await holding(`select from atoll.entity where id = '${idOf(count - 1)}' for update`);
     let isOver = false;
@@ -225,7 +224,7 @@ describe('the build of an index', () => {
 test('an index is removed when no process has declared it for a day, also while a report is open', async () => {
   const log = await open();
   const day = 24 * 3_600_000;
-  await insertCarts(3, `'board', 'a', 'tags', array(select generate_series(1, 2000))`);
+  await insertCarts(3, `'board:lww', 'a', 'tags:awset', array(select generate_series(1, 2000))`);
   for (const index of [byBoard, byTag]) await build(log, index);
   await holding('select from atoll.entity');
   await query(`update atoll.entity_index set declared_at = now() - interval '25 hours'`);
@@ -246,15 +245,15 @@ test('an index is removed when no process has declared it for a day, also while 
 test('a row that is deleted from the table loses its entries', async () => {
   const log = await open();
   for (const index of [byBoard, byTag]) await build(log, index);
-  await insertCarts(2, `'board', 'a', 'tags', array[1, 2]`);
+  await insertCarts(2, `'board:lww', 'a', 'tags:awset', array[1, 2]`);
   await query(`delete from atoll.entity where id = '${idOf(0)}'`);
   expect(await query('select id, count(*)::int from atoll.index_entry group by id')).toEqual([[idOf(1), 3]]);
 });
 
 test('a database that is restored from a dump has its indexes, and maintains them', async () => {
   const log = await open();
-  await log.createTypeViews([viewedType(type)]);
-  await insertCarts(2, `'board', 'a'`);
+  await log.createTypeViews([type]);
+  await insertCarts(2, `'board:lww', 'a'`);
   await build(log, byBoard);
   const copy = await OwnDatabase.create(sharedStack(), sharedStack().regions[0]?.region ?? '');
   try {
@@ -276,7 +275,7 @@ test('with many entities, a page reads at most 160 pages of Postgres, and writes
   const log = await open();
   const count = sized({ short: 20_000, full: 100_000 });
   await build(log, byBoard);
-  await insertCarts(count, `'board', 'a', 'rank', n % 2`);
+  await insertCarts(count, `'board:lww', 'a', 'rank:lww', n % 2`);
   const writers = await Promise.all(Array.from({ length: shards }, (_, shard) => Writer.of(log, shard)));
   for (const writer of writers)
     await writer.write({ cursors: ['us~1', 'ap~1', log.identity.actor].map((actor) => cursorRow(actor, 1)) });
@@ -349,8 +348,8 @@ describe('atoll_data.ids', () => {
 
   test('finds the rows of a view by an index that is ready', async () => {
     const log = await open();
-    await log.createTypeViews([viewedType(type)]);
-    await insertCarts(2_000, `'board', n / 2, 'rank', -n`);
+    await log.createTypeViews([type]);
+    await insertCarts(2_000, `'board:lww', n / 2, 'rank:lww', -n`);
     await log.indexes.declareIndexes([byBoard]);
     await expect(query(select('[1]'))).rejects.toThrow(`the index 'it' of the type 'cart' is not ready`);
     await build(log, byBoard);
@@ -366,8 +365,8 @@ describe('atoll_data.ids', () => {
 
   test('is only for roles that may read the whole view', async () => {
     const log = await open();
-    await log.createTypeViews([viewedType(type)]);
-    await insertCarts(1, `'board', 'a'`);
+    await log.createTypeViews([type]);
+    await insertCarts(1, `'board:lww', 'a'`);
     await build(log, byBoard);
     const [reader, partial, proxy] = [
       await database.createRole(),

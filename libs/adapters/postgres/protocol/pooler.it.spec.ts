@@ -12,7 +12,7 @@ import {
 } from 'vitest';
 import { CommitRejected, LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import { eventLogContract } from '@atoll/test/contracts/event-log.contract.js';
-import { cart, entityRow, storedEvent, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
+import { cart, entityRow, storedEvent, Writer, typeWith } from '@atoll/test/contracts/event-log/fixtures.js';
 import { execute } from '@atoll/test/integration/own-database.js';
 import { startPgBouncer, type PgBouncer } from '@atoll/test/integration/pg-bouncer.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
@@ -89,7 +89,7 @@ describe('behind PgBouncer', () => {
     await writer.write(eventOf(log, 1));
     await log.health.checkWritable();
     await log.database.read();
-    await log.createTypeViews([{ name: 'cart', fields: [] }]);
+    await log.createTypeViews([typeWith('cart')]);
 
     expect((await database.sql.query('select * from atoll.seen')).rows).toEqual([
       { durability: 'on', isolation: 'read committed', timeout: '10s' },

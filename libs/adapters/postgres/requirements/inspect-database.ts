@@ -1,8 +1,9 @@
 import type { ClientBase } from 'pg';
 import type { ClockSample } from '@atoll/core/clocks/clock-check.js';
+import { findIncompatibilities } from '@atoll/core/entity/catalog.js';
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
 import { ConnectionFailed, Connections } from '../connections.js';
-import { findUnreadable, readTypes } from '../declared-types.js';
+import { readCatalog } from '../catalog.js';
 import { DatabaseRejected, messageOf } from '../failures.js';
 import { pendingMigrations } from '../migrate.js';
 import { migrations } from '../migrations.js';
@@ -88,9 +89,7 @@ async function inspectContent(client: ClientBase, options: Options): Promise<Dat
         `start it, and run "atoll region join ${options.region}"`,
       ),
     );
-  const unreadable = options.types
-    ? await findUnreadable(client, await readTypes(client), options.types)
-    : [];
+  const unreadable = options.types ? findIncompatibilities(await readCatalog(client), options.types) : [];
   for (const detail of unreadable)
     problems.push(
       error(

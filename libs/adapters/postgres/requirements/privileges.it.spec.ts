@@ -1,5 +1,7 @@
 import pg from 'pg';
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { defaultOptions } from '@atoll/core/events/type-options.js';
+import { typeWith } from '@atoll/test/contracts/event-log/fixtures.js';
 import { execute } from '@atoll/test/integration/own-database.js';
 import { ScratchDatabase, type TestRole } from '@atoll/test/integration/scratch-database.js';
 import { DatabaseRejected } from '../failures.js';
@@ -12,9 +14,11 @@ beforeEach(async () => {
 afterEach(() => database?.drop());
 
 async function open(url: string): Promise<void> {
-  const log = await openPostgresEventLog({ url, region: 'eu', shards: 4 });
+  const type = typeWith('cart');
+  const log = await openPostgresEventLog({ url, region: 'eu', shards: 4, types: new Map([['cart', type]]) });
   try {
-    const { kept } = await log.createTypeViews([{ name: 'cart', fields: [{ name: 'total', policy: null }] }]);
+    await log.catalog.addWritten({ type: 'cart', options: defaultOptions, fieldKeys: ['note:lww'] });
+    const { kept } = await log.createTypeViews([type]);
     expect(kept).toEqual([]);
   } finally {
     await log.close();
@@ -128,7 +132,7 @@ test('a role that may read one type sees nothing of the others', async () => {
   expect(seen).toEqual(['cart 1']);
 });
 
-test('a role without any privilege cannot keep a region from starting, or from learning a type', async () => {
+test('a role without any privilege cannot keep a region from starting, or from changing its catalog', async () => {
   await open(database.url);
   const reader = new pg.Client({ connectionString: (await database.createRole()).url });
   await reader.connect();
@@ -143,11 +147,6 @@ test('a role without any privilege cannot keep a region from starting, or from l
       await reader.query('rollback to attempt');
     }
     await open(database.url);
-    const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 4 });
-    const learned = log.types.learnTypes([
-      { name: 'cart', schemaVersion: 1, onDelete: 'update-wins', consistency: 'eventual', fields: {} },
-    ]);
-    await expect(learned.finally(() => log.close())).resolves.toHaveLength(1);
   } finally {
     await reader.end();
   }

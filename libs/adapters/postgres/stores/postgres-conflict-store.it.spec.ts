@@ -74,11 +74,11 @@ test('changes no index for a write that leaves the conflicts of its entity as th
 
 test('counts the other entities if a column is damaged', () =>
   withLog(async (log) => {
-    const columns = ['null', '{"note":"x"}', '{"note":2}'];
+    const columns = ['null', '{"note:lww":"x"}', '{"note:lww":2}'];
     await (
       await Writer.of(log)
     ).write({ entities: columns.map((conflicts, id) => ({ ...entityRow(cart(`${id}`)), conflicts })) });
     expect(await log.conflicts.countConflicts(allCarts)).toEqual([
-      { field: 'note', conflicts: 2, entities: 1 },
+      { fieldKey: 'note:lww', conflicts: 2, entities: 1 },
     ]);
   }));

@@ -1,7 +1,7 @@
 import type { Dot } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import type { EntityRef } from '@atoll/core/events/event.js';
+import type { EntityRef, FieldKey } from '@atoll/core/events/event.js';
 import type {
   ConflictCount,
   ConflictedEntity,
@@ -92,14 +92,14 @@ export class PostgresConflictStore implements ConflictStore {
     const rows = await readConflicted(this.context.reads, range);
     return rows.map(([id, counts]) => ({
       id: id as string,
-      fields: Object.keys(parseJson(counts as string) as object),
+      fieldKeys: Object.keys(parseJson(counts as string) as object) as FieldKey[],
     }));
   }
 
   async countConflicts(range: OpenRange): Promise<readonly ConflictCount[]> {
     const rows = await readCounts(this.context.reads, range);
-    return rows.map(([field, conflicts, entities]) => ({
-      field: field as string,
+    return rows.map(([fieldKey, conflicts, entities]) => ({
+      fieldKey: fieldKey as FieldKey,
       conflicts: Number(conflicts),
       entities: Number(entities),
     }));

@@ -55,19 +55,18 @@ export type AddWinsMap<Inner> = ChunkedMap<Entry<Inner>>;
  * Source: the map of riak_dt and of Antidote (`antidote_crdt_map_rr`); Almeida et al., "Delta State Replicated Data
  * Types", 2018, §7.4, arXiv:1603.01529.
  *
- * @param inner the policy of the values; may be another map. The map takes its version over, because most changes of a map
- *   are changes of its values.
+ * @param inner the policy of the values; may be another map.
  */
 export function addWinsMap<Inner, InnerChange>(
   inner: MergePolicy<Inner, InnerChange>,
 ): MergePolicy<AddWinsMap<Inner>, MapChange<InnerChange>> {
   type State = AddWinsMap<Inner>;
   const entries = entryPolicy(inner);
-  const { conflictsAt, siblings } = inner;
+  const { conflictsAt, mergeSiblings, siblings } = inner;
   return {
     name: 'add-wins-map',
-    version: inner.version,
-    description: { name: 'add-wins-map', version: inner.version, of: inner.description },
+    code: `map(${inner.code})`,
+    description: { name: 'add-wins-map', of: inner.description },
     valueSchema: inner.valueSchema,
     appliesDuplicates: inner.appliesDuplicates,
     replacesObserved: inner.replacesObserved,
@@ -120,6 +119,12 @@ export function addWinsMap<Inner, InnerChange>(
     },
     ...(siblings && {
       siblings: (state: State) => [...state].flatMap(([, entry]) => siblings.call(inner, entry.inner)),
+    }),
+    ...(mergeSiblings && {
+      mergeSiblings: (value: Json, onFailure: (reason: string) => void) =>
+        Object.fromEntries(
+          Object.entries(storedObject(value)).map(([key, entry]) => [key, mergeSiblings(entry, onFailure)]),
+        ),
     }),
     encode: (state) => Object.fromEntries([...state].map(([key, entry]) => [key, entries.encode(entry)])),
     decode: (json): State =>

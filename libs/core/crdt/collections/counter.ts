@@ -35,15 +35,15 @@ export type Counter = ActorTotals<ExactSum>;
  * Source: Shapiro et al., "A comprehensive study of Convergent and Commutative Replicated Data Types", 2011, §3.1.3.
  */
 export function counter(): MergePolicy<Counter, CounterChange> {
-  return counterOf('counter', -Number.MAX_SAFE_INTEGER);
+  return counterOf('counter', 'counter', -Number.MAX_SAFE_INTEGER);
 }
 
 /** @param incrementMin the smallest valid increment */
-function counterOf(name: string, incrementMin: number): MergePolicy<Counter, CounterChange> {
+function counterOf(name: string, code: string, incrementMin: number): MergePolicy<Counter, CounterChange> {
   const policy: MergePolicy<Counter, CounterChange> = {
     name,
-    version: 1,
-    description: { name, version: 1 },
+    code,
+    description: { name },
     appliesDuplicates: false,
     replacesObserved: false,
 
@@ -101,5 +101,5 @@ function sumOf(state: Counter): ExactSum {
 
 /** A counter that rejects negative increments, also from peers. */
 export function growOnlyCounter(): MergePolicy<Counter, CounterChange> {
-  return counterOf('grow-only-counter', 0);
+  return counterOf('grow-only-counter', 'gcounter', 0);
 }

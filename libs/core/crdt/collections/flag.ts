@@ -34,8 +34,8 @@ function flagOf<Presence>(
 ): MergePolicy<Presence, FlagChange> {
   return {
     name: 'flag',
-    version: 1,
-    description: { name: 'flag', version: 1, concurrent },
+    code: `flag(${concurrent === 'enable-wins' ? 'enable' : 'disable'})`,
+    description: { name: 'flag', concurrent },
     appliesDuplicates: false,
     replacesObserved: false,
 

@@ -26,7 +26,7 @@ import {
  * @param schema checks the elements that clients add. Default: any scalar is valid.
  */
 export function addWinsSet(schema?: ValueSchema): MergePolicy<ObservedRemoveSet<AddWins>, SetChange> {
-  return observedRemoveSet('add-wins-set', addWins, schema);
+  return observedRemoveSet('add-wins-set', 'awset', addWins, schema);
 }
 
 /**
@@ -38,7 +38,7 @@ export function addWinsSet(schema?: ValueSchema): MergePolicy<ObservedRemoveSet<
  * @param schema checks the elements that clients add. Default: any scalar is valid.
  */
 export function removeWinsSet(schema?: ValueSchema): MergePolicy<ObservedRemoveSet<RemoveWins>, SetChange> {
-  return observedRemoveSet('remove-wins-set', removeWins, schema);
+  return observedRemoveSet('remove-wins-set', 'rwset', removeWins, schema);
 }
 
 /** A JSON scalar other than `null`. `1` and `"1"` are different elements. */
@@ -54,6 +54,7 @@ export type ObservedRemoveSet<Presence> = ChunkedMap<Presence>;
 
 function observedRemoveSet<Presence>(
   name: string,
+  code: string,
   presencePolicy: PresencePolicy<Presence>,
   schema?: ValueSchema,
 ): MergePolicy<ObservedRemoveSet<Presence>, SetChange> {
@@ -68,8 +69,8 @@ function observedRemoveSet<Presence>(
       .sort(compareUtf8);
   return {
     name,
-    version: 1,
-    description: { name, version: 1, ...(schema && { schema: schema.description }) },
+    code,
+    description: { name, ...(schema && { schema: schema.description }) },
     valueSchema: schema,
     appliesDuplicates: false,
     replacesObserved: false,

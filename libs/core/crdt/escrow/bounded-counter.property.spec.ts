@@ -4,6 +4,7 @@ import { assertWithCoverage } from '@atoll/test/properties/assert-with-coverage.
 import { counterByDefinition } from '@atoll/test/properties/bounded-counter-definition.js';
 import {
   counterField,
+  escrowIn,
   counterSteps,
   playCounterSteps,
   retriedSales,
@@ -11,8 +12,8 @@ import {
 import { hasDuplicates, inRandomOrder, randomBelow } from '@atoll/test/properties/entity-histories.js';
 import { emptyReplica, rebuild, receive, restart, storedBytes } from '@atoll/test/properties/replica.js';
 import type { EntityState } from '../../entity/entity-state.js';
-import type { DeleteRule, EntityType } from '../../entity/entity-type.js';
-import type { Event } from '../../events/event.js';
+import type { EntityType } from '../../entity/entity-type.js';
+import type { DeleteRule, Event } from '../../events/event.js';
 import { boundedCounter, type BoundedCounterPolicy } from './bounded-counter.js';
 import { regionsWithEscrow, balanceOf, type CounterBounds, type Escrow } from './escrow.js';
 
@@ -30,7 +31,7 @@ const runs = 1_000;
 
 /** INV-12: the value is within its bounds, and no balance is negative. */
 function checkBounds(policy: BoundedCounterPolicy, state: EntityState): void {
-  const escrow = (state.fields.get(counterField) ?? policy.initial()) as Escrow;
+  const escrow = escrowIn(state) ?? policy.initial();
   const { value } = policy.value(escrow) as { readonly value: number };
   const { min, max = Infinity } = policy.bounds;
   expect(value, `INV-12: ${value} is within ${min} to ${max}`).toBeGreaterThanOrEqual(min);
@@ -44,7 +45,7 @@ function checkBounds(policy: BoundedCounterPolicy, state: EntityState): void {
 }
 
 function checkByDefinition(policy: BoundedCounterPolicy, state: EntityState, events: readonly Event[]): void {
-  const escrow = (state.fields.get(counterField) ?? policy.initial()) as Escrow;
+  const escrow = escrowIn(state) ?? policy.initial();
   const expected = counterByDefinition(policy.bounds, counterField, events);
   const shown = policy.value(escrow) as { readonly value: number; readonly reserved?: number };
   expect(shown.value).toBe(expected.value);
@@ -79,7 +80,7 @@ describe.each(kinds)('%s', (_name, bounds, onDelete, leaseMillis) => {
         let hasDiscarded = false;
         const { events, rejected } = playCounterSteps(type, steps, (state) => {
           checkBounds(policy, state);
-          const escrow = state.fields.get(counterField) as Escrow | undefined;
+          const escrow = escrowIn(state);
           hasDiscarded ||= (escrow?.revocations.discarded.length ?? 0) > 0;
         });
         if (hasDiscarded) met.discarded += 1;
@@ -132,6 +133,6 @@ test.each(Object.entries(retriedSales))(
     const { events } = playCounterSteps(type, steps);
     expect(hasDuplicates(events)).toBe(true);
     const { state } = events.reduce(receive, emptyReplica(type));
-    expect(policy.value(state.fields.get(counterField) as Escrow)).toEqual({ value: 8, escrow: { us: 8 } });
+    expect(policy.value(escrowIn(state) as Escrow)).toEqual({ value: 8, escrow: { us: 8 } });
   },
 );

@@ -86,10 +86,9 @@ export function boundedCounter(
 
   return {
     name: 'bounded-counter',
-    version: 1,
+    code: `bounded(${min},${max ?? ''}${leaseMillis === undefined ? '' : `,${leaseMillis}`})`,
     description: {
       name: 'bounded-counter',
-      version: 1,
       min,
       max: max ?? null,
       ...(leaseMillis !== undefined && { leaseMillis }),
@@ -139,7 +138,6 @@ export function boundedCounter(
   };
 }
 
-/** Recognizes a bounded counter by its name, which a custom policy cannot have. */
 export function isBoundedCounter(policy: { readonly name: string }): policy is BoundedCounterPolicy {
   return policy.name === 'bounded-counter';
 }

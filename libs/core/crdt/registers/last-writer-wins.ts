@@ -31,14 +31,15 @@ export type LastWriterWins = readonly Write[];
 export function lastWriterWins(schema?: ValueSchema): MergePolicy<LastWriterWins, RegisterChange> {
   const policy: MergePolicy<LastWriterWins, RegisterChange> = {
     name: 'last-writer-wins',
-    version: 1,
-    description: { name: 'last-writer-wins', version: 1, schema: schema?.description ?? null },
+    code: 'lww',
+    description: { name: 'last-writer-wins', schema: schema?.description ?? null },
     valueSchema: schema,
     appliesDuplicates: false,
     replacesObserved: false,
 
     initial: () => [],
-    decide: (_state, operation) => decideSet('last-writer-wins', operation, schema),
+    decide: (state, operation, { isRestoring }) =>
+      decideSet('last-writer-wins', operation, { schema, stored: isRestoring ? 'all' : state }),
     readChange: readSet,
     writeChange: ({ value }) => ({ value }),
 

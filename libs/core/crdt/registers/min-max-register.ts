@@ -25,12 +25,12 @@ import {
  * Source: the max semilattice of Shapiro et al., "Conflict-free Replicated Data Types", 2011.
  */
 export function maxRegister(): MergePolicy<Extremum, ExtremumChange> {
-  return extremumRegister({ name: 'max-register', op: 'raise', combine: Math.max });
+  return extremumRegister({ name: 'max-register', code: 'max', op: 'raise', combine: Math.max });
 }
 
 /** A register that keeps the smallest number written. Otherwise like `maxRegister`. */
 export function minRegister(): MergePolicy<Extremum, ExtremumChange> {
-  return extremumRegister({ name: 'min-register', op: 'lower', combine: Math.min });
+  return extremumRegister({ name: 'min-register', code: 'min', op: 'lower', combine: Math.min });
 }
 
 export interface ExtremumChange {
@@ -42,15 +42,21 @@ export type Extremum = ActorTotals<number>;
 
 interface ExtremumOptions {
   readonly name: string;
+  readonly code: string;
   readonly op: string;
   readonly combine: (a: number, b: number) => number;
 }
 
-function extremumRegister({ name, op, combine }: ExtremumOptions): MergePolicy<Extremum, ExtremumChange> {
+function extremumRegister({
+  name,
+  code,
+  op,
+  combine,
+}: ExtremumOptions): MergePolicy<Extremum, ExtremumChange> {
   const policy: MergePolicy<Extremum, ExtremumChange> = {
     name,
-    version: 1,
-    description: { name, version: 1 },
+    code,
+    description: { name },
     appliesDuplicates: false,
     replacesObserved: false,
 

@@ -1,6 +1,9 @@
 import { compareDots } from '../../clocks/dot.js';
 import { canonicalText, compareUtf8, sameValue } from '../../encoding/canonical-json.js';
 import { isObject, type Json } from '../../encoding/json.js';
+import { parseJson } from '../../encoding/parse-json.js';
+import { messageOf } from '../../errors.js';
+import { siblingsOf } from '../../policies/registers.js';
 import type { MergePolicy, Rejection, Sibling, ValueSchema } from '../policy.js';
 import { applyInOrder } from '../rebuild.js';
 import { decodeDot, encodeDot, storedArray } from '../state-codec.js';
@@ -20,22 +23,25 @@ export type MultiValue = readonly Sibling[];
  * Source: Preguiça et al., "Dotted Version Vectors", 2010, arXiv:1011.5808.
  *
  * @param schema checks the values of clients. Default: any JSON is valid.
+ * @param merge makes one value of the differing siblings, for responses. DeCandia et al., "Dynamo", 2007, §4.4
  */
-export function multiValue(schema?: ValueSchema): MergePolicy<MultiValue, RegisterChange> {
+export function multiValue(schema?: ValueSchema, merge?: Merge): MergePolicy<MultiValue, RegisterChange> {
   const policy: MergePolicy<MultiValue, RegisterChange> = {
     name: 'multi-value',
-    version: 1,
-    description: { name: 'multi-value', version: 1, schema: schema?.description ?? null },
+    code: 'mv',
+    description: { name: 'multi-value', schema: schema?.description ?? null, ...(merge && { merged: true }) },
     valueSchema: schema,
     appliesDuplicates: false,
     replacesObserved: true,
 
     initial: () => [],
-    decide(state, operation, { hasObserved }) {
-      const decision = decideSet('multi-value', operation, schema);
+    decide(state, operation, { hasObserved, isRestoring, isCreation }) {
+      const decision = decideSet('multi-value', operation, { schema, stored: isRestoring ? 'all' : state });
       if (decision.kind === 'rejected') return decision;
       if (readsAsSiblings(decision.change.value)) return siblingsReserved;
       if (!hasObserved && differ(state)) return observedRequired;
+      // Otherwise a client that omits it would fail only after a network partition.
+      if (!hasObserved && merge && !isCreation && !isRestoring) return mergeNeedsObserved;
       return { ...decision, steps: state.length * stepsPerSibling };
     },
     readChange: readSet,
@@ -65,10 +71,39 @@ export function multiValue(schema?: ValueSchema): MergePolicy<MultiValue, Regist
     },
     isVisible: (state, { value }) => state.some((sibling) => sameValue(sibling.value, value)),
     siblings: (state) => state,
+    ...(merge && { mergeSiblings: (value, onFailure) => merged(value, { merge, schema, onFailure }) }),
     encode: (state) => state.map(({ dot, value }) => [encodeDot(dot), value]),
     decode: (json) => storedArray(json).map(decodeSibling),
   };
   return policy;
+}
+
+/** @returns `undefined` if the result of the user's function is not JSON. @throws anything */
+type Merge = (siblings: readonly Json[]) => Json | undefined;
+
+/** Choosing a sibling after a failure would lose the others at the next write. */
+function merged(
+  value: Json,
+  {
+    merge,
+    schema,
+    onFailure,
+  }: { merge: Merge; schema: ValueSchema | undefined; onFailure: (reason: string) => void },
+): Json {
+  const siblings = siblingsOf(value);
+  if (siblings.length < 2) return value;
+  try {
+    // A copy, because the function may change its argument.
+    const result = merge(parseJson(canonicalText(siblings)) as readonly Json[]);
+    if (result === undefined || readsAsSiblings(result)) throw new Error('its result is not a JSON value');
+    const stored = siblings.map((sibling) => ({ value: sibling }));
+    const decision = decideSet('multi-value', { op: 'set', value: result }, { schema, stored });
+    if (decision.kind === 'accepted') return decision.change.value;
+    onFailure(`its result is invalid at ${decision.path}: ${decision.detail}`);
+  } catch (error) {
+    onFailure(messageOf(error));
+  }
+  return value;
 }
 
 /** Whether readers and indexes would take one written value for concurrent values. */
@@ -87,6 +122,12 @@ const observedRequired: Rejection = {
   detail:
     "The field has several concurrent values. To replace them, send the version that you read as 'observed'. In the client, pass the read as 'basedOn'.",
   path: '',
+};
+
+const mergeNeedsObserved: Rejection = {
+  ...observedRequired,
+  detail:
+    "The field merges concurrent values, so an update must say which it replaces. Send the version that you read as 'observed'. In the client, pass the read as 'basedOn'.",
 };
 
 const stepsPerSibling = 20;

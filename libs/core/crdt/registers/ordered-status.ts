@@ -1,5 +1,5 @@
-import { assert } from '../../encoding/assert.js';
-import type { JsonObject } from '../../encoding/json.js';
+import type { Json } from '../../encoding/json.js';
+import { compareUtf8 } from '../../encoding/canonical-json.js';
 import {
   addContribution,
   decodeTotals,
@@ -9,78 +9,105 @@ import {
 } from '../actor-totals.js';
 import type { MergePolicy } from '../policy.js';
 import { applyInOrder } from '../rebuild.js';
-import { storedString } from '../state-codec.js';
-import { hasExactly, invalidValue, unknownOperation, wrongArguments } from '../validation.js';
+import { storedArray, storedNumber, storedString } from '../state-codec.js';
+import {
+  hasExactly,
+  invalidValue,
+  isStorable,
+  readNumber,
+  unknownOperation,
+  wrongArguments,
+} from '../validation.js';
 
-export interface StatusChange {
+/** It carries the rank, so that releases with different statuses merge alike. */
+export type StatusChange = {
+  readonly rank: number;
   readonly to: string;
-}
+};
 
 /** The furthest status of each actor, without removed changes. */
-export type OrderedStatus = ActorTotals<string>;
+export type OrderedStatus = ActorTotals<StatusChange>;
+
+export const statusLengthMax = 64;
+
+export function isStatus(name: unknown): name is string {
+  return typeof name === 'string' && name.length > 0 && name.length <= statusLengthMax && isStorable(name);
+}
 
 /**
- * A status that only moves forward in a declared order: the value is the furthest status of any region. It is the max
- * register of `min-max-register.ts` over ranks.
+ * A status that only moves forward: the value is the status with the greatest rank, and then the greatest name. It is the max
+ * register of `min-max-register.ts` over these pairs.
  *
  * Advancing to an earlier status is accepted and has no effect, because another region may concurrently be further. The
  * value before the first change is the first declared status.
  *
- * @param statuses from first to last; at least one, without duplicates
+ * @param statuses those that clients can write, from first to last. Merging needs none
+ * @param ranks of each status, ascending
  */
-export function orderedStatus(statuses: readonly string[]): MergePolicy<OrderedStatus, StatusChange> {
-  const [start] = statuses;
-  assert(start !== undefined, 'an ordered status needs at least one status');
-  const ranks = new Map(statuses.map((status, rank) => [status, rank]));
-  assert(ranks.size === statuses.length, 'an ordered status has a status twice');
-  const rankOf = (status: string): number => ranks.get(status) ?? -1;
-  const further = (a: string, b: string): string => (rankOf(b) > rankOf(a) ? b : a);
-  const isStatus = (json: unknown): json is string => typeof json === 'string' && ranks.has(json);
+export function orderedStatus(
+  statuses: readonly string[] = [],
+  ranks: readonly number[] = statuses.map((_, rank) => rank),
+): MergePolicy<OrderedStatus, StatusChange> {
+  const declared = new Map<Json | undefined, StatusChange>(
+    statuses.map((to, at) => [to, { rank: ranks[at] ?? at, to }]),
+  );
+  const furthestOf = (state: OrderedStatus): StatusChange | undefined =>
+    state.size === 0
+      ? declared.get(statuses[0])
+      : [...state.values()].map(({ total }) => total).reduce(further);
 
   const policy: MergePolicy<OrderedStatus, StatusChange> = {
     name: 'ordered-status',
-    version: 1,
-    description: { name: 'ordered-status', version: 1, statuses },
+    code: 'status',
+    description: { name: 'ordered-status', statuses, ranks },
     appliesDuplicates: false,
     replacesObserved: false,
 
     initial: () => new Map(),
-    decide(_state, operation) {
+    decide(state, operation) {
       if (operation.op !== 'advance') return unknownOperation('ordered-status', operation, ['advance']);
       const wrong = wrongArguments(operation, ['to']);
       if (wrong) return wrong;
-      if (!isStatus(operation.to)) return invalidValue('/to', `Expected one of ${statuses.join(', ')}.`);
-      return { kind: 'accepted', change: { to: operation.to } };
+      // A client can send back a status of another release that it has read.
+      const present = furthestOf(state);
+      const change = declared.get(operation.to) ?? (present?.to === operation.to ? present : undefined);
+      return change
+        ? { kind: 'accepted', change }
+        : invalidValue('/to', `Expected one of ${statuses.join(', ')}.`);
     },
-    readChange: (json) => (hasExactly(json, ['to']) && isStatus(json.to) ? { to: json.to } : undefined),
-    writeChange: ({ to }) => ({ to }),
+    readChange(json) {
+      if (!hasExactly(json, ['rank', 'to'])) return undefined;
+      const [rank, to] = [readNumber(json.rank), json.to];
+      return typeof rank === 'number' && isStatus(to) ? { rank, to } : undefined;
+    },
+    writeChange: (change) => change,
 
     apply: (state, { change, dot, isEffective }) =>
-      isEffective ? addContribution(state, { dot, amount: change.to }, further) : state,
+      isEffective ? addContribution(state, { dot, amount: change }, further) : state,
     removeWhere: removeFromTotals,
     rebuild: (log, start) => applyInOrder(policy, log, start),
     scopeOf: () => ({ path: [], removes: 'nothing' }),
 
-    isNoop(state, { change: { to } }) {
-      const status = policy.value(state) as string;
-      return further(status, to) === status;
+    isNoop(state, { change }) {
+      const present = furthestOf(state);
+      return (
+        present !== undefined && (state.size === 0 ? change : further(present, change)).to === present.to
+      );
     },
 
-    value(state) {
-      let furthest = start;
-      for (const { total } of state.values()) furthest = further(furthest, total);
-      return furthest;
-    },
+    value: (state) => furthestOf(state)?.to ?? null,
     isVisible: (state, { to }) => policy.value(state) === to,
-    encode: (state) => encodeTotals(state, (total) => total),
-    decode: (json) => decodeTotals(json, storedString),
+    encode: (state) => encodeTotals(state, ({ rank, to }) => [rank, to]),
+    decode: (json) => decodeTotals(json, decodeStatus),
   };
   return policy;
 }
 
-/** The declared statuses of an ordered status, from first to last; `undefined` if there are none, or one is there twice. */
-export function statusesOf({ statuses }: JsonObject): readonly string[] | undefined {
-  if (!Array.isArray(statuses) || statuses.length === 0 || new Set(statuses).size < statuses.length)
-    return undefined;
-  return statuses.every((status) => typeof status === 'string') ? (statuses as string[]) : undefined;
+function further(a: StatusChange, b: StatusChange): StatusChange {
+  return (b.rank - a.rank || compareUtf8(b.to, a.to)) > 0 ? b : a;
+}
+
+function decodeStatus(json: Json | undefined): StatusChange {
+  const [rank, to] = storedArray(json);
+  return { rank: storedNumber(rank), to: storedString(to) };
 }

@@ -12,7 +12,7 @@ import { emptyReplica, rebuild, receive, restart } from '@atoll/test/properties/
 import { insertedWords, wordsIn } from '@atoll/test/properties/text-definition.js';
 import { inFullSize } from '@atoll/test/scenario-size.js';
 import type { FieldOperation } from '../../entity/decide-change.js';
-import { entityValue } from '../../entity/entity-state.js';
+import { entityValue } from '../../entity/declared-fields.js';
 import type { EntityType } from '../../entity/entity-type.js';
 import { text } from '../policies.js';
 

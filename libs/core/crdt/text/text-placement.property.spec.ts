@@ -15,7 +15,7 @@ import { inFullSize, propertyRuns } from '@atoll/test/scenario-size.js';
 import { decodeBase64, encodeBase64 } from '../../encoding/base64.js';
 import type { Json } from '../../encoding/json.js';
 import { decideChange } from '../../entity/decide-change.js';
-import { entityValue } from '../../entity/entity-state.js';
+import { entityValue } from '../../entity/declared-fields.js';
 import type { Event } from '../../events/event.js';
 import { text } from '../policies.js';
 import type { TextChange, TextState } from './text-state.js';
@@ -105,7 +105,7 @@ function runSteps(list: readonly Step[], isFaulty: boolean): RunResult {
     const actor = `${regions[step.at]}~1`;
     const dot = `${regions[step.at]}:${(seen.get(actor) ?? 0) + 1}`;
     const decided = decideUpdate(region, dot, update);
-    const { isForked } = (region.state.fields.get('body') as TextState).content;
+    const { isForked } = (region.state.fields.get('body:text') as TextState).content;
     if (!isForked && !isFaulty) expect(decided.kind === 'accepted').toBe(isPlaced(region.log, update));
     count[decided.kind] += 1;
     const isForged = decided.kind === 'rejected' && isFaulty && step.fault % 3 === 0;
@@ -126,7 +126,7 @@ function ownOf(seen: ReadonlyMap<string, number>, actor: string): readonly (read
 }
 
 function changeEvent(dot: string, { state, log }: Replica, change: Json): Event {
-  const event = eventOf(dot, { changes: [['body', change]], wallMillis: log.length + 1 });
+  const event = eventOf(dot, { changes: [['body:text', change]], wallMillis: log.length + 1 });
   return { ...event, context: state.seen };
 }
 
@@ -334,7 +334,7 @@ function openedBy(clientID: number): Doc {
 }
 
 function contentOf({ state }: Replica): Uint8Array {
-  return (state.fields.get('body') as TextState).content.bytes;
+  return (state.fields.get('body:text') as TextState).content.bytes;
 }
 
 function typeInto(doc: Doc, edit: { index: number; remove: number; length: number }): void {

@@ -6,7 +6,7 @@ import { many } from '@atoll/test/properties/text-updates.js';
 import { encodeBase64 } from '../../encoding/base64.js';
 import type { Json } from '../../encoding/json.js';
 import { decideChange } from '../../entity/decide-change.js';
-import { entityValue } from '../../entity/entity-state.js';
+import { entityValue } from '../../entity/declared-fields.js';
 import { rebuildFromLog } from '../../entity/rebuild-from-log.js';
 import type { Event } from '../../events/event.js';
 import type { Operation } from '../policy.js';
@@ -75,9 +75,15 @@ describe('an update with a misplaced item', () => {
 
   it('INV-4: converges when a faulty region accepted it, also after a restart', () => {
     const type = entityTypeOf({ body: text() });
-    const first = eventOf('us:1', { changes: [['body', { update: typed([1, 0], 'ab') }]] });
-    const x = eventOf('us:2', { context: 'us:1', changes: [['body', forged([10, 0], 'X', { right: b })]] });
-    const y = eventOf('eu:1', { context: 'us:1', changes: [['body', forged([11, 0], 'Y', { left: a })]] });
+    const first = eventOf('us:1', { changes: [['body:text', { update: typed([1, 0], 'ab') }]] });
+    const x = eventOf('us:2', {
+      context: 'us:1',
+      changes: [['body:text', forged([10, 0], 'X', { right: b })]],
+    });
+    const y = eventOf('eu:1', {
+      context: 'us:1',
+      changes: [['body:text', forged([11, 0], 'Y', { left: a })]],
+    });
     const after = (events: readonly Event[]) => events.reduce(receive, emptyReplica(type));
     const [one, other] = [after([first, x, y]), after([first, y, x])];
     expect(storedBytes(one)).toBe(storedBytes(other));
@@ -90,8 +96,8 @@ describe('an update with a misplaced item', () => {
 describe('a text in which two regions accepted different characters with the same id', () => {
   const type = entityTypeOf({ body: text() });
   const edit = (dot: string, context: string, update: string): Event =>
-    eventOf(dot, { context, changes: [['body', { update }]] });
-  const first = eventOf('us:1', { changes: [['body', { update: typed([1, 0], 'ab') }]] });
+    eventOf(dot, { context, changes: [['body:text', { update }]] });
+  const first = eventOf('us:1', { changes: [['body:text', { update: typed([1, 0], 'ab') }]] });
   const x = edit('us:2', 'us:1', typed([9, 0], 'X', { left: b }));
   const y = edit('eu:1', 'us:1', typed([9, 0], 'Y', { left: a, right: b }));
 

@@ -20,9 +20,9 @@ import { playTextSteps, textSteps, type TextStep } from '@atoll/test/properties/
 import { propertyRuns } from '@atoll/test/scenario-size.js';
 import { compareTimes } from '../../clocks/hybrid-timestamp.js';
 import { includes } from '../../clocks/version-vector.js';
-import { entityValue } from '../../entity/entity-state.js';
-import type { DeleteRule, EntityType } from '../../entity/entity-type.js';
-import type { Event } from '../../events/event.js';
+import { entityValue } from '../../entity/declared-fields.js';
+import type { EntityType } from '../../entity/entity-type.js';
+import type { DeleteRule, Event } from '../../events/event.js';
 import { addWinsMap, text } from '../policies.js';
 import { idsFrom, noIds, unionOfIds, withoutIds, type IdRange, type IdRanges } from './id-ranges.js';
 import type { TextChange } from './text-state.js';

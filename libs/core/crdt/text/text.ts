@@ -48,8 +48,8 @@ export function text(): MergePolicy<TextState, TextChange> {
   let last: { readonly json: Json; readonly change: TextChange } | undefined;
   return {
     name: 'text',
-    version: 1,
-    description: { name: 'text', version: 1, root: textRoot },
+    code: 'text',
+    description: { name: 'text', root: textRoot },
     appliesDuplicates: true,
     replacesObserved: false,
 

@@ -1,6 +1,6 @@
 import type { Dot } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
-import type { EntityRef } from '@atoll/core/events/event.js';
+import type { EntityRef, Place } from '@atoll/core/events/event.js';
 
 /** The first entities of a type in id order, from the id `from` on. */
 export interface IdRange {
@@ -18,12 +18,12 @@ export interface OpenRange extends IdRange {
 export interface ConflictedEntity {
   readonly id: string;
   /** The fields with open conflicts. */
-  readonly fields: readonly string[];
+  readonly fieldKeys: readonly Place['fieldKey'][];
 }
 
 /** The open conflicts of a field, or of `*`. */
 export interface ConflictCount {
-  readonly field: string;
+  readonly fieldKey: Place['fieldKey'];
   readonly conflicts: number;
   readonly entities: number;
 }

@@ -23,7 +23,6 @@ const stored: readonly (readonly [WaitCause, Partial<UnappliedRow>])[] = [
     { kind: 'dependency', dot: event.dot, shard: 1 },
     { waitsFor: event.dot, waitsForShard: 1 },
   ],
-  [{ kind: 'policies' }, { waitsFor: event.dot }],
   [{ kind: 'undecided' }, { reason: 'undecided' }],
   [{ kind: 'type_moving' }, { reason: 'type_moving' }],
   [{ kind: 'rebuilding' }, { reason: 'rebuilding' }],
@@ -37,5 +36,5 @@ it.each(stored)('stores the cause %j, and reads it as no other one', (cause, col
 });
 
 it('finds no cause for a quarantined event', () => {
-  expect(causeOf({ ...event, state: 'quarantined', reason: 'unknown_type' })).toBeUndefined();
+  expect(causeOf({ ...event, state: 'quarantined', reason: 'unknown_policy' })).toBeUndefined();
 });

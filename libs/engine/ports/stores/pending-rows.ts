@@ -8,15 +8,13 @@ import { undecidedReason, type UnappliedRow } from './shard-store.js';
  *     cause         waitsFor          waitsForShard   reason
  *     predecessor   its dot
  *     dependency    its dot           its shard
- *     policies      the event's dot
  *     the others                                      the name of the cause
  */
 
-const policies: WaitCause = { kind: 'policies' };
+const rebuilding: WaitCause = { kind: 'rebuilding' };
 const byReason = new Map<string | undefined, WaitCause>([
   [undecidedReason, { kind: 'undecided' }],
   ['type_moving', { kind: 'type_moving' }],
-  ['rebuilding', { kind: 'rebuilding' }],
 ]);
 
 /** The row of an event that waits. */
@@ -30,8 +28,6 @@ export function pendingRow(
       return { dot, entity, state, waitsFor: cause.dot };
     case 'dependency':
       return { dot, entity, state, waitsFor: cause.dot, waitsForShard: cause.shard };
-    case 'policies':
-      return { dot, entity, state, waitsFor: dot };
     case 'undecided':
     case 'type_moving':
     case 'rebuilding':
@@ -40,20 +36,14 @@ export function pendingRow(
 }
 
 /**
- * Why the event of a row waits; `undefined` if it is quarantined. A cause that this release does not know counts as `policies`, so
+ * Why the event of a row waits; `undefined` if it is quarantined. A cause that this release does not know counts as `rebuilding`, so
  * the event is checked again.
  */
-export function causeOf({
-  dot,
-  state,
-  waitsFor,
-  waitsForShard,
-  reason,
-}: UnappliedRow): WaitCause | undefined {
+export function causeOf({ state, waitsFor, waitsForShard, reason }: UnappliedRow): WaitCause | undefined {
   if (state !== 'pending') return undefined;
-  if (waitsFor === undefined) return byReason.get(reason) ?? policies;
+  if (waitsFor === undefined) return byReason.get(reason) ?? rebuilding;
   if (waitsForShard !== undefined) return { kind: 'dependency', dot: waitsFor, shard: waitsForShard };
-  return sameDot(waitsFor, dot) ? policies : { kind: 'predecessor', dot: waitsFor };
+  return { kind: 'predecessor', dot: waitsFor };
 }
 
 /** Whether the event of a row is pending for this cause. */

@@ -1,0 +1,129 @@
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { z } from 'zod';
+import { addWinsMap, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
+import { buildCli } from '../cli.js';
+
+let directory: string;
+const pathOf = (name: string): string => join(directory, name);
+const snapshotText = (): string => readFileSync(pathOf('atoll.schema.json'), 'utf8');
+
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), 'atoll-check-'));
+  // An import of `@atoll/schema` would need the compiled package.
+  writeFileSync(pathOf('atoll.config.mjs'), 'export default globalThis.declaredSchema;\n');
+  vi.spyOn(process, 'cwd').mockReturnValue(directory);
+});
+afterEach(() => {
+  vi.restoreAllMocks();
+  vi.unstubAllGlobals();
+  rmSync(directory, { recursive: true });
+});
+
+function declare(fields: Record<string, Parameters<typeof addWinsMap>[0]>): void {
+  vi.stubGlobal('declaredSchema', defineAtoll({ entities: { order: entity({ fields }) } }));
+}
+
+/** The exit code, and after it the output. */
+async function atoll(...args: readonly string[]): Promise<string> {
+  let [code, printed] = [-1, ''];
+  const print = (text: string): void => void (printed += text);
+  const context = {
+    streams: { out: print, err: print },
+    signalExitCode: () => undefined,
+    onExit: (exitCode: number) => (code = exitCode),
+  };
+  await buildCli(context, { name: 'atoll' }).parseAsync(args, { from: 'user' });
+  return `${code} ${printed}`;
+}
+const build = (...args: readonly string[]) => atoll('build', '--out', pathOf('built.js'), ...args);
+const update = (...args: readonly string[]) => atoll('schema', 'update', ...args);
+
+describe('`atoll build`', () => {
+  it('names the command that writes a missing or outdated snapshot', async () => {
+    declare({ a: counter() });
+    expect(await build()).toMatch(/^1 .*atoll\.schema\.json is missing.*`atoll schema update`/);
+    expect(existsSync(pathOf('built.js'))).toBe(false);
+    await update();
+    expect(await build()).toMatch(/^0 /);
+    declare({ a: counter(), b: counter() });
+    expect(await build()).toMatch(/^1 .*is outdated.*`atoll schema update`/);
+    await update();
+    expect(await build()).toMatch(/^0 /);
+  });
+
+  it('stops a changed value type until it is accepted', async () => {
+    declare({ customerId: lastWriterWins(z.int()) });
+    await update();
+    declare({ customerId: lastWriterWins(z.string()) });
+    const stopped =
+      /^1 .*order\.customerId no longer accepts every integer.*`atoll schema update --accept order\.customerId`/s;
+    expect(await build()).toMatch(stopped);
+    expect(await update()).toMatch(stopped);
+    expect(await update('--accept', 'order')).toMatch(stopped);
+    expect(await update('--accept', 'order.customerId')).toMatch(/^0 accepted: order\.customerId/);
+    expect(await build()).toMatch(/^0 /);
+  });
+
+  it('stops the rename of a required field, and allows its undo', async () => {
+    const required = lastWriterWins(z.string(), { required: true });
+    declare({ title: required });
+    await update();
+    declare({ name: required });
+    expect(await build()).toMatch(/^1 .*order\.title is removed.*order\.name is now required/s);
+    expect(await update('--accept', 'order.title')).toMatch(/^1 .*--accept order\.title,order\.name`/s);
+    declare({ title: required });
+    expect(await build()).toMatch(/^0 /);
+
+    declare({ name: required });
+    expect(await update('--accept', 'order.title,order.name')).toMatch(/^0 /);
+    declare({ title: required });
+    expect(await update('--accept', 'order.title', '--accept', 'order.name')).toMatch(/^0 /);
+    expect(await build()).toMatch(/^0 /);
+  });
+
+  it('needs no snapshot with --no-check', async () => {
+    declare({ a: counter() });
+    expect(await build('--no-check')).toMatch(/^0 /);
+  });
+});
+
+describe('`atoll schema update`', () => {
+  it('does not accept a rejected change', async () => {
+    declare({ a: counter() });
+    await update();
+    declare({ a: lastWriterWins() });
+    expect(await update('--accept', 'order.a')).toMatch(
+      /^1 .*rejected: order\.a was counter.*never deployed/s,
+    );
+  });
+
+  it('writes policies as the schema has them, and depends neither on order nor on layout', async () => {
+    declare({ note: lastWriterWins(z.string(), { default: '' }), lines: addWinsMap(counter()) });
+    await update();
+    const fields = {
+      lines: { policy: 'addWinsMap(counter())' },
+      note: { default: '', policy: 'lastWriterWins()', value: { type: 'string' } },
+    };
+    const order = { consistency: 'eventual', events: {}, fields, onDelete: 'update-wins' };
+    expect(snapshotText()).toBe(`${JSON.stringify({ format: 1, types: { order } }, null, 2)}\n`);
+
+    writeFileSync(pathOf('atoll.schema.json'), JSON.stringify({ types: { order }, format: 1 }));
+    declare({ lines: addWinsMap(counter()), note: lastWriterWins(z.string(), { default: '' }) });
+    expect(await update()).toMatch(/^0 .*is up to date/);
+  });
+
+  it.each([
+    ['{\n<<<<<<< HEAD\n=======\n>>>>>>> other\n}', 'merge conflict'],
+    ['{"format":', 'JSON'],
+    ['{"format":2,"types":{}}', 'not a snapshot'],
+    ['{"format":1,"types":{"order":{}}}', 'not a snapshot'],
+  ])('keeps a damaged file, and says how to restore it: %j', async (text, cause) => {
+    declare({ a: counter() });
+    writeFileSync(pathOf('atoll.schema.json'), text);
+    expect(await update()).toMatch(new RegExp(`^2 error: cannot read .*${cause}.*Restore the file`));
+    expect(snapshotText()).toBe(text);
+  });
+});

@@ -1,0 +1,71 @@
+import { dirname } from 'node:path';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { CommandFailed, exitCodes } from '../terminal/exit.js';
+import {
+  acceptOption,
+  compareSnapshots,
+  isRejected,
+  listChanges,
+  type HarmfulChange,
+} from './compare-snapshots.js';
+import { isSameSnapshot, readSnapshot, snapshotPathIn, writeSnapshot } from './snapshot-file.js';
+import { snapshotOf } from './snapshot.js';
+
+/** The `atoll.schema.json` beside a schema. Its methods throw CommandFailed. */
+export class CommittedSnapshot {
+  readonly path: string;
+  /** The command that writes it, for hints. */
+  readonly updateCommand: string;
+
+  /** @param given the schema as the user has named it, if at all */
+  constructor(schemaPath: string, cliName: string, given: string | undefined) {
+    this.path = snapshotPathIn(dirname(schemaPath));
+    this.updateCommand = `${cliName} schema update${given === undefined ? '' : ` ${given}`}`;
+  }
+
+  isCurrent(types: readonly EntityType[]): boolean {
+    return this.compare(types).isCurrent;
+  }
+
+  requireCurrent(types: readonly EntityType[]): void {
+    const { exists, isCurrent, changes } = this.compare(types);
+    if (changes.length > 0) throw this.harmful(changes);
+    if (isCurrent) return;
+    const update = `Run \`${this.updateCommand}\`, and commit the file.`;
+    throw new CommandFailed(
+      exitCodes.failedCheck,
+      exists
+        ? `${this.path} is outdated. The changes are safe. ${update}`
+        : `${this.path} is missing. Later changes of the schema are checked against it. ${update}`,
+    );
+  }
+
+  /** Writes nothing unless all harmful changes are among the accepted names. */
+  update(
+    types: readonly EntityType[],
+    names: readonly string[],
+  ): { readonly changed: boolean; readonly accepted: readonly HarmfulChange[] } {
+    const { isCurrent, changes, next } = this.compare(types);
+    if (changes.some((change) => isRejected(change) || !names.includes(change.name)))
+      throw this.harmful(changes);
+    if (!isCurrent) writeSnapshot(this.path, next);
+    return { changed: !isCurrent, accepted: changes };
+  }
+
+  private compare(types: readonly EntityType[]) {
+    const remedy = `Restore the file of the deployed release from version control, and run \`${this.updateCommand}\`.`;
+    const stored = readSnapshot(this.path, remedy);
+    const { changes, next } = compareSnapshots(stored ?? {}, snapshotOf(types));
+    return { exists: stored !== undefined, isCurrent: isSameSnapshot(stored, next), changes, next };
+  }
+
+  private harmful(changes: readonly HarmfulChange[]): CommandFailed {
+    const next = changes.some(isRejected)
+      ? `A rejected change cannot be accepted. If the earlier schema was never deployed, restore ${this.path} of the deployed release, or delete it if there is none. Then run \`${this.updateCommand}\`.`
+      : `To make these changes anyway, run \`${this.updateCommand} ${acceptOption(changes)}\`.`;
+    return new CommandFailed(
+      exitCodes.failedCheck,
+      `the schema has harmful changes since ${this.path}:\n${listChanges(changes)}\n${next}`,
+    );
+  }
+}

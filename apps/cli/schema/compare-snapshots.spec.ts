@@ -1,0 +1,321 @@
+import { describe, expect, it } from 'vitest';
+import { z } from 'zod';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import * as s from '@atoll/schema';
+import { compareSnapshots, type HarmfulChange } from './compare-snapshots.js';
+import { findUnchecked, snapshotOf, type Snapshot } from './snapshot.js';
+
+type Release = readonly EntityType[];
+type Field = Parameters<typeof s.addWinsMap>[0];
+
+/** A release with the type `cart`. */
+function cart(options: object = {}, fields: Record<string, Field> = {}): Release {
+  const entities = { cart: s.entity({ fields: { views: s.counter(), ...fields }, ...options }) };
+  return [...s.defineAtoll({ entities }).entityTypes.values()];
+}
+const field = (f: Field): Release => cart({}, { f });
+const value = (schema: z.ZodType): Release => field(s.lastWriterWins(schema));
+const object = (shape: z.ZodRawShape): Release => value(z.object(shape));
+const title = (options: object = {}): Release => field(s.lastWriterWins(z.string(), options));
+const statuses = (...names: string[]): Release => field(s.orderedStatus(names));
+const event = (data: z.ZodType): Release => cart({ events: { Paid: data } });
+const ranked = (ranks: Record<string, number>): Release => field(s.orderedStatus(ranks));
+const merged = field(s.multiValue(undefined, { merge: () => null }));
+
+const [int, text] = [z.int(), z.string()];
+const lower = (schema: z.ZodType) => schema.transform((given) => String(given).toLowerCase());
+const card = z.object({ kind: z.literal('card'), number: text });
+const cash = z.object({ kind: z.literal('cash') });
+function tree(shape: z.ZodRawShape): z.ZodType {
+  const node: z.ZodType = z.object({ ...shape, children: z.lazy(() => z.array(node)) });
+  return node;
+}
+const withoutJsonSchema = field(
+  s.lastWriterWins({ '~standard': { version: 1, vendor: 'other', validate: (given) => ({ value: given }) } }),
+);
+
+/** The changes of the last release, after those of the others were accepted. */
+function changesOf(releases: readonly Release[]): readonly HarmfulChange[] {
+  let snapshot: Snapshot = {};
+  let changes: readonly HarmfulChange[] = [];
+  for (const release of releases) {
+    const compared = compareSnapshots(snapshot, snapshotOf(release));
+    [snapshot, changes] = [JSON.parse(JSON.stringify(compared.next)) as Snapshot, compared.changes];
+    // Otherwise `atoll build` would fail right after `atoll schema update`.
+    expect(compareSnapshots(snapshot, snapshotOf(release))).toEqual({ changes: [], next: snapshot });
+  }
+  return changes;
+}
+
+describe('a safe change', () => {
+  it.each<[string, ...Release[]]>([
+    ['a new type with a required field', [], title({ required: true })],
+    ['a new optional field', cart(), title()],
+    ['a new required field with a default', cart(), title({ required: true, default: '' })],
+    ['required beside a default', title({ default: '' }), title({ required: true, default: '' })],
+    ['no longer required beside a default', title({ required: true, default: '' }), title({ default: '' })],
+    ['a new event', cart(), event(int)],
+    ['a new index', cart(), cart({ indexes: { popular: { orderBy: 'views' } } })],
+    ['a new last status', statuses('a'), statuses('a', 'b')],
+    ['a status between two ranks', statuses('a', 'c'), ranked({ a: 0, b: 0.5, c: 1 })],
+    ['a longer history', cart({ historyDays: 7 }), cart({ historyDays: 8 }), cart()],
+    ['no more expiry', cart({ historyDays: 7, expires: true }), cart({ historyDays: 7 })],
+    ['a description', value(text), value(text.describe('A name'))],
+    ['a wider type', value(int), value(z.number())],
+    ['a wider enum', value(z.enum(['a', 'b'])), value(z.enum(['c', 'b', 'a']))],
+    ['an enum to a string', value(z.enum(['a', 'b'])), value(text)],
+    ['nullable', value(text.max(3)), value(text.max(3).nullable())],
+    ['a union', value(text.nullable()), value(z.union([int, text, z.null()]))],
+    ['a new variant', value(card), value(z.discriminatedUnion('kind', [cash, card]))],
+    ['wider limits', value(text.min(2).max(3)), value(text.min(1).max(4))],
+    ['no more format', value(z.email()), value(text)],
+    ['no more value schema', object({ a: int }), field(s.lastWriterWins())],
+    ['a new optional property', object({ a: int }), object({ a: int, constructor: int.optional() })],
+    ['a property becomes optional', object({ a: int }), object({ a: int.optional() })],
+    ['wider values of a record', value(z.record(text, int)), value(z.record(text, z.number()))],
+    ['a wider recursive schema', value(tree({ a: int })), value(tree({ a: int, b: int.optional() }))],
+    ['a schema gets an id', object({ a: text }), object({ a: text.meta({ id: 'Name' }) })],
+    ['a wider input of a transform', value(lower(text.max(3))), value(lower(text))],
+    [
+      'a property beside a transform',
+      object({ a: lower(text) }),
+      object({ a: lower(text), b: int.optional() }),
+    ],
+    ['a removed type returns', title(), [], title()],
+    ['a removed field returns', title(), cart(), title()],
+    ['a removed status returns', statuses('a', 'b'), statuses('a'), statuses('a', 'b')],
+    ['a removed property returns', object({ a: int }), object({}), object({ a: int.optional() })],
+    ['a change after a removal', object({ a: int }), object({}), object({ b: int.optional() })],
+    ['a change after an accepted one', value(int), value(text), value(text.nullable())],
+  ])('passes: %s', (_name, ...releases) => {
+    expect(changesOf(releases)).toEqual([]);
+  });
+});
+
+const notConverted =
+  /Stored values are not converted.*\. Widen the value schema instead, or declare a new field/;
+
+describe('a change that needs --accept', () => {
+  it.each<[string, RegExp, ...Release[]]>([
+    ['cart is removed', /no longer read or write.*Keep it until/, cart(), []],
+    ['cart.f is removed', /values vanish from reads.*declare both names/, title(), cart()],
+    ['cart.events.Paid is removed', /are rejected.*Keep it until/, event(int), cart()],
+    ['cart.f.a is removed', /keep the property.*Deploy clients/, object({ a: int }), object({})],
+    ['cart.f no longer has the status "b"', /still have it.*Keep it/, statuses('a', 'b'), statuses('a')],
+    [
+      'cart.f now starts with the status "z"',
+      /never advanced.*Keep "a"/,
+      statuses('a'),
+      ranked({ z: -1, a: 0 }),
+    ],
+    ['cart.f changes its default from none to "x"', /new default.*Write/, title(), title({ default: 'x' })],
+    ['cart.f is now required', /read as null.*Give it a default/, title(), title({ required: true })],
+    ['cart.f is now required', /read as null/, cart(), title({ required: true })],
+    ['cart.f is now required', /read as null/, title({ required: true }), cart(), title({ required: true })],
+    ['cart.f is no longer required', /can read null.*Give it a default/, title({ required: true }), title()],
+    ['cart.f now has merge', /without basedOn are rejected.*Deploy/, field(s.multiValue()), merged],
+    ['cart.f no longer has merge', /return \{ siblings \}.*Deploy/, merged, field(s.multiValue())],
+    [
+      'cart changes publish from none to ["views"]',
+      /consumer.*Check/,
+      cart(),
+      cart({ publish: { fields: ['views'] } }),
+    ],
+    [
+      'cart now expires',
+      /7 days are deleted.*Export/,
+      cart({ historyDays: 7 }),
+      cart({ historyDays: 7, expires: true }),
+    ],
+    [
+      'cart changes historyDays from none to 7',
+      /deleted for good.*Back up/,
+      cart(),
+      cart({ historyDays: 7 }),
+    ],
+    [
+      'cart.events.Paid no longer accepts every integer',
+      /events are not converted.*new event/,
+      event(int),
+      event(text),
+    ],
+  ])('is explained: %s', (change, effectAndRemedy, ...releases) => {
+    const [only, ...others] = changesOf(releases);
+    expect([only?.verdict, only?.message.slice(0, change.length), others]).toEqual([
+      'needs-accept',
+      change,
+      [],
+    ]);
+    expect(only?.message).toMatch(effectAndRemedy);
+  });
+
+  it.each<[string, string, ...Release[]]>([
+    ['another type', ' no longer accepts every integer', value(int), value(text)],
+    ['the undo of an accepted type', ' no longer accepts every string', value(int), value(text), value(int)],
+    ['the undo of a widening', ' no longer accepts every number', value(int), value(z.number()), value(int)],
+    ['a narrower enum', ' no longer accepts "b"', value(z.enum(['a', 'b'])), value(z.enum(['a']))],
+    ['a string to an enum', ' no longer accepts every string', value(text), value(z.enum(['a']))],
+    ['no longer nullable', ' no longer accepts null', value(text.nullable()), value(text)],
+    [
+      'a removed variant',
+      '.kind no longer accepts "cash"',
+      value(z.discriminatedUnion('kind', [cash, card])),
+      value(card),
+    ],
+    ['a narrower limit', ' changes maxLength from 4 to 3', value(text.max(4)), value(text.max(3))],
+    ['a new limit', ' changes minLength from none to 1', value(text), value(text.min(1))],
+    ['a pattern', ' changes pattern from none to "a"', value(text), value(text.regex(/a/))],
+    ['a first value schema', ' no longer accepts every value', field(s.lastWriterWins()), value(text)],
+    ['a new required property', '.a is now required', object({}), object({ a: int })],
+    ['a new property with a default', '.a is now required', object({}), object({ a: int.default(1) })],
+    [
+      'a property of a loose object',
+      '.a no longer accepts every value',
+      value(z.looseObject({})),
+      value(z.looseObject({ a: int.optional() })),
+    ],
+    ['items', '[] no longer accepts every integer', value(z.array(int)), value(z.array(text))],
+    ['a tuple', ' no longer accepts every integer', value(z.tuple([int])), value(z.tuple([text]))],
+    ['a tuple to an array', ' changes prefixItems', value(z.tuple([int])), value(z.array(text))],
+    [
+      'values of a record',
+      '[] no longer accepts every integer',
+      value(z.record(text, int)),
+      value(z.record(text, text)),
+    ],
+    [
+      'a recursive schema',
+      '.t.a no longer accepts every integer',
+      object({ t: tree({ a: int }) }),
+      object({ t: tree({ a: text }) }),
+    ],
+    [
+      'the input of a transform',
+      '.a changes maxLength',
+      object({ a: lower(text) }),
+      object({ a: lower(text.max(9)) }),
+    ],
+    ['a new transform', ' changes transformOf', value(text), value(lower(text))],
+    [
+      'a nullable transform',
+      ' changes maxLength',
+      value(lower(text).nullable()),
+      value(lower(text.max(3)).nullable()),
+    ],
+    [
+      'elements of a set',
+      ' no longer accepts every integer',
+      field(s.addWinsSet(int)),
+      field(s.addWinsSet(text)),
+    ],
+    [
+      'registers in a map',
+      ' no longer accepts every integer',
+      field(s.addWinsMap(s.multiValue(int))),
+      field(s.addWinsMap(s.multiValue(text))),
+    ],
+    ['a library without JSON Schema', ' changes vendor from none to "other"', value(text), withoutJsonSchema],
+    [
+      'a removed field with another type',
+      ' no longer accepts every integer',
+      value(int),
+      cart(),
+      value(text),
+    ],
+    ['a removed type with another field', ' no longer accepts every integer', value(int), [], value(text)],
+    [
+      'a removed property with another type',
+      '.a no longer accepts every integer, compared with an earlier release',
+      object({ a: int }),
+      object({}),
+      object({ b: int.optional() }),
+      object({ a: text.optional(), b: int.optional() }),
+    ],
+  ])('is found in a value schema: %s', (_name, change, ...releases) => {
+    const found = changesOf(releases).find(({ message }) => message.startsWith(`cart.f${change}`));
+    expect(found).toEqual({
+      name: 'cart.f',
+      verdict: 'needs-accept',
+      message: expect.stringMatching(notConverted) as unknown,
+    });
+  });
+});
+
+describe('a rejected change', () => {
+  const newField = /cannot read the stored values\. Declare a field with a new name/;
+  const escrow = /not agree on the escrow\. Declare a field with a new name/;
+  const newType = /does not start\. Declare a new type/;
+  const stock = (options: object = {}): Release => field(s.boundedCounter({ min: 0, ...options }));
+  const flag = (concurrent: 'enable-wins' | 'disable-wins'): Release => field(s.flag({ concurrent }));
+
+  it.each<[string, RegExp, ...Release[]]>([
+    ['cart.f was lastWriterWins() and is counter()', newField, title(), field(s.counter())],
+    [
+      'cart.f was lastWriterWins() before its removal, and is text()',
+      newField,
+      title(),
+      cart(),
+      field(s.text()),
+    ],
+    [
+      'cart.f was addWinsMap(counter()) and is addWinsMap(maxRegister())',
+      newField,
+      field(s.addWinsMap(s.counter())),
+      field(s.addWinsMap(s.maxRegister())),
+    ],
+    [
+      "cart.f was flag({ concurrent: 'enable-wins' }) and",
+      newField,
+      flag('enable-wins'),
+      flag('disable-wins'),
+    ],
+    [
+      'cart.f was boundedCounter({ min: 0 }) and is boundedCounter({ min: 0, max: 9 })',
+      escrow,
+      stock(),
+      stock({ max: 9 }),
+    ],
+    [
+      'cart.f was boundedCounter({ min: 0, escrowLease: { millis: 1000 } })',
+      escrow,
+      stock({ escrowLease: { millis: 1000 } }),
+      stock(),
+    ],
+    [
+      'cart.f changes the rank of "c" from 1 to 2',
+      /could go back.*packed: 0\.5/,
+      statuses('a', 'c'),
+      statuses('a', 'b', 'c'),
+    ],
+    [
+      'cart.f changes the rank of "c" from 1 to 2',
+      /could go back/,
+      statuses('a', 'c'),
+      statuses('a'),
+      statuses('a', 'b', 'c'),
+    ],
+    [
+      'cart changes onDelete from "update-wins" to "delete-wins"',
+      newType,
+      cart(),
+      cart({ onDelete: 'delete-wins' }),
+    ],
+    [
+      'cart changes partitionBy from none to {"idBefore":":"}',
+      newType,
+      cart(),
+      [],
+      cart({ partitionBy: { idBefore: ':' } }),
+    ],
+    ['cart changes consistency', /does not start.*atoll type move/, cart(), cart({ consistency: 'strong' })],
+  ])('is explained: %s', (change, effectAndRemedy, ...releases) => {
+    const [only, ...others] = changesOf(releases);
+    expect([only?.verdict, only?.message.slice(0, change.length), others]).toEqual(['rejected', change, []]);
+    expect(only?.message).toMatch(effectAndRemedy);
+  });
+});
+
+it('names the value schemas that it cannot check', () => {
+  expect(findUnchecked(snapshotOf(withoutJsonSchema))).toEqual(['cart.f']);
+  expect(findUnchecked(snapshotOf(value(z.unknown())))).toEqual([]);
+});

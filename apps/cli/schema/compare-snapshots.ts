@@ -1,0 +1,247 @@
+import { propertyOf } from '@atoll/core/encoding/json.js';
+import { compareValues, misfitsOf, show } from './compare-values.js';
+import type { ByName, FieldSnapshot, Snapshot, TypeSnapshot, ValueSnapshot } from './snapshot.js';
+
+/** A change that is not safe. */
+export interface HarmfulChange {
+  /** For `--accept`: `cart`, `cart.title` or `cart.events.Paid`. */
+  readonly name: string;
+  readonly verdict: 'needs-accept' | 'rejected';
+  /** The change, its effect and the remedy. */
+  readonly message: string;
+}
+
+export interface Comparison {
+  readonly changes: readonly HarmfulChange[];
+  /** The snapshot if all changes are accepted: the declared types, and what stored data can still have. */
+  readonly next: Snapshot;
+}
+
+/** Collects the changes of one name. `change` continues a sentence that starts with the name. */
+class Report {
+  constructor(
+    private readonly name: string,
+    readonly changes: HarmfulChange[] = [],
+  ) {}
+
+  at(name: string): Report {
+    return new Report(this.name === '' ? name : `${this.name}.${name}`, this.changes);
+  }
+
+  needsAccept(change: string, effect: string, remedy: string): void {
+    this.add('needs-accept', change, effect, remedy);
+  }
+
+  reject(change: string, effect: string, remedy: string): void {
+    this.add('rejected', change, effect, remedy);
+  }
+
+  private add(verdict: HarmfulChange['verdict'], change: string, effect: string, remedy: string): void {
+    const message = `${this.name}${change}. ${effect}. ${remedy}.`;
+    if (!this.changes.some((known) => known.message === message))
+      this.changes.push({ name: this.name, verdict, message });
+  }
+}
+
+/** Compares the declared types with a snapshot, also with what it keeps of removed names. */
+export function compareSnapshots(before: Snapshot, declared: Snapshot): Comparison {
+  const report = new Report('');
+  const next = compareNamed(before, declared, report, {
+    effectOfRemoval: 'Its entities stay stored, and clients can no longer read or write them',
+    compare: (was, is, at) => (was ? compareType(was, is, at) : is),
+  });
+  return { changes: report.changes, next };
+}
+
+interface Kind<T> {
+  readonly effectOfRemoval: string;
+  /** Returns the entry for the next snapshot. */
+  readonly compare: (was: T | undefined, is: T, report: Report) => T;
+}
+
+function compareNamed<T extends { readonly removed?: true }>(
+  before: ByName<T>,
+  declared: ByName<T>,
+  report: Report,
+  { effectOfRemoval, compare }: Kind<T>,
+): ByName<T> {
+  const next: Record<string, T> = {};
+  for (const [name, was] of Object.entries(before)) {
+    if (Object.hasOwn(declared, name)) continue;
+    next[name] = { ...was, removed: true };
+    const remedy = 'Keep it until no client uses it; to rename it, declare both names and copy the data';
+    if (!was.removed) report.at(name).needsAccept(' is removed', effectOfRemoval, remedy);
+  }
+  for (const [name, is] of Object.entries(declared))
+    next[name] = compare(propertyOf(before, name), is, report.at(name));
+  return next;
+}
+
+function compareType(was: TypeSnapshot, is: TypeSnapshot, report: Report): TypeSnapshot {
+  const changed = (option: 'onDelete' | 'consistency' | 'partitionBy' | 'historyDays' | 'publish'): string =>
+    ` changes ${option} from ${show(was[option])} to ${show(is[option])}`;
+  for (const option of ['onDelete', 'consistency', 'partitionBy'] as const) {
+    if (show(was[option]) === show(is[option])) continue;
+    report.reject(
+      changed(option),
+      'A region with events of the type does not start',
+      option === 'consistency'
+        ? 'Keep the option, and move the type with `atoll type move`'
+        : 'Declare a new type, and copy the entities',
+    );
+  }
+  if (is.expires && !was.expires)
+    report.needsAccept(
+      ' now expires',
+      `Stored entities without a change for ${is.historyDays} days are deleted`,
+      'Export those that you need first',
+    );
+  if ((is.historyDays ?? Infinity) < (was.historyDays ?? Infinity))
+    report.needsAccept(
+      changed('historyDays'),
+      `Older events are deleted for good${is.expires ? ', and entities expire earlier' : ''}`,
+      'Back up the history that you need first',
+    );
+  if (show(was.publish) !== show(is.publish))
+    report.needsAccept(
+      changed('publish'),
+      'Every consumer of the topic can read an added field, and no longer gets a removed one',
+      'Check the consumers first',
+    );
+  const fields = compareNamed(was.fields, is.fields, report, {
+    effectOfRemoval: 'Its stored values vanish from reads, and writes of it are rejected',
+    compare: compareField,
+  });
+  const events = compareNamed(was.events, is.events, report.at('events'), {
+    effectOfRemoval: 'Writes that send it are rejected',
+    compare: (old, now, at) => (old ? withEarlierValues(old, now, at, 'event') : now),
+  });
+  return { ...is, fields, events };
+}
+
+function compareField(was: FieldSnapshot | undefined, is: FieldSnapshot, report: Report): FieldSnapshot {
+  if (was && was.policy !== is.policy) {
+    const areBounded = [was, is].every(({ policy }) => policy.startsWith('boundedCounter'));
+    report.reject(
+      ` was ${was.policy}${was.removed ? ' before its removal,' : ''} and is ${is.policy}`,
+      areBounded
+        ? 'Two releases would not agree on the escrow'
+        : 'The new policy cannot read the stored values',
+      'Declare a field with a new name, and copy the values',
+    );
+    return is;
+  }
+  const isDeclared = was !== undefined && !was.removed;
+  if (is.required && is.default === undefined && !(isDeclared && was.required))
+    report.needsAccept(
+      ' is now required, and has no default',
+      'Stored entities without it read as null, and clients that omit it cannot create entities',
+      'Give it a default, and deploy the clients that set it first',
+    );
+  if (was === undefined) return is;
+  if (isDeclared && was.required && !is.required && is.default === undefined)
+    report.needsAccept(
+      ' is no longer required, and has no default',
+      'Clients that rely on a value can read null',
+      'Give it a default',
+    );
+  if (show(was.default) !== show(is.default))
+    report.needsAccept(
+      ` changes its default from ${show(was.default)} to ${show(is.default)}`,
+      'Every stored entity without a value shows the new default',
+      'Write the earlier default to the entities that must keep it',
+    );
+  if (is.merge && !was.merge)
+    report.needsAccept(
+      ' now has merge',
+      'Updates without basedOn are rejected',
+      'Deploy clients that send basedOn first',
+    );
+  if (was.merge && !is.merge)
+    report.needsAccept(
+      ' no longer has merge',
+      'Reads return { siblings } after concurrent writes',
+      'Deploy clients that handle siblings first',
+    );
+  return withRemovedStatuses(was, withEarlierValues(was, is, report, 'field'), report);
+}
+
+function withRemovedStatuses(was: FieldSnapshot, is: FieldSnapshot, report: Report): FieldSnapshot {
+  if (!was.statuses || !is.statuses) return is;
+  const known = Object.entries({ ...was.removedStatuses, ...was.statuses });
+  const removed = known.filter(([status]) => propertyOf(is.statuses, status) === undefined);
+  for (const [status, rank] of known) {
+    const now = propertyOf(is.statuses, status);
+    if (now !== undefined && now !== rank)
+      report.reject(
+        ` changes the rank of "${status}" from ${rank} to ${now}`,
+        'Stored statuses keep their ranks, so an entity could go back or fail to advance',
+        'Keep the ranks by writing them, such as orderedStatus({ placed: 0, packed: 0.5, shipped: 1 })',
+      );
+    if (now === undefined && Object.hasOwn(was.statuses, status))
+      report.needsAccept(
+        ` no longer has the status "${status}"`,
+        'Stored entities can still have it, and advances to it are rejected',
+        'Keep it until no entity has it',
+      );
+  }
+  if (firstOf(was.statuses) !== firstOf(is.statuses))
+    report.needsAccept(
+      ` now starts with the status "${firstOf(is.statuses)}"`,
+      'Every stored entity that has never advanced shows it',
+      `Keep "${firstOf(was.statuses)}" as the first status`,
+    );
+  return removed.length === 0 ? is : { ...is, removedStatuses: Object.fromEntries(removed) };
+}
+
+function firstOf(statuses: ByName<number>): string | undefined {
+  return Object.entries(statuses).sort(([, a], [, b]) => a - b)[0]?.[0];
+}
+
+/**
+ * Keeps an earlier value schema only if it fits apart from removed properties. Otherwise such a property could return with another
+ * type. One that fits entirely adds nothing to the new one, and one that does not fit is given up by `--accept`.
+ */
+function withEarlierValues<T extends ValueSnapshot>(
+  was: T,
+  is: T,
+  report: Report,
+  kind: 'field' | 'event',
+): T {
+  const latest = was.value ?? {};
+  const earlierValues = [...(was.earlierValues ?? []), latest].filter((earlier) => {
+    const differences = compareValues(earlier, is.value ?? {});
+    for (const { path, change, isRemoval } of differences) {
+      if (!isRemoval)
+        report.needsAccept(
+          `${path} ${change}${earlier === latest ? '' : ', compared with an earlier release'}`,
+          kind === 'field'
+            ? 'Stored values are not converted: reads return them as they are, and queries can miss them'
+            : 'Stored events are not converted: histories and feeds return them as they are',
+          `Widen the value schema instead, or declare a new ${kind}`,
+        );
+      else if (earlier === latest)
+        report.needsAccept(
+          `${path} ${change}`,
+          'Stored values keep the property, and writes that set it are rejected',
+          'Deploy clients that no longer send it first',
+        );
+    }
+    return differences.length > 0 && misfitsOf(differences).length === 0;
+  });
+  return earlierValues.length === 0 ? is : { ...is, earlierValues };
+}
+
+/** One indented line per change. */
+export function listChanges(changes: readonly HarmfulChange[]): string {
+  return changes.map(({ verdict, message }) => `  ${verdict.replace('-', ' --')}: ${message}`).join('\n');
+}
+
+/** The option that accepts these changes. */
+export function acceptOption(changes: readonly HarmfulChange[]): string {
+  return `--accept ${[...new Set(changes.map(({ name }) => name))].join(',')}`;
+}
+
+export function isRejected({ verdict }: HarmfulChange): boolean {
+  return verdict === 'rejected';
+}

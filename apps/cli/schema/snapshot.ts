@@ -1,0 +1,140 @@
+import type { ValueSchema } from '@atoll/core/crdt/policy.js';
+import { isObject, propertyOf, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
+import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
+
+export type ByName<T> = Readonly<Record<string, T>>;
+
+/** The entity types, as `atoll.schema.json` has them. It omits what can always change, such as indexes. */
+export type Snapshot = ByName<TypeSnapshot>;
+
+export interface TypeSnapshot {
+  readonly onDelete: string;
+  readonly consistency: string;
+  readonly partitionBy?: JsonObject;
+  readonly historyDays?: number;
+  readonly expires?: true;
+  /** The published fields. */
+  readonly publish?: readonly string[];
+  readonly fields: ByName<FieldSnapshot>;
+  readonly events: ByName<ValueSnapshot>;
+  readonly removed?: true;
+}
+
+/** A domain event, or what a field has in common with one. */
+export interface ValueSnapshot {
+  /** The JSON Schema of a stored value. Absent: any value of the policy. */
+  readonly value?: JsonObject;
+  /** Earlier value schemas with a property that `value` does not have. Stored values can still have it. */
+  readonly earlierValues?: readonly JsonObject[];
+  readonly removed?: true;
+}
+
+export interface FieldSnapshot extends ValueSnapshot {
+  /** Such as `addWinsMap(counter())`, with the options that cannot change. */
+  readonly policy: string;
+  readonly default?: Json;
+  readonly required?: true;
+  readonly merge?: true;
+  /** The rank of each status. */
+  readonly statuses?: ByName<number>;
+  readonly removedStatuses?: ByName<number>;
+}
+
+/** The declared types, without anything that was removed. */
+export function snapshotOf(types: readonly EntityType[]): Snapshot {
+  return Object.fromEntries(types.map((type) => [type.name, typeSnapshot(type)]));
+}
+
+function typeSnapshot(type: EntityType): TypeSnapshot {
+  const { onDelete, consistency, partitionBy, historyDays, expires, publish, fields, events = [] } = type;
+  return {
+    onDelete,
+    consistency,
+    ...(partitionBy && { partitionBy: { ...partitionBy } }),
+    ...(historyDays !== undefined && { historyDays }),
+    ...(expires && { expires }),
+    ...(publish && { publish: publish.fields.toSorted() }),
+    fields: Object.fromEntries([...fields].map(([name, field]) => [name, fieldSnapshot(field)])),
+    events: Object.fromEntries([...events].map(([name, schema]) => [name, { value: storedForm(schema) }])),
+  };
+}
+
+/** The parts of a policy's description that the snapshot shows. */
+interface PolicyOptions {
+  readonly name: string;
+  readonly of?: PolicyOptions;
+  readonly concurrent?: string;
+  readonly min?: number;
+  readonly max?: number | null;
+  readonly leaseMillis?: number;
+  readonly statuses?: readonly string[];
+  readonly ranks?: readonly number[];
+  readonly merged?: true;
+}
+
+function fieldSnapshot({ policy, fallback, isRequired }: Field): FieldSnapshot {
+  const description = policy.description as unknown as PolicyOptions;
+  let innermost = description;
+  while (innermost.of) innermost = innermost.of;
+  const { statuses, ranks, merged } = innermost;
+  return {
+    policy: policyText(description),
+    ...(fallback !== undefined && fallback !== null && { default: fallback }),
+    ...(isRequired && { required: true }),
+    ...(merged && { merge: true }),
+    ...(statuses && { statuses: Object.fromEntries(statuses.map((name, at) => [name, ranks?.[at] ?? at])) }),
+    ...(policy.valueSchema && { value: storedForm(policy.valueSchema) }),
+  };
+}
+
+function policyText({ name, of, concurrent, min, max, leaseMillis }: PolicyOptions): string {
+  const options = [
+    concurrent !== undefined && `concurrent: '${concurrent}'`,
+    min !== undefined && `min: ${min}`,
+    typeof max === 'number' && `max: ${max}`,
+    leaseMillis !== undefined && `escrowLease: { millis: ${leaseMillis} }`,
+  ].filter((option) => option !== false);
+  const call = name.replace(/-(.)/g, (_dash, letter: string) => letter.toUpperCase());
+  if (of) return `${call}(${policyText(of)})`;
+  return options.length === 0 ? `${call}()` : `${call}({ ${options.join(', ')} })`;
+}
+
+/** The JSON Schema of the output. If the library has none, the description, which names the library. */
+function storedForm(schema: ValueSchema): JsonObject {
+  const { input = {}, output = {} } = schema.jsonSchemas?.() ?? {};
+  const stored = withTransforms(output, input) as JsonObject;
+  if (Object.keys(stored).length === 0) return isObject(schema.description) ? schema.description : {};
+  // The input of a transform can refer to definitions that the output does not have.
+  if (!isObject(input) || !isObject(input.$defs)) return stored;
+  return { ...stored, $defs: { ...input.$defs, ...(stored.$defs as JsonObject | undefined) } };
+}
+
+/**
+ * JSON Schema cannot express the output of a transform, and allows any value there. Such a part becomes `{ transformOf: input }`.
+ * Where the two schemas have different structures, it gets the closest enclosing part of the input.
+ */
+function withTransforms(output: Json, input: Json, isSchema = true): Json {
+  if (typeof output !== 'object' || output === null) return output;
+  if (isSchema && allowsAnything(output))
+    return allowsAnything(input) ? output : { ...(output as JsonObject), transformOf: input };
+  const parts = Object.entries(output).map(([key, part]: [string, Json]) => {
+    if (isSchema && ['const', 'enum', 'default'].includes(key)) return [key, part] as const;
+    const hasNames = isSchema && ['properties', 'patternProperties', '$defs'].includes(key);
+    return [key, withTransforms(part, propertyOf(input as JsonObject, key) ?? input, !hasNames)] as const;
+  });
+  return Array.isArray(output) ? parts.map(([, part]) => part) : Object.fromEntries(parts);
+}
+
+function allowsAnything(schema: Json): boolean {
+  return isObject(schema) && Object.keys(schema).every((keyword) => keyword === 'default');
+}
+
+/** The fields and events whose library gives no JSON Schema. No change of their value schemas is detected. */
+export function findUnchecked(snapshot: Snapshot): readonly string[] {
+  const among = (prefix: string, parts: ByName<ValueSnapshot>): readonly string[] =>
+    Object.entries(parts).flatMap(([name, { value }]) => (value?.vendor ? [`${prefix}.${name}`] : []));
+  return Object.entries(snapshot).flatMap(([type, { fields, events }]) => [
+    ...among(type, fields),
+    ...among(`${type}.events`, events),
+  ]);
+}

@@ -1,0 +1,24 @@
+import type { EntityType } from './entity-type.js';
+
+/** A declared type as JSON for clients, with its policies and value schemas. */
+export function describeType(type: EntityType) {
+  const { name, schemaVersion, onDelete, consistency, partitionBy } = type;
+  const fields = [...type.fields].map(
+    ([field, { policy, fallback = null, isRequired }]) =>
+      [field, { policy: policy.description, fallback, ...(isRequired && { required: true }) }] as const,
+  );
+  const indexes = [...(type.indexes ?? [])].map(
+    ([index, { by, orderBy }]) =>
+      [index, { by: by.map((field) => field.name), orderBy: orderBy?.name ?? null }] as const,
+  );
+  return {
+    name,
+    schemaVersion,
+    onDelete,
+    consistency,
+    ...(partitionBy && { partitionBy: { idBefore: partitionBy.idBefore } }),
+    ...(type.publish && { published: true }),
+    fields: Object.fromEntries(fields),
+    indexes: Object.fromEntries(indexes),
+  };
+}

@@ -1,0 +1,88 @@
+import { membershipType } from '@atoll/core/consensus/records.js';
+import {
+  findHiddenWrites,
+  withCatalog,
+  withDeclared,
+  type CatalogEntry,
+  type CatalogWrite,
+} from '@atoll/core/entity/catalog.js';
+import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
+import type { DeploymentProblem } from '../ports/deployment-problems.js';
+import type { RegionPorts } from '../ports/region-ports.js';
+import { isStorageError } from '../runtime/errors.js';
+import { Interval } from '../runtime/interval.js';
+import type { ProcessCatalog } from '../runtime/region-context.js';
+
+/** A process that applies no event of an undeclared type still has to find its shard, for an erasure or a request for escrow. */
+const refreshMillis = 2_000;
+
+/**
+ * The catalog of the database in memory, and the types that follow from it and from the schema (PROTOCOL §12). Components keep the
+ * maps for ever. A type is replaced in them when it gets a key that the release does not declare.
+ */
+export class CatalogCache implements ProcessCatalog {
+  readonly entries = new Map<string, CatalogEntry>();
+  /** The declared types, and those that only the catalog has. */
+  readonly userTypes: Map<string, EntityType>;
+  /** The same types, and those of the service itself. */
+  readonly types: Map<string, EntityType>;
+  private readonly refreshes: Interval;
+  private version = 0;
+
+  constructor(
+    private readonly declared: EntityTypes,
+    private readonly ports: Pick<RegionPorts, 'log' | 'clock' | 'telemetry'>,
+  ) {
+    this.userTypes = new Map(declared);
+    this.types = new Map([...declared, [membershipType.name, membershipType]]);
+    const membership = withDeclared(undefined, membershipType);
+    this.entries.set(membershipType.name, { ...membership, written: membership.declared });
+    this.refreshes = new Interval(ports.clock, refreshMillis, () =>
+      this.refresh().catch((error: unknown) => {
+        if (!isStorageError(error)) throw error;
+      }),
+    );
+  }
+
+  /** @throws LogUnavailable */
+  async start(): Promise<void> {
+    await this.refresh();
+    this.refreshes.start();
+  }
+
+  async stop(): Promise<void> {
+    await this.refreshes.stop();
+    this.ports.telemetry.report('catalog', []);
+  }
+
+  async addWritten(write: CatalogWrite): Promise<void> {
+    await this.ports.log.catalog.addWritten(write);
+    await this.refresh();
+  }
+
+  async refresh(): Promise<void> {
+    const rows = await this.ports.log.catalog.changedAfter(this.version);
+    // A concurrent call may have returned later entries.
+    const later = rows.filter(({ version }) => version > this.version);
+    for (const { entry, version } of later) {
+      this.version = Math.max(this.version, version);
+      this.entries.set(entry.type, entry);
+      const declared = this.declared.get(entry.type);
+      if (!declared && !entry.written) continue;
+      const type = withCatalog(declared, entry);
+      this.userTypes.set(type.name, type);
+      this.types.set(type.name, type);
+    }
+    if (later.length > 0)
+      this.ports.telemetry.report('catalog', [...this.userTypes.values()].flatMap(warningsOf));
+  }
+}
+
+function warningsOf(type: EntityType): readonly DeploymentProblem[] {
+  return findHiddenWrites(type).map(({ field, declared, written }) => ({
+    subject: 'schema',
+    severity: 'warning',
+    problem: `${type.name}.${field} is ${declared} in this release, and another release has written it as ${written}. Clients of this region do not see those writes`,
+    remedy: 'export them from a region with that release, and then deploy one policy in all regions',
+  }));
+}
