@@ -27,6 +27,36 @@ describe('merge', () => {
     expect(read(joined, regions.valueAt('eu'))).toEqual({ value: ['cup', 'tea'], failures: [] });
   });
 
+  describe('of a release that does not declare a property', () => {
+    const cart = z.object({ items: z.array(z.object({ sku: z.string() })) });
+    const skus = multiValue(cart, {
+      merge: (carts) => ({ items: carts.flatMap((one) => one?.items ?? []).map(({ sku }) => ({ sku })) }),
+    });
+    const [cup, tea] = [{ sku: 'cup' }, { sku: 'tea' }];
+
+    it('keeps the property', () => {
+      const siblings: Json[] = [{ items: [cup] }, { items: [tea], coupon: 'SPRING' }];
+      expect(read(skus, { siblings }).value).toEqual({ items: [cup, tea], coupon: 'SPRING' });
+    });
+
+    it.each<[string, Json[]]>([
+      [
+        'the siblings differ in it',
+        [
+          { items: [cup], coupon: 'A' },
+          { items: [tea], coupon: 'B' },
+        ],
+      ],
+      ['it is within an array', [{ items: [cup] }, { items: [{ ...tea, note: 'green' }] }]],
+    ])('leaves the siblings if the result is missing it, and %s', (_why, siblings) => {
+      const { value, failures } = read(skus, { siblings });
+      expect([value, failures]).toEqual([
+        { siblings },
+        [expect.stringContaining('another release has written')],
+      ]);
+    });
+  });
+
   it('is not called for one value, or none', () => {
     const merge = vi.fn(() => null);
     for (const value of [['tea'], null])

@@ -182,8 +182,17 @@ describe('clear', () => {
   });
 
   it('does not choose between the siblings of a declared field', () => {
-    const { decide } = written({ 'slot:mv': { value: withFloor } }, { 'slot:mv': { value: moved } });
-    expect(decide([clear('slot')])).toMatchObject({ changes: [], hasEffect: false });
+    const { decide, state } = written({ 'slot:mv': { value: withFloor } }, { 'slot:mv': { value: moved } });
+    expect(Object.keys(undeclaredValues(type, state))).toEqual(['slot']);
+    expect(decide([clear('slot')])).toMatchObject({
+      detail: expect.stringContaining('concurrent values') as string,
+    });
+  });
+
+  it('does not pass over an object that the value schema rejects', () => {
+    const { decide, state } = written({ 'home:lww': { value: { street: 1, floor: 3 } } });
+    expect(Object.keys(undeclaredValues(type, state))).toEqual(['home']);
+    expect(decide([clear('home')])).toMatchObject({ detail: expect.stringContaining('rejects') as string });
   });
 
   it('is rejected for a policy that never goes back, and for an entity that does not exist', () => {

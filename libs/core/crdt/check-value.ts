@@ -37,20 +37,64 @@ export function checkValue(
     : 'The value schema of this release does not have this stored property, and also changes other parts of the value. Send these parts as it stores them.';
   return {
     kind: 'invalid',
-    path: (added ?? first).path.map((step) => pointer(String(step))).join(''),
+    path: pointerOf((added ?? first).path),
     message,
   };
 }
 
-/** A stored value without the properties that the value schema would drop. It stays as it is if the value schema rejects it. */
-export function withoutUndeclared(schema: ValueSchema, value: Json): Json {
+/**
+ * A stored value without the properties that the value schema would drop; `undefined` if the value schema rejects an object.
+ *
+ * @param dropped gets these properties
+ */
+export function withoutUndeclared(
+  schema: ValueSchema,
+  value: Json,
+  dropped: Dropped[] = [],
+): Json | undefined {
+  if (typeof value !== 'object' || value === null) return value;
   try {
-    const checked = value === null ? undefined : schema.check(value);
-    return checked?.kind === 'valid' ? withoutDropped(value, checked.value, [], []) : value;
+    const checked = schema.check(value);
+    return checked.kind === 'valid' ? withoutDropped(value, checked.value, [], dropped) : undefined;
   } catch {
-    return value;
+    return undefined;
   }
 }
+
+/**
+ * Adds to a merged value the undeclared properties of its siblings. The `merge` of an older release does not know them, and the next
+ * write would delete them.
+ *
+ * @throws Error if the value is missing one that has no single place or value: it is within an array, or the siblings differ in it
+ */
+export function withUndeclaredOf(siblings: readonly Json[], schema: ValueSchema, merged: Json): Json {
+  const dropped: Dropped[] = [];
+  for (const sibling of siblings) withoutUndeclared(schema, sibling, dropped);
+  const places = new Map(dropped.map(({ path }) => [placeOf(path), path]));
+  let value = merged;
+  for (const path of places.values()) {
+    const parents = valuesAt([{ value }], path.slice(0, -1)).filter(isObject);
+    if (parents.length === 0 || valuesAt([{ value }], path).length > 0) continue;
+    const [first = null, ...others] = valuesAt(
+      siblings.map((one) => ({ value: one })),
+      path,
+    );
+    if (path.some((step) => typeof step === 'number') || !others.every((one) => sameValue(one, first)))
+      throw new Error(`its result is missing ${pointerOf(path)}, which another release has written`);
+    value = withProperty(value, path as readonly string[], first);
+  }
+  return value;
+}
+
+function withProperty(object: Json | undefined, [name, ...rest]: readonly string[], value: Json): Json {
+  if (name === undefined || !isObject(object)) return value;
+  return { ...object, [name]: withProperty(propertyOf(object, name), rest, value) };
+}
+
+const placeOf = (path: Dropped['path']): string =>
+  JSON.stringify(path.map((step) => (typeof step === 'number' ? 0 : step)));
+
+const pointerOf = (path: Dropped['path']): string => path.map((step) => pointer(String(step))).join('');
 
 /** The input with only the properties that the output has too. Adds the others to `dropped`. */
 function withoutDropped(
@@ -77,7 +121,7 @@ function withoutDropped(
 function findAdded(dropped: readonly Dropped[], stored: Exclude<StoredValues, 'all'>): Dropped | undefined {
   const textsByPath = new Map<string, ReadonlySet<string>>();
   return dropped.find(({ path, value }) => {
-    const place = JSON.stringify(path.map((step) => (typeof step === 'number' ? 0 : step)));
+    const place = placeOf(path);
     const texts = textsByPath.get(place) ?? new Set(valuesAt(stored, path).map((one) => canonicalText(one)));
     textsByPath.set(place, texts);
     return !texts.has(canonicalText(value));

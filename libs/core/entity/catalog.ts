@@ -14,7 +14,7 @@ export interface CatalogEntry {
   readonly options: TypeOptions;
   /** The keys that any process of this region has ever declared. */
   readonly declared: readonly FieldKey[];
-  /** The keys of the applied events. Absent until the first one. */
+  /** The keys of the events that are applied, or pending. Absent until the first one. */
   readonly written?: readonly FieldKey[];
 }
 

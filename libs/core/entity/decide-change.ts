@@ -12,7 +12,7 @@ import type { RegisterChange } from '../crdt/registers/register-change.js';
 import { declaredFields, fieldOfOperation, unknownField, type DeclaredField } from './declared-fields.js';
 import { writtenVersion, type EntityState } from './entity-state.js';
 import { addsSomething, isDeclared, type EntityType, type Field } from './entity-type.js';
-import { clearingOperations } from './undeclared-data.js';
+import { clearingOperations, type ClearObstacle } from './undeclared-data.js';
 import {
   noClusterView,
   isNoop,
@@ -137,12 +137,7 @@ export function decideChange(
       };
     }
     // The value schema can turn a value into null.
-    if (
-      field.isRequired &&
-      !command.isRestoring &&
-      !isClearing &&
-      (decided.change as RegisterChange).value === null
-    ) {
+    if (field.isRequired && !command.isRestoring && (decided.change as RegisterChange).value === null) {
       const detail = `Field '${name}' is required, so it cannot be null.`;
       return { kind: 'rejected', code: 'invalid_value', path: `/operations/${at}/value`, detail };
     }
@@ -236,7 +231,7 @@ function planOperations(
       if (cleared?.has(name)) continue;
       (cleared ??= new Set()).add(name);
       const clearing = clearingOperations(type, state, name);
-      if (!clearing) return reject('invalid_value', '', cannotClear);
+      if (typeof clearing === 'string') return reject('invalid_value', '', cannotClear[clearing]);
       for (const [count, one] of clearing.slice(0, room).entries()) {
         clearingLength += JSON.stringify(one.operation).length;
         if (count > 0 && clearingLength > clearingLengthMax) break;
@@ -257,7 +252,9 @@ function planOperations(
         getOrPut((values ??= new Map<FieldKey, Json>()), fieldKey, () =>
           policy.value(state.fields.get(fieldKey) ?? policy.initial()),
         ),
-      earlier: operations.flatMap((earlier) => (earlier.field === field ? [earlier.operation] : [])),
+      earlier: operations.flatMap((earlier) =>
+        earlier.field.fieldKey === fieldKey ? [earlier.operation] : [],
+      ),
       basis: basisOf(command),
       wallMillis: time.wallMillis,
     });
@@ -271,8 +268,13 @@ function planOperations(
   return { operations };
 }
 
-const cannotClear =
-  'its policy never goes back, so it cannot be cleared. Only a delete of the entity removes the value.';
+const cannotClear: Readonly<Record<ClearObstacle, string>> = {
+  policy:
+    'its policy never goes back, so it cannot be cleared. Only a delete of the entity removes the value.',
+  siblings: 'it has several concurrent values. Write one value first.',
+  invalid:
+    'its value schema rejects the stored value, so its undeclared properties are unknown. Write a valid value.',
+};
 
 function rejectUndeclared(type: EntityType, name: string, at: number): RejectedCommand {
   if (isDeclared(type))

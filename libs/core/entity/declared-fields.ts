@@ -18,6 +18,7 @@ export interface DeclaredField extends Field {
 export type Named<Item> = Omit<Item, 'fieldKey'> & { readonly field: string };
 
 interface Translation {
+  readonly all: readonly DeclaredField[];
   readonly byName: ReadonlyMap<string, DeclaredField>;
   readonly byKey: ReadonlyMap<string, DeclaredField>;
 }
@@ -33,6 +34,7 @@ function translationOf({ fields }: Pick<EntityType, 'fields'>): Translation {
       fieldKey: fieldKeyOf(name, field.policy),
     }));
     translation = {
+      all,
       byName: new Map(all.map((field) => [field.name, field])),
       byKey: new Map(all.map((field) => [field.fieldKey, field])),
     };
@@ -46,8 +48,8 @@ export function declaredFields(
   type: Pick<EntityType, 'fields'>,
   names?: readonly string[],
 ): readonly DeclaredField[] {
-  const { byName } = translationOf(type);
-  return names ? names.flatMap((name) => byName.get(name) ?? []) : [...byName.values()];
+  const { all, byName } = translationOf(type);
+  return names ? names.flatMap((name) => byName.get(name) ?? []) : all;
 }
 
 export function declaredField(type: Pick<EntityType, 'fields'>, name: string): DeclaredField | undefined {

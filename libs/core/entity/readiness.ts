@@ -42,7 +42,7 @@ export type PhaseCheck = 'fits' | 'early' | 'invalid';
 export interface ReadinessInput {
   readonly event: Event;
   /** Result of `checkCatalog`. */
-  readonly catalog: Exclude<CatalogCheck, 'unlisted'>;
+  readonly catalog: CatalogCheck;
   /** The entity's `seen`. */
   readonly seen: VersionVector;
   /** The last applied erasure of each actor. Default: none. */
@@ -86,7 +86,7 @@ function quarantineReason(input: ReadinessInput): QuarantinedReason | undefined 
   // Only the place of an erased event in the log matters. That is the way out of a quarantine (PROTOCOL §17).
   const hasEffect = !isErased(event, input.erasures);
   if (input.isEntityQuarantined && !isOwn && hasEffect && event.erasure === undefined) return 'quarantined';
-  if (input.catalog !== 'listed') return input.catalog;
+  if (input.catalog !== 'listed' && input.catalog !== 'unlisted') return input.catalog;
   const waitsForever = hasImpossibleDependencies(input) || includes(event.context, event.dot);
   if (!hasEffect) return waitsForever ? 'invalid_change' : undefined;
   if (input.phase === 'invalid') return 'invalid_change';

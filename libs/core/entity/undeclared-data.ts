@@ -2,11 +2,12 @@
  * What an entity stores and the release does not declare: fields, and properties in the values of registers. `atoll clear` lists and
  * removes it (PROTOCOL §12).
  */
-import { nameInKey } from '../crdt/field-key.js';
+import { nameInKey, policyOf } from '../crdt/field-key.js';
 import { withoutUndeclared } from '../crdt/check-value.js';
 import type { Operation, ValueSchema } from '../crdt/policy.js';
 import { sameValue } from '../encoding/canonical-json.js';
 import type { Json, JsonObject } from '../encoding/json.js';
+import type { FieldKey } from '../events/event.js';
 import { definitionOf } from '../policies/definition-of.js';
 import { isRegister, type PolicyDefinition } from '../policies/policy-definition.js';
 import { siblingsOf } from '../policies/registers.js';
@@ -15,12 +16,16 @@ import { declaredField, declaredName, undeclaredField, type DeclaredField } from
 import type { EntityState } from './entity-state.js';
 import type { EntityType } from './entity-type.js';
 
+/** Why `clear` cannot remove data: its policy never goes back, the register has siblings, or its value schema rejects the value. */
+export type ClearObstacle = 'policy' | 'siblings' | 'invalid';
+
+type Clearing = readonly Operation[] | ClearObstacle;
+
 interface Undeclared {
-  readonly field: DeclaredField;
+  readonly fieldKey: FieldKey;
   /** The whole value of the field. */
   readonly value: Json;
-  /** Those that remove the data; none if the policy cannot forget a value. */
-  readonly operations: () => readonly Operation[];
+  readonly clearing: () => Clearing;
 }
 
 /** @param only default: all names */
@@ -32,48 +37,59 @@ function findUndeclared(
   return [...fields].flatMap(([fieldKey, state]): Undeclared | [] => {
     const name = nameInKey(fieldKey);
     if (name !== (only ?? name)) return [];
-    const declared = declaredName(type, fieldKey) && declaredField(type, name);
-    const field = declared || undeclaredField(fieldKey);
-    const { policy } = field;
+    const policy = policyOf(fieldKey);
     const [definition, value] = [definitionOf(policy.description), policy.value(state)];
-    if (declared) {
-      const operations = policy.valueSchema ? rewritesOf(definition, policy.valueSchema, value) : [];
-      return operations.length > 0 ? { field, value, operations: () => operations } : [];
+    if (declaredName(type, fieldKey) !== undefined) {
+      const schema = declaredField(type, name)?.policy.valueSchema;
+      const clearing = schema ? rewritesOf(definition, schema, value) : [];
+      return clearing.length > 0 ? { fieldKey, value, clearing: () => clearing } : [];
     }
     if (sameValue(value, policy.value(policy.initial()))) return [];
-    return {
-      field,
-      value,
-      operations: () => clearingOf(definition, value).map(({ operation }) => operation),
+    const clearing = (): Clearing => {
+      const steps = clearingOf(definition, value);
+      return steps.length > 0 ? steps.map(({ operation }) => operation) : 'policy';
     };
+    return { fieldKey, value, clearing };
   });
 }
 
-/** Writes the registers again without their undeclared properties. Siblings stay until a user or a write has replaced them. */
-function rewritesOf(definition: PolicyDefinition, schema: ValueSchema, value: Json): readonly Operation[] {
+/** Writes the registers again without their undeclared properties. In a map, an obstacle counts when nothing else is left. */
+function rewritesOf(definition: PolicyDefinition, schema: ValueSchema, value: Json): Clearing {
   const { entry } = definition;
-  if (entry)
-    return Object.entries(value as JsonObject).flatMap(([key, inner]) =>
-      rewritesOf(entry, schema, inner).map((then) => ({ op: 'at', key, then })),
-    );
-  if (!isRegister(definition) || (definition.kind === 'siblings' && siblingsOf(value).length > 1)) return [];
-  const kept = withoutUndeclared(schema, value);
-  return sameValue(kept, value) ? [] : [{ op: 'set', value: kept }];
+  if (entry) {
+    const all = Object.entries(value as JsonObject).map(([key, inner]) => {
+      const clearing = rewritesOf(entry, schema, inner);
+      return typeof clearing === 'string' ? clearing : clearing.map((then) => ({ op: 'at', key, then }));
+    });
+    const operations = all.flatMap((one) => (typeof one === 'string' ? [] : one));
+    return operations.length > 0 ? operations : (all.find((one) => typeof one === 'string') ?? []);
+  }
+  if (!isRegister(definition)) return [];
+  const values = definition.kind === 'siblings' ? siblingsOf(value) : [value];
+  const kept = values.map((one) => withoutUndeclared(schema, one));
+  if (kept.includes(undefined)) return 'invalid';
+  if (sameValue(kept as Json[], values)) return [];
+  return values.length > 1 ? 'siblings' : [{ op: 'set', value: kept[0] ?? null }];
 }
 
 /** By name: the whole values of the fields with undeclared data. */
 export function undeclaredValues(type: EntityType, state: Pick<EntityState, 'fields'>): JsonObject {
-  return Object.fromEntries(findUndeclared(type, state).map(({ field, value }) => [field.name, value]));
+  return Object.fromEntries(
+    findUndeclared(type, state).map(({ fieldKey, value }) => [nameInKey(fieldKey), value]),
+  );
 }
 
-/** What the operation `clear` stands for; `undefined` if a policy cannot forget its value. */
+/** What the operation `clear` stands for. The fields have no value schema, which could change what remains. */
 export function clearingOperations(
   type: EntityType,
   state: EntityState,
   name: string,
-): readonly { readonly field: DeclaredField; readonly operation: Operation }[] | undefined {
-  const found = findUndeclared(type, state, name).map(({ field, operations }) =>
-    operations().map((operation) => ({ field, operation })),
-  );
-  return found.some((operations) => operations.length === 0) ? undefined : found.flat();
+): readonly { readonly field: DeclaredField; readonly operation: Operation }[] | ClearObstacle {
+  const found: { field: DeclaredField; operation: Operation }[] = [];
+  for (const { fieldKey, clearing } of findUndeclared(type, state, name)) {
+    const operations = clearing();
+    if (typeof operations === 'string') return operations;
+    for (const operation of operations) found.push({ field: undeclaredField(fieldKey), operation });
+  }
+  return found;
 }

@@ -1,6 +1,7 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import { firstMissing, includes, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { checkPhase } from '@atoll/core/consensus/type-moves.js';
+import { catalogWriteOf, checkCatalog } from '@atoll/core/entity/catalog.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { isErased } from '@atoll/core/entity/erasure.js';
 import {
@@ -11,12 +12,13 @@ import {
 } from '@atoll/core/entity/readiness.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { unreadableType } from '@atoll/core/events/event-codec.js';
+import { optionsOf } from '@atoll/core/events/type-options.js';
 import { missingDependency, type Dependency } from '@atoll/core/sessions/dependencies.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import { causeOf, isWaitingFor } from '../ports/stores/pending-rows.js';
 import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import { isAwaited } from '../shard/unapplied-seqs.js';
-import { Missing, requireInCatalog, type BatchContext } from './batch-context.js';
+import { Missing, type BatchContext } from './batch-context.js';
 import type { BatchEntities } from './batch-entities.js';
 import type { BatchMutations } from './batch-mutations.js';
 import type { BatchCounts } from './batch-result.js';
@@ -328,13 +330,10 @@ export class EventApplier {
   private check(event: Event, attempts: readonly Dot[], isEntityQuarantined: boolean): Readiness {
     const { context } = this;
     const { seen, erasures } = this.parts.entities.of(event.entity);
-    // No policy reads the changes of an erased event.
-    const changes = isErased(event, erasures) ? [] : event.changes;
-    const catalog = event.isUnreadable
-      ? 'unreadable'
-      : requireInCatalog(context, changes === event.changes ? event : { ...event, changes });
     const type = context.types.get(event.entity.type);
-    return checkReadiness({
+    const cataloged = isErased(event, erasures) ? withoutEffect(event, type) : event;
+    const catalog = event.isUnreadable ? 'unreadable' : checkCatalog(context.catalog, type, cataloged);
+    const readiness = checkReadiness({
       event,
       catalog,
       seen,
@@ -350,6 +349,10 @@ export class EventApplier {
         : this.firstUnseenBy(event),
       phase: type ? this.parts.phaseOf(type, event) : 'fits',
     });
+    // Otherwise an invalid event would keep a later release from declaring its type or its field.
+    if (catalog === 'unlisted' && readiness.kind !== 'quarantined')
+      throw new Missing({ kind: 'catalog', write: catalogWriteOf(cataloged) });
+    return readiness;
   }
 
   /** Received events wait behind earlier ones that need a rebuild: they might not have seen what it starts from. */
@@ -416,4 +419,10 @@ export class EventApplier {
   private duplicateDots(event: Event): readonly Dot[] {
     return this.parts.mutations.duplicatesOf(event).map(({ dot }) => dot);
   }
+}
+
+/** No policy reads an erased event, so only its shard has to fit. That is the way out of a quarantine (PROTOCOL §17). */
+function withoutEffect(event: Event, type: EntityType | undefined): Event {
+  const isInShard = type && type.partitionBy?.idBefore === event.options?.partitionBy?.idBefore;
+  return { ...event, changes: [], ...(isInShard && { options: optionsOf(type) }) };
 }

@@ -421,8 +421,7 @@ export class EntityLog {
     return (await this.context.log.events.entityEventRows([range], oneRow)).length > 0;
   }
 
-  /** @param erasures see `baseSnapshotOfRow` */
-  async baseSnapshot(subject: TypedEntity, erasures?: VersionVector): Promise<FoundBaseSnapshot> {
+  async baseSnapshot(subject: TypedEntity): Promise<FoundBaseSnapshot> {
     const [text] = await this.context.log.compaction.baseSnapshots([subject.entity], Infinity);
     const found = baseSnapshotOfRow(subject, text);
     return found.kind === 'found' ? found : this.faulty.report(subject, found);

@@ -7,10 +7,11 @@ import {
   type Actor,
   type Dot,
 } from '@atoll/core/clocks/dot.js';
-import { union, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { includes, union, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import { majorityOf } from '@atoll/core/sessions/acks.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
+import { entityKey, type EntityRef, type FieldKey } from '@atoll/core/events/event.js';
 import { isAgreed } from '@atoll/core/crdt/escrow/counter-decide.js';
 import type { PendingRevocation } from '@atoll/core/crdt/escrow/revocation.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
@@ -20,7 +21,12 @@ import type { WorkQueue } from '../executor/work-queue.js';
 import { isTransient } from '../runtime/errors.js';
 import type { Response, Request } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
-import { pendingRevocations, escrowLeaseMillis, escrowFields } from '../shard/escrow-fields.js';
+import {
+  boundedPolicyOf,
+  escrowFields,
+  escrowLeaseMillis,
+  pendingRevocations,
+} from '../shard/escrow-fields.js';
 import { storedVector } from '../shard/shard-state.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
@@ -233,6 +239,14 @@ export class EscrowRevocation {
       throw new OperatingError('precondition_failed', `this region is in contact with ${regionOf(holder)}`);
     this.parts.antiEntropy.fetchEvent(shard, proposal);
     await this.yieldTo(regionOf(proposal.actor), entity, shard);
+    let hasArrived = false;
+    const refresh = async (): Promise<void> =>
+      void (hasArrived = includes((await this.stateOf(entity)).seen, proposal));
+    await refresh();
+    await this.ignoreFailure(() =>
+      this.waitUntil(() => hasArrived, { millisMax: ownCommandMillisMax, refresh }),
+    );
+    if (!hasArrived) throw new OperatingError('not_yet_stable', 'the proposal has not arrived here');
     const { dot } = await this.submit(entity, { op: 'vote', proposal: request.proposal });
     return { kind: 'event', actor: dot.actor, seq: dot.seq };
   }
@@ -317,14 +331,37 @@ export class EscrowRevocation {
     }
   }
 
-  /** Writes one event with the operation on every counter of the entity. @throws OperatingError */
-  private submit(
+  /**
+   * Writes one event with a step of a revocation, on each of its counters. Releases can know different counters, so only the proposal
+   * chooses them: all after a removal, and otherwise those with the lease that has lapsed.
+   *
+   * @throws OperatingError
+   */
+  private async submit(
     entity: EntityRef,
     operation: { readonly op: string; readonly [argument: string]: string | boolean },
   ): Promise<WriteOutcome> {
-    const fields = escrowFields(this.context.userTypes.get(entity.type));
-    const operations = fields.map((field) => ({ ...operation, field }));
+    const type = this.context.userTypes.get(entity.type);
+    const proposed = await this.proposedFields(entity, operation.proposal);
+    const proposable = escrowFields(type).filter(
+      (key) =>
+        operation.isHolderLost !== false || boundedPolicyOf(key).leaseMillis === escrowLeaseMillis(type),
+    );
+    const operations = (proposed.length > 0 ? proposed : proposable).map((field) => ({
+      ...operation,
+      field,
+    }));
     return this.parts.ownCommands.submit({ entity, kind: 'update', operations }, ownCommandMillisMax);
+  }
+
+  /** The counters on which a proposal is pending. */
+  private async proposedFields(entity: EntityRef, proposal: unknown): Promise<readonly FieldKey[]> {
+    const dot = typeof proposal === 'string' ? parseDot(proposal)?.dot : undefined;
+    if (!dot) return [];
+    const { fields } = await this.stateOf(entity);
+    return escrowFields(this.context.userTypes.get(entity.type)).filter((key) =>
+      (fields.get(key) as Escrow | undefined)?.revocations.pending.some((one) => sameDot(one.proposal, dot)),
+    );
   }
 
   private async ignoreFailure(work: () => Promise<unknown>): Promise<void> {

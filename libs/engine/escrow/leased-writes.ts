@@ -5,12 +5,12 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { AckTracker } from '../replication/acks.js';
 import type { CommittedEntities } from '../shard/committed-entities.js';
 import {
-  isDiscarded,
-  escrowLeaseMillis,
-  revocationVoters,
-  escrowRevoked,
+  boundedPolicyOf,
   escrowFields,
+  escrowRevoked,
   isAmong,
+  isDiscarded,
+  revocationVoters,
 } from '../shard/escrow-fields.js';
 import type { EscrowKnowledge } from '../anti-entropy/escrow-knowledge.js';
 import type { Command } from '../ports/commands.js';
@@ -36,11 +36,20 @@ export class LeasedWrites {
   ) {}
 
   /** Whether the command uses leased escrow. */
-  usesLease({ entity, operations }: Command): boolean {
+  usesLease(command: Command): boolean {
+    return this.leaseMillisOf(command) !== undefined;
+  }
+
+  /** A counter that the release does not declare can have another lease than the declared ones. */
+  private leaseMillisOf({ entity, operations }: Command): number | undefined {
     const type = this.context.userTypes.get(entity.type);
-    const fields = escrowFields(type);
-    if (fields.length === 0 || escrowLeaseMillis(type) === undefined) return false;
-    return operations.some(({ field, op }) => isAmong(fields, type, field) && !withoutEscrow.has(op));
+    for (const fieldKey of escrowFields(type)) {
+      const { leaseMillis } = boundedPolicyOf(fieldKey);
+      if (leaseMillis === undefined) continue;
+      if (operations.some(({ field, op }) => isAmong([fieldKey], type, field) && !withoutEscrow.has(op)))
+        return leaseMillis;
+    }
+    return undefined;
   }
 
   /**
@@ -61,14 +70,15 @@ export class LeasedWrites {
    */
   async confirm(
     shard: number,
-    { entity }: Command,
+    command: Command,
     { dot, replayed }: { readonly dot: Dot; readonly replayed: boolean },
     deadlineMillis: number,
   ): Promise<void> {
     const { clock, progress, userTypes: types, allRegions, identity } = this.context;
     const { ackTracker, escrowKnowledge, entities } = this.parts;
+    const { entity } = command;
     const type = types.get(entity.type);
-    const leaseMillis = escrowLeaseMillis(type);
+    const leaseMillis = this.leaseMillisOf(command);
     if (type === undefined || leaseMillis === undefined) return;
     const needed = majorityOf(allRegions.length) - 1;
     const event = { shard, dot, replayed };

@@ -323,9 +323,7 @@ export class BatchLoader {
     for (const id of ids) data.addMutations(id, found.get(id) ?? []);
   }
 
-  private decode(row: StateRow): CachedEntity | undefined {
-    const type = this.context.types.get(row.entity.type);
-    if (!type) return undefined;
+  private decode(row: StateRow): CachedEntity {
     const state = decodeStoredState(row.entity, row.state);
     const { entity, shard, state: text } = row;
     return { entity, shard, state, text };

@@ -245,6 +245,14 @@ describe('other options of a type', () => {
     for (const one of parcels) expect(await storedEverywhere(one)).toEqual({ 'title:lww': 'first' });
   });
 
+  it('hold back an entity only until it is erased, if they are in its shard', async () => {
+    await start({ ap: release({ note: entity({ fields: { title }, onDelete: 'delete-wins' }) }) });
+    await write('ap', note, set('first'));
+    expect(await quarantinedIn('us')).toEqual(['other_options']);
+    await send('us', note, { kind: 'erase' });
+    expect(await quarantinedIn('us')).toEqual([]);
+  });
+
   it('in two processes of a region: only the one that has started last writes the type', async () => {
     const deleteWins = release({ parcel: entity({ fields: { title }, onDelete: 'delete-wins' }) });
     await start({ us: other, 'us#2': deleteWins });
@@ -288,6 +296,31 @@ describe('the catalog', () => {
     ])
       await expect(send('us', seat, command)).rejects.toMatchObject({ code: 'invalid_value' });
     for (const region of regions) expect(writtenIn(region, 'seat')).toBeUndefined();
+  });
+
+  it('gets nothing from an event that is quarantined', async () => {
+    await start({ ap: release({ note: entity({ fields: { title }, onDelete: 'delete-wins' }) }), eu: next });
+    await write('ap', note, set('first'));
+    expect(await quarantinedIn('us')).toEqual(['other_options']);
+    await write('eu', note, tag('red'));
+    expect(await quarantinedIn('us')).toEqual(['other_options', 'quarantined']);
+    expect(writtenIn('us', 'note')).toBeUndefined();
+  });
+
+  it('is read again if the database has lost its latest versions', async () => {
+    await start({ us: next });
+    const { catalog } = world.databases.get('us')!;
+    const { entry } = catalog.get('note')!;
+    catalog.set('lost', { entry: { ...entry, type: 'lost' }, version: 100 });
+    await world.clock.advance(3_000);
+    catalog.delete('lost');
+    const store = world.region('us').log.catalog;
+    const addWritten = store.addWritten.bind(store);
+    let writes = 0;
+    store.addWritten = (written) =>
+      (writes += 1) > 3 ? Promise.reject(new LogUnavailable('loop')) : addWritten(written);
+    await write('us', note, set('first'));
+    expect(writes).toBe(1);
   });
 
   it('delays a first write and a first received event while the database cannot store it', async () => {
@@ -413,6 +446,50 @@ describe.each([
     await world.run(world.region('ap').escrowAdmin.revoke('eu', true));
     await world.clock.advance(2_000);
     await write('us', item, spend(9));
+  });
+});
+
+describe('releases with different bounded counters', () => {
+  const item = { type: 'stock', id: '1' };
+  const units = boundedCounter({ min: 0 });
+  const spend = (field: string, by: number) => ({ field, op: 'spend', by });
+
+  it('do not let a client send the operations of regions through a process that does not declare the counter', async () => {
+    await start({ us: next });
+    await expect(write('eu', note, { field: 'units', op: 'claim' })).rejects.toMatchObject({
+      code: 'unknown_operation',
+    });
+  });
+
+  it('revoke the units of a removed region, although a voter declares a further counter', async () => {
+    const more = release({ stock: entity({ fields: { units, extra: units } }) });
+    await start({ us: next, eu: next, ap: more }, { limits: { escrowSharesMax: 0 } });
+    await write('eu', item, increment('units', 9));
+    await world.clock.advance(1_000);
+    world.links.isolate('eu', regions);
+    await world.clock.advance(5_000);
+    await removeIn(world, ['us', 'ap'], 'eu');
+    await world.clock.advance(2_000);
+    await world.run(world.region('us').escrowAdmin.revoke('eu', true));
+    await world.clock.advance(2_000);
+    await write('us', item, spend('units', 9));
+  });
+
+  it('keep the sales of a counter without a lease when the lease of another counter lapses', async () => {
+    const leased = boundedCounter({ min: 0, escrowLease: { millis: 1_000 } });
+    const withLease = release({ stock: entity({ fields: { leased } }) });
+    await start({ us: withLease, eu: withLease, ap: withLease }, { limits: { escrowSharesMax: 0 } });
+    await world.clock.advance(2_000);
+    await write('ap', item, increment('leased', 5));
+    await deploy('ap', next);
+    await write('ap', item, increment('units', 5));
+    await world.clock.advance(2_000);
+    world.links.isolate('ap', regions);
+    await write('ap', item, spend('units', 5));
+    await world.clock.advance(5_000);
+    await write('us', item, spend('leased', 5));
+    world.links.healAll();
+    expect(await storedEverywhere(item)).toMatchObject({ 'units:bounded(0,)': { value: 0 } });
   });
 });
 

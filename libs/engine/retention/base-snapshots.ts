@@ -130,7 +130,7 @@ export class BaseSnapshots {
     const { erased } = logged.present;
     if (!erased) return obstacleOf(damaged(entity, 'its state does not have its erasure'));
     const last = intersection(watermark, erased.events);
-    const found = await entityLog.baseSnapshot(logged, erased.by);
+    const found = await entityLog.baseSnapshot(logged);
     if (found.kind !== 'found') return obstacleOf(found);
     const before = found.baseSnapshot;
     let after = countErased(before.state, erased.by, []);

@@ -56,7 +56,12 @@ export class CatalogCache implements ProcessCatalog {
   }
 
   async addWritten(write: CatalogWrite): Promise<void> {
+    const before = this.entries.get(write.type);
     await this.ports.log.catalog.addWritten(write);
+    await this.refresh();
+    if (this.entries.get(write.type) !== before) return;
+    // A database that was restored has lower versions again. The batch would ask for the same write for ever.
+    this.version = 0;
     await this.refresh();
   }
 

@@ -1,7 +1,7 @@
 import { policyOf } from '@atoll/core/crdt/field-key.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { fieldOfOperation, knownKeys } from '@atoll/core/entity/declared-fields.js';
-import type { EntityTypes, EntityType } from '@atoll/core/entity/entity-type.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { isBoundedCounter, type BoundedCounterPolicy } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import type { FieldKey } from '@atoll/core/events/event.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
@@ -11,7 +11,6 @@ import { votersAgainst, type PendingRevocation } from '@atoll/core/crdt/escrow/r
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { actorsWithEscrow, balanceOf, type Escrow } from '@atoll/core/crdt/escrow/escrow.js';
-import type { Command } from '../ports/commands.js';
 
 const keysByType = new WeakMap<EntityType, readonly FieldKey[]>();
 
@@ -41,19 +40,7 @@ export function isAmong(keys: readonly FieldKey[], type: EntityType | undefined,
   return fieldKey !== undefined && keys.includes(fieldKey);
 }
 
-/** The index of the first operation that only regions may send; `undefined` if there is none. */
-export function internalOperationIndex(
-  types: EntityTypes,
-  { entity, operations }: Command,
-): number | undefined {
-  const fields = types.get(entity.type)?.fields;
-  const at = operations.findIndex(
-    ({ field, op }) => fields?.get(field)?.policy.internalOperations?.has(op) === true,
-  );
-  return at < 0 ? undefined : at;
-}
-
-/** The escrow lease of a type's bounded counters, in milliseconds. All counters of a type have the same. */
+/** The escrow lease of a type's bounded counters, in milliseconds. All declared counters have the same, and come first. */
 export function escrowLeaseMillis(type: EntityType | undefined): number | undefined {
   const [first] = boundedFields(type);
   return first && boundedPolicyOf(first).leaseMillis;

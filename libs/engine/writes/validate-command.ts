@@ -1,4 +1,5 @@
 import { isMembership } from '@atoll/core/consensus/records.js';
+import { internalOperations } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { OperatingError, type FieldError } from '@atoll/core/errors.js';
@@ -10,7 +11,6 @@ import type { LeasedWrites } from '../escrow/leased-writes.js';
 import type { Clock } from '../ports/clock.js';
 import type { Command, CommandPart } from '../ports/commands.js';
 import type { Timing } from '../ports/limits.js';
-import { internalOperationIndex } from '../shard/escrow-fields.js';
 import type { MutationHorizon } from '../shard/known-mutations.js';
 
 export interface CommandRules {
@@ -38,8 +38,9 @@ export function validateCommand(command: Command, rules: CommandRules): void {
         `${pathOf(command, index)}/operations/${keyAt}/field`,
         'the name of a field has no colon',
       );
-    const at = internalOperationIndex(rules.types, part);
-    if (at === undefined) continue;
+    // Whatever the field is: the process that decides the command may declare more fields.
+    const at = part.operations.findIndex(({ op }) => internalOperations.has(op));
+    if (at < 0) continue;
     const detail = `clients cannot send the operation '${part.operations[at]?.op}': regions use it among themselves`;
     throw rejection('unknown_operation', `${pathOf(command, index)}/operations/${at}/op`, detail);
   }

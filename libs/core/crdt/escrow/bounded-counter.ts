@@ -41,7 +41,7 @@ export interface BoundedCounterPolicy extends MergePolicy<Escrow, BoundedCounter
 }
 
 /** `claim`, `expire`: a region for itself. `grant`: at the request of another region. The others: steps of a revocation. */
-const internalOperations: ReadonlySet<string> = new Set([
+export const internalOperations: ReadonlySet<string> = new Set([
   'claim',
   'expire',
   'grant',

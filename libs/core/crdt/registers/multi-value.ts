@@ -4,6 +4,7 @@ import { isObject, type Json } from '../../encoding/json.js';
 import { parseJson } from '../../encoding/parse-json.js';
 import { messageOf } from '../../errors.js';
 import { siblingsOf } from '../../policies/registers.js';
+import { withUndeclaredOf } from '../check-value.js';
 import type { MergePolicy, Rejection, Sibling, ValueSchema } from '../policy.js';
 import { applyInOrder } from '../rebuild.js';
 import { decodeDot, encodeDot, storedArray } from '../state-codec.js';
@@ -98,7 +99,8 @@ function merged(
     if (result === undefined || readsAsSiblings(result)) throw new Error('its result is not a JSON value');
     const stored = siblings.map((sibling) => ({ value: sibling }));
     const decision = decideSet('multi-value', { op: 'set', value: result }, { schema, stored });
-    if (decision.kind === 'accepted') return decision.change.value;
+    if (decision.kind === 'accepted')
+      return schema ? withUndeclaredOf(siblings, schema, decision.change.value) : decision.change.value;
     onFailure(`its result is invalid at ${decision.path}: ${decision.detail}`);
   } catch (error) {
     onFailure(messageOf(error));
