@@ -122,5 +122,9 @@ const retryableCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 
 /** JavaScript can throw any value, not only an `Error`. */
 export function messageOf(thrown: unknown): string {
-  return thrown instanceof Error ? thrown.message : String(thrown);
+  try {
+    return thrown instanceof Error ? thrown.message : String(thrown);
+  } catch {
+    return 'a value without a string form was thrown';
+  }
 }

@@ -66,6 +66,12 @@ describe('merge', () => {
 
   it.each<[string, (siblings: readonly (string[] | null)[]) => unknown]>([
     ['throws', () => JSON.parse('')],
+    [
+      'throws a value that has no string form',
+      () => {
+        throw Object.create(null);
+      },
+    ],
     ['returns nothing', () => undefined],
     ['returns an invalid value', () => [1]],
     ['returns siblings', (siblings) => ({ siblings })],

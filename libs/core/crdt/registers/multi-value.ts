@@ -96,7 +96,8 @@ function merged(
   try {
     // A copy, because the function may change its argument.
     const result = merge(parseJson(canonicalText(siblings)) as readonly Json[]);
-    if (result === undefined || readsAsSiblings(result)) throw new Error('its result is not a JSON value');
+    if (result === undefined || readsAsSiblings(result))
+      throw new Error("its result must be JSON, not a promise, and without the property 'siblings'");
     const stored = siblings.map((sibling) => ({ value: sibling }));
     const decision = decideSet('multi-value', { op: 'set', value: result }, { schema, stored });
     if (decision.kind === 'accepted')
