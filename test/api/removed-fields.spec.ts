@@ -239,6 +239,10 @@ describe('a field is renamed, and fields, a nested property and a type are remov
     await converged();
   });
 
+  it('atoll clear rejects the path of a property, for which it would find nothing', async () => {
+    expect(await atoll('clear', 'customer', 'address.floor', '--apply')).toMatchObject({ code: 2 });
+  });
+
   it('atoll clear empties them in all regions, so that a rollback shows nothing of them', async () => {
     const fields = ['address', 'phone', 'nickname', 'devices', 'contacts', 'notes', 'visits', 'agrees'];
     expect((await atoll('clear', 'customer')).out).toContain('customer.phone: in 2 entities');

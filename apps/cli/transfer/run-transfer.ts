@@ -2,6 +2,7 @@ import { fstatSync, statSync } from 'node:fs';
 import { open, stat, type FileHandle } from 'node:fs/promises';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
+import { isDeclarableName } from '@atoll/core/crdt/field-key.js';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { chooseRegion, connectRegion, connectRegions, type EndpointFlags } from '../commands/endpoints.js';
 import { exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
@@ -164,6 +165,11 @@ export async function runClear(
   flags: ClearFlags,
   output: Output,
 ): Promise<ExitCode> {
+  const path = fields.find((name) => !isDeclarableName(name));
+  if (path !== undefined)
+    throw usage(
+      `${excerpt(path)} is not the name of a field; give only the name, also to clear a property of its value`,
+    );
   const applies = flags.apply === true;
   const regions = await connectRegions(flags);
   const region = chooseRegion(regions, flags.region);
