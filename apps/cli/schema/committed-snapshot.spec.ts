@@ -100,6 +100,15 @@ describe('`atoll schema update`', () => {
     );
   });
 
+  it('says which of the accepted names has no harmful change', async () => {
+    declare({ home: lastWriterWins(z.object({ floor: z.int() })), a: counter() });
+    await update();
+    declare({ home: lastWriterWins(z.object({})) });
+    expect(await update('--accept', 'order.a,order.home.floor')).toMatch(
+      /^1 .*--accept does not take order\.home\.floor\. .*--accept order\.a,order\.home`/s,
+    );
+  });
+
   it('writes policies as the schema has them, and depends neither on order nor on layout', async () => {
     declare({ note: lastWriterWins(z.string(), { default: '' }), lines: addWinsMap(counter()) });
     await update();

@@ -47,7 +47,7 @@ export class CommittedSnapshot {
   ): { readonly changed: boolean; readonly accepted: readonly HarmfulChange[] } {
     const { isCurrent, changes, next } = this.compare(types);
     if (changes.some((change) => isRejected(change) || !names.includes(change.name)))
-      throw this.harmful(changes);
+      throw this.harmful(changes, names);
     if (!isCurrent) writeSnapshot(this.path, next);
     return { changed: !isCurrent, accepted: changes };
   }
@@ -59,13 +59,15 @@ export class CommittedSnapshot {
     return { exists: stored !== undefined, isCurrent: isSameSnapshot(stored, next), changes, next };
   }
 
-  private harmful(changes: readonly HarmfulChange[]): CommandFailed {
+  private harmful(changes: readonly HarmfulChange[], names: readonly string[] = []): CommandFailed {
+    const wrong = names.filter((name) => !changes.some((change) => change.name === name));
+    const hint = wrong.length === 0 ? '' : `--accept does not take ${wrong.join(', ')}. `;
     const next = changes.some(isRejected)
       ? `A rejected change cannot be accepted. If the earlier schema was never deployed, restore ${this.path} of the deployed release, or delete it if there is none. Then run \`${this.updateCommand}\`.`
       : `To make these changes anyway, run \`${this.updateCommand} ${acceptOption(changes)}\`.`;
     return new CommandFailed(
       exitCodes.failedCheck,
-      `the schema has harmful changes since ${this.path}:\n${listChanges(changes)}\n${next}`,
+      `the schema has harmful changes since ${this.path}:\n${listChanges(changes)}\n${hint}${next}`,
     );
   }
 }
