@@ -299,7 +299,10 @@ describe('the catalog', () => {
   });
 
   it('gets nothing from an event that is quarantined', async () => {
-    await start({ ap: release({ note: entity({ fields: { title }, onDelete: 'delete-wins' }) }), eu: next });
+    await start({
+      ap: release({ note: entity({ fields: { title }, onDelete: 'delete-wins' }) }),
+      eu: release({ note: entity({ fields: { tags: addWinsSet() } }) }),
+    });
     await write('ap', note, set('first'));
     expect(await quarantinedIn('us')).toEqual(['other_options']);
     await write('eu', note, tag('red'));
