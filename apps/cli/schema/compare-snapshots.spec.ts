@@ -68,6 +68,11 @@ describe('a safe change', () => {
     ['a union', value(text.nullable()), value(z.union([int, text, z.null()]))],
     ['a new variant', value(card), value(z.discriminatedUnion('kind', [cash, card]))],
     ['wider limits', value(text.min(2).max(3)), value(text.min(1).max(4))],
+    ['an included lower limit', value(z.number().positive()), value(z.number().nonnegative())],
+    ['an included upper limit', value(z.number().negative()), value(z.number().nonpositive())],
+    ['a wider excluded limit', value(z.number().min(1).max(2)), value(z.number().gt(0).lt(3))],
+    ['a default to an optional property', object({ a: int.default(1) }), object({ a: int.optional() })],
+    ['no longer strict', value(z.strictObject({ a: int })), object({ a: int })],
     ['no more format', value(z.email()), value(text)],
     ['no more value schema', object({ a: int }), field(s.lastWriterWins())],
     ['a new optional property', object({ a: int }), object({ a: int, constructor: int.optional() })],
@@ -101,6 +106,24 @@ describe('a change that needs --accept', () => {
     ['cart.f is removed', /values vanish from reads.*declare both names/, title(), cart()],
     ['cart.events.Paid is removed', /are rejected.*Keep it until/, event(int), cart()],
     ['cart.f.a is removed', /keep the property.*Deploy clients/, object({ a: int }), object({})],
+    [
+      'cart.f.a no longer has a default',
+      /omit it are rejected.*Deploy clients/,
+      object({ a: int.default(1) }),
+      object({ a: int }),
+    ],
+    [
+      'cart.f.o.a is new in a strict object',
+      /earlier release rejects.*z\.object/,
+      object({ o: z.strictObject({}) }),
+      object({ o: z.strictObject({ a: int.optional() }) }),
+    ],
+    [
+      'cart.f.a is new in a strict object',
+      /earlier release rejects/,
+      value(z.strictObject({})),
+      object({ a: int.optional() }),
+    ],
     ['cart.f no longer has the status "b"', /still have it.*Keep it/, statuses('a', 'b'), statuses('a')],
     [
       'cart.f now starts with the status "z"',
@@ -163,6 +186,12 @@ describe('a change that needs --accept', () => {
       value(card),
     ],
     ['a narrower limit', ' changes maxLength from 4 to 3', value(text.max(4)), value(text.max(3))],
+    [
+      'an excluded limit',
+      ' changes exclusiveMinimum from none to 0',
+      value(z.number().nonnegative()),
+      value(z.number().positive()),
+    ],
     ['a new limit', ' changes minLength from none to 1', value(text), value(text.min(1))],
     ['a pattern', ' changes pattern from none to "a"', value(text), value(text.regex(/a/))],
     ['a first value schema', ' no longer accepts every value', field(s.lastWriterWins()), value(text)],
@@ -295,6 +324,13 @@ describe('a rejected change', () => {
       statuses('a', 'b', 'c'),
     ],
     [
+      'cart.f gives "c" the rank 1 of the removed status "b"',
+      /no effect\. Give it another rank/,
+      statuses('a', 'b'),
+      statuses('a'),
+      statuses('a', 'c'),
+    ],
+    [
       'cart changes onDelete from "update-wins" to "delete-wins"',
       newType,
       cart(),
@@ -313,6 +349,12 @@ describe('a rejected change', () => {
     expect([only?.verdict, only?.message.slice(0, change.length), others]).toEqual(['rejected', change, []]);
     expect(only?.message).toMatch(effectAndRemedy);
   });
+});
+
+it('rejects the rename of a status that keeps its rank', () => {
+  const verdictsOf = (next: Release) => changesOf([statuses('a', 'b'), next]).map(({ verdict }) => verdict);
+  expect(verdictsOf(statuses('a', 'c'))).toContain('rejected');
+  expect(verdictsOf(ranked({ a: 0, c: 1.5 }))).toEqual(['needs-accept']);
 });
 
 it('names the value schemas that it cannot check', () => {

@@ -1,5 +1,5 @@
 import { propertyOf } from '@atoll/core/encoding/json.js';
-import { compareValues, misfitsOf, show } from './compare-values.js';
+import { compareValues, misfitsOf, show, type ValueDifference } from './compare-values.js';
 import type { ByName, FieldSnapshot, Snapshot, TypeSnapshot, ValueSnapshot } from './snapshot.js';
 
 /** A change that is not safe. */
@@ -185,6 +185,15 @@ function withRemovedStatuses(was: FieldSnapshot, is: FieldSnapshot, report: Repo
         'Keep it until no entity has it',
       );
   }
+  for (const [status, rank] of Object.entries(is.statuses)) {
+    const [earlier] = removed.find(([, taken]) => taken === rank) ?? [];
+    if (earlier !== undefined && !Object.hasOwn(was.statuses, status))
+      report.reject(
+        ` gives "${status}" the rank ${rank} of the removed status "${earlier}"`,
+        `Stored entities can still have "${earlier}", and their advance to "${status}" can have no effect`,
+        'Give it another rank, such as orderedStatus({ placed: 0, sent: 1.5 })',
+      );
+  }
   if (firstOf(was.statuses) !== firstOf(is.statuses))
     report.needsAccept(
       ` now starts with the status "${firstOf(is.statuses)}"`,
@@ -197,6 +206,19 @@ function withRemovedStatuses(was: FieldSnapshot, is: FieldSnapshot, report: Repo
 function firstOf(statuses: ByName<number>): string | undefined {
   return Object.entries(statuses).sort(([, a], [, b]) => a - b)[0]?.[0];
 }
+
+/** The effect and the remedy. */
+const harmToWrites: Record<NonNullable<ValueDifference['ofWrites']>, readonly [string, string]> = {
+  removal: [
+    'Stored values keep the property, and writes that set it are rejected',
+    'Deploy clients that no longer send it first',
+  ],
+  default: ['Writes that omit it are rejected', 'Deploy clients that send it first'],
+  strict: [
+    'The earlier release rejects every value with it, also one that a client sends back',
+    'Deploy z.object in place of z.strictObject first',
+  ],
+};
 
 /**
  * Keeps an earlier value schema only if it fits apart from removed properties. Otherwise such a property could return with another
@@ -211,8 +233,8 @@ function withEarlierValues<T extends ValueSnapshot>(
   const latest = was.value ?? {};
   const earlierValues = [...(was.earlierValues ?? []), latest].filter((earlier) => {
     const differences = compareValues(earlier, is.value ?? {});
-    for (const { path, change, isRemoval } of differences) {
-      if (!isRemoval)
+    for (const { path, change, ofWrites } of differences) {
+      if (!ofWrites)
         report.needsAccept(
           `${path} ${change}${earlier === latest ? '' : ', compared with an earlier release'}`,
           kind === 'field'
@@ -220,14 +242,9 @@ function withEarlierValues<T extends ValueSnapshot>(
             : 'Stored events are not converted: histories and feeds return them as they are',
           `Widen the value schema instead, or declare a new ${kind}`,
         );
-      else if (earlier === latest)
-        report.needsAccept(
-          `${path} ${change}`,
-          'Stored values keep the property, and writes that set it are rejected',
-          'Deploy clients that no longer send it first',
-        );
+      else if (earlier === latest) report.needsAccept(`${path} ${change}`, ...harmToWrites[ofWrites]);
     }
-    return differences.length > 0 && misfitsOf(differences).length === 0;
+    return differences.some(({ ofWrites }) => ofWrites === 'removal') && misfitsOf(differences).length === 0;
   });
   return earlierValues.length === 0 ? is : { ...is, earlierValues };
 }

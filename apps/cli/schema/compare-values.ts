@@ -6,8 +6,8 @@ export interface ValueDifference {
   /** Such as `.address.floor` or `[]`; empty for the whole value. */
   readonly path: string;
   readonly change: string;
-  /** The path is a property that the later schema does not have. */
-  readonly isRemoval?: true;
+  /** Stored values fit, but writes can fail: the property at the path is removed, has lost its default, or is new in a strict object. */
+  readonly ofWrites?: 'removal' | 'default' | 'strict';
 }
 
 const lowerLimits = ['minimum', 'exclusiveMinimum', 'minLength', 'minItems', 'minProperties'];
@@ -49,14 +49,22 @@ export function compareValues(before: JsonObject, after: JsonObject): readonly V
         return listOf(old).flatMap((part, index) => compare(part, listOf(now)[index] ?? true, path, open));
       if (lowerLimits.includes(keyword) && Number(now) <= Number(old)) return [];
       if (upperLimits.includes(keyword) && Number(now) >= Number(old)) return [];
+      if (isWiderBound(keyword, Number(now), was)) return [];
       if (show(old) === show(now)) return [];
       return [{ path, change: `changes ${keyword} from ${show(old)} to ${show(now)}` }];
     });
     const names = Object.keys({ ...objectOf(was.properties), ...objectOf(is.properties) });
     const inProperties = names.flatMap((name): readonly ValueDifference[] => {
       const [old, now] = [schemaOfProperty(was, name), schemaOfProperty(is, name)];
-      if (now !== false || old === false) return compare(old, now, `${path}.${name}`, open);
-      return [{ path: `${path}.${name}`, change: 'is removed', isRemoval: true }];
+      const at = `${path}.${name}`;
+      if (now === false)
+        return old === false ? [] : [{ path: at, change: 'is removed', ofWrites: 'removal' }];
+      if (old === false && was.strict)
+        return [{ path: at, change: 'is new in a strict object', ofWrites: 'strict' }];
+      const differences = compare(old, now, at, open);
+      if (listOf(is.required).includes(name) && hasDefault(old, before) && !hasDefault(now, after))
+        return [...differences, { path: at, change: 'no longer has a default', ofWrites: 'default' }];
+      return differences;
     });
     return [...found, ...inProperties];
   }
@@ -66,7 +74,19 @@ export function compareValues(before: JsonObject, after: JsonObject): readonly V
 
 /** The differences for which a stored value can be invalid. */
 export function misfitsOf(differences: readonly ValueDifference[]): readonly ValueDifference[] {
-  return differences.filter(({ isRemoval }) => !isRemoval);
+  return differences.filter(({ ofWrites }) => !ofWrites);
+}
+
+/** Compares an inclusive bound with an exclusive one, and the reverse. */
+function isWiderBound(keyword: string, bound: number, was: JsonObject): boolean {
+  if (keyword === 'minimum') return bound <= Number(was.exclusiveMinimum);
+  if (keyword === 'maximum') return bound >= Number(was.exclusiveMaximum);
+  if (keyword === 'exclusiveMinimum') return bound < Number(was.minimum);
+  return keyword === 'exclusiveMaximum' && bound > Number(was.maximum);
+}
+
+function hasDefault(schema: Json, root: JsonObject): boolean {
+  return alternatives(schema, root).some((one) => one.default !== undefined);
 }
 
 /** Resolves references, and splits unions, enums and lists of types. Each result has at most one type and one `const`. */

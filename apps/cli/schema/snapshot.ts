@@ -111,18 +111,24 @@ function storedForm(schema: ValueSchema): JsonObject {
 
 /**
  * JSON Schema cannot express the output of a transform, and allows any value there. Such a part becomes `{ transformOf: input }`.
- * Where the two schemas have different structures, it gets the closest enclosing part of the input.
+ * Where the two schemas have different structures, it gets the closest enclosing part of the input. An object gets `strict` if its
+ * input rejects other properties; the output does not show that.
  */
 function withTransforms(output: Json, input: Json, isSchema = true): Json {
   if (typeof output !== 'object' || output === null) return output;
   if (isSchema && allowsAnything(output))
-    return allowsAnything(input) ? output : { ...(output as JsonObject), transformOf: input };
+    return allowsAnything(input)
+      ? output
+      : { ...(output as JsonObject), transformOf: withTransforms(input, input) };
   const parts = Object.entries(output).map(([key, part]: [string, Json]) => {
     if (isSchema && ['const', 'enum', 'default'].includes(key)) return [key, part] as const;
     const hasNames = isSchema && ['properties', 'patternProperties', '$defs'].includes(key);
     return [key, withTransforms(part, propertyOf(input as JsonObject, key) ?? input, !hasNames)] as const;
   });
-  return Array.isArray(output) ? parts.map(([, part]) => part) : Object.fromEntries(parts);
+  if (Array.isArray(output)) return parts.map(([, part]) => part);
+  const isStrict =
+    isSchema && 'properties' in output && isObject(input) && input.additionalProperties === false;
+  return { ...Object.fromEntries(parts), ...(isStrict && { strict: true }) };
 }
 
 function allowsAnything(schema: Json): boolean {
