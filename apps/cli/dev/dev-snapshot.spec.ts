@@ -42,12 +42,16 @@ beforeEach(() => {
   return () => rmSync(directory, { recursive: true });
 });
 
-/** Starts with a schema. Returns a function that saves another one. */
-async function start(options: Partial<DevSnapshotOptions> = {}, first: Fields = fields) {
+function open(options: Partial<DevSnapshotOptions>): DevSnapshot {
   const print = (text: string): void => void (printed += text);
   const output = createOutput('text', { out: print, err: print });
   const defaults = { persist: undefined, terminal: undefined, regions: [region], committed, output };
-  const snapshot = new DevSnapshot({ ...defaults, ...options });
+  return new DevSnapshot({ ...defaults, ...options });
+}
+
+/** Starts with a schema. Returns a function that saves another one. */
+async function start(options: Partial<DevSnapshotOptions> = {}, first: Fields = fields) {
+  const snapshot = open(options);
   const save = async (order: Fields, draft?: Fields, signal = new AbortController().signal) =>
     snapshot.keep(await snapshot.check(typesOf(order, draft), signal));
   await save(first);
@@ -102,6 +106,23 @@ describe('the check of `atoll dev`', () => {
   it('does not ask about a rejected change', async () => {
     const save = await start({ terminal: new PassThrough() });
     await expect(save({ ...fields, customerId: counter() })).rejects.toThrow(/rejected: .*Undo this change/s);
+  });
+
+  it('asks before the start about changes that delete data, and only about these', async () => {
+    const persist = mkdtempSync(join(directory, 'data-'));
+    await start({ persist });
+    const terminal = new PassThrough();
+    const order = entity({ fields: withString, historyDays: 7, expires: true });
+    const types = [...defineAtoll({ entities: { order } }).entityTypes.values()];
+    const { signal } = new AbortController();
+    terminal.write('n\n');
+    await expect(open({ persist, terminal }).checkRetention(types, signal)).rejects.toThrow('not accepted');
+    expect(printed).toMatch(/order now expires.*order changes historyDays/s);
+    expect(printed).not.toContain('customerId');
+    terminal.write('y\n');
+    await open({ persist, terminal }).checkRetention(types, signal);
+    const afterStart = open({ persist }).check(types, signal);
+    await expect(afterStart).rejects.toThrow('`atoll schema update --accept order.customerId`');
   });
 
   it('without a terminal, accepts what the committed snapshot has, also at a start with earlier data', async () => {

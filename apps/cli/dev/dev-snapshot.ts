@@ -1,11 +1,18 @@
 import { on } from 'node:events';
 import type { Readable } from 'node:stream';
 import type { RegionClient } from '@atoll/client/admin';
+import { propertyOf } from '@atoll/core/encoding/json.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { CommittedSnapshot } from '../schema/committed-snapshot.js';
-import { acceptOption, compareSnapshots, isRejected, listChanges } from '../schema/compare-snapshots.js';
+import {
+  acceptOption,
+  compareSnapshots,
+  isRejected,
+  listChanges,
+  type HarmfulChange,
+} from '../schema/compare-snapshots.js';
 import { readSnapshot, snapshotPathIn, writeSnapshot } from '../schema/snapshot-file.js';
-import { snapshotOf, type Snapshot } from '../schema/snapshot.js';
+import { snapshotOf, type Snapshot, type TypeSnapshot } from '../schema/snapshot.js';
 import { CommandFailed, exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 
@@ -43,19 +50,51 @@ export class DevSnapshot {
    * @throws CommandFailed unless all harmful changes are accepted
    */
   async check(types: readonly EntityType[], signal: AbortSignal): Promise<Snapshot> {
-    const { committed, terminal, output } = this.options;
     const before = Object.entries(this.snapshot);
     const haveEvents = await Promise.all(before.map(([type]) => this.mayHaveEvents(type)));
     const written = Object.fromEntries(before.filter((_type, index) => haveEvents[index]));
     const { changes, next } = compareSnapshots(written, snapshotOf(types));
-    if (changes.length === 0) return next;
+    await this.accept(changes, types, signal);
+    return next;
+  }
 
+  /**
+   * Checks and keeps only `expires` and `historyDays`. Call it before the regions start, because they then delete data.
+   *
+   * @throws CommandFailed unless all harmful changes are accepted
+   */
+  async checkRetention(types: readonly EntityType[], signal: AbortSignal): Promise<void> {
+    const next = { ...this.snapshot };
+    const changes = types.flatMap(({ name, historyDays, expires }) => {
+      const was = propertyOf(this.snapshot, name);
+      if (was === undefined) return [];
+      const { historyDays: _days, expires: _expires, ...others } = was;
+      const is = {
+        ...others,
+        ...(historyDays !== undefined && { historyDays }),
+        ...(expires && { expires }),
+      };
+      next[name] = is;
+      const onlyOptions = (type: TypeSnapshot): Snapshot => ({ [name]: { ...type, fields: {}, events: {} } });
+      return compareSnapshots(onlyOptions(was), onlyOptions(is)).changes;
+    });
+    await this.accept(changes, types, signal);
+    if (changes.length > 0) this.keep(next);
+  }
+
+  private async accept(
+    changes: readonly HarmfulChange[],
+    types: readonly EntityType[],
+    signal: AbortSignal,
+  ): Promise<void> {
+    if (changes.length === 0) return;
+    const { committed, terminal, output } = this.options;
     const harm = `the schema has harmful changes for the stored data:\n${listChanges(changes)}`;
     const failure = (text: string): CommandFailed => new CommandFailed(exitCodes.failedCheck, text);
     if (changes.some(isRejected)) throw failure(`${harm}\n${this.advice}`);
     if (terminal !== undefined) {
       output.warn(`\nwarning: ${harm}`);
-      if (await this.confirm(terminal, signal)) return next;
+      if (await this.confirm(terminal, signal)) return;
       throw failure(`the changes were not accepted. ${this.advice}`);
     }
     if (!committed.isCurrent(types)) {
@@ -63,7 +102,6 @@ export class DevSnapshot {
       throw failure(`${harm}\n${this.advice}\nTo accept it and keep the data, run \`${accept}\`.`);
     }
     output.warn(`\nwarning: ${harm}\nThey are accepted, because ${committed.path} has them.`);
-    return next;
   }
 
   keep(snapshot: Snapshot): void {

@@ -66,6 +66,14 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
   // With free ports, the command is known only after the start.
   const orCommand = flags.portBase === 0 ? '' : `, or run \`${stopCommand(context, flags)}\``;
   output.say(`Process ${process.pid}. To stop everything, press Ctrl-C${orCommand}.`);
+  const committed = new CommittedSnapshot(path, context.cliName, flags.config ?? context.defaultSchema);
+  const { persist } = stackFlags;
+  const terminal = process.stdin.isTTY ? process.stdin : undefined;
+  const snapshotOfData = (regions: readonly RegionClient[]): DevSnapshot =>
+    new DevSnapshot({ persist, committed, regions, terminal, output });
+  // Nothing runs yet, so Ctrl-C ends the process.
+  if (persist !== undefined)
+    await snapshotOfData([]).checkRetention((await load()).types, new AbortController().signal);
   const startedAt = performance.now();
   const print = (step: string, millis: number): void => output.say(stepLine(startedAt, step, millis));
   const supervisor = context.supervisor?.program;
@@ -74,14 +82,7 @@ export async function runDev(flags: DevFlags, context: DevContext): Promise<numb
   const schema = await load();
   const regions: DevRegions = { ...running, clients: connect(running) };
   try {
-    const committed = new CommittedSnapshot(path, context.cliName, flags.config ?? context.defaultSchema);
-    const snapshot = new DevSnapshot({
-      persist: stackFlags.persist,
-      committed,
-      regions: regions.clients,
-      terminal: process.stdin.isTTY ? process.stdin : undefined,
-      output,
-    });
+    const snapshot = snapshotOfData(regions.clients);
     // After the start, because only the regions know which types have events.
     snapshot.keep(await snapshot.check(schema.types, running.stopping));
     const startSeconds = (performance.now() - startedAt) / 1000;
