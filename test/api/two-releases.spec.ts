@@ -124,6 +124,21 @@ describe('a region with the older release', () => {
     expect(await valuesOf('undo')).toMatchObject([{ address: home }, { address: home }]);
   });
 
+  it('lists the new fields that atoll undo does not restore', async () => {
+    await change('eu', 'hidden', set('address', home), splice('remark'));
+    await converged();
+    const since = (await at.us.history(order('hidden'), {})).entries[0]!.time.wallMillis + 1;
+    await expect.poll(Date.now).toBeGreaterThan(since);
+    const period = ['--since', new Date(since).toISOString()];
+    const undo = async () => (await atoll('undo', 'order', 'hidden', ...period, '--apply')).out;
+    await change('us', 'hidden', set('name', 'Wrong'));
+    expect(await undo()).not.toContain('does not declare');
+    await at.us.remove(order('hidden'), { mutationId: randomUUID() });
+    expect((await undo()).match(/\w+\W+the release in this region does not declare it/g)).toEqual([
+      expect.stringContaining('remark'),
+    ]);
+  });
+
   it('exports no new field, and imports a new property only with --restoring', async ({ onTestFinished }) => {
     await change('eu', 'exported', set('address', home), splice('remark'));
     await converged();

@@ -359,7 +359,7 @@ function changedEntity(
     first: stamp(first),
     deleted: hasDelete,
     earlier,
-    ...restorableValue(type, { earlier, present: present.value, deletedUnits: inPeriod.deletedUnits }),
+    ...restorableValue(type, { ...inPeriod, earlier, present: present.value }),
     later: later ? stamp(later) : null,
     error: null,
   };

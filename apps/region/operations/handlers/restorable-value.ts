@@ -14,6 +14,7 @@ interface EntityValues {
   readonly present: JsonObject | null;
   /** See `ChangedEntity`. */
   readonly deletedUnits: JsonObject;
+  readonly changedUndeclared: readonly string[];
 }
 
 interface RestorableField {
@@ -26,7 +27,7 @@ interface RestorableField {
 /** The value that an undo writes. The region computes it, because only the region has the value schemas (ADR 0032). */
 export function restorableValue(
   type: EntityType,
-  { earlier, present, deletedUnits }: EntityValues,
+  { earlier, present, deletedUnits, changedUndeclared }: EntityValues,
 ): Pick<ChangedInPeriod, 'restorable' | 'left'> {
   const restorable: Record<string, Json> = {};
   const left: LeftField[] = [];
@@ -40,6 +41,9 @@ export function restorableValue(
     if (value !== undefined) restorable[field] = value;
     if (reason !== undefined) left.push({ field, reason });
   }
+  // Without an earlier value, the undo deletes the entity with all fields.
+  for (const field of earlier ? changedUndeclared : [])
+    left.push({ field, reason: 'the release in this region does not declare it' });
   return { restorable: earlier && restorable, left };
 }
 
