@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { v4, validate } from 'uuid';
 import { parseIdempotencyKey } from '@atoll/api/header-values.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { digestOfHash } from '@atoll/core/encoding/digest.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { mutationIdLengthMax, originOf } from '@atoll/core/events/mutation-id.js';
@@ -85,7 +86,7 @@ function jsonOf(content: unknown): Json {
 
 /** 22 characters. Equal JSON has the same digest, whatever the order of its keys is. */
 export function digestOf(json: Json): string {
-  return createHash('sha256').update(canonicalText(json)).digest('base64url').slice(0, 22);
+  return digestOfHash(createHash('sha256').update(canonicalText(json)).digest('base64url'));
 }
 
 /**

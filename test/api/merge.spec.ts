@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { newMutationId } from '@atoll/client';
 import { unchangedFields, type SyncChange } from '@atoll/client/internal';
 import { LiveService } from '@atoll/nestjs/internal';
-import { addWinsMap, counter, defineAtoll, entity, multiValue } from '@atoll/schema';
+import { addWinsMap, counter, defineAtoll, entity, lastWriterWins, multiValue } from '@atoll/schema';
 import { useTwoRegions } from './two-regions.js';
 
 const union = () =>
@@ -14,8 +14,13 @@ const union = () =>
       return items;
     },
   });
+const strong = { consistency: 'strong', partitionBy: { idBefore: ':' } } as const;
 const schema = defineAtoll({
-  entities: { cart: entity({ fields: { items: union(), lists: addWinsMap(union()), views: counter() } }) },
+  entities: {
+    cart: entity({ fields: { items: union(), lists: addWinsMap(union()), views: counter() } }),
+    user: entity({ fields: { email: lastWriterWins(z.string()), prefs: union() }, ...strong }),
+    claim: entity({ fields: { owner: lastWriterWins(z.string()) }, ...strong }),
+  },
 });
 const { servers, client, regionOf, everywhere, atoll } = useTwoRegions(schema);
 const steady = { connectMillis: 30_000 };
@@ -82,6 +87,34 @@ describe('a register with merge', () => {
       );
     await expect(write(['cup'])).rejects.toMatchObject({ code: 'precondition_failed' });
     await expect(write(['cup', 'tea'])).resolves.toMatchObject({ changed: true });
+  });
+
+  it('passes that condition in each change of a dry run too', async () => {
+    await withSiblings('dry');
+    const changeIf = (...items: string[]) => ({
+      kind: 'update' as const,
+      operations: [{ field: 'views', op: 'increment', by: 1 }],
+      conditions: { unchanged: unchangedFields({ items }, ['items']) },
+    });
+    const [merged, other] = [changeIf('cup', 'tea'), changeIf('cup')];
+    const { outcomes } = await us().dryRun(
+      [[merged], [merged, merged], [merged, other]].map((changes) => ({ type: 'cart', id: 'dry', changes })),
+    );
+    const failed = { error: { errors: [{ path: '/entities/2/changes/1/conditions/unchanged' }] } };
+    expect(outcomes).toMatchObject([{ ok: true }, { ok: true }, failed]);
+  });
+
+  it('is updated together with a unique value, unless basedOn is outdated', { timeout: 60_000 }, async () => {
+    const session = client('us', steady).session();
+    const secret = 's'.repeat(32);
+    const users = session.unique({ type: 'user', fields: ['email'], claims: 'claim', prefix: 'u:', secret });
+    await users.create('u:1', { email: 'old', prefs: ['a'] });
+    const basedOn = await session.user.read('u:1');
+    await users.update('u:1', { email: 'new', prefs: ['b'] }, { basedOn });
+    await expect(users.update('u:1', { email: 'late', prefs: [] }, { basedOn })).rejects.toMatchObject({
+      code: 'precondition_failed',
+    });
+    expect(await users.find('email', 'new')).toMatchObject({ value: { prefs: ['b'] } });
   });
 
   it('is written by a browser whose rule reads it', async ({ onTestFinished }) => {

@@ -1,5 +1,6 @@
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { digestOfHash } from '@atoll/core/encoding/digest.js';
 import { propertyOf, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import { comparedValue } from '@atoll/core/policies/compared-value.js';
 
@@ -24,5 +25,5 @@ export async function unchangedFieldsInBrowser(
   const text = canonicalText(comparedFields(value, fields, described));
   const hash = new Uint8Array(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(text)));
   const base64 = btoa(String.fromCharCode(...hash));
-  return { fields, digest: base64.slice(0, 22).replaceAll('+', '-').replaceAll('/', '_') };
+  return { fields, digest: digestOfHash(base64.replaceAll('+', '-').replaceAll('/', '_')) };
 }

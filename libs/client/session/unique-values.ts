@@ -9,6 +9,7 @@ import {
   subjectOf,
   type Annotated,
   type AnyChange,
+  type Conditions,
   type EncodedChange,
   type Note,
   type WaitOptions,
@@ -39,8 +40,12 @@ type UniqueWriteOptions<E> = Pick<WaitOptions, 'acks' | 'maxWaitMillis'> & Note 
 export interface UniqueApi<E, Field> {
   /** @throws ValueTaken; AtollError `precondition_failed` if the entity exists */
   create(id: string, fields: NewEntity<E>, options?: UniqueWriteOptions<E>): Promise<void>;
-  /** Claims the new values, and releases the old ones. @throws ValueTaken; AtollError `precondition_failed` if the entity does not exist */
-  update(id: string, fields: EntityUpdate<E>, options?: UniqueWriteOptions<E>): Promise<void>;
+  /** Claims the new values, and releases the old ones. @throws ValueTaken; AtollError `precondition_failed` if the entity does not exist, or has changed since `basedOn` */
+  update(
+    id: string,
+    fields: EntityUpdate<E>,
+    options?: UniqueWriteOptions<E> & Pick<Conditions, 'basedOn'>,
+  ): Promise<void>;
   /** Deletes the entity, and releases its values. */
   delete(id: string, options?: UniqueWriteOptions<E>): Promise<void>;
   /** The owner of a value, or `null`. Below the levels `quorum` and `strong`, it needs no majority. */
@@ -111,7 +116,7 @@ export class UniqueValues {
     const { type, id, note } = change;
     if (!id.startsWith(this.options.prefix))
       throw invalidRequest(`the id of a ${type} must begin with "${this.options.prefix}", got "${id}"`);
-    const condition = ['ifUnchanged', 'ifExists', 'basedOn', 'inputs'].find((name) => name in change);
+    const condition = ['ifUnchanged', 'ifExists', 'inputs'].find((name) => name in change);
     if (condition) throw invalidRequest(`a write of unique values does not take ${condition}`);
     // A retried request can find other claims, so the id does not depend on them.
     const encoded = encodeChange({ ...change, ifExists: change.update !== undefined });
@@ -178,6 +183,11 @@ export class UniqueValues {
     if (taken.length > 0) return new ValueTaken(taken);
     if (!change.delete && (owner.value === null) !== (change.create !== undefined)) {
       const detail = `${type}/${id} ${owner.value ? 'exists already' : 'does not exist'}`;
+      return new AtollError('precondition_failed', detail, { retryable: false });
+    }
+    // The leader would reject every plan.
+    if (change.basedOn && change.basedOn.version !== owner.version) {
+      const detail = `${type}/${id} has changed since the read in basedOn; read it again`;
       return new AtollError('precondition_failed', detail, { retryable: false });
     }
     const written = moves.map(({ field }) => field);

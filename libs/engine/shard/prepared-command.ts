@@ -2,6 +2,7 @@ import type { Acks } from '@atoll/core/sessions/acks.js';
 import { type VersionVector, emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { Dependencies } from '@atoll/core/sessions/dependencies.js';
 import { canonicalText, escaped } from '@atoll/core/encoding/canonical-json.js';
+import { digestOfHash } from '@atoll/core/encoding/digest.js';
 import type { Writable } from '@atoll/core/encoding/collections.js';
 import { withoutBasis } from '@atoll/core/policies/resolve-operation.js';
 import type { Hashing } from '../ports/record-auth.js';
@@ -44,11 +45,8 @@ export function partsOf(command: PreparedCommand): readonly PreparedCommand[] {
   return command.also ? [command, ...command.also] : [command];
 }
 
-/** Base64url characters, 132 bits. */
-export const digestCharacters = 22;
-
 export function digestOfText(text: string, hashing: Hashing): string {
-  return hashing.sha256OfText(text).slice(0, digestCharacters);
+  return digestOfHash(hashing.sha256OfText(text));
 }
 
 export interface CommandPreparation {

@@ -1,14 +1,20 @@
 /** Only here do the `merge` functions of the schema run. The engine never calls them, because a bug in one would stop replication. */
 import { hash } from 'node:crypto';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { digestOfHash } from '@atoll/core/encoding/digest.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import { comparedValue } from '@atoll/core/policies/compared-value.js';
 import { pathOfCondition, type Conditions } from '@atoll/core/sessions/conditions.js';
-import { digestCharacters } from '@atoll/engine/shard/prepared-command.js';
+import type {
+  CallOptions,
+  Command,
+  CommandPart,
+  WriteOptions,
+  WriteOutcome,
+} from '@atoll/engine/ports/commands.js';
 import type { ApiContext } from '../api-context.js';
-import type { RequestContext } from '../request-context.js';
 import { inCanonicalOrder } from './canonical-order.js';
 
 /** The value of an entity in a response. */
@@ -41,19 +47,45 @@ function reportOnce(context: ApiContext, { type, id }: EntityRef, field: string,
 }
 
 /**
- * The engine checks the condition `unchanged` against siblings, but the client has read their merged value.
- *
- * @param error of the write
- * @returns the same conditions for the present siblings, if only this difference has caused the error
+ * Executes a write, a transaction or a dry run. The engine checks the condition `unchanged` against siblings, but the client has read
+ * their merged value. If only this difference rejects a part, the command is sent again with a condition for the siblings.
  */
-export async function conditionsForSiblings(
+export async function handleCommand(
   context: ApiContext,
-  entity: EntityRef,
-  { conditions, session, maxWaitMillis }: RequestContext,
-  error: unknown,
+  command: Command,
+  options: WriteOptions,
+  translated: readonly number[] = [],
+): Promise<WriteOutcome> {
+  try {
+    return await context.service.commands.handle(command, options);
+  } catch (error) {
+    const index = indexOfChangedPart(error);
+    const part = index === undefined ? undefined : [command, ...(command.also ?? [])][index];
+    if (index === undefined || part === undefined || translated.includes(index)) throw error;
+    const conditions = await conditionsForSiblings(context, part, command.session, options);
+    if (conditions === undefined) throw error;
+    const next =
+      index === 0
+        ? { ...command, conditions }
+        : { ...command, also: (command.also ?? []).with(index - 1, { ...part, conditions }) };
+    return handleCommand(context, next, options, [...translated, index]);
+  }
+}
+
+/** The part of a command whose condition `unchanged` has caused the error. */
+function indexOfChangedPart(error: unknown): number | undefined {
+  const path = error instanceof OperatingError ? error.fields[0]?.path : undefined;
+  if (!path?.endsWith(pathOfCondition('unchanged'))) return undefined;
+  return Number(/^\/changes\/(\d+)/.exec(path)?.[1] ?? 0);
+}
+
+/** The same conditions for the present siblings, if they hold for the merged value. */
+async function conditionsForSiblings(
+  context: ApiContext,
+  { entity, conditions }: CommandPart,
+  session: string | undefined,
+  { maxWaitMillis }: CallOptions,
 ): Promise<Conditions | undefined> {
-  if (!(error instanceof OperatingError) || error.fields[0]?.path !== pathOfCondition('unchanged'))
-    return undefined;
   const declared = context.types.get(entity.type)?.fields;
   const { fields = [], digest } = conditions?.unchanged ?? {};
   if (!fields.some((name) => declared?.get(name)?.policy.mergeSiblings)) return undefined;
@@ -63,7 +95,7 @@ export async function conditionsForSiblings(
   const stored = value && Object.fromEntries(Object.entries(value).filter(([name]) => names.has(name)));
   const digestOf = (read: JsonObject | null): string => {
     const compared = comparedValue(read, (name) => declared?.get(name)?.policy.description);
-    return hash('sha256', canonicalText(compared), 'base64url').slice(0, digestCharacters);
+    return digestOfHash(hash('sha256', canonicalText(compared), 'base64url'));
   };
   if (digestOf(valueForClients(context, entity, stored)) !== digest) return undefined;
   return { ...conditions, unchanged: { fields, digest: digestOf(stored ?? null) } };

@@ -22,7 +22,7 @@ import type { ApiContext } from '../api-context.js';
 import type { Call, Handlers } from '../call.js';
 import { requirePermission } from '../check-permissions.js';
 import { assertKnownType, assertType } from './entities.js';
-import { conditionsForSiblings } from './merged-value.js';
+import { handleCommand } from './merged-value.js';
 import { escapePointer } from '../parse-json-body.js';
 import { readConditions, readMutationId, readPrecondition, type RequestContext } from '../request-context.js';
 import {
@@ -116,12 +116,11 @@ export function writeHandlers(context: ApiContext): Handlers<keyof typeof writeO
       const [first, ...also] = changes.map((change, index) => commandPart(change, `/changes/${index}`));
       if (first === undefined) throw new OperatingError('invalid_request', 'The request has no changes.');
       const { maxWaitMillis, failsFast, acks } = request;
-      const outcome = await service.commands
-        .handle(
-          { ...first, also, ...omitUndefined({ note }), ...commandHeaders(request) },
-          { maxWaitMillis, failsFast, acks },
-        )
-        .catch((error: unknown) => throwIncompleteTransaction(error, changes));
+      const outcome = await handleCommand(
+        context,
+        { ...first, also, ...omitUndefined({ note }), ...commandHeaders(request) },
+        { maxWaitMillis, failsFast, acks },
+      ).catch((error: unknown) => throwIncompleteTransaction(error, changes));
       const { mutationId, replayed, confirmed, session } = outcome;
       const changed = changedEntities(outcome, changes);
       const write = { mutationId, changes: changed, replayed, confirmed };
@@ -184,14 +183,8 @@ async function submit(
 ): Promise<WriteOutcome> {
   assertWritable(context, command);
   const { maxWaitMillis, failsFast, acks } = request;
-  const { commands } = context.service;
   const sent = { ...command, ...commandHeaders(request) };
-  const options = { maxWaitMillis, failsFast, acks };
-  return commands.handle(sent, options).catch(async (error: unknown) => {
-    const conditions = await conditionsForSiblings(context, command.entity, request, error);
-    if (conditions === undefined) throwIncompleteWrite(error);
-    return commands.handle({ ...sent, conditions }, options).catch(throwIncompleteWrite);
-  });
+  return handleCommand(context, sent, { maxWaitMillis, failsFast, acks }).catch(throwIncompleteWrite);
 }
 
 function assertWritable(context: ApiContext, { kind, entity }: Pick<CommandPart, 'kind' | 'entity'>): void {
@@ -329,7 +322,8 @@ async function attemptDryRun(
     for (const part of parts) assertWritable(context, part);
     const [first, ...also] = parts as [CommandPart, ...CommandPart[]];
     const { maxWaitMillis, failsFast } = request;
-    const outcome = await context.service.commands.handle(
+    const outcome = await handleCommand(
+      context,
       { ...first, also, isDryRun: true, ...commandHeaders(request) },
       { maxWaitMillis, failsFast },
     );
