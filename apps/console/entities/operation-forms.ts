@@ -18,7 +18,7 @@ export interface OperationForm {
   readonly key: 'none' | 'inside' | 'itself';
 }
 
-/** The operations that a user can enter for a field. Empty for texts and own policies, which need a program. */
+/** The operations that a user can enter for a field. Empty for texts, which need a program. */
 export function formsOf(policy: Json): readonly OperationForm[] {
   const definition = definitionOf(policy);
   const { entry } = definition;

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path';
 import { messageOf } from '@atoll/core/errors.js';
-import { SchemaError, type Atoll } from '@atoll/schema';
+import type { Atoll } from '@atoll/schema';
 import { isAtoll } from '@atoll/schema/internal';
 import { importSchema } from './import-schema.js';
 import { SettingsError } from './settings.js';
@@ -16,10 +16,6 @@ export async function loadSchema(path: string): Promise<Atoll> {
     throw new SettingsError(
       `ATOLL_CONFIG: the default export of ${path} is not a schema; for example: export default defineAtoll({ entities: { … } });`,
     );
-  }
-  try {
-  } catch (error) {
-    throw error instanceof SchemaError ? new SettingsError(`ATOLL_CONFIG: ${path}: ${error.message}`) : error;
   }
   return module.default;
 }

@@ -4,6 +4,7 @@ import { hiddenNames } from '@atoll/core/encoding/exact-json.js';
 import { isObject, propertyOf, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { needsResolution } from '@atoll/core/policies/resolve-operation.js';
+import { pathOfExistence } from '@atoll/core/sessions/conditions.js';
 import type { EntityOperation, EntityUpdate, EventInput, NewEntity } from '@atoll/schema';
 import { AtollError, invalidRequest, RequestRejected } from '../errors.js';
 import { checkedOptions, checkConditions, requiredVersion, type Inputs } from './guard.js';
@@ -182,7 +183,8 @@ function describeEmptyUpdate({ type, id }: EntityRef): string {
  */
 export function explainRejection<Thrown>(changes: readonly AnyChange[], error: Thrown): Thrown | AtollError {
   if (!(error instanceof RequestRejected)) return error;
-  const [, index = 0] = /^\/changes\/(\d+)/.exec(error.problem.errors[0]?.path ?? '') ?? [];
+  const path = error.problem.errors[0]?.path ?? '';
+  const [, index = 0] = /^\/changes\/(\d+)/.exec(path) ?? [];
   const change = changes[changes.length === 1 ? 0 : Number(index)];
   if (!change) return error;
   if (error.code === 'unknown_field') {
@@ -191,7 +193,7 @@ export function explainRejection<Thrown>(changes: readonly AnyChange[], error: T
   }
   if (error.code !== 'precondition_failed') return error;
   // With `basedOn`, another precondition can have failed.
-  if (change.ifExists || !error.message.includes('ifExists')) return error;
+  if (change.ifExists || !path.endsWith(pathOfExistence)) return error;
   const detail = describeEmptyUpdate(change);
   const { requestId, region } = error;
   return new AtollError('invalid_request', detail, { retryable: false, requestId, region });

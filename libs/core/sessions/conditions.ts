@@ -24,6 +24,9 @@ export const conditionsCodec = object({
 
 export type Conditions = TypeOf<typeof conditionsCodec>;
 
+/** The path in the error `precondition_failed` if the entity has to exist, and does not. */
+export const pathOfExistence = '/ifMatch';
+
 /** The path in the error `precondition_failed` if this condition does not hold. */
 export function pathOfCondition(name: keyof Conditions): string {
   return `/conditions/${name}`;

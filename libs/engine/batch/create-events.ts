@@ -40,6 +40,7 @@ import { firstMissing, includes } from '@atoll/core/clocks/version-vector.js';
 import { isUnchangedSince, type EntityState } from '@atoll/core/entity/entity-state.js';
 import { defaultOptions, differingOption, optionsOf } from '@atoll/core/events/type-options.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
+import { pathOfExistence } from '@atoll/core/sessions/conditions.js';
 import type { MutationRow } from '../ports/stores/mutation-store.js';
 import { boundedFields, escrowFields, escrowRevoked, isAmong, isDiscarded } from '../shard/escrow-fields.js';
 
@@ -351,8 +352,12 @@ function checkVersion(
   const exists = liveUpdates.size > 0;
   if (ifMatch === 'absent' && exists)
     return reject('precondition_failed', `the entity exists already ${where} (If-None-Match: *)`);
-  if (ifMatch === 'exists' && !exists)
-    return reject('precondition_failed', `the entity does not exist ${where} (ifExists, or If-Match: *)`);
+  if (ifMatch === 'exists' && !exists) {
+    const code = 'precondition_failed';
+    const detail = `the entity does not exist ${where} (ifExists, or If-Match: *)`;
+    const fields = [{ path: pathOfExistence, code, detail }] as const;
+    return { kind: 'rejected', error: new OperatingError(code, detail, { fields }) };
+  }
   if (typeof ifMatch === 'object' && !ifMatch.some((version) => isUnchangedSince(state, version)))
     return reject('precondition_failed', `the entity has another version ${where} than If-Match names`);
   if (!observed) return undefined;
