@@ -209,6 +209,42 @@ describe.each([
   });
 });
 
+it('the recipe "Remove a field" lets clients create entities while a required field is removed', async () => {
+  const { defineAtoll, entity, lastWriterWins } = atollSchema;
+  function release(phone?: { readonly required: boolean }): Atoll {
+    const fields = { name: lastWriterWins(), ...(phone && { phone: lastWriterWins(zod.string(), phone) }) };
+    const schema = defineAtoll({ entities: { customer: entity({ fields }) } });
+    vi.stubGlobal('declaredSchema', schema);
+    return schema;
+  }
+  async function create(region: Region, ...fields: string[]): Promise<void> {
+    const operations = fields.map((field) => ({ field, op: 'set', value: 'x' }));
+    const mutationId = newMutationId(region);
+    await at[region].change({ type: 'customer', id: mutationId }, { operations }, { mutationId });
+  }
+  const [accept, clear] = blocksOf(deploys, 'Remove a field', 'sh');
+  async function deploy(schema: Atoll, ...written: string[]): Promise<void> {
+    await run(accept!);
+    for (const region of regions) {
+      await servers.restart(region, schema);
+      await connect(region);
+      for (const writer of regions) await create(writer, ...written);
+    }
+  }
+
+  await start(release({ required: true }));
+  await run('atoll schema update');
+  await expect(create('us', 'name')).rejects.toMatchObject({ code: 'invalid_value' });
+  await deploy(release({ required: false }), 'name', 'phone');
+  await deploy(release(), 'name');
+  await converged();
+  await run(clear!);
+  const { entities } = await at.us.list('customer', { removed: true });
+  expect(entities.map(({ value, removed }) => ({ ...value, ...removed }))).toEqual(
+    Array(8).fill({ name: 'x' }),
+  );
+});
+
 it('the cart of Dynamo keeps the items of concurrent carts, also a removed one', async () => {
   const { schema, putItem } = exportsOf<{
     schema: Atoll;
