@@ -32,7 +32,6 @@ import { ManualClock } from '../simulation/harness/manual-clock.js';
 import {
   contents,
   largeContents,
-  schema,
   operationOf,
   receivedEvents,
   writeEntity,
@@ -44,7 +43,6 @@ import type { LimitOfServers } from './servers.spec.js';
 const mebibyte = 2 ** 20;
 /** The memory of each holder grows in proportion to its content, so a small one shows the same as a large one. */
 const bytesMax = 3 * mebibyte;
-const types = schema.entityTypes;
 const { largeEntityBytes } = limitsDefault;
 const { 'small carts': carts } = contents;
 
@@ -80,7 +78,6 @@ function withEvents(
 
 /** A large entity as a batch leaves it: with the JSON of its parts, and with an earlier whole row. */
 function afterPatch(cached: CachedEntity): CachedEntity {
-  const type = types.get(cached.entity.type)!;
   const whole = {
     state: cached.text,
     value: cachedValueJson(cached.state) ?? null,
@@ -92,7 +89,7 @@ function afterPatch(cached: CachedEntity): CachedEntity {
 
 /** Writes entities until the cache has nearly `bytesMax`, or stops growing. */
 function cacheOf(content: Content, limit = bytesMax): Filled {
-  const cache = new EntityCache({ bytesMax: limit, largeEntityBytes, types });
+  const cache = new EntityCache({ bytesMax: limit, largeEntityBytes });
   for (let index = 0, stalled = 0; stalled < 20 && cache.bytes < bytesMax * 0.9; index += 1) {
     const { state, text, events } = writeEntity(content, index);
     const { entity } = events[0] as Event;

@@ -2,6 +2,7 @@ import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { messageOf } from '@atoll/core/errors.js';
 import { usage } from '../terminal/exit.js';
 import type { Snapshot } from './snapshot.js';
@@ -23,7 +24,7 @@ export function readSnapshot(path: string, remedy: string): Snapshot | undefined
   try {
     const text = readFileSync(path, 'utf8');
     if (/^<{7}/m.test(text)) throw new Error('it has the markers of a merge conflict');
-    const file = JSON.parse(text) as Json;
+    const file = parseJson(text) as Json;
     if (!isObject(file) || file.format !== format || !hasOnly(file.types, isType))
       throw new Error('it is not a snapshot of this version of Atoll');
     return file.types as unknown as Snapshot;
@@ -33,7 +34,12 @@ export function readSnapshot(path: string, remedy: string): Snapshot | undefined
 }
 
 function isType({ fields, events }: JsonObject): boolean {
-  return hasOnly(fields, ({ policy }) => typeof policy === 'string') && hasOnly(events, () => true);
+  return (
+    hasOnly(
+      fields,
+      ({ policy, earlierValues = [] }) => typeof policy === 'string' && Array.isArray(earlierValues),
+    ) && hasOnly(events, () => true)
+  );
 }
 
 function hasOnly(byName: Json | undefined, isValid: (entry: JsonObject) => boolean): boolean {
@@ -42,7 +48,7 @@ function hasOnly(byName: Json | undefined, isValid: (entry: JsonObject) => boole
 
 /** Keys are sorted, so the order of declarations does not show in a diff. */
 export function writeSnapshot(path: string, snapshot: Snapshot): void {
-  const types: unknown = JSON.parse(textOf(snapshot));
+  const types: unknown = parseJson(textOf(snapshot));
   writeFileSync(`${path}.new`, `${JSON.stringify({ format, types }, null, 2)}\n`);
   renameSync(`${path}.new`, path);
 }

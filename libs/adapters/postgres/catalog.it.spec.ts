@@ -123,12 +123,13 @@ test('a process that is paused while it changes the catalog delays no commit, an
   const [paused, other] = [await open(), await open()];
   const [isLocked, pause] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
   const { query } = pg.Client.prototype;
-  const spy = vi.spyOn(pg.Client.prototype, 'query').mockImplementation(function (this: pg.Client, ...args) {
+  function pausing(this: pg.Client, ...args: unknown[]): unknown {
     const send = (): unknown => Reflect.apply(query, this, args);
     if (!JSON.stringify(args[1] ?? '').includes('paused:lww')) return send();
     isLocked.resolve();
     return pause.promise.then(send);
-  });
+  }
+  const spy = vi.spyOn(pg.Client.prototype, 'query').mockImplementation(pausing);
   onTestFinished(() => spy.mockRestore());
   const interrupted = writeNote(paused, 'paused:lww');
   await isLocked.promise;

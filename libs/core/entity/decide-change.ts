@@ -11,7 +11,7 @@ import { stampOfEvent, stampChange } from '../crdt/duplicates.js';
 import type { RegisterChange } from '../crdt/registers/register-change.js';
 import { declaredFields, fieldOfOperation, unknownField, type DeclaredField } from './declared-fields.js';
 import { writtenVersion, type EntityState } from './entity-state.js';
-import { addsSomething, isDeclared, type EntityType, type Field } from './entity-type.js';
+import { addsSomething, isDeclared, type EntityType } from './entity-type.js';
 import { clearingOperations, type ClearObstacle } from './undeclared-data.js';
 import {
   noClusterView,

@@ -7,7 +7,6 @@ import {
   type CounterStep,
 } from '@atoll/test/properties/bounded-counter-histories.js';
 import { playHistory } from '@atoll/test/properties/entity-histories.js';
-import { simpleCases } from '@atoll/test/properties/policy-definitions.js';
 import {
   deleteRules,
   stepsOf,

@@ -34,7 +34,7 @@ export interface PreparedRebuild extends LoggedEntity {
 
 /** Whether a rebuild can begin at the start of a history, which may contain added events. */
 export function fitsHistory(
-  { type, present, added, duplicates }: RebuiltEntity,
+  { present, added, duplicates }: RebuiltEntity,
   { start, baseSnapshot, events }: History,
 ): boolean {
   if (start === baseSnapshot) return true;

@@ -76,7 +76,7 @@ export function repairRecord(entity: PublishedEntity, context: RecordContext): O
 }
 
 function changesOf(entity: PublishedChanges, context: RecordContext): Change[] {
-  const { type, state, before, applied, laterAttempts } = entity;
+  const { type, state, applied, laterAttempts } = entity;
   const changes: Change[] = [];
   let mayDiffer = false;
   for (const event of applied) {

@@ -7,8 +7,6 @@ import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.
 import { regionContext } from '@atoll/test/simulation/harness/region-context.js';
 import { EntityLog, type LoggedEntity } from './entity-log.js';
 
-const type = likes.get('likes')!;
-
 /** Likes each of the ids in turn. */
 async function start(ids: readonly string[]) {
   const world = await MemoryWorld.started({ regions: ['us'], shards: 1 });

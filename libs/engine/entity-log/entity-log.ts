@@ -283,7 +283,7 @@ export class EntityLog {
     { visit, shouldStop }: PageOptions,
   ): Promise<{ readonly kind: 'scanned' } | ReadFailure> {
     const { clock, limits } = this.context;
-    const { type, entity, present } = logged;
+    const { entity, present } = logged;
     const eventsMax = 2 * limits.checkpointEvents;
     for (let limit = Math.min(firstPageEvents, eventsMax); ;) {
       const runs = await this.readPage(
@@ -429,7 +429,7 @@ export class EntityLog {
 
   /** Reports no fault. */
   async chooseStart(
-    { type, entity }: TypedEntity,
+    { entity }: TypedEntity,
     baseSnapshot: BaseSnapshot,
     { usesCheckpoint = false, prepared }: StartChoice,
   ): Promise<(Start & { readonly kind: 'start' }) | LogFault> {

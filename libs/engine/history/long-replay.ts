@@ -47,7 +47,7 @@ export class LongReplay {
 
   /** Replays now, unless a new removal is likely and could not use the result. */
   async begin(): Promise<void> {
-    const { type, present, added } = this.rebuilt;
+    const { present, added } = this.rebuilt;
     if (this.leavesNoEvents() && added.some((event) => removesSomething(event))) return;
     const result = await this.replay(present, []);
     if (result.kind === 'replayed') this.early = result;
@@ -76,7 +76,6 @@ export class LongReplay {
   }
 
   private keepStart(since: readonly Event[]): boolean {
-    const { type } = this.rebuilt;
     const { state, known } = this.history.start;
     return since.every(
       (event) =>
@@ -94,12 +93,11 @@ export class LongReplay {
 
   /** With such events above it, a checkpoint would fit no new event. */
   private leavesNoEvents(): boolean {
-    const { type, present } = this.rebuilt;
+    const { present } = this.rebuilt;
     return this.eventsWith(present, []).some((event) => canReviseOthers(event));
   }
 
   private fits(checkpoint: Checkpoint, present: EntityState, since: readonly Event[]): boolean {
-    const { type } = this.rebuilt;
     const events = this.eventsWith(present, since);
     const { attempts } = outlineAfter(present, events);
     const above = events.filter(({ dot }) => !includes(checkpoint.state.seen, dot));

@@ -11,11 +11,10 @@ export function buildShardMemory(
   context: RegionContext,
   { faulty, stabilityTest }: Omit<CommittedEntitiesParts, 'cache'>,
 ) {
-  const { limits, types } = context;
+  const { limits } = context;
   const cache = new EntityCache({
     bytesMax: limits.cacheBytesMax,
     largeEntityBytes: limits.largeEntityBytes,
-    types,
   });
   return {
     cache,

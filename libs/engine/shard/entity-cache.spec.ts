@@ -8,7 +8,6 @@ import { eventOf, entityTypeOf, vectorOf } from '@atoll/test/properties/make-eve
 import { EntityCache, type CachedEntity } from './entity-cache.js';
 
 const type = entityTypeOf({ name: lastWriterWins() }, 'update-wins');
-const types = new Map([[type.name, type]]);
 const first: Event = eventOf('us:1', { changes: [['name:lww', { value: 'tea' }]] });
 const second: Event = eventOf('us:2', { context: 'us:1', changes: [['name:lww', { value: 'rum' }]] });
 const state = rebuildFromLog(type, [first, second]);
@@ -20,7 +19,7 @@ function cached(id: string, changes: Partial<CachedEntity> = {}): CachedEntity {
 
 /** Has room for a few decoded entities and about a hundred encoded ones. */
 function small(): EntityCache {
-  return new EntityCache({ bytesMax: 16 * 4_000, largeEntityBytes: 1_000, types });
+  return new EntityCache({ bytesMax: 16 * 4_000, largeEntityBytes: 1_000 });
 }
 
 function fill(cache: EntityCache, from: number, to: number): void {

@@ -1,7 +1,6 @@
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { decodeEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
-import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { WholeRow } from '../ports/entity-row.js';
 import { memoryOf, memoryOfText } from '../runtime/memory-size.js';
@@ -28,7 +27,6 @@ export interface EntityCacheParts {
   /** Limit of the memory (INV-15). */
   readonly bytesMax: number;
   readonly largeEntityBytes: number;
-  readonly types: EntityTypes;
 }
 
 /** Memory of an entry besides its strings and state. */
@@ -111,9 +109,7 @@ export class EntityCache {
     return this.decoded.bytes + this.large.bytes + this.encoded.bytes;
   }
 
-  private decode(key: string, { entity, shard, text, whole }: EncodedEntity): CachedEntity | undefined {
-    const type = this.parts.types.get(entity.type);
-    if (!type) return undefined;
+  private decode(key: string, { entity, shard, text, whole }: EncodedEntity): CachedEntity {
     return this.set(key, { entity, shard, state: decodeEntity(parseJson(text) as Json), text, whole });
   }
 

@@ -62,7 +62,7 @@ export async function checkHistory(
   entityLog: EntityLog,
   history: HistoryToCheck,
 ): Promise<CheckedHistory | Unfinished> {
-  const { type, entity, shard, start } = history;
+  const { entity, shard, start } = history;
   const cursors = (await context.log.shards.cursors()).get(shard) ?? [];
   const found = await readHistory(entityLog, history, vectorOf(cursors, 'stored'));
   if (!found) return tooLong(entity);
@@ -105,7 +105,7 @@ export async function checkHistory(
 
 /** @returns `undefined` if it is too long. `doubtful`: events that do not fit their rows, or that were named and not found */
 async function readHistory(entityLog: EntityLog, history: HistoryToCheck, stored: VersionVector) {
-  const { type, start, seen, cut, shouldStop } = history;
+  const { start, seen, cut, shouldStop } = history;
   const read = new Set<string>();
   const named = new Map<string, Dot>();
   const name = (vector: VersionVector): void => {

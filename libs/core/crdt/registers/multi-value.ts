@@ -130,7 +130,7 @@ const observedRequired: Rejection = {
 const mergeNeedsObserved: Rejection = {
   ...observedRequired,
   detail:
-    "The field merges concurrent values, so an update must say which it replaces. Send the version that you read as 'observed'. In the client, pass the read as 'basedOn'.",
+    "The field merges concurrent values, so an update must say which it replaces. Send the version that you read as 'observed'. In the client, pass the read as 'basedOn'. For a new entity, use 'create' or If-None-Match: *.",
 };
 
 const stepsPerSibling = 20;
