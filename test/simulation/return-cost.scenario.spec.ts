@@ -41,8 +41,8 @@ it('a restored region receives what it is missing, and the number of missing eve
   const missing = (): number =>
     Number(/is missing (\d+)/.exec(world.region('eu').lifecycle.rejection?.message ?? '')?.[1] ?? 0);
   await world.clock.until(() => missing() >= missed, 'eu knows what it is missing');
+  const shown = [missing()];
   resume();
-  const shown: number[] = [];
   await world.clock.until(
     () => shown.push(missing()) > 0 && !world.region('eu').lifecycle.rejection,
     'eu serves',

@@ -1,6 +1,7 @@
 import { deserialize, serialize } from 'node:v8';
 import { dotKey, type Actor } from '@atoll/core/clocks/dot.js';
 import { assert } from '@atoll/core/encoding/assert.js';
+import { withOwnDeclared } from '@atoll/core/entity/catalog.js';
 import type { BootstrapProgress, Snapshot } from '@atoll/core/lifecycle/bootstrap-progress.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
 import type {
@@ -176,7 +177,10 @@ export class MemoryBootstrapTarget implements BootstrapTarget {
       table.outbox = [];
     }
     const own = { identity, indexes, indexBuildStep, serverStart, renewals: 0, bootstrapping: undefined };
+    const { catalog } = database;
     Object.assign(database, tables, own);
+    for (const [type, { entry }] of catalog)
+      database.storeInCatalog(withOwnDeclared(database.catalog.get(type)?.entry, entry));
     database.replaceActor(this.newActor(), replaces);
     return true;
   }

@@ -81,6 +81,12 @@ export function withDeclared(entry: CatalogEntry | undefined, type: EntityType):
   return { ...entry, type: type.name, options: optionsOf(type), declared: union(entry?.declared, keys) };
 }
 
+/** An entry that a bootstrap has copied, with the keys that this region has declared. Otherwise its own release could fail to start. */
+export function withOwnDeclared(copied: CatalogEntry | undefined, own: CatalogEntry): CatalogEntry {
+  const declared = union(copied?.declared, own.declared);
+  return copied?.written ? { ...copied, declared } : { type: own.type, options: own.options, declared };
+}
+
 function union(a: readonly FieldKey[] = [], b: readonly FieldKey[]): readonly FieldKey[] {
   return [...new Set([...a, ...b])].sort();
 }

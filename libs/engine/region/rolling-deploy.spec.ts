@@ -525,6 +525,22 @@ describe('undeclared fields and types', () => {
     expect(await storedEverywhere(parcel)).toEqual({ 'title:lww': 'first' });
   });
 
+  it('let a release start again that has bootstrapped a field with another policy', async () => {
+    await startWithCompactedEvents();
+    const rival = release({ note: entity({ fields: { title, count: lastWriterWins() }, historyDays: 7 }) });
+    const stateOfEu = () => world.region('eu').lifecycle.standing.state;
+    releases.set('eu', rival);
+    emptyCluster(world.clusters.cluster('eu'));
+    const database = world.emptyDatabase('eu');
+    await world.restore('eu', database);
+    await world.clock.until(() => stateOfEu() === 'stopped', 'eu has stopped');
+    // The next start would declare the key again.
+    releases.set('eu', old);
+    await world.run(world.guarded('eu').join(true));
+    await world.clock.until(() => writtenIn('eu', 'note') !== undefined, 'eu has the copy');
+    expect(database.findUnreadable(rival)).toEqual([]);
+  });
+
   it('reach an empty database, also when no region declares them any more', async () => {
     await startWithCompactedEvents();
     await deploy('us', old);

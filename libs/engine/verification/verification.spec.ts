@@ -212,7 +212,11 @@ describe('a verification', () => {
     const world = await MemoryWorld.started({ regions, releases });
     await like(world, 'us');
     const { found: named, skipped } = await verifyIn(world, 'us', deep);
-    expect([named, skipped]).toEqual([{}, [expect.stringMatching(/ap was not compared: .*other/)]]);
+    expect(named).toEqual({});
+    expect(skipped).toEqual([
+      expect.stringContaining('ap has not applied'),
+      expect.stringMatching(/ap was not compared: .*other/),
+    ]);
   });
 
   it('is incomplete while a region is down, compares the others, and keeps the time of the last complete one', async () => {

@@ -1,8 +1,10 @@
 import type { ClientBase } from 'pg';
 import type { Actor } from '@atoll/core/clocks/dot.js';
+import { withOwnDeclared } from '@atoll/core/entity/catalog.js';
 import type { BootstrapProgress } from '@atoll/core/lifecycle/bootstrap-progress.js';
 import { LogUnavailable, type RegionIdentity } from '@atoll/engine/ports/event-log.js';
 import type { BootstrapStep, BootstrapTarget } from '@atoll/engine/ports/region-database.js';
+import { lockCatalog, readCatalog, storeEntry } from '../catalog.js';
 import { takeOverDatabase } from '../region-identity.js';
 import { readServerIdentity } from '../requirements/server-identity.js';
 import { copiedTables, compactedEvents, unpackRows, type CopiedTable } from './copied-tables.js';
@@ -71,6 +73,7 @@ export class PostgresBootstrapTarget implements BootstrapTarget {
         steps,
       ]);
       if (rowCount === 0) return false;
+      const own = await readCatalog(client);
       for (const table of (await copiedTables(client)).filter(({ name }) => storedLast.has(name))) {
         await client.query(`delete from ${table.sqlName}`);
         const pages = `atoll.bootstrap_page, unnest(rows::${table.sqlName}[]) as copied where table_name = $1`;
@@ -80,6 +83,9 @@ export class PostgresBootstrapTarget implements BootstrapTarget {
         delete from atoll.bootstrap_page;
         select setval(pg_get_serial_sequence('atoll.actor', 'id'), max(id)) from atoll.actor`);
       await takeOverDatabase(client, this.identity, await readServerIdentity(client), replaces);
+      await lockCatalog(client);
+      const copied = await readCatalog(client);
+      for (const [type, entry] of own) await storeEntry(client, withOwnDeclared(copied.get(type), entry));
       return true;
     });
   }
