@@ -7,7 +7,7 @@ import { dotKey, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { everyField, sidesOf } from '@atoll/core/conflicts/conflicts.js';
 import { groupIntoCommands, includesCommand, type ExecutedCommand } from '@atoll/core/crdt/duplicates.js';
-import { fieldKeyOf, policyOf } from '@atoll/core/crdt/field-key.js';
+import { fieldKeyOf, nameInKey, policyOf } from '@atoll/core/crdt/field-key.js';
 import { addWinsMap, addWinsSet } from '@atoll/core/crdt/policies.js';
 import { onlyRemoves, type AnyPolicy } from '@atoll/core/crdt/policy.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
@@ -125,13 +125,21 @@ function judgeField(
   fieldKey: FieldKey,
   { all, conflicts }: JudgedLog,
 ): readonly JudgedWrite[] {
-  const concernsField = ({ kind, changes }: Event): boolean =>
-    kind === 'delete' || changes.some((change) => change.fieldKey === fieldKey);
-  const commands = all.filter(({ attempts }) => attempts.some(concernsField));
+  const commands = commandsOf(fieldKey, all);
   const events = commands.flatMap(({ attempts }) => attempts);
   const changes = new Map(events.map((event) => [event, changesOf(fieldKey, event)]));
   const read = readerOf(type, fieldKey, commands);
   const losesToDeletes = type.onDelete === 'delete-wins' || policyOf(fieldKey).resetsOnDelete === true;
+
+  /** A region whose release has another policy of the field showed its own attempt of the command. */
+  const isShownUnderOtherKey = (command: ExecutedCommand, before: Event): boolean =>
+    command.attempts.some((attempt) =>
+      attempt.changes.some(({ fieldKey: other }) => {
+        if (other === fieldKey || nameInKey(other) !== nameInKey(fieldKey)) return false;
+        const value = readerOf(type, other, commandsOf(other, all))(before);
+        return changesOf(other, attempt).some((one) => shows(value, command, one));
+      }),
+    );
 
   function fateOf(command: ExecutedCommand, write: Change): Fate {
     // With the time of the region, each attempt has its own value. A region may have had only an earlier attempt.
@@ -146,7 +154,7 @@ function judgeField(
     const replacesWhileShown = (event: Event): boolean =>
       includesCommand(event.context, command) &&
       (event.kind === 'delete' || changes.get(event)!.some((later) => replaces(later, write))) &&
-      isShown(event);
+      (isShown(event) || (event.kind === 'delete' && isShownUnderOtherKey(command, event)));
     if (events.some(replacesWhileShown)) return 'replaced while shown';
     const here = conflicts.filter((one) =>
       one.fieldKey === everyField ? losesToDeletes : samePlace(one, write),
@@ -174,6 +182,12 @@ function judgeField(
       fate: fateOf(command, write),
     })),
   );
+}
+
+function commandsOf(fieldKey: FieldKey, all: readonly ExecutedCommand[]): readonly ExecutedCommand[] {
+  const concernsField = ({ kind, changes }: Event): boolean =>
+    kind === 'delete' || changes.some((change) => change.fieldKey === fieldKey);
+  return all.filter(({ attempts }) => attempts.some(concernsField));
 }
 
 /** The changes of one event that add something, without those that the event itself replaces. */
