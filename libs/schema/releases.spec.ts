@@ -117,7 +117,7 @@ describe('a property of another release', () => {
     expect(storedValue(after([set('slot', moved)], { hasObserved: true }))).toEqual({ 'slot:mv': moved });
   });
 
-  it('stays at its key of a map, and cannot be copied to another one', () => {
+  it('stays at its key of a map, and cannot be copied to another key', () => {
     const { after, decide } = written({ 'byName:map(lww)': { at: 'ann', then: { value: withFloor } } });
     const at = (key: string) => ({ field: 'byName', op: 'at', key, then: { op: 'set', value: moved } });
     expect(entityValue(type, after([at('ann')]))).toMatchObject({ byName: { ann: moved } });

@@ -91,7 +91,7 @@ async function valuesOf(id: string) {
 }
 
 describe('a region with the older release', () => {
-  it('keeps a new property everywhere when its client changes another one', async () => {
+  it('keeps a new property everywhere when its client changes another property', async () => {
     await change('eu', 'street', set('address', home));
     const [read] = await valuesOf('street');
     await change('us', 'street', set('address', { ...(read?.address as object), street: 'High St' }));

@@ -49,7 +49,7 @@ function open(options: Partial<DevSnapshotOptions>): DevSnapshot {
   return new DevSnapshot({ ...defaults, ...options });
 }
 
-/** Starts with a schema. Returns a function that saves another one. */
+/** Starts with a schema. Returns a function that saves a changed schema. */
 async function start(options: Partial<DevSnapshotOptions> = {}, first: Fields = fields) {
   const snapshot = open(options);
   const save = async (order: Fields, draft?: Fields, signal = new AbortController().signal) =>

@@ -171,7 +171,7 @@ it('both drivers write each record once to the other partitions while a broker t
   await writeToAll([]);
 }, 300_000);
 
-it('both drivers read the other partitions while one has no leader, and that one when its broker returns', async () => {
+it('both drivers read the other partitions while one has no leader, and all partitions when its broker returns', async () => {
   const first = await startCluster();
   const harnesses = driverNames.map((driver) => first.open(driver, 4, limits.publishMillisMax));
   for (const harness of harnesses) onTestFinished(() => harness.close());
