@@ -31,6 +31,8 @@ export interface BenchmarkContext {
     readonly entities?: number;
     readonly rounds?: number;
     readonly mix?: Mix;
+    /** Names of `catchUpComparisons`. */
+    readonly comparisons?: readonly string[];
   };
   /** Registers what must be stopped at the end of the benchmark. */
   readonly onEnd: (stop: () => Promise<unknown>) => void;

@@ -11,7 +11,7 @@ import {
   type Scale,
 } from './benchmark.js';
 import { capacityBenchmark } from './benchmarks/capacity.js';
-import { catchUpBenchmark, mixDefault } from './benchmarks/catch-up.js';
+import { catchUpBenchmark, catchUpComparisons, mixDefault } from './benchmarks/catch-up.js';
 import { indexesBenchmark } from './benchmarks/indexes.js';
 import { lagBenchmark } from './benchmarks/lag.js';
 import { latencyBenchmark } from './benchmarks/latency.js';
@@ -70,7 +70,9 @@ const usage = `usage: npm run bench -- [options]
   --partition N    for catch-up: seconds of the network partition (default 60)
   --regions N      for catch-up: 2 (default) or 3
   --rate N         for catch-up: writes per second in each region (default 250)
-  --rounds N       for catch-up: partitions with each kind of keys (default 1)
+  --rounds N       for catch-up: partitions with each load (default 1)
+  --compare NAME   for catch-up: only this comparison (may be repeated). disjoint: shared and disjoint keys;
+                   zipf: with and without retries; one-key: the same with one key per type
   --mix LIST       for catch-up: percentages of the commands; the others overwrite a register
                    (default carts=39,removals=10,deletes=1,retries=1)
   --help           show this
@@ -98,6 +100,7 @@ function readArguments() {
       rate: { type: 'string' },
       rounds: { type: 'string' },
       mix: { type: 'string' },
+      compare: { type: 'string', multiple: true },
       help: { type: 'boolean', short: 'h', default: false },
     },
   });
@@ -111,13 +114,16 @@ function readArguments() {
   if (json !== undefined) checkWritable(dirname(resolve(json)));
   const descriptor =
     stack === undefined ? undefined : (JSON.parse(readFileSync(stack, 'utf8')) as StackDescriptor);
-  const { changes, entities, partition, regions, rate, rounds, mix } = values;
+  const { changes, entities, partition, regions, rate, rounds, mix, compare } = values;
   const soak = {
     ...(changes !== undefined && { changes: readCount('--changes', changes) }),
     ...(entities !== undefined && { entities: readCount('--entities', entities) }),
   };
   if (regions !== undefined && regions !== '2' && regions !== '3')
     throw new Error(`--regions: expected 2 or 3, got "${regions}"`);
+  const comparisonNames = catchUpComparisons.map(({ name }) => name);
+  if (compare?.some((name) => !comparisonNames.includes(name)))
+    throw new Error(`--compare: expected one of ${comparisonNames.join(', ')}, got "${compare.join(', ')}"`);
   const catchUp = {
     ...(partition !== undefined && { partitionSeconds: readCount('--partition', partition) }),
     ...(regions !== undefined && { regions: Number(regions) }),
@@ -125,6 +131,7 @@ function readArguments() {
     ...(entities !== undefined && { entities: readCount('--entities', entities) }),
     ...(rounds !== undefined && { rounds: readCount('--rounds', rounds) }),
     ...(mix !== undefined && { mix: readMix(mix) }),
+    ...(compare !== undefined && { comparisons: compare }),
   };
   const singleWrites = { hasCassandra: values.cassandra, baseline: values.baseline };
   const overload = values.seconds === undefined ? {} : { seconds: readCount('--seconds', values.seconds) };

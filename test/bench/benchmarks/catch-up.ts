@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { alternate, atMost, none, type Benchmark, type TableRow } from '../benchmark.js';
+import { alternate, atMost, none, type Benchmark, type TableRow, type Target } from '../benchmark.js';
 import { startContender } from '../contender.js';
 import { errorCount, type LoadResult } from '../load/generator.js';
 import { lateGenerators } from '../load/lateness.js';
@@ -18,7 +18,31 @@ const plans = {
 };
 export const mixDefault: Mix = { carts: 39, removals: 10, deletes: 1, retries: 1 };
 
-const ratioMax = 1.5;
+/** What the regions write. Each load gets its own network partition and its own keys. */
+const loadKinds = {
+  'shared keys': { keys: 'shared', hasRetries: true },
+  'disjoint keys': { keys: 'disjoint', hasRetries: true },
+  'shared keys without retries': { keys: 'shared', hasRetries: false },
+  'one key': { keys: 'one', hasRetries: true },
+  'one key without retries': { keys: 'one', hasRetries: false },
+} as const;
+type LoadName = keyof typeof loadKinds;
+
+interface Comparison {
+  readonly name: string;
+  readonly loads: readonly [measured: LoadName, baseline: LoadName];
+  /** Of the times to catch up. */
+  readonly ratioMax: number;
+  /** Of the p99 of unrelated writes meanwhile. */
+  readonly p99RatioMax?: number;
+}
+
+export const catchUpComparisons: readonly Comparison[] = [
+  { name: 'disjoint', loads: ['shared keys', 'disjoint keys'], ratioMax: 1.5, p99RatioMax: 1.5 },
+  { name: 'zipf', loads: ['shared keys', 'shared keys without retries'], ratioMax: 1.3 },
+  { name: 'one-key', loads: ['one key', 'one key without retries'], ratioMax: 1.3 },
+];
+
 const heapMebibytes = 1024;
 const unrelatedPerSecond = 50;
 const warmUpPartitionSeconds = 5;
@@ -37,12 +61,14 @@ interface Healing {
   readonly unrelated: LoadResult;
 }
 
-/** All regions write before, during and after a network partition: once the same keys, and once each region its own. */
+/** All regions write before, during and after a network partition. It compares shared with disjoint keys, and retries with none. */
 export const catchUpBenchmark: Benchmark = {
   name: 'catch-up',
   async run(context) {
     const plan = { ...plans[context.scale], mix: mixDefault, ...context.catchUp };
     const { perSecond, entities, marginSeconds, mix } = plan;
+    const comparisons = catchUpComparisons.filter(({ name }) => plan.comparisons?.includes(name) ?? true);
+    const names = [...new Set(comparisons.flatMap(({ loads }) => loads))];
     const { near, far, third } = context.servers;
     const places = [near, far, third].slice(0, plan.regions);
     const links = places.flatMap((one, at) =>
@@ -53,14 +79,20 @@ export const catchUpBenchmark: Benchmark = {
     const load = await startContender<typeof openMixedLoadProcess>(
       context,
       new URL('../load/mixed-load-process.js', import.meta.url),
-      { regions, entities, mix, hasPriority: context.scale === 'full' },
+      { regions, entities, hasPriority: context.scale === 'full' },
     );
 
     let partitions = 0;
-    async function partitionAndHeal(keys: 'shared' | 'disjoint', partitionSeconds: number): Promise<Healing> {
+    async function partitionAndHeal(name: LoadName, partitionSeconds: number): Promise<Healing> {
+      const { keys, hasRetries } = loadKinds[name];
       partitions += 1;
-      const prefixes = regions.map(({ region }) => `${partitions}-${keys === 'shared' ? 'all' : region}`);
-      const mixed = load.writeMixed({ prefixes, perSecond, seconds: Infinity });
+      const mixed = load.writeMixed({
+        prefixes: regions.map(({ region }) => `${partitions}-${keys === 'disjoint' ? region : 'all'}`),
+        hasOneKey: keys === 'one',
+        mix: hasRetries ? mix : { ...mix, retries: 0 },
+        perSecond,
+        seconds: Infinity,
+      });
       await sleep(marginSeconds * 1000);
       for (const link of links) await link.cut();
       await sleep(partitionSeconds * 1000);
@@ -76,29 +108,25 @@ export const catchUpBenchmark: Benchmark = {
     }
     async function measureRounds() {
       context.progress('warming up');
-      if (context.scale === 'full') await partitionAndHeal('shared', warmUpPartitionSeconds);
-      return alternate(context, plan.rounds, {
-        shared: () => partitionAndHeal('shared', plan.partitionSeconds),
-        disjoint: () => partitionAndHeal('disjoint', plan.partitionSeconds),
-      });
+      if (context.scale === 'full') await partitionAndHeal('shared keys', warmUpPartitionSeconds);
+      const measures = names.map(
+        (name) => [name, () => partitionAndHeal(name, plan.partitionSeconds)] as const,
+      );
+      return alternate<Record<string, Healing>>(context, plan.rounds, Object.fromEntries(measures));
     }
-    const { shared, disjoint } = await Promise.race([
-      measureRounds(),
-      ...services.map(({ failed }) => failed),
-    ]);
+    const healings = await Promise.race([measureRounds(), ...services.map(({ failed }) => failed)]);
     const [digest, ...otherDigests] = await Promise.all(regions.map(digestOfEntities));
 
-    const ratioOf = (figure: (healing: Healing) => number) =>
-      pairedRatios(shared.map(figure), disjoint.map(figure));
-    const loads = [...shared, ...disjoint].flatMap(({ mixed, unrelated }) => [mixed, unrelated]);
+    const roundsOf = (name: LoadName): readonly Healing[] => healings[name] ?? [];
+    const all = names.flatMap(roundsOf);
+    const loads = all.flatMap(({ mixed, unrelated }) => [mixed, unrelated]);
     const shares = Object.entries(mix).map(([name, percent]) => `${name} ${percent}%`);
     return {
       title: `network partition of ${plan.partitionSeconds} s between ${plan.regions} regions with ${perSecond} writes/s each`,
-      rows: [rowOf('shared keys', shared), rowOf('disjoint keys', disjoint)],
+      rows: names.map((name) => rowOf(name, roundsOf(name))),
       targets: [
-        atMost('time to catch up, shared / disjoint keys', ratioOf(secondsOf), ratioMax),
-        atMost('p99 of unrelated writes meanwhile, shared / disjoint keys', ratioOf(p99Of), ratioMax),
-        none('writes rejected', failedWrites([...shared, ...disjoint])),
+        ...comparisons.flatMap((comparison) => targetsOf(comparison, roundsOf)),
+        none('writes rejected', failedWrites(all)),
         none('regions that differ at the end', otherDigests.filter((other) => other !== digest).length),
       ],
       invalidBecause: lateGenerators({ Atoll: loads }),
@@ -111,15 +139,31 @@ export const catchUpBenchmark: Benchmark = {
       plot: {
         title: `Seconds to catch up after a network partition of ${plan.partitionSeconds} s`,
         unit: 's',
-        bars: barsOf({ 'shared keys': shared.map(secondsOf), 'disjoint keys': disjoint.map(secondsOf) }),
+        bars: barsOf(Object.fromEntries(names.map((name) => [name, roundsOf(name).map(secondsOf)]))),
       },
-      figures: { plan, shared, disjoint },
+      figures: { plan, healings },
     };
   },
 };
 
 const secondsOf = ({ seconds }: Healing): number => seconds;
 const p99Of = ({ unrelated }: Healing): number => unrelated.latencyMillis.p99;
+
+function targetsOf(
+  { loads: [measured, baseline], ratioMax, p99RatioMax }: Comparison,
+  roundsOf: (name: LoadName) => readonly Healing[],
+): readonly Target[] {
+  const target = (what: string, figure: (healing: Healing) => number, most: number): Target =>
+    atMost(
+      `${what}, ${measured} / ${baseline}`,
+      pairedRatios(roundsOf(measured).map(figure), roundsOf(baseline).map(figure)),
+      most,
+    );
+  return [
+    target('time to catch up', secondsOf, ratioMax),
+    ...(p99RatioMax === undefined ? [] : [target('p99 of unrelated writes meanwhile', p99Of, p99RatioMax)]),
+  ];
+}
 
 function failedWrites(rounds: readonly Healing[]): number {
   return rounds.reduce((sum, { mixed, unrelated }) => sum + errorCount(mixed) + errorCount(unrelated), 0);

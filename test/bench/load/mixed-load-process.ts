@@ -22,7 +22,6 @@ export interface MixedLoadSettings {
   readonly regions: readonly { readonly region: string; readonly http: string }[];
   /** Per type and prefix. */
   readonly entities: number;
-  readonly mix: Mix;
   readonly hasPriority: boolean;
 }
 
@@ -30,6 +29,9 @@ export interface MixedLoadSettings {
 export interface MixedLoad extends OpenLoop {
   /** For each region, the prefix of its keys. Regions with the same prefix write the same entities. */
   readonly prefixes: readonly string[];
+  /** All commands go to one entity of each type and prefix. */
+  readonly hasOneKey: boolean;
+  readonly mix: Mix;
 }
 
 interface Write extends HttpRequest {
@@ -46,7 +48,7 @@ const waitingMax = 2_000;
 const idleMillis = 30_000;
 
 /** Writes to all regions in turn, with one HTTP request per command. */
-export function openMixedLoadProcess({ regions, entities, mix, hasPriority }: MixedLoadSettings) {
+export function openMixedLoadProcess({ regions, entities, hasPriority }: MixedLoadSettings) {
   if (hasPriority) raisePriority();
   const { nextRank, nextBody } = documentLoad(entities);
   // Unrelated writes have their own connections, so that they wait only for the region.
@@ -61,7 +63,7 @@ export function openMixedLoadProcess({ regions, entities, mix, hasPriority }: Mi
   const setBody = (id: string): Write =>
     update(`document/${id}`, { field: 'body', op: 'set', value: nextBody() });
 
-  function drawWrite(id: string): Write {
+  function drawWrite(id: string, mix: Mix): Write {
     const drawn = Math.random() * (100 - mix.deletes);
     const isCart = drawn < mix.carts + mix.removals;
     if (hasChance(mix.deletes)) return { method: 'DELETE', path: `${isCart ? 'cart' : 'document'}/${id}` };
@@ -78,11 +80,11 @@ export function openMixedLoadProcess({ regions, entities, mix, hasPriority }: Mi
 
   return Promise.resolve({
     /** Sends the mix to entities by their popularity. */
-    writeMixed: ({ prefixes, ...load }: MixedLoad): Promise<LoadResult> =>
+    writeMixed: ({ prefixes, hasOneKey, mix, ...load }: MixedLoad): Promise<LoadResult> =>
       run('mixed', load, async (index) => {
         const { region, mixed } = targetAt(index);
-        const id = `${prefixes[index % targets.length]}-${nextRank()}`;
-        const write = { ...drawWrite(id), mutationId: newMutationId(region) };
+        const id = `${prefixes[index % targets.length]}-${hasOneKey ? 0 : nextRank()}`;
+        const write = { ...drawWrite(id, mix), mutationId: newMutationId(region) };
         const outcome = await mixed.send(write);
         return outcome.count > 0 && hasChance(mix.retries) ? targetAt(index + 1).mixed.send(write) : outcome;
       }),
