@@ -22,7 +22,7 @@ const slowInMemory = [
   '**/*.scenario.spec.ts',
   'libs/core/**/*.property.spec.ts',
   'libs/core/{crdt/text/text-bounds,encoding/parse-json}.*',
-  'libs/engine/{batch/large-row,executor/healing,executor/history-loader}.*',
+  'libs/engine/{batch/large-row,executor/healing,executor/earlier-attempts}.*',
   'libs/engine/{lifecycle/forks,region/rolling-deploy,verification/verification}.*',
   'libs/client/restore/restore.*',
   'apps/cli/{commands/commands.*,init/*,transfer/*}',

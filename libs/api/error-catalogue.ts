@@ -163,32 +163,6 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
       'Only the region that made a reservation can confirm or cancel it. The id of the reservation starts with the name of that region. Nothing was written.',
     whatToDo: 'Send the request to that region.',
   },
-  escrow_lapsed: {
-    httpStatus: 503,
-    grpcStatus: 'UNAVAILABLE',
-    title: 'The region may not spend its escrow at the moment',
-    meaning:
-      'The counter is declared with an escrow lease, and this region has not been in contact with a majority of the regions within the lease; or the escrow of the counter is being revoked. `detail` says which. If `detail` says that the change is stored here, it may still take effect, or a revocation may discard it.',
-    whatToDo:
-      'Retry in the same region with the same mutation id. Use another region and a new mutation id only after a retry returned `escrow_revoked`.',
-  },
-  escrow_revoked: {
-    httpStatus: 409,
-    grpcStatus: 'FAILED_PRECONDITION',
-    title: 'The change was discarded: its escrow had been revoked',
-    meaning:
-      'The first attempt of this command spent escrow that other regions revoked, because its region was unreachable for longer than the escrow lease. The change of the counter has no effect in any region, and never will.',
-    whatToDo: 'Read the entity, decide again, and write with a new mutation id.',
-  },
-  mutation_id_of_other_region: {
-    httpStatus: 421,
-    grpcStatus: 'FAILED_PRECONDITION',
-    title: 'The mutation id was issued for another region',
-    meaning:
-      'A bounded counter with an escrow lease accepts only commands whose mutation id names the region that executes them. Otherwise two regions could execute the same command, and a revocation of one attempt would discard both. Nothing was written.',
-    whatToDo:
-      'Send the command to the region that its mutation id names. If it is certain that it had no effect there, send it here with a new mutation id.',
-  },
   too_large: {
     httpStatus: 413,
     grpcStatus: 'INVALID_ARGUMENT',

@@ -27,7 +27,7 @@ properties. A session token is always in the initial metadata \`atoll-session\`.
 A gRPC call with a deadline gets its error shortly before the deadline. An error without a code comes from the gRPC library, for example
 after a broken connection. Treat it as \`unavailable\`.
 
-No request is ever executed in part. Only after \`deadline_exceeded\`, \`unavailable\`, \`internal\` and \`escrow_lapsed\` is it unknown
+No request is ever executed in part. Only after \`deadline_exceeded\`, \`unavailable\` and \`internal\` is it unknown
 whether a write took effect; a retry with the same mutation id gives the result. After \`acks_incomplete\` the write has taken effect.
 
 Each code below has its HTTP and gRPC status, its meaning, and what to do. Only the marked ones are retryable.

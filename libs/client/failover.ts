@@ -90,12 +90,6 @@ interface CallRules extends Pick<RetryOptions, 'isFinal'> {
   readonly reservedIn?: string | undefined;
 }
 
-/** How other regions reject the confirmation of a reservation of an eventual type. */
-const otherRegionCodes: ReadonlySet<string> = new Set([
-  'reservation_in_other_region',
-  'mutation_id_of_other_region',
-]);
-
 /** Sends calls to the nearest region that serves. The first region is the nearest. */
 export class Failover {
   private readonly targets: readonly Target[];
@@ -173,7 +167,7 @@ export class Failover {
     try {
       return await this.call(send, { isFinal });
     } catch (thrown) {
-      if (!otherRegionCodes.has(classifyFailure(thrown).error.code)) throw thrown;
+      if (classifyFailure(thrown).error.code !== 'reservation_in_other_region') throw thrown;
     }
     return this.call(send, { onlyRegion, isFinal });
   }

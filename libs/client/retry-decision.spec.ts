@@ -68,7 +68,6 @@ const table: Readonly<Record<string, readonly Step[]>> = {
   ],
   'stays in a region that may have stored the command': [
     [rejection('acks_incomplete'), 'pause, then eu'],
-    [rejection('escrow_lapsed'), 'pause, then eu'],
     [rejection('not_yet_stable'), 'pause, then eu'],
     [rejection('type_moving'), 'pause, then eu'],
     [rejection('owner_moved'), 'pause, then eu'],

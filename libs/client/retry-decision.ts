@@ -97,7 +97,6 @@ function withFailure(attempts: Attempts, { error, region, regions }: Failure): A
 const sameRegionCodes: ReadonlySet<string> = new Set([
   'owner_moved',
   'type_moving',
-  'escrow_lapsed',
   'not_yet_stable',
   'acks_incomplete',
 ]);

@@ -135,12 +135,6 @@ describe('a schema', () => {
     for (const bounds of [{ min: 0.5 }, { min: 3, max: 3 }, { min: 0, max: Infinity }, {}]) {
       expect(errorOf(() => boundedCounter(bounds as { min: number })).code).toBe('invalid_options');
     }
-    const leased = boundedCounter({ min: 0, escrowLease: { millis: 30_000 } });
-    expect(leased.policy.description).toMatchObject({ leaseMillis: 30_000 });
-    for (const millis of [0, 1.5, 999, Infinity])
-      expect(errorOf(() => boundedCounter({ min: 0, escrowLease: { millis } })).code).toBe('invalid_options');
-    const mixed = { leased, plain: boundedCounter({ min: 0 }) };
-    expect(errorOf(() => entity({ fields: mixed })).code).toBe('invalid_options');
     expect(errorOf(() => addWinsMap(boundedCounter({ min: 0 }))).code).toBe('invalid_options');
   });
 
@@ -299,7 +293,6 @@ describe('a schema', () => {
 
 describe('options that cannot work', () => {
   const fields = { count: counter() };
-  const escrowLease = { millis: 1_000 };
 
   it.each<readonly [string, () => unknown]>([
     ["entity has no option 'consistancy'", () => entity({ fields, consistancy: 'strong' } as never)],
@@ -313,8 +306,8 @@ describe('options that cannot work', () => {
     ['true needs historyDays', () => defineAtoll({ entities: { a: { ...cart, expires: true } } })],
     ["boundedCounter has no option 'maximum'", () => boundedCounter({ min: 0, maximum: 9 } as never)],
     [
-      "escrowLease has no option 'renew'",
-      () => boundedCounter({ min: 0, escrowLease: { ...escrowLease, renew: 1 } as never }),
+      "declare the type with consistency: 'strong'",
+      () => boundedCounter({ min: 0, escrowLease: { millis: 1_000 } } as never),
     ],
     ["lastWriterWins has no option 'initial'", () => lastWriterWins(z.int(), { initial: 1 } as never)],
     ["a property 'siblings'", () => multiValue(z.object({ siblings: z.array(z.string()) }))],
@@ -322,10 +315,6 @@ describe('options that cannot work', () => {
     ['multiValue needs an object', () => multiValue(z.int(), 1 as never)],
     ["flag has no option 'default'", () => flag({ concurrent: 'enable-wins', default: true } as never)],
     ['merge must be a function', () => multiValue(z.int(), { merge: 'max' as never })],
-    [
-      'a strong type has no escrow',
-      () => entity({ consistency: 'strong', fields: { units: boundedCounter({ min: 0, escrowLease }) } }),
-    ],
   ])('are rejected: %s', (message, declare) => {
     expect(declare).toThrow(message);
   });

@@ -1,4 +1,3 @@
-import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { historyDaysMin } from '@atoll/core/entity/entity-type.js';
 import { checkArguments, checkOptions } from './check-options.js';
 import { readPublish, type Events } from './events.js';
@@ -165,7 +164,6 @@ export function entity<
       `schemaVersion must be a whole number from 1 to ${schemaVersionMax}`,
     );
   }
-  checkLeases(fields, consistency);
   if (historyDays !== undefined) checkHistoryDays(historyDays);
   const { expires = false } = options;
   if (typeof expires !== 'boolean' || (expires && historyDays === undefined))
@@ -207,24 +205,6 @@ function checkPolicies(fields: Fields | undefined): void {
       'invalid_options',
       'a field needs a merge policy, such as lastWriterWins(z.string()) or counter()',
       `fields.${name}`,
-    );
-  }
-}
-
-function checkLeases(fields: Fields, consistency: Consistency): void {
-  const leases = new Set(
-    Object.values(fields).flatMap(({ policy }) => (isBoundedCounter(policy) ? [policy.leaseMillis] : [])),
-  );
-  if (consistency === 'strong' && [...leases].some((millis) => millis !== undefined)) {
-    throw new SchemaError(
-      'invalid_options',
-      'a strong type has no escrow, because its leader checks the bounds; remove escrowLease',
-    );
-  }
-  if (leases.size > 1) {
-    throw new SchemaError(
-      'invalid_options',
-      'all bounded counters of an entity type need the same escrowLease, or none, because their escrow is revoked together',
     );
   }
 }

@@ -191,44 +191,27 @@ export interface BoundedValue {
   readonly reserved?: number;
 }
 
-/** A lease must cover several heartbeats, or it would expire between two of them. */
-const leaseMillisMin = 1_000;
-const leaseMillisMax = 86_400_000;
-
 /**
  * A counter that never leaves its bounds, in any region: for stock, quotas and balances. Each region spends
  * from its own escrow and requests more from other regions. The initial value is the one closest to 0 within
  * the bounds. A strong type has no escrow: its leader checks the bounds, and rejects `transfer`.
  *
- * @throws SchemaError if the bounds or the lease are invalid
+ * @throws SchemaError if the bounds are invalid
  */
 export function boundedCounter(options: {
   readonly min: number;
   /** Default: none. Each region then rejects an increment beyond 2^53−1. */
   readonly max?: number;
-  /**
-   * Allows other regions to take over the escrow of a failed region. A region then uses its escrow only while
-   * it has received messages from a majority within the last `millis`, and acknowledges a change only once a
-   * majority stores it. Default: the escrow of a failed region stays unavailable until the region returns.
-   * Eventual types only.
-   */
-  readonly escrowLease?: { readonly millis: number };
 }): FieldSchema<BoundedValue, BoundedOperation, { readonly orderBy: number }, FieldWrites<BoundedUpdate>> {
   checkArguments('boundedCounter', arguments.length, 1);
-  checkOptions('boundedCounter', options, ['min', 'max', 'escrowLease']);
-  const { min, max, escrowLease } = { ...options };
-  const leaseMillis = escrowLease?.millis;
-  const isLease = Number.isInteger(leaseMillis) && leaseMillis !== undefined;
-  if (
-    escrowLease !== undefined &&
-    !(isLease && leaseMillis >= leaseMillisMin && leaseMillis <= leaseMillisMax)
-  ) {
+  if ('escrowLease' in { ...options }) {
     throw new SchemaError(
       'invalid_options',
-      `escrowLease needs { millis }: a whole number from ${leaseMillisMin} to ${leaseMillisMax}`,
+      "boundedCounter has no option 'escrowLease'. To spend all units while a region is down, declare the type with consistency: 'strong'",
     );
   }
-  checkOptions('escrowLease', escrowLease, ['millis']);
+  checkOptions('boundedCounter', options, ['min', 'max']);
+  const { min, max } = { ...options };
   const isBound = (bound: unknown): boolean => Number.isSafeInteger(bound);
   if (!isBound(min) || (max !== undefined && (!isBound(max) || max <= min || !isBound(max - min)))) {
     throw new SchemaError(
@@ -236,12 +219,7 @@ export function boundedCounter(options: {
       'boundedCounter needs { min } or { min, max }: whole numbers with max above min',
     );
   }
-  return {
-    policy: core.boundedCounter(
-      max === undefined ? { min } : { min, max },
-      leaseMillis === undefined ? {} : { leaseMillis },
-    ),
-  };
+  return { policy: core.boundedCounter(max === undefined ? { min } : { min, max }) };
 }
 
 /** Elements of a set. `1` and `"1"` are different elements. */
@@ -425,7 +403,7 @@ export function addWinsMap<const Field extends FieldSchema>(
       'a policy within a map cannot have a default or be required, because unwritten keys do not exist',
     );
   }
-  if (inner.policy.resetsOnDelete === true) {
+  if (inner.policy.alwaysLosesToDeletes === true) {
     throw new SchemaError(
       'invalid_options',
       'a map cannot contain bounded counters, because a deleted one cannot be reused before all regions have seen the delete; declare an entity type instead',

@@ -11,9 +11,9 @@ import {
 } from '@atoll/core/entity/decide-change.js';
 import { entityValue } from '@atoll/core/entity/declared-fields.js';
 import { emptyEntity, storedValue } from '@atoll/core/entity/entity-state.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { undeclaredValues } from '@atoll/core/entity/undeclared-data.js';
 import { eventOf, type EventParts } from '@atoll/test/properties/make-event.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import { addWinsMap, counter, defineAtoll, entity, lastWriterWins, multiValue } from './index.js';
 import { toValueSchema } from './value-schema.js';
 
@@ -92,14 +92,14 @@ const type = defineAtoll({
 /** An entity with concurrent events of another release. */
 function written(...sets: readonly NonNullable<EventParts['set']>[]) {
   const log = sets.map((set, at) => eventOf(`${['us', 'ap'][at]}:1`, { set }));
-  const state = log.length > 0 ? rebuildFromLog(type, log) : emptyEntity;
+  const state = log.length > 0 ? replayLog(type, log) : emptyEntity;
   const next = { ...eventOf('eu:1', { wallMillis: 9 }), context: state.seen };
   const decide = (operations: readonly FieldOperation[], more: Partial<EntityCommand> = {}) =>
     decideChange(type, state, { kind: 'update', operations, hasObserved: false, ...more }, next);
   const after = (...command: Parameters<typeof decide>) => {
     const decided = decide(...command);
     if (decided.kind === 'rejected') throw new Error(decided.detail);
-    return rebuildFromLog(type, [...log, { ...next, changes: decided.changes }]);
+    return replayLog(type, [...log, { ...next, changes: decided.changes }]);
   };
   return { state, decide, after };
 }

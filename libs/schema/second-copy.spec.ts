@@ -1,9 +1,10 @@
 import { describe, expect, expectTypeOf, it, vi } from 'vitest';
-import { applyEvent } from '@atoll/core/entity/apply-event.js';
+import { evolve } from '@atoll/core/entity/evolve.js';
 import { entityValue } from '@atoll/core/entity/declared-fields.js';
-import { emptyEntity } from '@atoll/core/entity/entity-state.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
+import { decideChange } from '@atoll/core/entity/decide-change.js';
+import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import { assert as coreAssert, InvariantViolation } from '@atoll/core/encoding/assert.js';
+import type { Event } from '@atoll/core/events/event.js';
 import { eventOf } from '@atoll/test/properties/make-event.js';
 import { SchemaError } from './schema-error.js';
 import { isAtoll } from './define-atoll.js';
@@ -34,18 +35,18 @@ describe('a schema of another copy of this package', () => {
     ['a map with a policy of the other copy', withTheirPolicy],
   ])('applies a concurrent removal to %s', (_what, { entityTypes }) => {
     const cart = entityTypes.get('cart')!;
-    const increment = (by: number) => [['lines:map(counter)', { at: 'a', then: { by } }]] as const;
-    const first = eventOf('us:1', { changes: increment(2) });
-    const second = eventOf('us:2', { context: 'us:1', changes: increment(3) });
-    const removal = eventOf('eu:1', { context: 'us:1', changes: [['lines:map(counter)', { remove: 'a' }]] });
-    let state = emptyEntity;
-    for (const event of [first, second]) {
-      const result = applyEvent(cart, state, event, []);
-      if (result.kind === 'applied') state = result.state;
-    }
-    expect(entityValue(cart, state)).toEqual({ lines: { a: 5 } });
-    expect(applyEvent(cart, state, removal, [])).toEqual({ kind: 'rebuild', reason: 'missing-detail' });
-    expect(entityValue(cart, rebuildFromLog(cart, [first, second, removal]))).toEqual({ lines: { a: 3 } });
+    const decided = (state: EntityState, stamp: Event, operation: object): Event => {
+      const operations = [{ field: 'lines', key: 'a', op: 'at', ...operation }];
+      const decision = decideChange(cart, state, { kind: 'update', operations, hasObserved: false }, stamp);
+      coreAssert(decision.kind !== 'rejected', 'the operation is valid');
+      return { ...stamp, changes: decision.changes };
+    };
+    const increment = (by: number) => ({ then: { op: 'increment', by } });
+    const first = evolve(cart, emptyEntity, decided(emptyEntity, eventOf('us:1'), increment(2)));
+    const second = evolve(cart, first, decided(first, eventOf('us:2', { context: 'us:1' }), increment(3)));
+    const removal = decided(first, eventOf('eu:1', { context: 'us:1' }), { op: 'remove' });
+    expect(entityValue(cart, second)).toEqual({ lines: { a: 5 } });
+    expect(entityValue(cart, evolve(cart, second, removal))).toEqual({ lines: { a: 3 } });
   });
 
   it('throws errors that are recognized', () => {

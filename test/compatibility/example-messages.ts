@@ -45,8 +45,6 @@ export const requests: { readonly [Kind in Request['kind']]: Extract<Request, { 
   campaign: { kind: 'campaign', shard: 0, stopped: 'ap' },
   status: { kind: 'status', shard: 0 },
   handover: { kind: 'handover', shard: 0, to: 'us', force: false },
-  vote: { kind: 'vote', ...counters, proposal: 'eu~1:0:1', holder: 'ap~1', isHolderLost: false },
-  withdraw: { kind: 'withdraw', ...counters, proposal: 'eu~1:0:1' },
   revoke: { kind: 'revoke', ...counters, holder: 'ap~1' },
   drain: { kind: 'drain', ...counters, to: 'eu' },
   move: { kind: 'move', shard: 0, type: 'payment', to: 'strong', phase: 0, isAbort: false, mayForward: true },
@@ -154,7 +152,6 @@ export const responses: {
   examined: { kind: 'examined', entities: [{ cause: 'row' }] },
   stored: { kind: 'stored', text: '{}' },
   rebuilt: { kind: 'rebuilt' },
-  event: { kind: 'event', ...dot },
   outcome: {
     kind: 'outcome',
     outcome: {
@@ -307,7 +304,9 @@ export const fullEvent: Required<Omit<Event, 'erasure' | 'isUnreadable'>> = {
   entity: { type: 'payment', id: 'e0' },
   kind: 'update',
   schemaVersion: 1,
-  changes: [{ fieldKey: 'count:counter', change: { by: 1 } }],
+  changes: [{ fieldKey: 'count:counter', change: { by: 1 }, carried: [1, 5] }],
+  carried: { 'count:counter': { 'us~1': [1, 2] } },
+  deleteCount: 1,
   options: { onDelete: 'delete-wins', consistency: 'strong', partitionBy: { idBefore: ':' } },
   context: vector,
   observed: vector,

@@ -10,7 +10,6 @@ const constants: Readonly<Record<string, string>> = {
   'Fields in `by` of an index': 'schema/indexes byFieldsMax',
   'Values of an `orderedStatus`': 'schema/policies statusesMax',
   'Shortest `historyDays`': 'core/entity/entity-type historyDaysMin',
-  'Escrow lease': 'schema/policies leaseMillisMax',
   Id: 'core/events/event-codec entityIdLengthMax',
   'Stored state': 'engine/ports/limits entityBytesMax',
   'Yjs items of a text': 'core/crdt/text/text-bounds itemsMax',

@@ -248,7 +248,7 @@ it.concurrent(
         const removal = await removeRegion(at(from), { region: 'eu', dryRun: false }).catch(() => undefined);
         return removal?.state === state;
       }, patient);
-    const revoke = () => revokeEscrow(at('us'), { from: 'eu', dryRun: false });
+    const revoke = () => revokeEscrow(at('ap'), { from: 'eu', dryRun: false });
     /** The last writes of eu reach its own Kafka, and no other region. */
     const destroyEuAfter = async <Written>(write: () => Promise<Written>): Promise<Written> => {
       expect(await awaitConvergence(suite.clients, patient.millisMax)).toEqual([]);
@@ -303,7 +303,7 @@ it.concurrent(
     expect(await views('us')).toBe(3);
 
     for (const region of ['us', 'ap']) await hasRemoved(region, 'removed');
-    await until(async () => (await revoke()).found === 0, patient);
+    await until(async () => (await revoke().catch(() => undefined))?.found === 0, patient);
     // A client that had seen the write learns once that it is lost.
     for (const region of ['us', 'ap']) {
       const rejected = await at(region)

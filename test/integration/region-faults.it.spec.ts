@@ -195,12 +195,12 @@ it('serves without a region that led strong shards and had units, when the setti
   expect(strong.value).toMatchObject({ capturedBy: 'till' });
   const spend = (): Promise<unknown> => change('us', 'stock', { field: 'units', op: 'spend', by: 30 });
   await expect(spend()).rejects.toThrow(/atoll escrow revoke --from eu/);
-  const revoke = () => revokeEscrow(at('us'), { from: 'eu', dryRun: false });
+  const revoke = () => revokeEscrow(at('ap'), { from: 'eu', dryRun: false });
   await expect(revoke()).rejects.toThrow(/atoll region remove eu/);
   await vi.waitFor(async () => {
     const removals = ['us', 'ap'].map((region) => removeRegion(at(region), { region: 'eu', dryRun: false }));
     expect(await Promise.all(removals)).toMatchObject([{ state: 'removed' }, { state: 'removed' }]);
   }, patient);
   await vi.waitFor(async () => expect((await revoke()).found).toBe(0), patient);
-  await store('us', 'stock', { field: 'units', op: 'spend', by: 30 });
+  await store('ap', 'stock', { field: 'units', op: 'spend', by: 30 });
 });

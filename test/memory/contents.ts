@@ -3,7 +3,7 @@ import { systemRandom } from '@atoll/adapters/system/system-random.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
-import { applyEvent } from '@atoll/core/entity/apply-event.js';
+import { evolve } from '@atoll/core/entity/evolve.js';
 import { decideChange, type FieldOperation } from '@atoll/core/entity/decide-change.js';
 import { entityValue } from '@atoll/core/entity/declared-fields.js';
 import { emptyEntity, encodeEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
@@ -147,9 +147,7 @@ export function writeEntity(content: Content, index: number): WrittenEntity {
       }),
     };
     const event = step % 2 === 0 ? created : (decodeStoredEvent(encodeEvent(created)) as Event);
-    const applied = applyEvent(type, state, event, []);
-    assert(applied.kind === 'applied', 'the event needs no rebuild');
-    ({ state } = applied);
+    state = evolve(type, state, event);
     events.push(event);
   }
   entityValue(type, state);

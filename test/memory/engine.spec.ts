@@ -17,7 +17,6 @@ import {
   requestMemoryBytes,
 } from '@atoll/engine/ports/limits.js';
 import { ReorderBuffer } from '@atoll/engine/replication/reorder-buffer.js';
-import { memoryOfEvents } from '@atoll/engine/runtime/memory-size.js';
 import { RecentEvents } from '@atoll/engine/runtime/recent-events.js';
 import { BufferedEvents } from '@atoll/engine/shard/buffered-events.js';
 import { EntityCache, type CachedEntity } from '@atoll/engine/shard/entity-cache.js';
@@ -169,16 +168,6 @@ function undecidedOf(content: Content): Filled {
   return withEvents(shard, { add, count: () => shard.undecidedBytes }, content);
 }
 
-function historyOf(content: Content): Filled {
-  const events: Event[] = [];
-  let bytes = 0;
-  const add = ({ event }: StoredEvent): void => {
-    events.push(event);
-    bytes += memoryOfEvents([event]);
-  };
-  return withEvents(events, { add, count: () => bytes }, content);
-}
-
 /** Of events that this region has created. @param interval 50: the ring keeps every 50th, and the others are published */
 function publishRingOf(content: Content, interval = 1): Filled {
   const ring = new RecentEvents<number>(large);
@@ -230,7 +219,6 @@ const cases: Readonly<Record<Exclude<keyof typeof memoryShares, LimitOfServers>,
       indexOf(carts, ({ dot }) => ({ state: 'pending', waitsFor: { ...dot }, waitsForShard: 1 })),
   },
   undecidedBytesMax: forSomeContents(undecidedOf),
-  historyBytesMax: forSomeContents(historyOf),
   publishRingBytesMax: { ...forSomeContents(publishRingOf), [sparse]: () => publishRingOf(carts, 50) },
   feedRingBytesMax: forSomeContents(feedRingOf),
   feedSkippedBytesMax: {

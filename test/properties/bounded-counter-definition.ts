@@ -1,4 +1,4 @@
-import { compareDots, regionOf, sameDot, sameRegion } from '@atoll/core/clocks/dot.js';
+import { compareDots, regionOf, sameDot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import {
   readCounterChange,
@@ -8,7 +8,6 @@ import {
 import type { CounterBounds } from '@atoll/core/crdt/escrow/escrow.js';
 import { nameInKey } from '@atoll/core/crdt/field-key.js';
 import type { Event } from '@atoll/core/events/event.js';
-import { commandsByDefinition, includesCommand, type DefinedCommand } from './entity-definition.js';
 
 /** The value of a bounded counter by definition, over a whole set of events and without regard to cost. */
 export interface CounterByDefinition {
@@ -23,25 +22,40 @@ interface EventAction {
   readonly action: CounterAction;
 }
 
+/**
+ * An attempt is lost unless it had seen some attempt of every delete. Of the other attempts of a command, the canonical one counts.
+ * Claims, confirmations and cancellations count in any of them.
+ */
+function countingActions(field: string, events: readonly Event[]): readonly EventAction[] {
+  const attemptsOf = ({ mutation }: Event, among: readonly Event[]): readonly Event[] =>
+    among.filter((other) => other.mutation.id === mutation.id);
+  const deletes = events.filter(({ kind }) => kind === 'delete');
+  const updates = events.filter(
+    ({ kind, context }) =>
+      kind === 'update' &&
+      deletes.every((one) => attemptsOf(one, deletes).some(({ dot }) => includes(context, dot))),
+  );
+  const isElsewhere = ({ mutation, dot }: Event): number =>
+    Number(!mutation.id.startsWith(`${regionOf(dot.actor)}.`));
+  return updates.flatMap((event) => {
+    const [canonical] = attemptsOf(event, updates).toSorted(
+      (a, b) => isElsewhere(a) - isElsewhere(b) || compareDots(a.dot, b.dot),
+    );
+    return event.changes
+      .filter((change) => nameInKey(change.fieldKey) === field)
+      .flatMap(({ change }) => readCounterChange(change)?.action ?? [])
+      .filter(({ kind }) => event === canonical || ['claim', 'confirm', 'cancel'].includes(kind))
+      .map((action) => ({ event, action }));
+  });
+}
+
 export function counterByDefinition(
   { min, max }: CounterBounds,
   field: string,
   events: readonly Event[],
 ): CounterByDefinition {
   const firstValue = Math.min(Math.max(0, min), max ?? Infinity);
-  const commands = commandsByDefinition(events);
-  const deletes = commands.filter(({ canonical }) => canonical.kind === 'delete');
-  const sinceLastDelete = commands.filter(({ canonical }) =>
-    deletes.every((one) => includesCommand(canonical.context, one)),
-  );
-  const actions = withoutDiscarded(sinceLastDelete, field).flatMap(({ canonical }) =>
-    canonical.changes
-      .filter((change) => nameInKey(change.fieldKey) === field)
-      .flatMap(({ change }): readonly EventAction[] => {
-        const read = readCounterChange(change);
-        return read === undefined ? [] : [{ event: canonical, action: read.action }];
-      }),
-  );
+  const actions = countingActions(field, events);
   const settlements = actions.flatMap(({ action }) =>
     action.kind === 'confirm' || action.kind === 'cancel' ? [action] : [],
   );
@@ -90,41 +104,4 @@ export function counterByDefinition(
   for (const balances of [escrow.spend, escrow.increment])
     for (const [actor, balance] of balances) if (balance === 0) balances.delete(actor);
   return { value, reserved, escrow };
-}
-
-/** Removes the commands whose canonical attempt is of a holder, and concurrent with a revocation of its escrow. */
-function withoutDiscarded(commands: readonly DefinedCommand[], field: string): readonly DefinedCommand[] {
-  const revocations = commands.flatMap((command) =>
-    command.canonical.changes.flatMap((one) => {
-      const action = nameInKey(one.fieldKey) === field ? readCounterChange(one.change)?.action : undefined;
-      return action?.kind === 'revoke' ? [{ command, holder: action.holder }] : [];
-    }),
-  );
-  const discards = (
-    { holder, command: { canonical: revocation } }: (typeof revocations)[number],
-    { canonical }: DefinedCommand,
-  ): boolean =>
-    sameRegion(canonical.dot.actor, holder) &&
-    !includes(canonical.context, revocation.dot) &&
-    !includes(revocation.context, canonical.dot);
-  // A discarded revocation discards nothing. Generated histories ignore leases, so revocations can discard each other in a
-  // cycle. Then the least dot counts.
-  let remaining = revocations.toSorted((a, b) =>
-    compareDots(a.command.canonical.dot, b.command.canonical.dot),
-  );
-  const effective: typeof remaining = [];
-  while (remaining.length > 0) {
-    const undisputed = remaining.filter((one) => !remaining.some((other) => discards(other, one.command)));
-    const chosen = undisputed.length > 0 ? undisputed : remaining.slice(0, 1);
-    effective.push(...chosen);
-    remaining = remaining.filter(
-      (one) => !chosen.includes(one) && !chosen.some((other) => discards(other, one.command)),
-    );
-  }
-  return commands.filter((command) => {
-    const isRevocation = revocations.some((one) => one.command === command);
-    return isRevocation
-      ? effective.some((one) => one.command === command)
-      : !effective.some((revocation) => discards(revocation, command));
-  });
 }

@@ -5,15 +5,14 @@ import { includes } from '@atoll/core/clocks/version-vector.js';
 import type { Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import { nameInKey } from '@atoll/core/crdt/field-key.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
-import { applyEvent } from '@atoll/core/entity/apply-event.js';
+import { carriedByEvent, evolve } from '@atoll/core/entity/evolve.js';
 import { decideChange } from '@atoll/core/entity/decide-change.js';
 import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
 import { StabilityTracker, type StabilityReport } from '@atoll/core/sessions/stability.js';
-import { attemptsAmong, sampleEntity } from './entity-histories.js';
+import { sampleEntity } from './entity-histories.js';
 
 /** The field of the bounded counter in generated histories. */
 export const counterField = 'units';
@@ -35,17 +34,11 @@ export type CounterStep =
     }
   | { readonly kind: 'settle'; readonly region: number; readonly op: string; readonly reservation: number }
   | { readonly kind: 'delete'; readonly region: number }
-  /** A region revokes the escrow of another, up to a stage: 1 propose, 2 and 3 vote, 4 withdraw, 5 revoke. */
-  | {
-      readonly kind: 'revoke';
-      readonly region: number;
-      readonly holder: number;
-      readonly stage: number;
-      readonly isHolderLost: boolean;
-    }
-  /** A region executes one step of any pending revocation. */
-  | { readonly kind: 'respond'; readonly region: number; readonly op: string; readonly revocation: number }
+  /** The holder is removed, a region revokes its escrow, and the holder returns with another database. */
+  | { readonly kind: 'revoke'; readonly region: number; readonly holder: number }
   | { readonly kind: 'retry'; readonly region: number; readonly command: number }
+  /** All regions execute the last command. With `operations`, a handler has decided differently in them. */
+  | { readonly kind: 'repeat'; readonly operations: readonly Operation[] | undefined }
   | { readonly kind: 'receive'; readonly from: number; readonly to: number; readonly count: number }
   | { readonly kind: 'report'; readonly from: number; readonly to: number }
   /** All regions but one exchange events and reports. Repeated, this makes events stable. */
@@ -87,43 +80,7 @@ const anyOperation: fc.Arbitrary<Operation> = fc.oneof(
   { weight: 2, arbitrary: fc.record({ op: fc.constant('claim') }) },
 );
 
-const inOwnRegion = (region: number, op: string): CounterStep => ({
-  kind: 'do',
-  region,
-  origin: region,
-  operations: [{ op, by: 4 }],
-});
-
-/** Regions us and ap have 4 units each. Then ap sells its units, and no other region receives that. */
-export const saleInAp: readonly CounterStep[] = [
-  { kind: 'do', region: 0, origin: 0, operations: [{ op: 'claim' }] },
-  inOwnRegion(0, 'increment'),
-  inOwnRegion(2, 'increment'),
-  { kind: 'gossip', without: 3, count: 30 },
-  inOwnRegion(2, 'spend'),
-];
-const retryInUs: CounterStep = { kind: 'retry', region: 0, command: 3 };
-const revocationOfAp: CounterStep = { kind: 'revoke', region: 0, holder: 2, stage: 5, isHolderLost: true };
-
-/**
- * The client retries the sale of ap in us, before or after us revokes the escrow of ap.
- * Random steps lead here once in 20,000 histories.
- */
-export const retriedSales = {
-  before: [...saleInAp, retryInUs, revocationOfAp],
-  after: [...saleInAp, revocationOfAp, retryInUs],
-} satisfies Readonly<Record<string, readonly CounterStep[]>>;
-
-/** Random steps. Every tenth history begins with one of `retriedSales`. */
 export function counterSteps(lengthMax = 40): fc.Arbitrary<readonly CounterStep[]> {
-  const start = fc.oneof<fc.WeightedArbitrary<readonly CounterStep[]>[]>(
-    { weight: 9, arbitrary: fc.constant([]) },
-    { weight: 1, arbitrary: fc.constantFrom(...Object.values(retriedSales)) },
-  );
-  return fc.tuple(start, randomSteps(lengthMax)).map((parts) => parts.flat());
-}
-
-function randomSteps(lengthMax: number): fc.Arbitrary<readonly CounterStep[]> {
   const index = fc.nat(11);
   const kind = <K extends string>(name: K): fc.Arbitrary<K> => fc.constant(name);
   return fc.array(
@@ -147,26 +104,18 @@ function randomSteps(lengthMax: number): fc.Arbitrary<readonly CounterStep[]> {
         }),
       },
       { weight: 1, arbitrary: fc.record({ kind: kind('delete'), region: index }) },
-      {
-        weight: 6,
-        arbitrary: fc.record({
-          kind: kind('revoke'),
-          region: index,
-          holder: index,
-          stage: fc.integer({ min: 1, max: 5 }),
-          isHolderLost: fc.boolean(),
-        }),
-      },
-      {
-        weight: 2,
-        arbitrary: fc.record({
-          kind: kind('respond'),
-          region: index,
-          op: fc.constantFrom('vote', 'revoke', 'withdraw'),
-          revocation: index,
-        }),
-      },
+      { weight: 2, arbitrary: fc.record({ kind: kind('revoke'), region: index, holder: index }) },
       { weight: 4, arbitrary: fc.record({ kind: kind('retry'), region: index, command: index }) },
+      {
+        weight: 3,
+        arbitrary: fc.record({
+          kind: kind('repeat'),
+          operations: fc.option(fc.array(anyOperation, { minLength: 1, maxLength: 2 }), {
+            nil: undefined,
+            freq: 2,
+          }),
+        }),
+      },
       {
         weight: 9,
         arbitrary: fc.record({
@@ -255,7 +204,8 @@ class HistoryRun {
     if (step.kind === 'wait') this.at(step.region).wallMillis += step.millis;
     else if (step.kind === 'receive') this.receive(this.at(step.from), this.at(step.to), step.count);
     else if (step.kind === 'gossip') this.gossip(step.without, step.count);
-    else if (step.kind === 'revoke') this.revoke(step);
+    else if (step.kind === 'revoke') this.revoke(this.at(step.region), this.at(step.holder));
+    else if (step.kind === 'repeat') this.repeat(step.operations);
     else if (step.kind === 'replace') this.replaceDatabase(this.at(step.region));
     else if (step.kind === 'report') this.report(this.at(step.from), this.at(step.to));
     else {
@@ -266,6 +216,13 @@ class HistoryRun {
           : this.newCommand(step, region);
       if (command) this.execute(region, command);
     }
+  }
+
+  private repeat(operations: readonly Operation[] | undefined): void {
+    const last = this.commands.at(-1);
+    if (!last) return;
+    const command = operations && last.kind === 'update' ? { ...last, operations } : last;
+    for (const region of this.regions) this.execute(region, command);
   }
 
   private at(index: number): Region {
@@ -297,28 +254,19 @@ class HistoryRun {
     return command;
   }
 
-  private revoke(step: Extract<CounterStep, { kind: 'revoke' }>): void {
-    const { region, stage, isHolderLost } = step;
-    const successor = this.at(region);
-    const holder = this.at(step.holder);
-    const others = this.regions.filter((one) => one !== successor && one !== holder);
-    const execute = (by: Region, operation: Operation): void =>
-      this.execute(
-        by,
-        this.addCommand({ kind: 'update', origin: regionOf(by.actor), operations: [operation] }),
-      );
-    execute(successor, { op: 'propose', holder: holder.actor, isHolderLost });
-    const proposal = formatDot({ actor: successor.actor, seq: successor.seq }, 0);
-    if (stage < 2) return;
-    for (const other of others) {
-      this.receive(successor, other, Infinity);
-      execute(other, { op: 'vote', proposal });
-      if (stage > 2) this.receive(other, successor, Infinity);
-    }
-    if (stage > 3) execute(successor, { op: stage > 4 ? 'revoke' : 'withdraw', proposal });
+  private revoke(successor: Region, holder: Region): void {
+    if (successor === holder) return;
+    for (const other of this.regions) if (other !== holder) this.receive(other, successor, Infinity);
+    const operations = [{ op: 'revoke', holder: holder.actor }];
+    this.execute(
+      successor,
+      this.addCommand({ kind: 'update', origin: regionOf(successor.actor), operations }),
+      holder,
+    );
+    this.replaceDatabase(holder);
   }
 
-  private execute(region: Region, { kind, mutation, operations }: Command): void {
+  private execute(region: Region, { kind, mutation, operations }: Command, removed?: Region): void {
     if (region.log.some((event) => event.mutation.id === mutation)) return;
     const context = region.state.seen;
     const clock = tick(region.clock, region.wallMillis);
@@ -328,11 +276,7 @@ class HistoryRun {
     const cluster = {
       isStable: (one: Dot) => includes(stable, one),
       isOriginRegion: originOf(mutation)?.region === regionOf(region.actor),
-      allRegions: regionNames,
-      // The bounds do not depend on leases, which only protect acknowledged changes from being discarded.
-      hasRecentMajority: () => true,
-      // Nor on removals. Stored logs can have revocations of regions that were not removed.
-      isRemoved: () => true,
+      mayRevoke: (name: string) => removed !== undefined && name === regionOf(removed.actor),
       actorOf: (name: string) => this.regions.find(({ actor }) => regionOf(actor) === name)?.actor,
     };
     const command = {
@@ -358,6 +302,7 @@ class HistoryRun {
       dot,
       time,
       context,
+      ...carriedByEvent(this.type, region.state, kind, region.actor),
     };
     this.events = [...this.events, event];
     this.apply(region, event);
@@ -371,9 +316,8 @@ class HistoryRun {
   }
 
   private apply(region: Region, event: Event): void {
-    const applied = applyEvent(this.type, region.state, event, attemptsAmong(region.log, event));
+    region.state = evolve(this.type, region.state, event, region.log);
     region.log.push(event);
-    region.state = applied.kind === 'applied' ? applied.state : rebuildFromLog(this.type, region.log);
     region.tracker.advance(region.state.seen);
     this.onChange(region.state);
   }
@@ -399,17 +343,12 @@ class HistoryRun {
   }
 }
 
-type CommandStep = Extract<CounterStep, { kind: 'do' | 'settle' | 'delete' | 'respond' }>;
+type CommandStep = Extract<CounterStep, { kind: 'do' | 'settle' | 'delete' }>;
 
 function operationsOf(step: CommandStep, region: Region): readonly Operation[] | undefined {
   if (step.kind === 'delete') return [];
   if (step.kind === 'do') return step.operations;
   const escrow = escrowIn(region.state);
-  if (step.kind === 'respond') {
-    const pending = escrow?.revocations.pending ?? [];
-    const revocation = pending[step.revocation % Math.max(1, pending.length)];
-    return revocation && [{ op: step.op, proposal: formatDot(revocation.proposal, 0) }];
-  }
   const reservations = escrow?.reservations ?? [];
   const reservation = reservations[step.reservation % Math.max(1, reservations.length)];
   return reservation && [{ op: step.op, reservation: formatDot(reservation.dot, 0) }];

@@ -4,19 +4,19 @@
  */
 
 import { dotKey, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
-import { includes } from '@atoll/core/clocks/version-vector.js';
+import { encodeVector, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { everyField, sidesOf } from '@atoll/core/conflicts/conflicts.js';
-import { groupIntoCommands, includesCommand, type ExecutedCommand } from '@atoll/core/crdt/duplicates.js';
-import { fieldKeyOf, nameInKey, policyOf } from '@atoll/core/crdt/field-key.js';
+import { commandKey, compareEvents, comparePrecedence } from '@atoll/core/crdt/attempts.js';
+import { fieldKeyOf, nameInKey, policyOf, scopeOfChange } from '@atoll/core/crdt/field-key.js';
 import { addWinsMap, addWinsSet } from '@atoll/core/crdt/policies.js';
 import { onlyRemoves, type AnyPolicy } from '@atoll/core/crdt/policy.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
-import { entityValue } from '@atoll/core/entity/declared-fields.js';
+import { storedValue } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
-import type { Conflict, Event, FieldKey, Place } from '@atoll/core/events/event.js';
+import type { Conflict, Event, FieldChange, FieldKey, Place } from '@atoll/core/events/event.js';
+import { replayLog } from './replay-log.js';
 
 /** The conflicts of one entity. */
 export interface ListedConflicts {
@@ -37,15 +37,15 @@ export interface Origins {
 /**
  * The four cases of the promise, of which the first that applies counts, and its violation.
  *
- * `lost until retried` belongs to the fourth case: another attempt had seen the delete or removal. So the write
- * counts after all, but a later write had already replaced it. The history marks only the attempts that this write had seen.
+ * `replaced by an add` belongs to the second case, and needs a retry: us adds tea twice, and eu retries the second add and removes
+ * the tea. The second add has replaced the first one, so that is gone too, although eu had not seen it.
  */
 export type Fate =
   | 'shown'
   | 'replaced while shown'
+  | 'replaced by an add'
   | 'named'
   | 'behind a named write'
-  | 'lost until retried'
   | 'lost silently';
 
 export interface JudgedWrite extends Place {
@@ -83,8 +83,9 @@ export function judgeConflicts(
     return { writes: [], violations: unknown.map((dot) => `the erased or unknown ${dotKey(dot)} is named`) };
 
   const conflicts = all.map((one) => withCommands(one, byDot));
+  const read = readerOf(type, events, byDot);
   const writes = [...new Set(events.flatMap(({ changes }) => changes.map(({ fieldKey }) => fieldKey)))]
-    .flatMap((fieldKey) => judgeField(type, fieldKey, { all: commands, conflicts }))
+    .flatMap((fieldKey) => judgeField(type, fieldKey, { all: commands, conflicts, read }))
     .filter(
       ({ dot }) => !onLostBranch.some(({ context }) => includesCommand(context, byDot.get(dotKey(dot))!)),
     );
@@ -97,6 +98,37 @@ export function judgeConflicts(
       ...invented.map((one) => `${sidesOf(one).map(dotKey).join()} are not concurrent at ${placeText(one)}`),
     ],
   };
+}
+
+interface ExecutedCommand {
+  readonly attempts: readonly Event[];
+  /** The attempt that names the command. */
+  readonly canonical: Event;
+  readonly latest: Event;
+}
+
+/** An event that had seen another one with its mutation id is a later use of that id. */
+function groupIntoCommands(events: readonly Event[]): readonly ExecutedCommand[] {
+  const usesOf = (same: readonly Event[]): readonly Event[][] => [
+    ...Map.groupBy(same, ({ context }) => same.filter(({ dot }) => includes(context, dot)).length).values(),
+  ];
+  return [...Map.groupBy(events, commandKey).values()].flatMap(usesOf).map((attempts) => ({
+    attempts,
+    canonical: attempts.toSorted(comparePrecedence)[0]!,
+    latest: attempts.toSorted(compareEvents).at(-1)!,
+  }));
+}
+
+function includesCommand(vector: VersionVector, { attempts }: ExecutedCommand): boolean {
+  return attempts.some(({ dot }) => includes(vector, dot));
+}
+
+function hasSeen({ attempts }: ExecutedCommand, other: ExecutedCommand): boolean {
+  return attempts.some(({ context }) => includesCommand(context, other));
+}
+
+function isRetried({ attempts }: ExecutedCommand): boolean {
+  return attempts.length > 1;
 }
 
 /** One change of a field. */
@@ -118,30 +150,38 @@ interface ConflictOfCommands extends Conflict {
 interface JudgedLog {
   readonly all: readonly ExecutedCommand[];
   readonly conflicts: readonly ConflictOfCommands[];
+  readonly read: Reader;
 }
 
 function judgeField(
   type: EntityType,
   fieldKey: FieldKey,
-  { all, conflicts }: JudgedLog,
+  { all, conflicts, read }: JudgedLog,
 ): readonly JudgedWrite[] {
   const commands = commandsOf(fieldKey, all);
   const events = commands.flatMap(({ attempts }) => attempts);
   const changes = new Map(events.map((event) => [event, changesOf(fieldKey, event)]));
-  const read = readerOf(type, fieldKey, commands);
-  const losesToDeletes = type.onDelete === 'delete-wins' || policyOf(fieldKey).resetsOnDelete === true;
+  const losesToDeletes = type.onDelete === 'delete-wins' || policyOf(fieldKey).alwaysLosesToDeletes === true;
+
+  /** With delete-wins, an attempt that missed a delete has no effect on the updates after that delete. */
+  const affects = (attempt: Event, update: Event): boolean =>
+    type.onDelete === 'update-wins' ||
+    commands
+      .filter((one) => one.latest.kind === 'delete' && includesCommand(update.context, one))
+      .every((one) => includesCommand(attempt.context, one));
 
   /** A region whose release has another policy of the field showed its own attempt of the command. */
   const isShownUnderOtherKey = (command: ExecutedCommand, before: Event): boolean =>
     command.attempts.some((attempt) =>
       attempt.changes.some(({ fieldKey: other }) => {
         if (other === fieldKey || nameInKey(other) !== nameInKey(fieldKey)) return false;
-        const value = readerOf(type, other, commandsOf(other, all))(before);
+        const value = read(other, before);
         return changesOf(other, attempt).some((one) => shows(value, command, one));
       }),
     );
 
-  function fateOf(command: ExecutedCommand, write: Change): Fate {
+  /** @param replaced the commands whose fate depends on this one */
+  function fateOf(command: ExecutedCommand, write: Change, replaced: readonly ExecutedCommand[] = []): Fate {
     // With the time of the region, each attempt has its own value. A region may have had only an earlier attempt.
     const at = changes.get(command.latest)!.indexOf(write);
     const variants =
@@ -149,7 +189,7 @@ function judgeField(
         ? command.attempts.flatMap((attempt) => changes.get(attempt)![at] ?? [])
         : [write];
     const isShown = (before?: Event): boolean =>
-      (before ? variants : [write]).some((one) => shows(read(before), command, one));
+      (before ? variants : [write]).some((one) => shows(read(fieldKey, before), command, one));
     if (isShown()) return 'shown';
     const replacesWhileShown = (event: Event): boolean =>
       includesCommand(event.context, command) &&
@@ -162,16 +202,34 @@ function judgeField(
     if (here.some(({ sides }) => sides.includes(command))) return 'named';
     const hasSeenWrite = ({ attempts }: ExecutedCommand): boolean =>
       attempts.some(({ kind, context }) => kind === 'update' && includesCommand(context, command));
-    const winners = here.flatMap(({ sides, removals }) =>
-      removals.filter(
-        (removal) =>
-          areConcurrent(removal, command) && sides.some((one) => one !== removal && hasSeenWrite(one)),
+    const namedRemovals = here.flatMap(({ sides, removals }) =>
+      removals.filter((removal) => sides.some((one) => one !== removal && hasSeenWrite(one))),
+    );
+    // A conflict names only the last removals, which stand for those that they had seen.
+    const winners = commands.filter((one) =>
+      namedRemovals.some(
+        (named) =>
+          named === one ||
+          (isRemovalAt(named.latest.kind === 'delete' ? wholeEntity : write, one) && hasSeen(named, one)),
       ),
     );
-    if (winners.length === 0) return 'lost silently';
-    const isSeenByRetry = (removal: ExecutedCommand): boolean =>
-      command.attempts.some(({ context }) => includesCommand(context, removal));
-    return winners.every(isSeenByRetry) ? 'lost until retried' : 'behind a named write';
+    const losesAgainst = (attempt: Event): boolean =>
+      winners.some((winner) => {
+        const attempts = winner.attempts.filter((one) => one.kind === 'delete' || affects(one, attempt));
+        const left = { ...winner, attempts };
+        return !includesCommand(attempt.context, left) && areConcurrent(left, command);
+      });
+    if (command.attempts.every(losesAgainst)) return 'behind a named write';
+    const replacesByAdd = (later: ExecutedCommand): boolean =>
+      (isRetried(command) || isRetried(later)) &&
+      ![command, ...replaced].includes(later) &&
+      later.attempts.some((event) => {
+        const add = writesAmong(changes.get(event)!).find((one) => samePlace(one, write));
+        if (!add || !includesCommand(event.context, command) || !isShown(event)) return false;
+        return fateOf(later, add, [command, ...replaced]) !== 'lost silently';
+      });
+    const isAdd = write.kind === 'element' || write.kind === 'flag';
+    return isAdd && commands.some(replacesByAdd) ? 'replaced by an add' : 'lost silently';
   }
 
   return commands.flatMap((command) =>
@@ -202,7 +260,7 @@ function replaces(later: Change, write: Change): boolean {
   return isReplacing && later.path.every((step, at) => write.path[at] === step);
 }
 
-function changesOf(fieldKey: FieldKey, event: Event): readonly Change[] {
+function changesOf(fieldKey: FieldKey, event: Pick<Event, 'changes'>): readonly Change[] {
   const policy = policyOf(fieldKey);
   const { kind, maps } = shapeOf(policy.description);
   return event.changes.flatMap((one): Change[] => {
@@ -236,43 +294,49 @@ function shapeOf(description: Json, maps = 0): { readonly kind: Change['kind']; 
   return { kind: kindOfPolicy.get(name) ?? 'contribution', maps };
 }
 
+/** Reads a field as the region of an event showed it just before the event, or without one at the end. */
+type Reader = (fieldKey: FieldKey, before?: Event) => Json | undefined;
+
 /**
- * Reads a field as the region of an event showed it just before the event, or without an argument at the end.
- *
  * A sum or a text does not say which contributions it has. So such a field is read as the set of the contributing commands, within
  * the same maps and under the same deletes.
  */
 function readerOf(
   type: EntityType,
-  fieldKey: FieldKey,
-  commands: readonly ExecutedCommand[],
-): (before?: Event) => Json | undefined {
-  const declared = policyOf(fieldKey);
-  const { kind, maps } = shapeOf(declared.description);
-  const policy = kind === 'contribution' ? setWithin(maps) : declared;
-  const readType: EntityType = {
-    ...type,
-    onDelete: declared.resetsOnDelete ? 'delete-wins' : type.onDelete,
-    fields: new Map([['it', { policy }]]),
-  };
-  const log = commands.flatMap(({ attempts, canonical }) =>
-    attempts.map((event) => ({
-      ...event,
-      changes: changesOf(fieldKey, event).map((change) => ({
-        fieldKey: fieldKeyOf('it', policy),
-        change: change.keys.reduceRight<Json>(
-          (then, at) => ({ at, then }),
-          change.kind === 'contribution' ? { add: dotKey(canonical.dot) } : change.inner,
-        ),
-      })),
-    })),
-  );
-  const reads = new Map<Event | undefined, JsonObject>();
-  return (before) =>
-    getOrPut(reads, before, () => {
+  events: readonly Event[],
+  byDot: ReadonlyMap<string, ExecutedCommand>,
+): Reader {
+  const keys = new Map<FieldKey, FieldKey>();
+  const readKeyOf = (fieldKey: FieldKey): FieldKey =>
+    getOrPut(keys, fieldKey, () => {
+      const { kind, maps } = shapeOf(policyOf(fieldKey).description);
+      return kind === 'contribution' ? fieldKeyOf(`set${keys.size}`, setWithin(maps)) : fieldKey;
+    });
+  function readChangeOf(one: FieldChange, { dot }: Event): FieldChange {
+    const fieldKey = readKeyOf(one.fieldKey);
+    if (fieldKey === one.fieldKey) return one;
+    const [found] = changesOf(one.fieldKey, { changes: [one] });
+    if (found?.kind === 'removal') return { fieldKey, change: one.change };
+    const withinMaps = (path: readonly string[], inner: Json): FieldChange => ({
+      fieldKey,
+      change: path.reduceRight<Json>((then, at) => ({ at, then }), inner),
+    });
+    if (found) return withinMaps(found.keys, { add: dotKey(byDot.get(dotKey(dot))?.canonical.dot ?? dot) });
+    // An update without changes would make the entity exist.
+    return withinMaps([], { remove: '\u0001' });
+  }
+  const log = events.map((event) => ({
+    ...event,
+    changes: event.changes.map((one) => readChangeOf(one, event)),
+  }));
+  const reads = new Map<string, JsonObject>();
+  return (fieldKey, before) => {
+    const onDelete = policyOf(fieldKey).alwaysLosesToDeletes ? 'delete-wins' : type.onDelete;
+    return getOrPut(reads, `${onDelete} ${before && dotKey(before.dot)}`, () => {
       const applied = log.filter(({ dot }) => !before || includes(before.context, dot));
-      return entityValue(readType, rebuildFromLog(readType, applied)) ?? {};
-    })['it'];
+      return storedValue(replayLog({ ...type, onDelete }, applied)) ?? {};
+    })[readKeyOf(fieldKey)];
+  };
 }
 
 function setWithin(maps: number): AnyPolicy {
@@ -300,26 +364,51 @@ function contains(list: Json | undefined, value: Json): boolean {
   return Array.isArray(list) && list.some((one: Json) => sameValue(one, value));
 }
 
+const wholeEntity: Place = { fieldKey: everyField, path: [] };
+
+function isRemovalAt(place: Place, { attempts }: ExecutedCommand): boolean {
+  return attempts.some((event) =>
+    place.fieldKey === everyField
+      ? event.kind === 'delete'
+      : changesOf(place.fieldKey, event).some((one) => one.kind === 'removal' && samePlace(one, place)),
+  );
+}
+
 function withCommands(conflict: Conflict, byDot: ReadonlyMap<string, ExecutedCommand>): ConflictOfCommands {
-  const isRemoval = ({ latest }: ExecutedCommand): boolean =>
-    conflict.fieldKey === everyField
-      ? latest.kind === 'delete'
-      : changesOf(conflict.fieldKey, latest).some(
-          (one) => one.kind === 'removal' && samePlace(one, conflict),
-        );
   const sides = sidesOf(conflict).map((dot) => byDot.get(dotKey(dot))!);
   const isRegister =
     conflict.fieldKey !== everyField && shapeOf(policyOf(conflict.fieldKey).description).kind === 'value';
-  return { ...conflict, sides, removals: isRegister ? [] : sides.filter(isRemoval) };
+  return {
+    ...conflict,
+    sides,
+    removals: isRegister ? [] : sides.filter((side) => isRemovalAt(conflict, side)),
+  };
 }
 
 function hasConcurrentSides({ fieldKey, sides, removals }: ConflictOfCommands): boolean {
-  if (new Set(sides).size < 2) return false;
+  // A command that removes an element and adds it again stands for the removals that only one of its attempts had seen.
+  if (new Set(sides).size < 2) return fieldKey !== everyField && removals.some(hasUnequalAttempts);
   // A multi-value write also keeps the values in its context that its client had not read.
   if (fieldKey !== everyField && policyOf(fieldKey).replacesObserved) return true;
-  // In a cycle of retries, a register can keep a retried write beside one that had seen it (PROTOCOL §5).
-  if (removals.length === 0 && sides.some(({ attempts }) => attempts.length > 1)) return true;
-  return sides.every((side) => removals.includes(side) || sides.some((other) => areConcurrent(side, other)));
+  const isInConflict = (a: ExecutedCommand, b: ExecutedCommand): boolean =>
+    areConcurrent(a, b) || (haveConcurrentAttempts(a, b) && [a, b].some(hasUnequalAttempts));
+  return sides.every((side) => removals.includes(side) || sides.some((other) => isInConflict(side, other)));
+}
+
+/** Such attempts do not stand for each other, so each can be in a conflict of its own (PROTOCOL §5). */
+function hasUnequalAttempts({ attempts }: ExecutedCommand): boolean {
+  const textOf = ({ context, changes, noop }: Event): string =>
+    JSON.stringify([
+      encodeVector(context),
+      changes.length === 0 ? noop : changes.map((one) => [one.fieldKey, scopeOfChange(one)]),
+    ]);
+  return new Set(attempts.map(textOf)).size > 1;
+}
+
+function haveConcurrentAttempts(a: ExecutedCommand, b: ExecutedCommand): boolean {
+  const isConcurrent = (one: Event, other: Event): boolean =>
+    !includes(one.context, other.dot) && !includes(other.context, one.dot);
+  return a !== b && a.attempts.some((one) => b.attempts.some((other) => isConcurrent(one, other)));
 }
 
 /** Each has an attempt that had not seen the other command. */

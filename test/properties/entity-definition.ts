@@ -1,6 +1,6 @@
 /**
- * The rules of PROTOCOL §§4, 5 and 11 as definitions over a whole set of events, without regard to cost. It shares no code
- * with the implementation that it is compared with.
+ * The rules of PROTOCOL §§4, 5 and 11 as definitions over a whole set of events, without regard to cost. It shares no merging
+ * code with the implementation that it is compared with. It uses the contexts of events, and none of the numbers that they carry.
  */
 
 import { compareDots, regionOf } from '@atoll/core/clocks/dot.js';
@@ -11,10 +11,9 @@ import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { DeleteRule, Event } from '@atoll/core/events/event.js';
 
-/** The events of one command. The canonical attempt names it; the changes and the time of the latest attempt count. */
+/** The events of one command. The canonical attempt names it. */
 export interface DefinedCommand {
   readonly canonical: Event;
-  readonly latest: Event;
   readonly attempts: readonly Event[];
 }
 
@@ -32,48 +31,15 @@ export function commandsByDefinition(events: readonly Event[]): readonly Defined
       (a, b) =>
         Number(isOutsideOriginRegion(a)) - Number(isOutsideOriginRegion(b)) || compareDots(a.dot, b.dot),
     );
-    const [latest] = attempts.toSorted((a, b) => compareTimes(b.time, a.time));
-    return { canonical: canonical as Event, latest: latest as Event, attempts };
+    return { canonical: canonical as Event, attempts };
   });
 }
 
-/** True if one of the attempts of y had one of the attempts of x in its context. */
-export function hadSeen(y: DefinedCommand, x: DefinedCommand): boolean {
-  return x !== y && y.attempts.some(({ context }) => includesCommand(context, x));
-}
-
-/** True if the latest attempt of y has a greater timestamp than every attempt of x. */
-function isLater(y: DefinedCommand, x: DefinedCommand): boolean {
-  return compareTimes(y.latest.time, x.latest.time) > 0;
-}
-
-/**
- * True if y came after x: it had seen x. Commands that were retried in several regions may have seen each other; then the
- * later one came after the other.
- */
-export function cameAfter(y: DefinedCommand, x: DefinedCommand): boolean {
-  return hadSeen(y, x) && !(isLater(x, y) && hadSeen(x, y));
-}
-
-/** `cameAfter` for two writes of a register. They may also have seen each other through other writes of the register. */
-function cameAfterAmong(writes: readonly DefinedCommand[], y: DefinedCommand, x: DefinedCommand): boolean {
-  return cameAfter(y, x) && !(isLater(x, y) && hadSeenThrough(writes, x, y));
-}
-
-/** True if y had seen x, directly or through some of the commands, of which x is one. */
-export function hadSeenThrough(
-  others: readonly DefinedCommand[],
-  y: DefinedCommand,
-  x: DefinedCommand,
-): boolean {
-  const reached = new Set([y]);
-  for (const one of reached) for (const other of others) if (hadSeen(one, other)) reached.add(other);
-  return reached.has(x);
-}
-
-/** True if two commands had seen each other. */
-export function hasCycle(events: readonly Event[]): boolean {
+/** True if two commands had each seen an attempt of the other. */
+export function hasCrosswiseCommands(events: readonly Event[]): boolean {
   const retried = commandsByDefinition(events).filter(({ attempts }) => attempts.length > 1);
+  const hadSeen = (y: DefinedCommand, x: DefinedCommand): boolean =>
+    y.attempts.some(({ context }) => includesCommand(context, x));
   return retried.some((x) => retried.some((y) => hadSeen(x, y) && hadSeen(y, x)));
 }
 
@@ -92,56 +58,107 @@ export function includesCommand(vector: VersionVector, command: DefinedCommand):
   return command.attempts.some(({ dot }) => includes(vector, dot));
 }
 
-/** For heads, x happened before y if the context of each attempt of y includes x. */
-export function happenedBefore(x: DefinedCommand, y: DefinedCommand): boolean {
-  return y.attempts.every(({ context }) => includesCommand(context, x));
-}
-
-/** A change of a field, with its command and its index in the event. */
-export interface DefinedChange<Change = unknown> {
+/** A change in an event, or a delete. */
+interface Position {
   readonly command: DefinedCommand;
+  readonly attempt: Event;
   readonly index: number;
+}
+
+/** A change of a field by one attempt. */
+export interface DefinedChange<Change = unknown> extends Position {
   readonly change: Change;
-  /** False if a delete or a removal cancels what the change contributes. */
-  readonly isEffective: boolean;
+  /** The deletes and removals that had seen it. */
+  readonly removedBy: readonly Position[];
 }
 
-/** True if `later` came after `earlier`, or follows it in the same command. */
-export function isAfter(later: DefinedChange, earlier: DefinedChange): boolean {
-  return later.command === earlier.command
+/** True if `later` had seen `earlier`, or follows it in the same event. */
+export function isAfter(later: Position, earlier: Position, seen = later.attempt.context): boolean {
+  return later.attempt === earlier.attempt
     ? later.index > earlier.index
-    : cameAfter(later.command, earlier.command);
+    : includes(seen, earlier.attempt.dot);
 }
 
-/** `isAfter` for two of the writes of a register. */
-export function replaces(
-  write: DefinedChange,
-  other: DefinedChange,
-  writes: readonly DefinedChange[],
-): boolean {
-  if (write.command === other.command) return write.index > other.index;
-  const commands = writes.map(({ command }) => command);
-  return cameAfterAmong(commands, write.command, other.command);
+/** Notes which of the removals had seen a change. */
+export function withRemovals<Change>(
+  one: DefinedChange<Change>,
+  removals: readonly Position[],
+): DefinedChange<Change> {
+  return { ...one, removedBy: [...one.removedBy, ...removals.filter((removal) => isAfter(removal, one))] };
 }
 
-/** True if one of the attempts of the write had observed the other change, or both are of one command. */
-export function observed({ command }: DefinedChange, other: DefinedChange): boolean {
-  return (
-    command === other.command ||
-    command.attempts.some((attempt) => includesCommand(attempt.observed ?? attempt.context, other.command))
+/** False if the event of the write removes it again. Such an attempt has not written the place. */
+function outlastsItsEvent({ attempt, removedBy }: DefinedChange): boolean {
+  return removedBy.every((removal) => removal.attempt !== attempt);
+}
+
+/** Whether a write takes the place of another one. */
+export type Replaces<Change> = (write: DefinedChange<Change>, other: DefinedChange<Change>) => boolean;
+
+/**
+ * The writes at one place that are not removed, replaced or hidden.
+ *
+ * Attempts of one command that wrote the place are twins. A write is hidden if a twin is gone, unless it is crosswise with another
+ * write: that one has lost a twin too, is not hidden, and had seen the gone twin but not the write itself.
+ */
+export function survivingWrites<Change>(
+  writes: readonly DefinedChange<Change>[],
+  replaces: Replaces<Change> = isAfter,
+): readonly DefinedChange<Change>[] {
+  const left = writes.filter(
+    (write) => write.removedBy.length === 0 && !writes.some((other) => replaces(other, write)),
+  );
+  const goneTwinsOf = (write: Position): readonly Position[] =>
+    writes.filter(
+      (twin) =>
+        twin.command === write.command &&
+        outlastsItsEvent(twin) &&
+        !left.some(({ attempt }) => attempt === twin.attempt),
+    );
+  const bereft = left.filter((write) => goneTwinsOf(write).length > 0);
+  const hidden = new Set<Position>();
+  const mustHide = (write: Position): boolean =>
+    !hidden.has(write) &&
+    goneTwinsOf(write).some(
+      (twin) => !bereft.some((other) => !hidden.has(other) && isAfter(other, twin) && !isAfter(other, write)),
+    );
+  for (let next = bereft.find(mustHide); next; next = bereft.find(mustHide)) hidden.add(next);
+  return left.filter((write) => !hidden.has(write));
+}
+
+/** Of each command, the changes of the latest attempt among these. */
+export function ofLatestAttempts<One extends Position>(changes: readonly One[]): readonly One[] {
+  return changes.filter(
+    ({ command, attempt }) =>
+      !changes.some(
+        (other) => other.command === command && compareTimes(other.attempt.time, attempt.time) > 0,
+      ),
   );
 }
 
-/**
- * The value of a field by definition; one function per policy.
- *
- * @param changes of the canonical events, without those that the rule delete-wins ignores
- * @param commands all commands of the entity
- */
-export type FieldDefinition = (
-  changes: readonly DefinedChange[],
-  commands: readonly DefinedCommand[],
-) => Json;
+/** The changes that add up, such as increments: those of the latest attempt of each command of which no attempt was removed. */
+export function countedOnce<Change>(
+  changes: readonly DefinedChange<Change>[],
+): readonly DefinedChange<Change>[] {
+  const made = changes.filter(outlastsItsEvent);
+  return ofLatestAttempts(made).filter(({ command }) =>
+    made.every((twin) => twin.command !== command || twin.removedBy.length === 0),
+  );
+}
+
+/** The value of a field by definition; one function per policy. */
+export interface FieldDefinition {
+  /** @param changes of all attempts, without those that lost against a delete under delete-wins */
+  (changes: readonly DefinedChange[]): Json;
+  /** What reads show in place of `null`. */
+  readonly unwritten?: Json;
+}
+
+/** False for the values that a field has without any write. */
+export function showsWrite(value: Json): boolean {
+  if (value === null || value === false) return false;
+  return typeof value !== 'object' || Object.keys(value).length > 0;
+}
 
 /** The value of an entity by definition; `undefined` if it does not exist. */
 export function valueByDefinition(
@@ -150,33 +167,35 @@ export function valueByDefinition(
   definitions: ReadonlyMap<string, FieldDefinition>,
 ): JsonObject | undefined {
   const commands = commandsByDefinition(events);
-  const updates = commands.filter(({ canonical }) => canonical.kind === 'update');
-  if (!updates.some((update) => adds(update) && hasEffect(type, update, commands))) return undefined;
+  const all = commands.flatMap((command) =>
+    command.attempts.map((attempt) => ({ command, attempt, index: 0 })),
+  );
+  const deletes = all.filter(({ attempt }) => attempt.kind === 'delete');
+  const updates = all
+    .filter(({ attempt }) => attempt.kind === 'update' && !isLost(type.onDelete, attempt, commands))
+    .map((update) => withRemovals({ ...update, change: undefined, removedBy: [] }, deletes));
+  let exists = survivingWrites(updates.filter(({ attempt }) => adds(attempt))).length > 0;
   const shown: [string, Json][] = [];
   for (const [name, { policy, fallback }] of type.fields) {
-    const changes = updates
-      .filter((command) => !isIgnored(type.onDelete, command, commands))
-      .flatMap((command) =>
-        command.latest.changes.flatMap(({ fieldKey, change: json }, index) => {
-          if (fieldKey !== `${name}:${policy.code}`) return [];
-          const change: unknown = policy.readChange(json);
-          return [{ command, index, change, isEffective: hasEffect(type, command, commands) }];
-        }),
-      );
+    const fieldKey = `${name}:${policy.code}`;
+    const changes: DefinedChange[] = [];
+    for (const update of updates)
+      for (const [index, one] of update.attempt.changes.entries())
+        if (one.fieldKey === fieldKey)
+          changes.push({ ...update, index, change: policy.readChange(one.change) });
     const definition = definitions.get(name);
     if (definition === undefined) throw new Error(`the field ${name} has no definition`);
-    const value = definition(changes, commands);
-    shown.push([name, value === null && fallback !== undefined ? fallback : value]);
+    const value = definition(changes);
+    exists ||= showsWrite(value);
+    shown.push([name, value ?? definition.unwritten ?? fallback ?? null]);
   }
-  return Object.fromEntries(shown);
+  return exists ? Object.fromEntries(shown) : undefined;
 }
 
 /** True if not every change of the update only takes something away. Only such an update makes an entity exist. */
-function adds({ latest: { changes } }: DefinedCommand): boolean {
-  return (
-    changes.length === 0 ||
-    !changes.every(({ fieldKey, change }) => takesAway(policyOf(fieldKey).readChange(change)))
-  );
+function adds({ changes, noop }: Event): boolean {
+  if (changes.length === 0) return noop !== true;
+  return !changes.every(({ fieldKey, change }) => takesAway(policyOf(fieldKey).readChange(change)));
 }
 
 /** A removal from a set or map, a disabled flag, or one of these at the key of a map. */
@@ -190,27 +209,10 @@ export function takesAway(change: unknown): boolean {
   return op === 'remove' || kind === 'remove' || (kind === 'at' && takesAway(then));
 }
 
-/** With delete-wins, an update that had not seen every delete also replaces and removes nothing (§11). */
-export function isIgnored(
-  rule: DeleteRule,
-  update: DefinedCommand,
-  commands: readonly DefinedCommand[],
-): boolean {
+/** With delete-wins, an attempt that had not seen every delete writes, replaces and removes nothing (§11). */
+export function isLost(rule: DeleteRule, { context }: Event, commands: readonly DefinedCommand[]): boolean {
   return (
-    rule === 'delete-wins' && commands.some((one) => one.canonical.kind === 'delete' && !hadSeen(update, one))
+    rule === 'delete-wins' &&
+    commands.some((one) => one.canonical.kind === 'delete' && !includesCommand(context, one))
   );
-}
-
-/** Delete-wins: the update came after every delete. Update-wins: no delete came after the update (§11). */
-function hasEffect(type: EntityType, update: DefinedCommand, commands: readonly DefinedCommand[]): boolean {
-  const deletes = commands.filter(({ canonical }) => canonical.kind === 'delete');
-  if (type.onDelete === 'delete-wins') return deletes.every((one) => cameAfter(update, one));
-  return !deletes.some((one) => cameAfter(one, update));
-}
-
-/** The change with the greatest hybrid timestamp; within one command, the last one. */
-export function latest<D extends DefinedChange>(changes: readonly D[]): D | undefined {
-  return changes.toSorted(
-    (a, b) => compareTimes(b.command.latest.time, a.command.latest.time) || b.index - a.index,
-  )[0];
 }

@@ -10,12 +10,11 @@ import {
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import { boundMet, conflictsMetBy } from '@atoll/core/conflicts/conflicts.js';
-import { isLaterUse } from '@atoll/core/crdt/duplicates.js';
-import { applyEvent } from '@atoll/core/entity/apply-event.js';
+import { isLaterUse } from '@atoll/core/crdt/attempts.js';
+import { carriedByEvent, evolve } from '@atoll/core/entity/evolve.js';
 import { decideChange, type FieldOperation } from '@atoll/core/entity/decide-change.js';
 import { emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 
 /** Region us has two actors, so that tests notice when a region and its actor are confused. */
@@ -51,7 +50,13 @@ export type HistoryStep =
   /** With `idOf`, the client takes the mutation id of an earlier command by mistake. 0 is the previous one. */
   | (NewCommand & { readonly region: number; readonly idOf?: number })
   | Reordering
-  | { readonly kind: 'retry'; readonly region: number; readonly command: number }
+  /** With `operations`, the attempt has other changes than the first one, as when each region turns a whole value into its own. */
+  | {
+      readonly kind: 'retry';
+      readonly region: number;
+      readonly command: number;
+      readonly operations?: readonly FieldOperation[];
+    }
   /** After all regions have received everything, a client uses the idempotency key of an earlier command again. */
   | { readonly kind: 'reuse'; readonly region: number; readonly command: number }
   | { readonly kind: 'receive'; readonly from: number; readonly to: number; readonly count: number }
@@ -64,6 +69,8 @@ export interface StepWeights {
   readonly receive: number;
   /** Default: 0. */
   readonly reuse?: number;
+  /** Retries with other changes. Default: 0. */
+  readonly differingRetry?: number;
 }
 
 /**
@@ -136,6 +143,10 @@ export function historySteps(
       arbitrary: fc.record({ kind: fc.constant('reuse' as const), region: index, command: index }),
       weight: weights.reuse ?? 0,
     },
+    {
+      arbitrary: fc.tuple(retry, change).map(([one, { operations }]) => ({ ...one, operations })),
+      weight: weights.differingRetry ?? 0,
+    },
     { arbitrary: receive, weight: weights.receive },
     { arbitrary: wait, weight: 1 },
   );
@@ -158,8 +169,7 @@ interface Region {
   seq: number;
   clock: HybridClock;
   wallMillis: number;
-  /** `undefined` while it has to be rebuilt. That waits until the region decides a command, because it is slow. */
-  state: EntityState | undefined;
+  state: EntityState;
   /** The version vector after each event, oldest first. A client may have read any of them. */
   readonly read: VersionVector[];
   readonly log: Event[];
@@ -196,7 +206,9 @@ export function playHistory(type: EntityType, steps: readonly HistoryStep[]): re
         : newCommand(step, commands);
       const isReuse = step.kind === 'reuse' && command?.mutation.startsWith('key-') === true;
       if (isReuse) exchangeAll(type, regions);
-      const event = command && createEvent(type, region, command, isReuse);
+      const own = step.kind === 'retry' && command?.kind === 'update' && step.operations;
+      const event =
+        command && createEvent(type, region, own ? { ...command, operations: own } : command, isReuse);
       if (event) events.push(event);
     }
   }
@@ -250,7 +262,7 @@ function createEvent(
   isReuse: boolean,
 ): Event | undefined {
   if (!isReuse && region.log.some(({ mutation }) => mutation.id === command.mutation)) return undefined;
-  const state = (region.state ??= rebuildFromLog(type, region.log));
+  const { state } = region;
   const context = state.seen;
   const lag = command.observedLag;
   const read = lag === undefined ? undefined : region.read[Math.max(0, region.read.length - 1 - lag)];
@@ -280,6 +292,7 @@ function createEvent(
     changes: decided.changes,
     mutation: { id: command.mutation, digest: command.digest },
     ...stamp,
+    ...carriedByEvent(type, state, kind, region.actor),
     ...(!decided.hasEffect && { noop: true }),
   };
   const event = { ...written, ...boundMet(conflictsMetBy(type, state, written), Infinity) };
@@ -297,9 +310,8 @@ function receive(type: EntityType, from: Region, to: Region, count: number): voi
 }
 
 function apply(type: EntityType, region: Region, event: Event): void {
-  const applied = region.state && applyEvent(type, region.state, event, attemptsAmong(region.log, event));
+  region.state = evolve(type, region.state, event, region.log);
   region.log.push(event);
-  region.state = applied?.kind === 'applied' ? applied.state : undefined;
   region.read.push(withDot(region.read.at(-1) ?? emptyVector, event.dot));
 }
 

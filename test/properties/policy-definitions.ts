@@ -6,9 +6,9 @@
  */
 
 import fc from 'fast-check';
+import { compareTimes } from '@atoll/core/clocks/hybrid-timestamp.js';
 import type { MapChange } from '@atoll/core/crdt/collections/add-wins-map.js';
-import type { CounterChange } from '@atoll/core/crdt/collections/counter.js';
-import type { FlagChange } from '@atoll/core/crdt/collections/flag.js';
+import type { CounterChange } from '@atoll/core/crdt/collections/counter-state.js';
 import type { SetChange } from '@atoll/core/crdt/collections/observed-remove-set.js';
 import {
   addWinsMap,
@@ -33,135 +33,144 @@ import type { FieldOperation } from '@atoll/core/entity/decide-change.js';
 import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import type { DeleteRule } from '@atoll/core/events/event.js';
 import {
+  countedOnce,
   isAfter,
-  latest,
-  observed,
-  replaces,
+  ofLatestAttempts,
+  showsWrite,
+  survivingWrites,
   takesAway,
+  withRemovals,
   type DefinedChange,
   type FieldDefinition,
+  type Replaces,
 } from './entity-definition.js';
 
 type Changes<Change> = readonly DefinedChange<Change>[];
 
-/** The write with the greatest hybrid timestamp among those that no other write came after. */
-const latestWrite: FieldDefinition = (changes) => {
-  const writes = changes as Changes<RegisterChange>;
-  const remaining = writes.filter(
-    (write) => write.isEffective && !writes.some((other) => replaces(other, write, writes)),
-  );
-  return latest(remaining)?.change.value ?? null;
-};
+function shownWrites<Change>(writes: Changes<Change>, replaces?: Replaces<Change>): Changes<Change> {
+  return ofLatestAttempts(survivingWrites(writes, replaces));
+}
 
-/** The values of the writes that no other write came after and had observed. */
+/** The write with the greatest hybrid timestamp among those that no other write had seen. */
+const latestWrite: FieldDefinition = (changes) =>
+  shownWrites(changes as Changes<RegisterChange>)
+    .toSorted((a, b) => compareTimes(a.attempt.time, b.attempt.time))
+    .at(-1)?.change.value ?? null;
+
+/** The values of the writes that the client of no other write had observed. */
 const unobservedValues: FieldDefinition = (changes) => {
-  const writes = changes as Changes<RegisterChange>;
-  const remaining = writes.filter(
-    (write) =>
-      write.isEffective && !writes.some((other) => replaces(other, write, writes) && observed(other, write)),
+  const writes = shownWrites(changes as Changes<RegisterChange>, (write, other) =>
+    isAfter(write, other, write.attempt.observed),
   );
-  const texts = [...new Set(remaining.map(({ change }) => JSON.stringify(change.value)))].sort();
-  const values = texts.map((text) => parseJson(text) as Json);
+  const values = distinct(writes.map(({ change }) => change.value));
   return values.length > 1 ? { siblings: values } : (values[0] ?? null);
 };
 
-const sumOfIncrements: FieldDefinition = (changes) =>
-  effective<CounterChange>(changes).reduce((sum, { change }) => sum + change.by, 0);
-
-const greatestValue: FieldDefinition = (changes) => {
-  const values = effective<ExtremumChange>(changes).map(({ change }) => change.value);
-  return values.length === 0 ? null : Math.max(...values);
-};
-
-const leastValue: FieldDefinition = (changes) => {
-  const values = effective<ExtremumChange>(changes).map(({ change }) => change.value);
-  return values.length === 0 ? null : Math.min(...values);
-};
-
-const furthestStatus =
-  (statuses: readonly string[]): FieldDefinition =>
-  (changes) => {
-    const ranks = effective<StatusChange>(changes).map(({ change }) => statuses.indexOf(change.to));
-    return statuses[Math.max(0, ...ranks)] as Json;
-  };
-
-/** The elements with an add that no removal had seen. */
-const addWinsElements: FieldDefinition = (changes) => {
-  const moves = changes as Changes<SetChange>;
-  return elementsOf(
-    effectiveAdds(moves).filter((add) => !removalsOf(moves, add).some((removal) => isAfter(removal, add))),
-  );
-};
-
-/** The elements with an add after every removal of the element. */
-const removeWinsElements: FieldDefinition = (changes) => {
-  const moves = changes as Changes<SetChange>;
-  return elementsOf(
-    effectiveAdds(moves).filter((add) => removalsOf(moves, add).every((removal) => isAfter(add, removal))),
-  );
-};
-
-function effectiveAdds(moves: Changes<SetChange>): Changes<SetChange> {
-  return moves.filter(({ change, isEffective }) => isEffective && change.op === 'add');
-}
-
-function removalsOf(
-  moves: Changes<SetChange>,
-  { change: { element } }: DefinedChange<SetChange>,
-): Changes<SetChange> {
-  return moves.filter(({ change }) => change.op === 'remove' && change.element === element);
-}
-
-function elementsOf(adds: Changes<SetChange>): Json {
-  return [...new Set(adds.map(({ change }) => JSON.stringify(change.element)))]
+function distinct(values: readonly Json[]): readonly Json[] {
+  return [...new Set(values.map((value) => JSON.stringify(value)))]
     .sort()
     .map((text) => parseJson(text) as Json);
 }
 
-/** True if there is an enable that no disable had seen. */
-const enableWinsValue: FieldDefinition = (changes) => {
-  const disables = (changes as Changes<FlagChange>).filter(({ change }) => change === 'disable');
-  return effective<FlagChange>(changes).some(
-    (one) => one.change === 'enable' && !disables.some((disable) => isAfter(disable, one)),
+function withUnwritten(unwritten: Json, definition: FieldDefinition): FieldDefinition {
+  return Object.assign(definition, { unwritten });
+}
+
+/** Increments that add up to 0 show no write. */
+const sumOfIncrements = withUnwritten(
+  0,
+  (changes) =>
+    countedOnce(changes as Changes<CounterChange>).reduce((sum, { change }) => sum + change.by, 0) || null,
+);
+
+/** The change with the greatest rank. A write replaces those that are not greater, and those made below eight greater ones. */
+function greatest<Change>(
+  changes: readonly DefinedChange[],
+  rankOf: (change: Change) => number,
+): Change | undefined {
+  const writes = changes as Changes<Change>;
+  const spare: DefinedChange[] = [];
+  const replaces: Replaces<Change> = (write, other) =>
+    isAfter(write, other) &&
+    (rankOf(write.change) >= rankOf(other.change) ||
+      spare.some(({ attempt, index }) => attempt === other.attempt && index === other.index));
+  const pastOf = (write: DefinedChange): Changes<Change> => writes.filter((other) => isAfter(write, other));
+  for (const write of writes.toSorted((a, b) => pastOf(a).length - pastOf(b).length)) {
+    const hasEightGreater = (others: Changes<Change>): boolean =>
+      others.filter(({ change }) => rankOf(change) > rankOf(write.change)).length >= 8;
+    const past = pastOf(write).map((other) => ({
+      ...other,
+      removedBy: other.removedBy.filter((removal) => isAfter(write, removal)),
+    }));
+    if (hasEightGreater(past) && hasEightGreater(shownWrites(past, replaces))) spare.push(write);
+  }
+  return shownWrites(writes, replaces)
+    .map(({ change }) => change)
+    .sort((a, b) => rankOf(b) - rankOf(a))[0];
+}
+
+const greatestValue: FieldDefinition = (changes) =>
+  greatest<ExtremumChange>(changes, ({ value }) => value)?.value ?? null;
+
+const leastValue: FieldDefinition = (changes) =>
+  greatest<ExtremumChange>(changes, ({ value }) => -value)?.value ?? null;
+
+const furthestStatus = (statuses: readonly string[]): FieldDefinition =>
+  withUnwritten(
+    statuses[0] as string,
+    (changes) => greatest<StatusChange>(changes, ({ to }) => statuses.indexOf(to))?.to ?? null,
+  );
+
+/** Whether an element or a flag is present after its adds and removals. */
+type Presence = (changes: readonly DefinedChange[]) => boolean;
+
+function survivingAdds(changes: readonly DefinedChange[]): readonly DefinedChange[] {
+  const removals = changes.filter(({ change }) => takesAway(change));
+  const adds = changes.filter(({ change }) => !takesAway(change));
+  return survivingWrites(adds.map((add) => withRemovals(add, removals)));
+}
+
+const hasUnremovedAdd: Presence = (changes) => survivingAdds(changes).length > 0;
+
+/** It is enough that the add had seen one attempt of each removal. */
+const hasAddAfterAllRemovals: Presence = (changes) => {
+  const removals = changes.filter(({ change }) => takesAway(change));
+  return survivingAdds(changes).some((add) =>
+    removals.every(({ command }) => removals.some((one) => one.command === command && isAfter(add, one))),
   );
 };
 
-/** True if there is an enable after every disable. */
-const disableWinsValue: FieldDefinition = (changes) => {
-  const disables = (changes as Changes<FlagChange>).filter(({ change }) => change === 'disable');
-  return effective<FlagChange>(changes).some(
-    (one) => one.change === 'enable' && disables.every((disable) => isAfter(one, disable)),
-  );
-};
+const elementsThat =
+  (isPresent: Presence): FieldDefinition =>
+  (changes) =>
+    distinct(
+      [...Map.groupBy(changes as Changes<SetChange>, ({ change }) => change.element)]
+        .filter(([, ofElement]) => isPresent(ofElement))
+        .map(([element]) => element),
+    );
 
 /**
- * The keys with a change that adds something and that no removal of the key had seen. The value at a key is that of the inner policy, where the
- * changes that a removal had seen have no effect.
+ * A key is present like an element of an add-wins set, and also while its value shows a write. That value is the one of the inner
+ * policy, without the changes that a removal of the key had seen.
  */
 const mapOfValues =
   (inner: FieldDefinition): FieldDefinition =>
-  (changes, commands) => {
-    const mapChanges = changes as Changes<MapChange<unknown>>;
+  (changes) => {
     const entries: [string, Json][] = [];
-    for (const key of new Set(mapChanges.map(({ change }) => change.key))) {
-      const removals = mapChanges.filter(({ change }) => change.kind === 'remove' && change.key === key);
-      const innerChanges: DefinedChange[] = [];
-      for (const one of mapChanges) {
-        const { change } = one;
-        if (change.kind !== 'at' || change.key !== key) continue;
-        const isRemoved = removals.some((removal) => isAfter(removal, one));
-        innerChanges.push({ ...one, change: change.then, isEffective: one.isEffective && !isRemoved });
-      }
-      if (innerChanges.some(({ change, isEffective }) => isEffective && !takesAway(change))) {
-        entries.push([key, inner(innerChanges, commands)]);
-      }
+    for (const [key, atKey] of Map.groupBy(
+      changes as Changes<MapChange<unknown>>,
+      ({ change }) => change.key,
+    )) {
+      const removals = atKey.filter(({ change }) => change.kind === 'remove');
+      const ofValue = atKey.flatMap(({ change, ...one }) =>
+        change.kind === 'at' ? withRemovals({ ...one, change: change.then }, removals) : [],
+      );
+      const value = inner(ofValue);
+      const isMarked = survivingWrites(ofValue.filter(({ change }) => !takesAway(change))).length > 0;
+      if (isMarked || showsWrite(value)) entries.push([key, value ?? inner.unwritten ?? null]);
     }
     return Object.fromEntries(entries);
   };
-
-function effective<Change>(changes: readonly DefinedChange[]): Changes<Change> {
-  return (changes as Changes<Change>).filter(({ isEffective }) => isEffective);
-}
 
 interface PolicyCase {
   readonly policy: AnyPolicy;
@@ -218,10 +227,10 @@ export const simpleCases = {
     isOneWay: true,
     operation: fc.record({ op: fc.constant('advance'), to: fc.constantFrom(...statuses) }),
   },
-  addWins: { policy: addWinsSet(), definition: addWinsElements, operation: move },
-  removeWins: { policy: removeWinsSet(), definition: removeWinsElements, operation: move },
-  enableWins: { policy: enableWins, definition: enableWinsValue, operation: toggle },
-  disableWins: { policy: disableWins, definition: disableWinsValue, operation: toggle },
+  addWins: { policy: addWinsSet(), definition: elementsThat(hasUnremovedAdd), operation: move },
+  removeWins: { policy: removeWinsSet(), definition: elementsThat(hasAddAfterAllRemovals), operation: move },
+  enableWins: { policy: enableWins, definition: hasUnremovedAdd, operation: toggle },
+  disableWins: { policy: disableWins, definition: hasAddAfterAllRemovals, operation: toggle },
 } satisfies Record<string, PolicyCase>;
 
 /** Every policy with its definition and generated operations, by the name of a field. */

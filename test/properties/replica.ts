@@ -2,7 +2,7 @@ import { dotKey } from '@atoll/core/clocks/dot.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { applyEvent } from '@atoll/core/entity/apply-event.js';
+import { evolve } from '@atoll/core/entity/evolve.js';
 import {
   decodeEntity,
   emptyEntity,
@@ -10,31 +10,26 @@ import {
   type EntityState,
 } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
-import { attemptsAmong } from './entity-histories.js';
+import { replayLog } from './replay-log.js';
 
 /** One entity in a region that applies events as they arrive. */
 export interface Replica {
   readonly type: EntityType;
   readonly log: readonly Event[];
   readonly state: EntityState;
-  /** How often the state had to be computed again from the log. */
-  readonly rebuilds: number;
 }
 
 export function emptyReplica(type: EntityType): Replica {
-  return { type, log: [], state: emptyEntity, rebuilds: 0 };
+  return { type, log: [], state: emptyEntity };
 }
 
 /** Applies one event. An event that the replica has already must change nothing. */
 export function receive(replica: Replica, event: Event): Replica {
   const { type, state } = replica;
-  const applied = applyEvent(type, state, event, attemptsAmong(replica.log, event));
   const isKnown = replica.log.some(({ dot }) => dotKey(dot) === dotKey(event.dot));
   const log = isKnown ? replica.log : [...replica.log, event];
-  if (applied.kind === 'applied') return { ...replica, log, state: applied.state };
-  return { ...replica, log, state: rebuildFromLog(type, log), rebuilds: replica.rebuilds + 1 };
+  return { type, log, state: evolve(type, state, event, replica.log) };
 }
 
 /** Encodes and decodes the state, as a restart does. */
@@ -44,8 +39,8 @@ export function restart({ state, ...replica }: Replica): Replica {
 }
 
 /** Computes the state again from the log. */
-export function rebuild(replica: Replica): Replica {
-  return { ...replica, state: rebuildFromLog(replica.type, replica.log) };
+export function replay(replica: Replica): Replica {
+  return { ...replica, state: replayLog(replica.type, replica.log) };
 }
 
 /** The stored form of the state. Equal states have equal bytes. */

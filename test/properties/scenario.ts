@@ -3,13 +3,12 @@ import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { advanceTo, hybridClockStart, tick, type HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { emptyVector, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { boundMet, conflictsMetBy, openConflicts } from '@atoll/core/conflicts/conflicts.js';
-import { isLaterUse } from '@atoll/core/crdt/duplicates.js';
 import { nameInKey } from '@atoll/core/crdt/field-key.js';
 import type { AnyPolicy, Operation } from '@atoll/core/crdt/policy.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { applyEvent } from '@atoll/core/entity/apply-event.js';
+import { carriedByEvent, evolve } from '@atoll/core/entity/evolve.js';
 import {
   decideChange,
   type AcceptedChanges,
@@ -23,8 +22,8 @@ import {
   type EntityState,
 } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Conflict, DeleteRule, Event } from '@atoll/core/events/event.js';
+import { replayLog } from './replay-log.js';
 
 export type RegionName = 'eu' | 'us' | 'ap';
 
@@ -129,17 +128,25 @@ export class Scenario {
       const read = decodeEntity(stored);
       expect(entityValue(this.entityType, read)?.it, `value at ${name}, after a restart`).toEqual(value);
       expect(
-        entityValue(this.entityType, rebuildFromLog(this.entityType, log))?.it,
+        entityValue(this.entityType, replayLog(this.entityType, log))?.it,
         `value at ${name}, from the log`,
       ).toEqual(value);
     }
     return this;
   }
 
-  /** Expects exactly these open conflicts in all regions, also after computing the state again. For example `it/tea: kept eu:2, lost us:1`. */
+  /** Expects the same stored bytes in all regions, and from the log. */
+  thenSameBytes(): this {
+    const expected = canonicalText(encodeEntity(replayLog(this.entityType, this.logAt('eu'))));
+    for (const { name, state } of this.regions.values())
+      expect(canonicalText(encodeEntity(state)), `bytes at ${name}`).toBe(expected);
+    return this;
+  }
+
+  /** Expects exactly these open conflicts in all regions, also after computing the state again. For example `it/"tea": kept eu:2, lost us:1`. */
   thenConflicts(...expected: readonly string[]): this {
     for (const { name, log, state } of this.regions.values())
-      for (const one of [state, rebuildFromLog(this.entityType, log)])
+      for (const one of [state, replayLog(this.entityType, log)])
         expect(openConflicts(this.entityType, one).map(conflictText), `conflicts at ${name}`).toEqual(
           expected,
         );
@@ -215,7 +222,8 @@ export class Scenario {
     const entity = { type: this.entityType.name, id: '1' };
     const mutation = { id: as, digest: '' };
     const envelope = { shard: 0, prev: '', entity, kind, schemaVersion: 1, mutation };
-    const event = { ...envelope, ...stamp, changes: decided.changes };
+    const carried = carriedByEvent(this.entityType, region.state, kind, region.actor);
+    const event = { ...envelope, ...stamp, ...carried, changes: decided.changes };
     this.receive(region, {
       ...event,
       ...boundMet(conflictsMetBy(this.entityType, region.state, event), Infinity),
@@ -226,12 +234,8 @@ export class Scenario {
   private receive(region: Region, event: Event): void {
     if (includes(region.state.seen, event.dot)) return;
     region.clock = advanceTo(region.clock, event.time, this.wallMillis);
-    const attempts = region.log
-      .filter(({ mutation, dot }) => mutation.id === event.mutation.id && !isLaterUse(event, dot))
-      .map(({ dot }) => dot);
-    const applied = applyEvent(this.entityType, region.state, event, attempts);
+    region.state = evolve(this.entityType, region.state, event, region.log);
     region.log.push(event);
-    region.state = applied.kind === 'applied' ? applied.state : rebuildFromLog(this.entityType, region.log);
   }
 
   private region(name: RegionName): Region {

@@ -1,22 +1,141 @@
-import type { TextChange } from '@atoll/core/crdt/text/text-state.js';
-import type { Json } from '@atoll/core/encoding/json.js';
-import type { DefinedChange, FieldDefinition } from './entity-definition.js';
+/** The value of a text as a definition over a whole set of events, without regard to cost (PROTOCOL §§4, 5 and 11). */
+import { applyUpdate, Doc } from 'yjs';
+import { compareTimes } from '@atoll/core/clocks/hybrid-timestamp.js';
+import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { idsFrom, type IdRanges } from '@atoll/core/crdt/text/id-ranges.js';
+import {
+  charactersOf,
+  deletionOf,
+  readTextUpdate,
+  textRoot,
+  type TextUpdate,
+} from '@atoll/core/crdt/text/text-update.js';
+import { regionClientOf } from '@atoll/core/crdt/text/text.js';
+import { decodeBase64 } from '@atoll/core/encoding/base64.js';
+import type { JsonObject } from '@atoll/core/encoding/json.js';
+import type { DeleteRule, Event } from '@atoll/core/events/event.js';
 
-/** The words of the form `[a]` in a text or in the bytes of an update, sorted. */
-export function wordsIn(text: string): readonly string[] {
-  return (text.match(/\[[a-z]\]/g) ?? []).sort();
+/** An edit of the text or, without `update`, a removal of all that its event had seen. */
+interface Action {
+  readonly event: Event;
+  /** The position in the event. */
+  readonly index: number;
+  readonly update?: TextUpdate;
 }
 
-/**
- * The value of a text by definition, for histories in which only deletes of the entity remove characters: the words that the
- * effective changes inserted, whatever text they were made on.
- */
-export const insertedWords: FieldDefinition = (changes): Json =>
-  (changes as readonly DefinedChange<TextChange>[])
-    .filter(({ isEffective }) => isEffective)
-    .flatMap(({ change: { update } }) => wordsIn(latin1(update.bytes)))
-    .sort();
+type Edit = Required<Action>;
 
-function latin1(bytes: Uint8Array): string {
-  return String.fromCharCode(...bytes);
+/** Of one character. */
+type Id = `${number}:${number}`;
+
+/**
+ * The text has the characters of all events that are not erased. A character is deleted if:
+ *
+ * - an edit deletes it, or a removal had seen an edit that carried it;
+ * - an edit carried it that had missed a delete, under delete-wins;
+ * - a splice inserted it, and a later attempt of the command edited the text, or a removal had seen any attempt;
+ * - a splice inserted it, and an edit deletes the same character of another attempt that it was shown.
+ *
+ * @param log of an entity with one field
+ * @param key of the text, if the field is a map
+ */
+export function textByDefinition(rule: DeleteRule, log: readonly Event[], key?: string): string {
+  const erasures = log.filter(({ erasure }) => erasure !== undefined);
+  const events = log.filter(({ context }) => erasures.every(({ dot }) => includes(context, dot)));
+  const deletes = events.filter(({ kind }) => kind === 'delete');
+  const isLost = ({ event: { context } }: Action): boolean =>
+    rule === 'delete-wins' &&
+    deletes.some((one) => !deletes.some((twin) => isSameCommand(one, twin) && includes(context, twin.dot)));
+  const actions = events.flatMap((event) => actionsOf(event, rule, key));
+  const edits = actions.filter((action): action is Edit => action.update !== undefined);
+  const removals = actions.filter((action) => action.update === undefined && !isLost(action));
+  const isRemoved = (edit: Edit): boolean => removals.some((removal) => isAfter(removal, edit));
+  const counting = edits.filter(
+    (edit) => !isLost(edit) && !removals.some((one) => one.event === edit.event && isAfter(one, edit)),
+  );
+
+  function deletedByAttempts(splice: Edit): readonly Id[] {
+    const ofCommand = counting
+      .filter(({ event }) => isSameCommand(event, splice.event))
+      .filter(({ event }) => event.mutation.digest === splice.event.mutation.digest)
+      .sort((a, b) => compareTimes(a.event.time, b.event.time));
+    const inserted = listOf(splice.update.itemIds);
+    if (ofCommand.at(-1)?.event !== splice.event || ofCommand.some(isRemoved)) return inserted;
+    const shownAt = (version: VersionVector): Event | undefined =>
+      ofCommand.findLast(({ event }) => includes(version, event.dot))?.event;
+    const wasShown = (twin: Edit, { event }: Edit): boolean =>
+      [event, shownAt(event.context), shownAt(event.observed ?? event.context)].includes(twin.event);
+    const positionOf = (edit: Edit): number =>
+      ofCommand.filter(({ event }) => event === edit.event).indexOf(edit);
+    return ofCommand
+      .filter((twin) => positionOf(twin) === positionOf(splice) && textOf(twin) === textOf(splice))
+      .flatMap((twin) => {
+        const ids = listOf(twin.update.itemIds);
+        const gone = edits
+          .filter((edit) => wasShown(twin, edit))
+          .flatMap(({ update }) => listOf(update.deleted));
+        return inserted.filter((_, at) => gone.includes(ids[at] as Id));
+      });
+  }
+
+  const deleted = [
+    ...edits
+      .filter((edit) => isLost(edit) || isRemoved(edit))
+      .flatMap(({ update }) => listOf(update.itemIds)),
+    ...counting.filter((edit) => isSplice(edit, edits)).flatMap(deletedByAttempts),
+  ];
+  const document = new Doc({ guid: '' });
+  for (const { update } of edits) applyUpdate(document, update.bytes);
+  const deletion = deletionOf(rangesOf(deleted));
+  if (deletion) applyUpdate(document, deletion);
+  return document.getText(textRoot).toString();
+}
+
+function actionsOf(event: Event, rule: DeleteRule, key: string | undefined): readonly Action[] {
+  if (event.kind === 'delete') return rule === 'update-wins' ? [{ event, index: 0 }] : [];
+  return event.changes.flatMap(({ change }, index): readonly Action[] => {
+    const { at, remove, then = change } = change as JsonObject;
+    if ((at ?? remove) !== key) return [];
+    if (remove !== undefined) return [{ event, index }];
+    const bytes = decodeBase64((then as JsonObject).update as string) as Uint8Array;
+    return [{ event, index, update: readTextUpdate(bytes) as TextUpdate }];
+  });
+}
+
+function isSameCommand(a: Event, b: Event): boolean {
+  return a.mutation.id === b.mutation.id && a.kind === b.kind;
+}
+
+function isAfter(later: Action, earlier: Action): boolean {
+  if (later.event === earlier.event) return later.index > earlier.index;
+  return includes(later.event.context, earlier.event.dot);
+}
+
+/** Only a splice has new characters with the client id of its region. */
+function isSplice(edit: Edit, edits: readonly Edit[]): boolean {
+  const { itemIds } = edit.update;
+  if (itemIds.size !== 1 || !itemIds.has(regionClientOf(edit.event.dot.actor))) return false;
+  const first = listOf(itemIds)[0] as Id;
+  return !edits.some((other) => isAfter(edit, other) && listOf(other.update.itemIds).includes(first));
+}
+
+function textOf({ update }: Edit): string {
+  return update.items.map((item) => charactersOf(update, item)).join('');
+}
+
+function listOf(ids: IdRanges): readonly Id[] {
+  return [...ids].flatMap(([client, ranges]) =>
+    ranges.flatMap(([from, to]) =>
+      Array.from({ length: to - from }, (_, at): Id => `${client}:${from + at}`),
+    ),
+  );
+}
+
+function rangesOf(ids: readonly Id[]): IdRanges {
+  return idsFrom(
+    ids.map((id) => {
+      const [client, clock] = id.split(':').map(Number) as [number, number];
+      return { client, clocks: [clock, clock + 1] };
+    }),
+  );
 }

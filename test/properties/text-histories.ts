@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { applyUpdate, Doc, encodeStateAsUpdate } from 'yjs';
+import { emptyVector, intersection, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { text } from '@atoll/core/crdt/policies.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
 import type { TextState } from '@atoll/core/crdt/text/text-state.js';
@@ -12,14 +13,20 @@ import { scenario, type RegionName, type Scenario } from './scenario.js';
 export type TextStep =
   | { readonly kind: 'splice'; readonly at: RegionName; readonly edit: Edit }
   /** A yjs client edits its own document and sends the update. */
-  | { readonly kind: 'type'; readonly client: number; readonly at: RegionName; readonly edit: Edit }
+  | ({ readonly kind: 'type'; readonly at: RegionName; readonly edit: Edit } & Sender)
   /** A client sends its whole document. */
-  | { readonly kind: 'resend'; readonly client: number; readonly at: RegionName }
+  | ({ readonly kind: 'resend'; readonly at: RegionName } & Sender)
   /** A client starts again with the document that a region shows. */
   | { readonly kind: 'open'; readonly client: number; readonly at: RegionName }
   | { readonly kind: 'delete'; readonly at: RegionName }
   | { readonly kind: 'retry'; readonly at: RegionName; readonly command: number }
   | { readonly kind: 'send'; readonly from: RegionName; readonly to: RegionName };
+
+interface Sender {
+  readonly client: number;
+  /** Whether the client sends the version at which it opened its document. */
+  readonly hasObserved?: boolean;
+}
 
 interface Edit {
   readonly index: number;
@@ -35,6 +42,7 @@ export interface TextWeights {
 export function textSteps(weights: TextWeights, lengthMax = 20): fc.Arbitrary<readonly TextStep[]> {
   const at = fc.constantFrom<RegionName>('eu', 'us', 'ap');
   const client = fc.nat(1);
+  const hasObserved = fc.boolean();
   const edit = fc.record({
     index: fc.nat(12),
     remove: fc.constantFrom(0, 0, 0, 1, 3),
@@ -42,8 +50,11 @@ export function textSteps(weights: TextWeights, lengthMax = 20): fc.Arbitrary<re
   });
   const step: fc.Arbitrary<TextStep> = fc.oneof(
     { arbitrary: fc.record({ kind: fc.constant('splice' as const), at, edit }), weight: 5 },
-    { arbitrary: fc.record({ kind: fc.constant('type' as const), client, at, edit }), weight: 6 },
-    { arbitrary: fc.record({ kind: fc.constant('resend' as const), client, at }), weight: 2 },
+    {
+      arbitrary: fc.record({ kind: fc.constant('type' as const), client, hasObserved, at, edit }),
+      weight: 6,
+    },
+    { arbitrary: fc.record({ kind: fc.constant('resend' as const), client, hasObserved, at }), weight: 2 },
     { arbitrary: fc.record({ kind: fc.constant('open' as const), client, at }), weight: 3 },
     { arbitrary: fc.record({ kind: fc.constant('delete' as const), at }), weight: weights.delete },
     {
@@ -63,7 +74,9 @@ export interface TextHistory {
 
 interface Command {
   readonly id: string;
-  readonly operation: Operation | undefined;
+  /** Default: a delete. */
+  readonly operation?: Operation;
+  readonly read?: VersionVector | undefined;
 }
 
 /**
@@ -86,28 +99,34 @@ export function playTextSteps(
     return doc;
   };
   const clients = [open(), open()];
-  const send = (at: RegionName, operation: Operation | undefined, known?: Command): void => {
-    const command = known ?? { id: `origin.${commands.length}`, operation };
-    if (known === undefined) commands.push(command);
-    const isKnown = regions.logAt(at).some(({ mutation }) => mutation.id === command.id);
-    if (isKnown) return;
-    if (operation === undefined) regions.delete(at, { as: command.id });
-    else regions.write(at, operation, { as: command.id });
+  const opened = [emptyVector, emptyVector];
+  const execute = (at: RegionName, { id, operation, read }: Command): void => {
+    if (regions.logAt(at).some(({ mutation }) => mutation.id === id)) return;
+    const observed = read && intersection(read, regions.versionAt(at));
+    if (operation === undefined) regions.delete(at, { as: id });
+    else regions.write(at, operation, { as: id, ...(observed && { observed }) });
+  };
+  const send = (at: RegionName, parts: Omit<Command, 'id'>): void => {
+    const command = { id: `origin.${commands.length}`, ...parts };
+    commands.push(command);
+    execute(at, command);
   };
   for (const step of steps) {
     if (step.kind === 'send') regions.send(step.from, step.to);
-    else if (step.kind === 'delete') send(step.at, undefined);
-    else if (step.kind === 'splice') send(step.at, spliceOf(regions, step.at, step.edit));
+    else if (step.kind === 'delete') send(step.at, {});
+    else if (step.kind === 'splice') send(step.at, { operation: spliceOf(regions, step.at, step.edit) });
     else if (step.kind === 'retry') {
       const command = commands[step.command % Math.max(1, commands.length)];
-      if (command) send(step.at, command.operation, command);
+      if (command) execute(step.at, command);
     } else if (step.kind === 'open') {
       const state = regions.stateAt(step.at) as TextState | undefined;
       clients[step.client] = open(state?.content.bytes);
+      opened[step.client] = regions.versionAt(step.at);
     } else {
       const doc = clients[step.client] as Doc;
       const bytes = step.kind === 'type' ? edit(doc, step.edit) : encodeStateAsUpdate(doc);
-      send(step.at, { op: 'update', update: encodeBase64(bytes) });
+      const read = step.hasObserved ? opened[step.client] : undefined;
+      send(step.at, { operation: { op: 'update', update: encodeBase64(bytes) }, read });
     }
   }
   regions.heal();

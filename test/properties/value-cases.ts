@@ -3,15 +3,15 @@ import fc from 'fast-check';
 import * as policies from '@atoll/core/crdt/policies.js';
 import { noClusterView, type Operation } from '@atoll/core/crdt/policy.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
-import { applyEvent } from '@atoll/core/entity/apply-event.js';
+import { carriedByEvent, evolve } from '@atoll/core/entity/evolve.js';
 import { decideChange, type FieldOperation } from '@atoll/core/entity/decide-change.js';
 import { entityValue } from '@atoll/core/entity/declared-fields.js';
 import { emptyEntity } from '@atoll/core/entity/entity-state.js';
 import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { historySteps, sampleEntity } from './entity-histories.js';
 import { simpleCases } from './policy-definitions.js';
+import { replayLog } from './replay-log.js';
 
 export interface ValueCase extends Field {
   readonly operation: fc.Arbitrary<Operation>;
@@ -69,7 +69,7 @@ export const typeOf = (field: Field, onDelete: EntityType['onDelete'] = 'update-
 });
 
 export const valueAfter = (type: EntityType, events: readonly Event[]): JsonObject | null =>
-  entityValue(type, events.length === 0 ? emptyEntity : rebuildFromLog(type, events)) ?? null;
+  entityValue(type, events.length === 0 ? emptyEntity : replayLog(type, events)) ?? null;
 
 /** Decides and applies the changes as a region does. */
 export function withChanges(
@@ -79,7 +79,7 @@ export function withChanges(
   observesEarlierChanges: (operations: readonly FieldOperation[]) => boolean = () => false,
 ): readonly Event[] {
   const events = [...history];
-  let state = events.length === 0 ? emptyEntity : rebuildFromLog(type, events);
+  let state = events.length === 0 ? emptyEntity : replayLog(type, events);
   const cluster = { ...noClusterView, isStable: () => true };
   const read = state.seen;
   for (const operations of changes) {
@@ -107,10 +107,10 @@ export function withChanges(
       schemaVersion: 1,
       mutation: { id: `change-${dot.seq}`, digest: '' },
       changes: decided.changes,
+      ...carriedByEvent(type, state, 'update', dot.actor),
     };
     events.push(event);
-    const applied = applyEvent(type, state, event, []);
-    state = applied.kind === 'applied' ? applied.state : rebuildFromLog(type, events);
+    state = evolve(type, state, event);
   }
   return events;
 }

@@ -218,8 +218,6 @@ function responseText(response: Response): string {
       return epochName(response.promised);
     case 'leader':
       return `${response.region} leads ${epochName(response.epoch)}`;
-    case 'event':
-      return `done by ${name(response)}`;
     case 'mode':
       return `${response.mode} for now`;
     case 'outcome':

@@ -65,9 +65,12 @@ export function addEscrowCommands(cli: Command, invocation: Invocation): void {
     .option('--apply', 'make the change; without it, only show what would change')
     .action((flags: RevokeFlags) =>
       invocation.run(async (output) => {
-        // The lost region cannot respond: by default another region gets the request.
+        // Only the first remaining region by name revokes. Any other region names it in its rejection.
         const others = (await connectRegions(flags)).filter(({ region }) => region !== flags.from);
-        const region = chooseRegion(others, flags.region);
+        const region = chooseRegion(
+          others.toSorted((a, b) => (a.region < b.region ? -1 : 1)),
+          flags.region,
+        );
         return showRun(
           output,
           await revokeEscrow(region, { from: flags.from, dryRun: flags.apply !== true }),

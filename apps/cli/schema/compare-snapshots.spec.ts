@@ -305,12 +305,6 @@ describe('a rejected change', () => {
       stock({ max: 9 }),
     ],
     [
-      'cart.f was boundedCounter({ min: 0, escrowLease: { millis: 1000 } })',
-      escrow,
-      stock({ escrowLease: { millis: 1000 } }),
-      stock(),
-    ],
-    [
       'cart.f changes the rank of "c" from 1 to 2',
       /could go back.*packed: 0\.5/,
       statuses('a', 'c'),

@@ -66,7 +66,6 @@ interface PolicyOptions {
   readonly concurrent?: string;
   readonly min?: number;
   readonly max?: number | null;
-  readonly leaseMillis?: number;
   readonly statuses?: readonly string[];
   readonly ranks?: readonly number[];
   readonly merged?: true;
@@ -87,12 +86,11 @@ function fieldSnapshot({ policy, fallback, isRequired }: Field): FieldSnapshot {
   };
 }
 
-function policyText({ name, of, concurrent, min, max, leaseMillis }: PolicyOptions): string {
+function policyText({ name, of, concurrent, min, max }: PolicyOptions): string {
   const options = [
     concurrent !== undefined && `concurrent: '${concurrent}'`,
     min !== undefined && `min: ${min}`,
     typeof max === 'number' && `max: ${max}`,
-    leaseMillis !== undefined && `escrowLease: { millis: ${leaseMillis} }`,
   ].filter((option) => option !== false);
   const call = name.replace(/-(.)/g, (_dash, letter: string) => letter.toUpperCase());
   if (of) return `${call}(${policyText(of)})`;

@@ -52,7 +52,6 @@ function exitCodeOfProblem({ code, retryable }: RequestRejected): ExitCode {
     case 'not_leader':
     case 'no_majority':
     case 'no_quorum':
-    case 'escrow_lapsed':
       return exitCodes.unreachable;
     case 'not_caught_up':
     case 'not_yet_stable':

@@ -15,7 +15,7 @@ import { excerpt, UnreachableValue } from '@atoll/core/policies/unreachable-valu
 export interface Difference {
   /**
    * The operations of each change; no change if the entity has the wanted value. Send them in this order, each with the version of
-   * the present value as `observed`, or with that of the change before if it has a splice. There are several for siblings, for counters with an escrow lease, and for large values.
+   * the present value as `observed`, or with that of the change before if it has a splice. There are several for siblings and for large values.
    */
   readonly changes: readonly (readonly FieldOperation[])[];
   /** No operation concerns these fields. */

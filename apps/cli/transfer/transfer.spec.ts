@@ -59,7 +59,7 @@ const types = schema.defineAtoll({
     ticket: entity({
       fields: {
         name: lastWriterWins(),
-        left: boundedCounter({ min: 0, max: 9, escrowLease: { millis: 60_000 } }),
+        left: boundedCounter({ min: 0, max: 9 }),
       },
     }),
     setting: entity({ fields: { value: lastWriterWins() } }),
@@ -383,7 +383,7 @@ describe('atoll import', () => {
     expect(await imported()).toMatchObject({ code: 0, out: summary(0, 0, 8, 0) });
   });
 
-  it('writes a counter with an escrow lease, which changes without other fields', async () => {
+  it('writes a bounded counter together with another field', async () => {
     const imported = (left: number) => importInto('ticket', [{ id: 't', name: 'Gala', left }], '--update');
     expect(await imported(8)).toMatchObject({ bad: [], out: summary(1, 0, 0, 0) });
     expect(await imported(1)).toMatchObject({ bad: [], out: summary(0, 1, 0, 0) });

@@ -5,7 +5,6 @@ import type {
   BatchChange,
   DryRunEntity,
   EntityTypeDescription,
-  FieldOperation,
   JsonObject,
   ListedEntity,
   Problem,
@@ -164,9 +163,6 @@ export class ValueWriter {
     job.fewestOperations = Math.min(operations, job.fewestOperations);
     if (job.futileReads === futileReadsMax) return reject(job, 'other writes keep changing the entity');
     const { version } = present;
-    // A counter with an escrow lease accepts only mutation ids of its region.
-    const hasLease = ({ field }: FieldOperation): boolean =>
-      (type.fields[field]?.policy as JsonObject).leaseMillis !== undefined;
     const key =
       job.target.derivesMutationIds &&
       hash('sha256', JSON.stringify([type.name, id, version, planned.changes]), 'base64url');
@@ -176,7 +172,7 @@ export class ValueWriter {
       ...(value === null ? { kind: 'delete' } : { operations: change, observed: version }),
       ...(isRestoring && { restoring: true }),
       ifMatch: version,
-      mutationId: key && !change.some(hasLease) ? `${key}:${index}` : newMutationId(region.region),
+      mutationId: key ? `${key}:${index}` : newMutationId(region.region),
       note,
     }));
   }

@@ -13,12 +13,12 @@ import {
   removeWinsSet,
 } from '@atoll/core/crdt/policies.js';
 import { named } from '@atoll/core/entity/declared-fields.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { historySteps, playHistory } from '@atoll/test/properties/entity-histories.js';
 import { allPoliciesType, operationsOnFewFields } from '@atoll/test/properties/policy-definitions.js';
 import { scenario, type Scenario } from '@atoll/test/properties/scenario.js';
 import { propertyRuns } from '@atoll/test/scenario-size.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import { checkConflicts, type ListedConflict } from './check-conflicts.js';
 import type { HistoryEvent } from './history-event.js';
 
@@ -133,7 +133,7 @@ it.each(['update-wins', 'delete-wins'] as const)(
       fc.property(histories, (steps) => {
         const events = playHistory(type, steps);
         const conflicts = [
-          ...openConflicts(type, rebuildFromLog(type, events)),
+          ...openConflicts(type, replayLog(type, events)),
           ...events.flatMap(({ met = [] }) => met),
         ];
         const listed = named(type, conflicts).map((one) => ({

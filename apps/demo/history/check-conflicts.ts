@@ -18,6 +18,7 @@ import {
   compareEventTimes,
   groupByCommand,
   hasSeen,
+  includesEvent,
   type HistoryCommand,
   type HistoryEvent,
   type Seen,
@@ -107,11 +108,12 @@ function stepsAt(commands: readonly Step[], place: readonly string[]): readonly 
   });
 }
 
-/** Two writes can also conflict after each other: if a client had not read a sibling, or in a cycle of retries (PROTOCOL §5). */
+/** Two writes can also conflict after each other, if a client had not read a sibling. */
 function canConflict(sides: readonly Step[]): boolean {
   const needsNoConcurrency = (side: Step): boolean =>
-    side.attempts.some(({ observed }) => observed !== undefined && does(side, 'set-sibling')) ||
-    (side.attempts.length > 1 && does(side, 'set', 'set-sibling'));
+    side.attempts.some(({ observed }) => observed !== undefined && does(side, 'set-sibling'));
+  // A retried command can remove an element and add it again. It is then the last removal too, and is listed once.
+  if (sides.length === 1) return sides.some((side) => side.attempts.length > 1 && does(side, 'remove-wins'));
   return sides.some((a) => sides.some((b) => a !== b && (areConcurrent(a, b) || needsNoConcurrency(a))));
 }
 
@@ -126,7 +128,11 @@ function accountsFor(sides: readonly Step[], write: Step, place: readonly string
 
 /** The writes of a place that are in neither of the first two cases of the promise. */
 function hiddenWrites(type: EntityType, steps: readonly Step[]): readonly Step[] {
-  const contexts = steps.filter(canReplace).flatMap(({ attempts }) => attempts.map(({ context }) => context));
+  // An add replaces earlier adds of its element. That shows only if another attempt of it is removed.
+  const replacing = steps.filter(
+    (step) => canReplace(step) || (step.attempts.length > 1 && does(step, 'add')),
+  );
+  const contexts = replacing.flatMap(({ attempts }) => attempts.map(({ context }) => context));
   const views = [steps, ...contexts.map((context) => within(steps, context))];
   const shown = new Set(views.flatMap((view) => shownWrites(type, view)).map(({ canonical }) => canonical));
   return steps.filter((step) => endsWithWrite(step) && !shown.has(step.canonical));
@@ -137,47 +143,61 @@ function within(steps: readonly Step[], seen: Seen): readonly Step[] {
   return steps
     .map((step) => ({
       ...step,
-      attempts: step.attempts.filter(({ actor, seq }) => (seen[actor] ?? 0) >= seq),
+      attempts: step.attempts.filter((attempt) => includesEvent(seen, attempt)),
     }))
     .filter(({ attempts }) => attempts.length > 0);
 }
 
-/** The writes whose value a read shows after these steps. */
+/** One attempt of a step. */
+interface Attempt {
+  readonly step: Step;
+  readonly event: HistoryEvent;
+}
+
+/** The writes whose value a read shows after these steps. Each attempt is judged alone (PROTOCOL §5). */
 function shownWrites({ onDelete }: EntityType, steps: readonly Step[]): readonly Step[] {
-  const sawAll = (step: Step, others: readonly Step[]): boolean =>
-    others.every((other) => other === step || saw(step, other));
-  const winningDeletes = steps.filter(
-    ({ canonical }) => canonical.kind === 'delete' && onDelete === 'delete-wins',
-  );
-  const counted = steps.filter((step) => winningDeletes.includes(step) || sawAll(step, winningDeletes));
-  const winningRemovals = counted.filter((step) => does(step, 'remove-wins'));
-  const replacing = counted.filter(canReplace);
-  const left = counted
-    .filter((step) => endsWithWrite(step) && sawAll(step, winningRemovals))
-    .filter((write) => !replacing.some((later) => replaces(later, write, replacing)));
-  if (left.some((write) => does(write, 'contribute'))) return left;
-  const visible = left.some((write) => does(write, 'set')) ? left.toSorted(compareLatest).slice(-1) : left;
-  const values = new Set(visible.map(({ effects }) => effects.at(-1)?.value));
+  const sawAll = ({ step, event }: Attempt, others: readonly Attempt[]): boolean =>
+    others.every(
+      (other) =>
+        other.step === step ||
+        others.some((twin) => twin.step === other.step && includesEvent(event.context, twin.event)),
+    );
+  const all = steps.flatMap((step) => step.attempts.map((event) => ({ step, event })));
+  const winningDeletes = all.filter(({ event }) => event.kind === 'delete' && onDelete === 'delete-wins');
+  const counted = all.filter((one) => !winningDeletes.includes(one) && sawAll(one, winningDeletes));
+  const winningRemovals = counted.filter(({ step }) => does(step, 'remove-wins'));
+  const left = withoutReplaced(counted).filter((write) => sawAll(write, winningRemovals));
+  if (left.some(({ step }) => does(step, 'contribute'))) return left.map(({ step }) => step);
+  const visible = left.some(({ step }) => does(step, 'set'))
+    ? left.toSorted((a, b) => compareEventTimes(a.event, b.event)).slice(-1)
+    : left;
+  const values = new Set(visible.map(({ step }) => step.effects.at(-1)?.value));
   return steps.filter((step) => endsWithWrite(step) && values.has(step.effects.at(-1)?.value));
 }
 
-/** Of retried commands that had seen each other, only the later one replaces the other (PROTOCOL §5). */
-function replaces(step: Step, write: Step, steps: readonly Step[]): boolean {
-  const removes = !step.effects.every(isWrite);
-  const usesObserved = !removes && does(step, 'set-sibling');
-  const covers = ({ context, observed = context }: HistoryEvent): boolean =>
-    hasSeen(usesObserved ? observed : context, write);
-  if (!step.attempts.some(covers)) return false;
-  if (compareLatest(step, write) > 0) return true;
-  if (removes) return !saw(write, step);
-  const reached = new Set([write]);
-  for (const from of reached)
-    for (const to of steps) if (to.effects.some(isWrite) && saw(from, to)) reached.add(to);
-  return !reached.has(step);
+/** Whatever replaces one attempt replaces the write, unless the remaining writes have only replaced each other's attempts. */
+function withoutReplaced(attempts: readonly Attempt[]): readonly Attempt[] {
+  const writes = attempts.filter(({ step }) => endsWithWrite(step));
+  const replacing = attempts.filter(({ step }) => canReplace(step));
+  const gone = writes.filter((write) => replacing.some((later) => replaces(later, write)));
+  const goneTwinsOf = ({ step }: Attempt): readonly Attempt[] => gone.filter((twin) => twin.step === step);
+  const left = writes.filter((write) => !gone.includes(write));
+  let crosswise = left.filter((write) => goneTwinsOf(write).length > 0 && !does(write.step, 'contribute'));
+  for (let before: readonly Attempt[] = []; before.length !== crosswise.length;) {
+    before = crosswise;
+    crosswise = before.filter((write) =>
+      goneTwinsOf(write).every((twin) =>
+        before.some(
+          ({ event: { context } }) =>
+            includesEvent(context, twin.event) && !includesEvent(context, write.event),
+        ),
+      ),
+    );
+  }
+  return left.filter((write) => goneTwinsOf(write).length === 0 || crosswise.includes(write));
 }
 
-function compareLatest(a: HistoryCommand, b: HistoryCommand): number {
-  const latestOf = ({ attempts }: HistoryCommand): HistoryEvent =>
-    attempts.reduce((latest, one) => (compareEventTimes(one, latest) > 0 ? one : latest));
-  return compareEventTimes(latestOf(a), latestOf(b));
+function replaces({ step, event: { context, observed = context } }: Attempt, write: Attempt): boolean {
+  const usesObserved = step.effects.every(isWrite) && does(step, 'set-sibling');
+  return includesEvent(usesObserved ? observed : context, write.event);
 }

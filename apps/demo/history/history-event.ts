@@ -64,16 +64,18 @@ function compareEventDots(a: HistoryEvent, b: HistoryEvent): number {
   return a.seq - b.seq;
 }
 
+export function includesEvent(seen: Seen, { actor, seq }: HistoryEvent): boolean {
+  return (seen[actor] ?? 0) >= seq;
+}
+
 /** True if the version vector contains the command: any of its events is enough. */
 export function hasSeen(seen: Seen, { attempts }: HistoryCommand): boolean {
-  return attempts.some(({ actor, seq }) => (seen[actor] ?? 0) >= seq);
+  return attempts.some((attempt) => includesEvent(seen, attempt));
 }
 
-/** x is before y if the context of every event of y contains x. */
-function isBefore(x: HistoryCommand, y: HistoryCommand): boolean {
-  return y.attempts.every(({ context }) => hasSeen(context, x));
-}
-
+/** True if an attempt of x and an attempt of y had not seen each other. */
 export function areConcurrent(x: HistoryCommand, y: HistoryCommand): boolean {
-  return x !== y && !isBefore(x, y) && !isBefore(y, x);
+  const isConcurrent = (a: HistoryEvent, b: HistoryEvent): boolean =>
+    !includesEvent(a.context, b) && !includesEvent(b.context, a);
+  return x !== y && x.attempts.some((a) => y.attempts.some((b) => isConcurrent(a, b)));
 }

@@ -321,7 +321,8 @@ export class MemoryDatabase {
     for (const dot of part.newlyApplied) table.unapplied.delete(dotKey(dot));
     for (const row of [...part.mutations, ...part.receivedKeys]) {
       const attempts = this.mutations.get(row.id) ?? new Map<string, MutationRow>();
-      this.mutations.set(row.id, attempts.set(mutationKey(row), row));
+      const use = part.receivedKeys.includes(row) ? row.createdMillis : 0;
+      this.mutations.set(row.id, attempts.set(mutationKey(row, use), row));
     }
     if (part.promised !== undefined) table.promised = part.promised;
     for (const row of part.discarded) table.discarded.set(dotKey(row.dot), row);
@@ -334,7 +335,11 @@ export class MemoryDatabase {
     for (const { entity } of part.erasures ?? [])
       table.outbox = table.outbox.filter((row) => entityKey(row.entity) !== entityKey(entity));
     for (const record of part.outbox ?? []) this.addToOutbox(part.shard, record);
-    for (const row of part.discardedMutations) this.mutations.get(row.id)?.delete(mutationKey(row));
+    for (const row of part.discardedMutations) {
+      const attempts = this.mutations.get(row.id);
+      for (const [key, stored] of attempts ?? [])
+        if (mutationKey(stored) === mutationKey(row) && stored.dot.seq === row.dot.seq) attempts?.delete(key);
+    }
   }
 }
 
@@ -412,8 +417,8 @@ function rejectUnstorable(...texts: readonly string[]): void {
     throw new CommitRejected('a string with U+0000 cannot be stored');
 }
 
-function mutationKey(row: MutationRow): string {
-  return `${row.groupIndex} ${row.dot.actor} ${row.caller}`;
+function mutationKey(row: MutationRow, use = 0): string {
+  return `${use} ${row.groupIndex} ${row.dot.actor} ${row.caller}`;
 }
 
 export function compareMutations(a: MutationRow, b: MutationRow): number {

@@ -92,12 +92,15 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: ['type', 'policy'],
   },
   duplicate_events_total: {
-    help: 'Events that were ignored because another event of the same retried command counts',
+    help: 'Applied events whose command had an applied attempt already',
     labels: [],
   },
-  rebuilds_total: { help: 'Entities whose state was computed again from their log', labels: ['type'] },
-  rebuild_events_read_total: {
-    help: 'Stored events that were read to compute an entity again',
+  attempts_read_total: {
+    help: 'Applied events that were read again, because another attempt of their command arrived',
+    labels: [],
+  },
+  events_replayed_total: {
+    help: 'Stored events that were replayed: for a point-in-time read, a checkpoint, a compaction or a verification',
     labels: ['type'],
   },
   events_compacted_total: { help: 'Events that a base snapshot has replaced', labels: ['type'] },
@@ -110,7 +113,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: ['from', 'result'],
   },
   escrow_revocations_total: {
-    help: 'Entities whose escrow was taken over from a region that does not respond',
+    help: 'Entities whose escrow was taken over from a removed region',
     labels: ['from'],
   },
   batches_fenced_total: {

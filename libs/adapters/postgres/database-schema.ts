@@ -175,13 +175,15 @@ create table atoll.mutation (
   group_index integer not null,
   shard smallint not null,
   actor smallint not null,
+  -- Separates the uses of a received idempotency key, which its region accepts again after the retention. Otherwise 0.
+  use_number integer not null default 0,
   id text collate "C" not null,
   entity_type text collate "C" not null,
   entity_id text collate "C" not null,
   digest text not null,
   -- Name of the access token, or empty.
   caller text collate "C" not null,
-  primary key (id, group_index, actor, caller)
+  primary key (id, group_index, actor, caller, use_number)
 );
 create index mutation_created on atoll.mutation (created_millis);
 

@@ -5,7 +5,6 @@ import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { declaredField, entityValue } from '@atoll/core/entity/declared-fields.js';
 import { encodeEntity, storedValue } from '@atoll/core/entity/entity-state.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import {
   addWinsMap,
   addWinsSet,
@@ -33,6 +32,7 @@ import {
 import { execute } from '@atoll/test/integration/own-database.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { eventOf } from '@atoll/test/properties/make-event.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import { DatabaseRejected } from './failures.js';
 import { ownProtocol } from '@atoll/engine/ports/protocol-version.js';
 import { migrate } from './migrate.js';
@@ -522,7 +522,7 @@ describe('SQL views', () => {
       [set('us:1', 'priority', 'high'), set('us:2', 'priority', null, 'us:1')],
       [set('us:1', 'note', null)],
       [set('us:1', 'note', 'a'), set('eu:1', 'note', null)],
-    ].map((events) => rebuildFromLog(before, events));
+    ].map((events) => replayLog(before, events));
     const entities = states.map((state, id) => ({
       ...entityRow(cart(`${id}`)),
       state: value(encodeEntity(state)),

@@ -134,11 +134,10 @@ const eraseRequest = z
 
 const revokeEscrowRequest = z
   .strictObject({
-    from: z
-      .string()
-      .min(1)
-      .max(64)
-      .meta({ description: 'The region that loses its escrow to the region that receives this request' }),
+    from: z.string().min(1).max(64).meta({
+      description:
+        'The region that loses its escrow. Send the request to the first remaining region by name, which gets it',
+    }),
     databaseIsDestroyed: z.literal(true).meta({
       description:
         'Confirms that the database of that region is destroyed. All other regions must have removed the region before',

@@ -318,8 +318,7 @@ const history = z
             .int()
             .meta({ description: 'The number of sides that did not fit into `met`' }),
           lost: z.boolean().meta({
-            description:
-              'The event, or a part of it, lost against a concurrent delete, removal or revocation of escrow',
+            description: 'The event, or a part of it, lost against a concurrent delete or removal',
           }),
           hash: z.string(),
           prev: z.string(),

@@ -59,9 +59,8 @@ export function restoreSide(
   if (isOpen && conflict.version !== present.version)
     return { kind: 'outdated', reason: 'the entity has changed; read it and its conflicts again' };
   if (side.kind === 'delete') {
-    // The delete has won, so an entity that exists was created after it.
-    const hasWon = conflict.sides.every(({ kind, kept }) => kept === (kind === 'delete'));
-    if (hasWon && present.value !== null) return keepPresent(type, present);
+    // If the delete has won, an entity that exists was created after it.
+    if (side.kept && present.value !== null) return keepPresent(type, present);
     return { kind: 'delete', operations: [], left: [] };
   }
   if (isOpen && conflict.field === '*') return restoreEntity(type, conflict, side, present);

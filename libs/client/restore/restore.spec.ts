@@ -38,7 +38,12 @@ const schema = defineAtoll({
   },
 });
 type Operation = EntityOperation<typeof draft>;
-type Write = readonly Operation[] | 'delete';
+/** The regions that execute the same `RetriedWrite` use one mutation id. */
+interface RetriedWrite {
+  readonly key: string;
+  readonly operations: readonly Operation[];
+}
+type Write = readonly Operation[] | RetriedWrite | 'delete';
 type Region = 'us' | 'eu';
 
 const tokenOf = (user: string): string => `the-access-token-of-${user}`;
@@ -85,8 +90,16 @@ async function conflicting(
   const id = String((ids += 1));
   const at = (region: Region, user = 'ada'): EntityApi<typeof draft> =>
     client(region, { connectMillis: 60_000 }, tokenOf(user)).session()[type];
-  const write = (region: Region, one: Write) =>
-    one === 'delete' ? at(region).delete(id) : at(region).change(id, one);
+  const write = (region: Region, one: Write) => {
+    if (one === 'delete') return at(region).delete(id);
+    if (!('key' in one)) return at(region).change(id, one);
+    const operations = one.operations as readonly FieldOperation[];
+    return regionOf(client(region), region).change(
+      { type, id },
+      { operations },
+      { mutationId: `${id}-${one.key}` },
+    );
+  };
   const heal = () => {
     servers.heal();
     return everywhere(async (session) => ({
@@ -444,4 +457,73 @@ it('does not bring back again what one region has restored while the other delet
   const doc = await conflicting('draft', { us: ['delete', [views(5)]], eu: ['delete', [slot('noon')]] });
   await doc.restore(isEdit);
   await doc.expectResolved({ views: 5, slot: 'noon' });
+});
+
+describe('restoring a side of a conflict between a delete and retried writes', () => {
+  const two: Write = { key: 'two', operations: [views(2)] };
+  const three: Write = { key: 'three', operations: [views(3), title('Retried')] };
+  const start = [title('Plan'), views(100)];
+
+  it.each([
+    ['the edit', isEdit],
+    ['the delete', isDelete],
+  ])('keeps the writes that followed the delete in one region, for %s', async (_name, isChosen) => {
+    const doc = await conflicting('record', { eu: ['delete', two, three], us: [three, two] }, start);
+    const { conflict, basedOn, restore } = await doc.choose(isChosen);
+    expect(basedOn.value).toMatchObject({ views: 5 });
+    expect(conflict.sides.filter(isLost)).toEqual([]);
+    expect((await doc.at('us').history(doc.id)).entries.filter(({ lost }) => lost)).toEqual([]);
+    await restore();
+    await doc.expectResolved({ views: 5 });
+    await expect(doc.restore(isEdit, 'past')).rejects.toThrow('could count twice');
+  });
+
+  it('adds only a further write that was not retried', async () => {
+    const us = [three, two, [views(10)]];
+    const doc = await conflicting('record', { eu: ['delete', two, three], us }, start);
+    await doc.restore(isLost);
+    await doc.expectResolved({ views: 15 });
+  });
+
+  it('brings back a write once that both regions executed after their own deletes', async () => {
+    const doc = await conflicting('record', { eu: ['delete', two], us: ['delete', two] }, start);
+    await doc.restore(isLost);
+    await doc.expectResolved({ views: 2 });
+  });
+
+  describe.each([
+    ['update-wins', 'draft'],
+    ['delete-wins', 'record'],
+  ] as const)('under %s', (_rule, type) => {
+    it('has no conflict if the delete had seen the only write', async () => {
+      const doc = await conflicting(type, { eu: [two, 'delete'], us: [two] }, start);
+      await doc.expectResolved(null);
+    });
+
+    it('counts a deleted write once if it comes back with the entity', async () => {
+      const doc = await conflicting(type, { eu: [two, 'delete'], us: [[views(10)], two] }, start);
+      await doc.restore(isEdit);
+      await doc.expectResolved({ title: 'Plan', views: 112 });
+    });
+
+    it('does not write deleted writes into an entity that was created again', async () => {
+      const eu: Write[] = [three, two, 'delete', [title('Newer'), views(1)]];
+      const doc = await conflicting(type, { eu, us: [two, three] }, start);
+      if (type === 'record') await expect(doc.restore(isEdit)).rejects.toThrow('no change');
+      await doc.restore(({ kept }) => kept);
+      await expect(doc.restore(isEdit, 'past')).rejects.toThrow('no change');
+      await doc.expectResolved({ title: 'Newer', views: 1 });
+    });
+  });
+
+  it('has no conflict under update-wins if the delete had seen all writes in another order', async () => {
+    const doc = await conflicting('draft', { eu: [three, two, 'delete'], us: [two, three] }, start);
+    await doc.expectResolved(null);
+  });
+
+  it('counts each write once under delete-wins if the delete had seen all in another order', async () => {
+    const doc = await conflicting('record', { eu: [three, two, 'delete'], us: [two, three] }, start);
+    await doc.restore(isEdit);
+    await doc.expectResolved({ title: 'Retried', views: 105 });
+  });
 });

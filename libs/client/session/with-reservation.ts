@@ -79,11 +79,7 @@ export function regionOfReservation(operations: readonly FieldOperation[]): stri
 }
 
 /** Rejections of a confirmation that prove that the units are not taken. `mutation_reused`: another attempt has cancelled. */
-const endedCodes: ReadonlySet<string> = new Set([
-  'reservation_not_found',
-  'mutation_reused',
-  'escrow_revoked',
-]);
+const endedCodes: ReadonlySet<string> = new Set(['reservation_not_found', 'mutation_reused']);
 
 /** The writes of one reservation. The region names it by the dot of the reserving event. */
 class Reservation {

@@ -1,19 +1,38 @@
 import { describe, expect, it } from 'vitest';
 import { dotOf, eventOf } from '@atoll/test/properties/make-event.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import { scenario, type Scenario } from '@atoll/test/properties/scenario.js';
-import { addWinsMap, addWinsSet, counter, lastWriterWins, removeWinsSet } from '../crdt/policies.js';
+import { dotKey } from '../clocks/dot.js';
+import {
+  addWinsMap,
+  addWinsSet,
+  boundedCounter,
+  counter,
+  lastWriterWins,
+  multiValue,
+  removeWinsSet,
+} from '../crdt/policies.js';
 import type { Operation } from '../crdt/policy.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import { checkReadiness } from '../entity/readiness.js';
 import { decodeEvent, encodeEvent } from '../events/event-codec.js';
 import type { Conflict } from '../events/event.js';
 import { boundMet, sidesOf } from './conflicts.js';
+import { LostWrites } from './lost-writes.js';
 
 const set = (value: string): Operation => ({ op: 'set', value });
 const at = (key: string, then: Operation): Operation => ({ op: 'at', key, then });
 const increment = (by: number): Operation => ({ op: 'increment', by });
 const add: Operation = { op: 'add', element: 'ann' };
 const remove: Operation = { op: 'remove', element: 'ann' };
+
+/** The events that the history marks. */
+function markedAsLost(regions: Scenario): readonly string[] {
+  const log = regions.logAt('eu');
+  const lost = new LostWrites(regions.type, replayLog(regions.type, log).attempts);
+  for (const event of log) lost.add(event);
+  return log.filter((event) => lost.isLost(event)).map(({ dot }) => dotKey(dot));
+}
 
 describe('an open conflict', () => {
   it('has one conflict per place, however many writes a partition had', () => {
@@ -47,7 +66,7 @@ describe('an open conflict', () => {
       .write('eu', add)
       .heal()
       .write('us', remove)
-      .thenMet('us', '*: kept us:1, lost eu:1')
+      .thenMet('us')
       .heal()
       .thenConflicts('*: kept us:1, lost eu:1');
   });
@@ -66,27 +85,174 @@ describe('an open conflict', () => {
   });
 });
 
-describe('a retried update', () => {
-  it('stays in conflict with a delete that only one attempt had seen', () => {
-    scenario(counter(), 'delete-wins')
-      .delete('us')
-      .write('eu', increment(1))
-      .write('eu', increment(2), { as: 'retried' })
-      .write('us', increment(2), { as: 'retried' })
+describe('a retried write', () => {
+  const [first, second] = [{ as: 'first' }, { as: 'second' }];
+
+  it.each([
+    ['a last-writer-wins register', lastWriterWins()],
+    ['a multi-value register', multiValue()],
+  ])('is in no conflict with the write that has replaced one attempt, in %s', (_, policy) => {
+    scenario(policy)
+      .write('us', set('old'), first)
+      .write('eu', set('old'), first)
+      .write('eu', set('new'))
       .heal()
-      .thenEverywhere(2)
-      .thenConflicts('*: kept eu:2 us:1, lost eu:1');
+      .thenEverywhere('new')
+      .thenConflicts();
   });
 
-  it('stays in conflict with a removal that only one attempt had seen', () => {
+  it('is in no conflict with the removal that had seen one attempt', () => {
+    scenario(removeWinsSet())
+      .write('us', add, first)
+      .write('eu', add, first)
+      .write('eu', remove)
+      .heal()
+      .thenEverywhere([])
+      .thenConflicts();
+  });
+
+  it('is in no conflict with a removal if one attempt had seen it', () => {
     scenario(removeWinsSet())
       .write('us', remove)
-      .write('eu', add)
-      .write('eu', add, { as: 'retried' })
-      .write('us', add, { as: 'retried' })
+      .write('eu', add, first)
+      .write('us', add, first)
       .heal()
       .thenEverywhere(['ann'])
-      .thenConflicts('it/"ann": kept eu:2 us:1, lost eu:1');
+      .thenConflicts();
+  });
+
+  it.each(['update-wins', 'delete-wins'] as const)(
+    'is in no conflict with the delete that had seen one attempt, with %s',
+    (rule) => {
+      scenario(counter(), rule)
+        .write('us', increment(1), first)
+        .write('eu', increment(1), first)
+        .delete('eu')
+        .write('eu', increment(2))
+        .heal()
+        .thenEverywhere(2)
+        .thenConflicts();
+    },
+  );
+
+  it('stays in conflict with a delete if the deleted attempt had not seen an earlier write', () => {
+    scenario(counter(), 'delete-wins')
+      .write('us', increment(1))
+      .write('us', increment(2), first)
+      .write('eu', increment(2), first)
+      .delete('eu')
+      .heal()
+      .thenEverywhere(undefined)
+      .thenConflicts('*: kept eu:2, lost eu:1');
+  });
+
+  it('stays in conflict with a delete if the deleted attempt wrote another place', () => {
+    scenario(addWinsMap(counter()), 'delete-wins')
+      .write('us', at('tea', increment(1)), first)
+      .write('eu', at('cup', increment(1)), first)
+      .delete('eu')
+      .heal()
+      .thenConflicts('*: kept eu:2, lost eu:1');
+  });
+
+  it('stays in conflict with a delete that the replaced attempt had seen', () => {
+    scenario(counter(), 'delete-wins')
+      .write('us', increment(1), first)
+      .delete('eu')
+      .write('eu', increment(1), first)
+      .write('eu', increment(2))
+      .heal()
+      .thenEverywhere(3)
+      .thenConflicts('*: kept eu:1 eu:2');
+  });
+
+  it('is no lost side if one attempt had seen the delete, also behind a later write', () => {
+    const regions = scenario(counter(), 'delete-wins')
+      .delete('eu')
+      .write('eu', increment(2), first)
+      .write('eu', increment(3), second)
+      .write('us', increment(3), second)
+      .write('us', increment(2), first)
+      .heal()
+      .thenEverywhere(5)
+      .thenConflicts('*: kept eu:1 eu:2');
+    expect(markedAsLost(regions)).toEqual([]);
+  });
+
+  it('keeps the conflict of an earlier write that missed the delete', () => {
+    const regions = scenario(counter(), 'delete-wins')
+      .delete('us')
+      .write('eu', increment(1))
+      .write('eu', increment(2), first)
+      .write('us', increment(2), first)
+      .heal()
+      .thenEverywhere(2)
+      .thenConflicts('*: kept eu:2 us:1');
+    expect(markedAsLost(regions)).toEqual(['eu~1:1']);
+  });
+
+  it('is a lost side if each attempt missed another delete', () => {
+    const regions = scenario(counter(), 'delete-wins')
+      .delete('eu')
+      .delete('us')
+      .write('eu', increment(1), first)
+      .write('us', increment(1), first)
+      .heal()
+      .thenEverywhere(undefined)
+      .thenConflicts('*: kept eu:1 us:1, lost eu:2');
+    expect(markedAsLost(regions)).toEqual(['eu~1:2', 'us~1:2']);
+  });
+
+  it('conflicts with a write that two regions executed in opposite orders', () => {
+    scenario(lastWriterWins())
+      .write('us', set('a'), first)
+      .write('us', set('b'), second)
+      .write('eu', set('b'), second)
+      .write('eu', set('a'), first)
+      .heal()
+      .thenEverywhere('a')
+      .thenConflicts('it: kept eu:2, lost eu:1');
+  });
+
+  it('is in no conflict if updates win, and a delete had seen an attempt of each write', () => {
+    const regions = scenario(counter());
+    for (const region of ['us', 'eu'] as const)
+      regions.write(region, increment(1), first).write(region, increment(2), second);
+    regions.delete('eu').heal().thenEverywhere(undefined).thenConflicts();
+  });
+
+  it('stays in conflict with a delete that takes an unseen change of a bounded counter, although updates win', () => {
+    scenario(boundedCounter({ min: 0 }))
+      .write('us', increment(1))
+      .write('us', increment(2), first)
+      .write('eu', increment(2), first)
+      .delete('eu')
+      .heal()
+      .thenEverywhere(undefined)
+      .thenConflicts('*: kept eu:2, lost eu:1');
+  });
+});
+
+describe('a retried removal', () => {
+  it('that adds the element again is the only side if each attempt missed another removal', () => {
+    const regions = scenario(removeWinsSet());
+    for (const region of ['eu', 'us'] as const)
+      regions.write(region, remove).write(region, [remove, add], { as: 'retried' });
+    regions.heal().thenEverywhere([]).thenConflicts('it/"ann": kept , lost eu:2');
+  });
+
+  it('wins against an add that had seen only an attempt from before a delete', () => {
+    const [removal, deletion] = [{ as: 'removal' }, { as: 'deletion' }];
+    const regions = scenario(removeWinsSet(), 'delete-wins')
+      .write('us', remove, removal)
+      .delete('us', deletion)
+      .write('us', add)
+      .delete('eu', deletion)
+      .write('eu', remove, removal)
+      .heal()
+      .thenEverywhere([])
+      .thenConflicts('it/"ann": kept eu:2, lost us:3');
+    expect(markedAsLost(regions)).toEqual(['us~1:3']);
   });
 });
 
@@ -179,18 +345,4 @@ describe('the limits of met', () => {
     expect(readinessWith('eu:1')).toEqual({ kind: 'ready' });
     expect(readinessWith('eu:2')).toEqual({ kind: 'quarantined', reason: 'invalid_change' });
   });
-});
-
-it('a removal names an edit that has lost to a delete, because a retry of the edit can end the open conflict', () => {
-  scenario(removeWinsSet(), 'delete-wins')
-    .write('eu', { op: 'add', element: 'tea' }, { as: 'retried' })
-    .delete('us')
-    .send('us', 'eu')
-    .write('eu', { op: 'remove', element: 'tea' })
-    .thenMet('eu', '*: kept us:1, lost eu:1')
-    .write('us', { op: 'add', element: 'tea' }, { as: 'retried' })
-    .write('us', { op: 'add', element: 'cup' })
-    .heal()
-    .thenEverywhere(['cup'])
-    .thenConflicts();
 });

@@ -6,17 +6,16 @@
  * A merge policy reports the conflicts in its field (`conflictsAt`). The entity's own heads show those with a delete.
  */
 
-import { sameDot, type Dot } from '../clocks/dot.js';
-import { seqOf, type VersionVector } from '../clocks/version-vector.js';
-import { canonicalDotOf, includesAttemptOf } from '../crdt/duplicates.js';
-import { policyOf } from '../crdt/field-key.js';
-import { headsThatMissedRemoval, sidesWhereRemovalsWin } from '../crdt/heads.js';
+import { compareDots, sameDot, type Dot } from '../clocks/dot.js';
+import type { VersionVector } from '../clocks/version-vector.js';
+import { canonicalDotOf, includesAttemptOf } from '../crdt/attempts.js';
+import { policyOf, scopeOfChange } from '../crdt/field-key.js';
 import { compareUtf8 } from '../encoding/canonical-json.js';
 import { getOrPut } from '../encoding/collections.js';
-import { removesSomething } from '../entity/checkpoint.js';
 import type { EntityState } from '../entity/entity-state.js';
-import { addsSomething, isBookkeeping } from '../entity/entity-type.js';
+import { addsSomething } from '../entity/entity-type.js';
 import { isErased } from '../entity/erasure.js';
+import { headsInConflict, type Head } from '../entity/heads.js';
 import { metDotsMax, type Conflict, type Event, type Place, type TypeOptions } from '../events/event.js';
 
 /** The field of a conflict between a delete and an update. */
@@ -75,18 +74,36 @@ function conflictsAt(type: TypeOptions, state: EntityState, { fieldKey, path }: 
   if (fieldKey === everyField) return conflictsWithDeletes(type, state);
   if (!state.fields.has(fieldKey)) return [];
   const found = policyOf(fieldKey).conflictsAt?.(state.fields.get(fieldKey), path) ?? [];
-  return found.map((conflict) => ({ fieldKey, ...conflict }));
+  return found.map((conflict) => ({ fieldKey, path: conflict.path, ...commandsAmong(conflict, state) }));
 }
 
-function conflictsWithDeletes(
-  { onDelete }: TypeOptions,
-  { heads, deletes, liveUpdates }: EntityState,
-): readonly Conflict[] {
-  const updates = headsThatMissedRemoval(heads);
-  if (updates.length === 0) return [];
-  if (onDelete === 'update-wins') return [{ fieldKey: everyField, path: [], kept: updates, lost: deletes }];
-  const isLive = ({ actor, seq }: Dot): boolean => seqOf(liveUpdates, actor) === seq;
-  return [{ fieldKey: everyField, path: [], ...sidesWhereRemovalsWin(updates, deletes, isLive) }];
+function conflictsWithDeletes({ onDelete }: TypeOptions, state: EntityState): readonly Conflict[] {
+  const heads = headsInConflict(state.heads);
+  if (heads.length === 0) return [];
+  const { deletes, exists, hasBoundedCounter } = state;
+  const dotsOf = (some: readonly Head[]): readonly Dot[] => some.map(({ dot }) => dot);
+  if (onDelete === 'update-wins' && exists)
+    return [{ ...wholeEntity, ...commandsAmong({ kept: dotsOf(heads), lost: deletes }, state) }];
+  // The deletes had seen other attempts of all that these heads wrote. Only a bounded counter can have lost a change.
+  if (onDelete === 'update-wins' && !hasBoundedCounter) return [];
+  // A restore of a lost side writes it again, so a command is lost only if none of its attempts counts.
+  const counts = ({ missedDelete }: Head): boolean => exists && missedDelete === 'attempt';
+  const sides = {
+    kept: [...deletes, ...dotsOf(heads.filter(counts))],
+    lost: dotsOf(heads.filter((head) => !counts(head))),
+  };
+  return [{ ...wholeEntity, ...commandsAmong(sides, state) }];
+}
+
+type Sides = Pick<Conflict, 'kept' | 'lost'>;
+
+/** Names each command once, by its canonical attempt. One that removes an element and adds it again is a side only for the add. */
+function commandsAmong(sides: Sides, { attempts }: EntityState): Sides {
+  const [kept, lost] = [sides.kept, sides.lost].map((dots) => {
+    const canonical = dots.map((dot) => canonicalDotOf(dot, attempts)).sort(compareDots);
+    return canonical.filter((dot, at) => at === 0 || !sameDot(dot, canonical[at - 1] as Dot));
+  }) as [Dot[], Dot[]];
+  return { kept: kept.filter((dot) => !lost.some((other) => sameDot(other, dot))), lost };
 }
 
 /**
@@ -104,23 +121,17 @@ export function conflictsMetBy(
   if (event.kind === 'delete') return openConflicts(type, state);
   const met = changedPlaces(state, event).flatMap((place) => conflictsAt(type, state, place));
   const withDeletes = conflictsWithDeletes(type, state);
-  if (withDeletes.length > 0 && (addsSomething(event) || canRemoveLostWrites(type, event)))
-    met.push(...withDeletes);
+  if (withDeletes.length > 0 && addsSomething(event)) met.push(...withDeletes);
   return met.sort(comparePlaces);
-}
-
-/** A retry can make a lost write count, and end its open conflict. A removal then takes away a write that its region had not shown. */
-function canRemoveLostWrites(type: TypeOptions, event: Pick<Event, 'kind' | 'changes'>): boolean {
-  return type.onDelete === 'delete-wins' && removesSomething(event) && !isBookkeeping(event);
 }
 
 /** The places of an update that can have conflicts. No place is below another, so no part of the state is visited twice. */
 function changedPlaces(state: EntityState, { changes }: Pick<Event, 'changes'>): readonly Place[] {
   const places: Place[] = [];
-  for (const { fieldKey, change } of changes) {
-    const policy = policyOf(fieldKey);
-    if (policy.conflictsAt && state.fields.has(fieldKey))
-      places.push({ fieldKey, path: policy.scopeOf(policy.readChange(change)).path });
+  for (const change of changes) {
+    const { fieldKey } = change;
+    if (policyOf(fieldKey).conflictsAt && state.fields.has(fieldKey))
+      places.push({ fieldKey, path: scopeOfChange(change).path });
   }
   const outermost: Place[] = [];
   for (const place of places.sort(comparePlaces)) {

@@ -1,5 +1,6 @@
-import { sameDot } from '../clocks/dot.js';
+import { sameDot, type Dot } from '../clocks/dot.js';
 import { includes } from '../clocks/version-vector.js';
+import { attemptsOf } from '../crdt/attempts.js';
 import { declaredFields } from '../entity/declared-fields.js';
 import type { EntityState } from '../entity/entity-state.js';
 import type { EntityType } from '../entity/entity-type.js';
@@ -16,10 +17,12 @@ export function hasUnreadSiblings(
   state: EntityState,
   { dot: own, observed }: Pick<Event, 'dot' | 'observed'>,
 ): boolean {
+  const isKnown = (dot: Dot): boolean =>
+    sameDot(dot, own) || (observed !== undefined && includes(observed, dot));
   for (const { fieldKey, policy } of declaredFields(type)) {
     if (!policy.replacesObserved || !state.fields.has(fieldKey)) continue;
     for (const { kept } of policy.conflictsAt?.(state.fields.get(fieldKey), []) ?? [])
-      if (kept.some((dot) => !sameDot(dot, own) && !(observed && includes(observed, dot)))) return true;
+      if (kept.some((dot) => !attemptsOf(dot, state.attempts).some(isKnown))) return true;
   }
   return false;
 }

@@ -4,7 +4,7 @@
  */
 import type { Dot } from '../clocks/dot.js';
 import type { VersionVector } from '../clocks/version-vector.js';
-import { includesAttemptOf } from '../crdt/duplicates.js';
+import { includesAttemptOf } from '../crdt/attempts.js';
 import { findPolicy, nameInKey, policyOf } from '../crdt/field-key.js';
 import { onlyRemoves } from '../crdt/policy.js';
 import { declaredName } from '../entity/declared-fields.js';
@@ -45,12 +45,12 @@ export function findUnseenEffects(
 ): readonly Effect[] {
   const isUnseen = (dot: Dot): boolean => !includesAttemptOf(seen, dot, state.attempts);
   if (event.kind === 'delete') {
-    const hasUnseenUpdate = [...state.liveUpdates].some(([actor, seq]) => isUnseen({ actor, seq }));
+    const hasUnseenUpdate = state.exists && state.heads.some(({ dot }) => isUnseen(dot));
     return type.onDelete === 'update-wins' && hasUnseenUpdate ? [entityWrite] : [];
   }
   const doesDeleteWin = type.onDelete === 'delete-wins' || returnsUnits(event);
   const hasUnseenDelete = doesDeleteWin && state.deletes.some(isUnseen);
-  const overridesDelete = hasUnseenDelete && (state.liveUpdates.size > 0 || addsSomething(event));
+  const overridesDelete = hasUnseenDelete && (state.exists || addsSomething(event));
   const unseen = { write: new Map<string, Effect>(), removal: new Map<string, Effect>() };
   for (const { fieldKey, change: json } of event.changes) {
     const policy = policyOf(fieldKey);
@@ -72,6 +72,6 @@ export function findUnseenEffects(
 function returnsUnits({ changes }: Changes): boolean {
   return changes.some(({ fieldKey, change: json }) => {
     const policy = policyOf(fieldKey);
-    return policy.resetsOnDelete === true && onlyRemoves(policy, policy.readChange(json));
+    return policy.alwaysLosesToDeletes === true && onlyRemoves(policy, policy.readChange(json));
   });
 }

@@ -5,6 +5,7 @@ import { entityTypeOf, eventOf } from '@atoll/test/properties/make-event.js';
 import { allPoliciesType, operationsOnFewFields } from '@atoll/test/properties/policy-definitions.js';
 import { emptyReplica, receive } from '@atoll/test/properties/replica.js';
 import { withChunksOf } from '@atoll/test/properties/with-chunks-of.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import {
   cachedStateJson,
@@ -13,7 +14,6 @@ import {
   storedValue,
   type EntityState,
 } from '../entity/entity-state.js';
-import { rebuildFromLog } from '../entity/rebuild-from-log.js';
 import { addWinsMap, addWinsSet, counter } from './policies.js';
 
 function expectCanonical(state: EntityState): void {
@@ -57,5 +57,5 @@ test('the cached JSON is canonical for keys that UTF-8, UTF-16 and objects order
       ['set:awset', { add: key }] as const,
       ['map:map(counter)', { at: String(key), then: { by: 1 } }] as const,
     ]);
-    expectCanonical(rebuildFromLog(type, [eventOf('us:1', { changes })]));
+    expectCanonical(replayLog(type, [eventOf('us:1', { changes })]));
   }));

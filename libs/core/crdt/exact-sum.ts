@@ -38,3 +38,9 @@ export function decodeSum(json: Json | undefined): ExactSum {
   );
   return typeof json === 'number' ? json : BigInt(json);
 }
+
+/** Reads a result of `encodeSum` from another region; `undefined` if it is malformed. */
+export function readSum(json: Json | undefined): ExactSum | undefined {
+  if (typeof json === 'number') return Number.isSafeInteger(json) ? json : undefined;
+  return typeof json === 'string' && /^-?\d{1,40}$/.test(json) ? addExactly(BigInt(json), 0) : undefined;
+}

@@ -23,7 +23,6 @@ const codes: readonly (readonly [string, AnyPolicy])[] = [
   ['text', policies.text()],
   ['map(map(lww))', policies.addWinsMap(policies.addWinsMap(policies.lastWriterWins(schema)))],
   ['bounded(0,)', policies.boundedCounter({ min: 0 })],
-  ['bounded(0,,5000)', policies.boundedCounter({ min: 0 }, { leaseMillis: 5_000 })],
   ['bounded(-3,10)', policies.boundedCounter({ min: -3, max: 10 })],
 ];
 
@@ -66,17 +65,10 @@ it.each([
     '3,3',
     '3,1',
     '0,,',
-    '0,1,1000,1',
+    '0,1,1000',
   ]
     .concat('-9007199254740991,9007199254740991')
     .map((options) => `a:bounded(${options})`),
 ])('INV-14: makes no policy from %j', (fieldKey) => {
   expect(findPolicy(fieldKey as FieldKey)).toBeUndefined();
 });
-
-it.each(['a:bounded(0,,0)', 'a:bounded(0,,-1)'] as const)(
-  'INV-14: does not throw for the lease in %s',
-  (fieldKey) => {
-    expect(() => findPolicy(fieldKey)).not.toThrow();
-  },
-);

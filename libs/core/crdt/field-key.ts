@@ -1,7 +1,7 @@
 import { assert } from '../encoding/assert.js';
-import type { FieldKey } from '../events/event.js';
+import type { FieldChange, FieldKey } from '../events/event.js';
 import { policyFromCode } from './policies.js';
-import type { AnyPolicy } from './policy.js';
+import type { AnyPolicy, ChangeScope } from './policy.js';
 
 /**
  * Names of types and fields. They are used as JSON keys, URL path segments, names of SQL views and TypeScript properties. Objects
@@ -40,4 +40,10 @@ export function policyOf(fieldKey: FieldKey): AnyPolicy {
   const policy = findPolicy(fieldKey);
   assert(policy !== undefined, 'INV-14: an event with an unknown policy is quarantined');
   return policy;
+}
+
+/** The part of its field that a change of an applied event affects. */
+export function scopeOfChange({ fieldKey, change }: FieldChange): ChangeScope {
+  const policy = policyOf(fieldKey);
+  return policy.scopeOf(policy.readChange(change));
 }

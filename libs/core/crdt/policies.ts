@@ -48,7 +48,7 @@ const makers: Readonly<Record<string, (options: string) => AnyPolicy | undefined
   lww: () => lastWriterWins(),
   map(code) {
     const inner = policyFromCode(code);
-    return inner && !inner.resetsOnDelete ? addWinsMap(inner) : undefined;
+    return inner && !inner.alwaysLosesToDeletes ? addWinsMap(inner) : undefined;
   },
   max: maxRegister,
   min: minRegister,
@@ -67,12 +67,9 @@ export function policyFromCode(code: string): AnyPolicy | undefined {
 
 function makeBoundedCounter(options: string): AnyPolicy | undefined {
   const numbers = options.split(',').map((one) => (one === '' ? undefined : Number(one)));
-  const [min, max, leaseMillis] = numbers;
+  const [min, max] = numbers;
   if (min === undefined || !numbers.every((one) => one === undefined || Number.isSafeInteger(one)))
     return undefined;
   if (max !== undefined && (max <= min || !Number.isSafeInteger(max - min))) return undefined;
-  return boundedCounter(
-    max === undefined ? { min } : { min, max },
-    leaseMillis === undefined ? {} : { leaseMillis },
-  );
+  return boundedCounter(max === undefined ? { min } : { min, max });
 }

@@ -1,5 +1,6 @@
 import { dotKey, type Dot } from '../clocks/dot.js';
 import type { HybridTimestamp } from '../clocks/hybrid-timestamp.js';
+import { decodeVector, type VersionVector } from '../clocks/version-vector.js';
 import { assert } from '../encoding/assert.js';
 import type { Json, JsonObject } from '../encoding/json.js';
 
@@ -64,4 +65,10 @@ export function decodeTime(json: Json | undefined): HybridTimestamp {
     counter: storedNumber(counter),
     actor: storedString(actor),
   };
+}
+
+export function decodeStoredVector(json: Json | undefined): VersionVector {
+  const vector = decodeVector(json);
+  assert(vector !== undefined, 'a stored version vector is an object of seqs');
+  return vector;
 }

@@ -18,3 +18,11 @@ export function propertyOf<T>(
 ): T | undefined {
   return object && Object.hasOwn(object, key) ? object[key] : undefined;
 }
+
+/** An object of the properties that have a value; `undefined` if none has. */
+export function definedProperties(
+  properties: readonly (readonly [string, Json | undefined])[],
+): JsonObject | undefined {
+  const defined = properties.filter((property): property is [string, Json] => property[1] !== undefined);
+  return defined.length > 0 ? Object.fromEntries(defined) : undefined;
+}

@@ -1,12 +1,12 @@
 import { expect, it, vi } from 'vitest';
 import { entityTypeOf, eventOf } from '@atoll/test/properties/make-event.js';
 import { scenario } from '@atoll/test/properties/scenario.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import { fieldKeyOf, policyOf } from '../crdt/field-key.js';
 import { addWinsMap, boundedCounter, lastWriterWins, multiValue, removeWinsSet } from '../crdt/policies.js';
 import type { Operation } from '../crdt/policy.js';
 import { decideChange } from './decide-change.js';
 import { isSuperseded } from './entity-state.js';
-import { rebuildFromLog } from './rebuild-from-log.js';
 
 const times = (count: number, operation: Operation) => Array<Operation>(count).fill(operation);
 
@@ -64,7 +64,7 @@ it('a change removes a key less often if many tombstones remain under it', () =>
 
 it('the value of an undeclared field is computed once, however often a change clears it', () => {
   const type = entityTypeOf({ title: lastWriterWins() });
-  const state = rebuildFromLog(type, [eventOf('eu:1', { changes: [['tags:awset', { add: 'tea' }]] })]);
+  const state = replayLog(type, [eventOf('eu:1', { changes: [['tags:awset', { add: 'tea' }]] })]);
   const operations = Array.from({ length: 100 }, () => ({ field: 'tags', op: 'clear' }));
   const value = vi.spyOn(policyOf('tags:awset'), 'value');
   const stamp = eventOf('eu:2', { context: 'eu:1' });
@@ -81,9 +81,7 @@ it.each([lastWriterWins(), multiValue()])(
     const type = entityTypeOf({ title: policy });
     const get = vi.fn(() => 1);
     const value = Object.defineProperty({}, 'large', { get, enumerable: true });
-    const state = rebuildFromLog(type, [
-      eventOf('eu:1', { changes: [[fieldKeyOf('title', policy), { value }]] }),
-    ]);
+    const state = replayLog(type, [eventOf('eu:1', { changes: [[fieldKeyOf('title', policy), { value }]] })]);
     const { changes } = eventOf('us:1', {
       changes: Array.from({ length: 1_000 }, (_, at) => [fieldKeyOf('title', policy), { value: [at] }]),
     });

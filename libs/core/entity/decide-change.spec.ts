@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { dotOf, eventOf, entityTypeOf } from '@atoll/test/properties/make-event.js';
 import { emptyVector } from '../clocks/version-vector.js';
 import { decideChange, type EntityCommand, type EntityStamp } from './decide-change.js';
-import { applyEvent } from './apply-event.js';
+import { evolve } from './evolve.js';
 import { entityValue } from './declared-fields.js';
 import { type EntityState, emptyEntity } from './entity-state.js';
 import { addWinsSet, counter, lastWriterWins } from '../crdt/policies.js';
@@ -83,9 +83,8 @@ test('does not change the state, and the resulting event applies as decided', ()
   ]);
   expect(emptyEntity.fields.size).toBe(0);
   if (decided.kind === 'rejected') throw new Error(decided.detail);
-  const applied = applyEvent(type, emptyEntity, { ...eventOf('us:1'), changes: decided.changes }, []);
-  if (applied.kind === 'rebuild') throw new Error('rebuild');
-  expect(entityValue(type, applied.state)).toEqual({ name: null, likes: 0, tags: [] });
+  const applied = evolve(type, emptyEntity, { ...eventOf('us:1'), changes: decided.changes });
+  expect(entityValue(type, applied)).toEqual({ name: null, likes: 0, tags: [] });
 });
 
 test.each([

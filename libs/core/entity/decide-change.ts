@@ -7,7 +7,6 @@ import type { HybridTimestamp } from '../clocks/hybrid-timestamp.js';
 import { covers, includes, type VersionVector } from '../clocks/version-vector.js';
 import { eventDataLengthMax, type DomainEvent } from '../events/annotations.js';
 import { operationsMax, type FieldChange, type FieldKey } from '../events/event.js';
-import { stampOfEvent, stampChange } from '../crdt/duplicates.js';
 import type { RegisterChange } from '../crdt/registers/register-change.js';
 import { declaredFields, fieldOfOperation, unknownField, type DeclaredField } from './declared-fields.js';
 import { writtenVersion, type EntityState } from './entity-state.js';
@@ -16,7 +15,6 @@ import { clearingOperations, type ClearObstacle } from './undeclared-data.js';
 import {
   noClusterView,
   isNoop,
-  needsRebuild,
   onlyRemoves,
   stepsMax,
   type DecisionStamp,
@@ -86,7 +84,7 @@ export function decideChange(
     covers(stamp.context, state.seen),
     'INV-6: the context of a command includes the state that it is decided on',
   );
-  const exists = state.liveUpdates.size > 0;
+  const { exists } = state;
   // Also of a deleted entity, whose history remains.
   if (command.kind === 'erase') return decideDelete(command, true);
   if (command.kind === 'delete') return decideDelete(command, exists);
@@ -107,7 +105,6 @@ export function decideChange(
     isRestoring: command.isRestoring === true,
     isCreation: command.ifMatch === 'absent',
   };
-  const commandStamp = stampOfEvent(stamp, state.attempts);
   /** Field states after the previous operations, for later operations on the same field. */
   let newStates: Map<FieldKey, unknown> | undefined;
   const changes: FieldChange[] = [];
@@ -116,7 +113,7 @@ export function decideChange(
   for (const [index, { field, operation, at, isAsSent, isClearing }] of operations.entries()) {
     const { name, fieldKey, policy } = field;
     const isInternal = policy.internalOperations?.has(operation.op) === true;
-    if (policy.resetsOnDelete === true && !isStrong && !canRecreate(state, fieldKey, cluster)) {
+    if (policy.alwaysLosesToDeletes === true && !isStrong && !canRecreate(state, fieldKey, cluster)) {
       const detail =
         'The entity was deleted, and not every region has confirmed the delete yet. Retry later.';
       return { kind: 'rejected', code: 'not_yet_stable', path: `/operations/${at}`, detail };
@@ -146,16 +143,13 @@ export function decideChange(
       const detail = `Field '${name}': the operations take too much work together. Send at most ${index} of them in one change.`;
       return { kind: 'rejected', code: 'too_large', path: `/operations/${at}`, detail };
     }
-    hasEffect ||=
-      (!exists && !onlyRemoves(policy, decided.change)) ||
-      !isNoop(policy, before, stampChange(commandStamp, decided.change, 'canonical'));
-    const next = findNextOn(operations, fieldKey, index + 1);
-    if (next) {
-      const after: unknown = policy.apply(before, stampChange(commandStamp, decided.change, 'canonical'));
-      if (after === needsRebuild) return rejectDependentOperation(`/operations/${next.at}`);
-      (newStates ??= new Map()).set(fieldKey, after);
-    }
-    changes.push({ fieldKey, change: policy.writeChange(decided.change) });
+    const { change, carried } = decided;
+    const stamped = { change, carried, event: stamp };
+    hasEffect ||= (!exists && !onlyRemoves(policy, change)) || !isNoop(policy, before, stamped);
+    if (hasLaterOn(operations, fieldKey, index))
+      (newStates ??= new Map()).set(fieldKey, policy.evolve(before, stamped));
+    const written = { fieldKey, change: policy.writeChange(change) };
+    changes.push(carried === undefined ? written : { ...written, carried });
   }
   if (command.isRestoring) return { kind: 'accepted', changes, hasEffect };
   return (exists ? undefined : checkRequired(type, changes)) ?? { kind: 'accepted', changes, hasEffect };
@@ -176,15 +170,8 @@ function findUnread(
   observed: VersionVector,
 ): Omit<UnreadEvents, 'fieldState'> | undefined {
   if (covers(observed, writtenVersion(state))) return undefined;
-  const { seen, attempts, deletes } = state;
-  const isUnread = (dot: Dot): boolean => includes(seen, dot) && !includes(observed, dot);
-  const withUnreadAttempt = [...attempts.values()].filter((dots) => dots.some(isUnread)).flat();
-  return {
-    includesAny: (actor, { first, last }) =>
-      isUnread({ actor, seq: last }) ||
-      withUnreadAttempt.some((dot) => dot.actor === actor && dot.seq >= first && dot.seq <= last),
-    mayRemove: deletes.some(isUnread),
-  };
+  const isUnread = (dot: Dot): boolean => !includes(observed, dot);
+  return { includes: isUnread, hasDelete: state.deletes.some(isUnread) };
 }
 
 /** An operation that a policy decides. */
@@ -226,8 +213,7 @@ function planOperations(
     const room = operationsMax - (command.operations.length - at - 1) - operations.length;
     if (operation.op === 'clear' && Object.keys(operation).length === 1) {
       // Otherwise the event would create the entity.
-      if (state.liveUpdates.size === 0)
-        return reject('precondition_failed', '', 'the entity does not exist.');
+      if (!state.exists) return reject('precondition_failed', '', 'the entity does not exist.');
       if (cleared?.has(name)) continue;
       (cleared ??= new Set()).add(name);
       const clearing = clearingOperations(type, state, name);
@@ -294,14 +280,10 @@ function basisOf({ ifMatch, hasObserved }: EntityCommand): ResolutionContext['ba
   return hasObserved ? 'observed' : 'none';
 }
 
-function findNextOn(
-  operations: readonly PlannedOperation[],
-  fieldKey: FieldKey,
-  from: number,
-): PlannedOperation | undefined {
-  for (let at = from; at < operations.length; at += 1)
-    if (operations[at]?.field.fieldKey === fieldKey) return operations[at];
-  return undefined;
+function hasLaterOn(operations: readonly PlannedOperation[], fieldKey: FieldKey, index: number): boolean {
+  for (let at = index + 1; at < operations.length; at += 1)
+    if (operations[at]?.field.fieldKey === fieldKey) return true;
+  return false;
 }
 
 /**
@@ -324,13 +306,6 @@ function decideDelete({ operations }: EntityCommand, exists: boolean): AcceptedC
     path: '/operations',
     detail: 'A delete has no operations.',
   };
-}
-
-/** The state after the previous operation needs a rebuild from the log, so the next operation cannot be evaluated yet. */
-function rejectDependentOperation(path: string): RejectedCommand {
-  const detail =
-    'The result of the previous operations on this field is not known yet. Send the operations one by one.';
-  return { kind: 'rejected', code: 'precondition_failed', path, detail };
 }
 
 /** The domain event of a command as it is stored: with the output of its value schema. */

@@ -120,7 +120,7 @@ export function entityValue(
   context?: ReadContext,
   fields: Iterable<DeclaredField> = translationOf(type).byName.values(),
 ): JsonObject | undefined {
-  if (state.liveUpdates.size === 0) return undefined;
+  if (!state.exists) return undefined;
   const reader = readerOf(type, context);
   const shown: [string, Json][] = [];
   for (const { name, fieldKey, policy, fallback } of fields) {
@@ -136,7 +136,7 @@ export function valueByKey(
   state: EntityState,
   context: ReadContext,
 ): JsonObject | undefined {
-  if (state.liveUpdates.size === 0) return undefined;
+  if (!state.exists) return undefined;
   const reader = readerOf(type, context);
   return Object.fromEntries(
     [...state.fields].map(([fieldKey, field]) => [fieldKey, shownValue(policyOf(fieldKey), field, reader)]),

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { assertWithCoverage } from '@atoll/test/properties/assert-with-coverage.js';
-import { receive, storedBytes, emptyReplica, rebuild, restart } from '@atoll/test/properties/replica.js';
+import { receive, storedBytes, emptyReplica, replay, restart } from '@atoll/test/properties/replica.js';
 import {
   randomBelow,
   historySteps,
@@ -38,9 +38,9 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
             valueByDefinition(type, replica.log, policyDefinitions),
           );
         }
-        expect(storedBytes(rebuild(replica))).toBe(storedBytes(replica));
+        expect(storedBytes(replay(replica))).toBe(storedBytes(replica));
         if (replica.state.deletes.length === 0) return;
-        if (replica.state.liveUpdates.size > 0) met.existing += 1;
+        if (replica.state.exists) met.existing += 1;
         else met.deleted += 1;
       }),
       { numRuns: runs, met, above: runs / 50 },

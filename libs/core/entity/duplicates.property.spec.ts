@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { assertWithCoverage } from '@atoll/test/properties/assert-with-coverage.js';
-import { receive, storedBytes, emptyReplica, rebuild, restart } from '@atoll/test/properties/replica.js';
+import { receive, storedBytes, emptyReplica, replay, restart } from '@atoll/test/properties/replica.js';
 import {
   randomBelow,
   hasDuplicates,
@@ -11,22 +11,13 @@ import {
   playHistory,
   type HistoryStep,
 } from '@atoll/test/properties/entity-histories.js';
-import {
-  commandsByDefinition,
-  hadSeen,
-  hadSeenThrough,
-  hasCycle,
-  happenedBefore as happenedBeforeByDefinition,
-  type DefinedCommand,
-  valueByDefinition,
-} from '@atoll/test/properties/entity-definition.js';
+import { hasCrosswiseCommands, valueByDefinition } from '@atoll/test/properties/entity-definition.js';
 import {
   policyDefinitions,
   operationsOnFewFields,
   allPoliciesType,
 } from '@atoll/test/properties/policy-definitions.js';
 import { propertyRuns } from '@atoll/test/scenario-size.js';
-import { groupIntoCommands } from '../crdt/duplicates.js';
 import { entityValue } from './declared-fields.js';
 
 const runs = propertyRuns(1_500);
@@ -40,12 +31,16 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
   const type = allPoliciesType(onDelete);
   const histories = operationsOnFewFields
     .chain((operation) =>
-      historySteps(operation, { change: 7, delete: 1, retry: 7, receive: 7, reuse: 1 }, 30),
+      historySteps(
+        operation,
+        { change: 7, delete: 1, retry: 6, differingRetry: 2, receive: 7, reuse: 1 },
+        30,
+      ),
     )
     .map((steps) => playHistory(type, steps.map(withSharedId)));
 
   test(`${onDelete}: commands retried in several regions count once, in any order of arrival`, () => {
-    const met = { retries: 0, reusedKeys: 0, cycles: 0 };
+    const met = { retries: 0, reusedKeys: 0, crosswise: 0 };
     assertWithCoverage(
       fc.property(histories, fc.nat(), (events, seed) => {
         const random = randomBelow(seed);
@@ -57,41 +52,12 @@ for (const onDelete of ['update-wins', 'delete-wins'] as const) {
             valueByDefinition(type, replica.log, policyDefinitions),
           );
         }
-        expect(storedBytes(rebuild(replica))).toBe(storedBytes(replica));
+        expect(storedBytes(replay(replica))).toBe(storedBytes(replica));
         if (hasDuplicates(events)) met.retries += 1;
         if (hasReusedKeys(events)) met.reusedKeys += 1;
-        if (hasCycle(events)) met.cycles += 1;
+        if (hasCrosswiseCommands(events)) met.crosswise += 1;
       }),
-      { numRuns: runs, met, above: { retries: runs / 2, reusedKeys: runs / 50, cycles: runs / 20 } },
+      { numRuns: runs, met, above: { retries: runs / 2, reusedKeys: runs / 50, crosswise: runs / 20 } },
     );
   });
 }
-
-test('happenedBefore is a strict order, and groupIntoCommands returns a command after those that it had seen, except in cycles', () => {
-  const type = allPoliciesType('update-wins');
-  const histories = operationsOnFewFields
-    .chain((operation) => historySteps(operation, { change: 6, delete: 1, retry: 9, receive: 7 }, 30))
-    .map((steps) => playHistory(type, steps));
-  fc.assert(
-    fc.property(histories, (events) => {
-      const acts = commandsByDefinition(events);
-      for (const x of acts) {
-        expect(happenedBeforeByDefinition(x, x)).toBe(false);
-        for (const y of acts) {
-          expect(happenedBeforeByDefinition(x, y) && happenedBeforeByDefinition(y, x)).toBe(false);
-          for (const z of acts)
-            if (happenedBeforeByDefinition(x, y) && happenedBeforeByDefinition(y, z))
-              expect(happenedBeforeByDefinition(x, z)).toBe(true);
-        }
-      }
-      const order = groupIntoCommands(events.toReversed()).map(
-        ({ canonical }) => acts.find((act) => act.canonical === canonical) as DefinedCommand,
-      );
-      order.forEach((later, at) => {
-        for (const earlier of order.slice(0, at))
-          if (hadSeen(earlier, later)) expect(hadSeenThrough(acts, later, earlier)).toBe(true);
-      });
-    }),
-    { numRuns: propertyRuns(1_000) },
-  );
-});

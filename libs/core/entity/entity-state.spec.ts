@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { eventOf, entityTypeOf } from '@atoll/test/properties/make-event.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import { entityValue } from './declared-fields.js';
 import { decodeEntity, encodeEntity, isSuperseded, emptyEntity, storedValue } from './entity-state.js';
-import { rebuildFromLog } from './rebuild-from-log.js';
 import {
   addWinsSet,
   counter,
@@ -32,13 +32,13 @@ test('an entity without events has no value', () => {
 });
 
 test('the value has every declared field, or its default', () => {
-  expect(entityValue(type, rebuildFromLog(type, [eventOf('us:1')]))).toEqual({
+  expect(entityValue(type, replayLog(type, [eventOf('us:1')]))).toEqual({
     name: 'unnamed',
     likes: 0,
     tags: [],
   });
   const named = eventOf('us:1', { changes: [['name:lww', { value: 'tea' }]] });
-  expect(entityValue(type, rebuildFromLog(type, [named]))).toMatchObject({ name: 'tea' });
+  expect(entityValue(type, replayLog(type, [named]))).toMatchObject({ name: 'tea' });
 });
 
 test('the stored value has no defaults, and no field without changes', () => {
@@ -49,40 +49,35 @@ test('the stored value has no defaults, and no field without changes', () => {
     ],
   });
   const cleared = eventOf('us:2', { context: 'us:1', changes: [['name:lww', { value: null }]] });
-  expect(storedValue(rebuildFromLog(type, [liked]))).toEqual({ 'likes:counter': 2, 'name:lww': 'tea' });
-  expect(storedValue(rebuildFromLog(type, [liked, cleared]))).toEqual({ 'likes:counter': 2 });
+  expect(storedValue(replayLog(type, [liked]))).toEqual({ 'likes:counter': 2, 'name:lww': 'tea' });
+  expect(storedValue(replayLog(type, [liked, cleared]))).toEqual({ 'likes:counter': 2 });
   expect(storedValue(emptyEntity)).toBeUndefined();
 });
 
 test('a field that the release does not declare, or declares with another policy, is stored and not shown', () => {
   const set = { 'shares:counter': { by: 1 }, 'likes:max': { value: 7 }, 'likes:counter': { by: 2 } };
-  const state = rebuildFromLog(type, [eventOf('us:1', { set })]);
+  const state = replayLog(type, [eventOf('us:1', { set })]);
   expect(storedValue(state)).toEqual({ 'shares:counter': 1, 'likes:max': 7, 'likes:counter': 2 });
   expect(entityValue(type, state)).toEqual({ name: 'unnamed', likes: 2, tags: [] });
 });
 
 test('a state is decoded to itself, and equal states have equal bytes', () => {
-  const state = rebuildFromLog(type, events);
+  const state = replayLog(type, events);
   const text = canonicalText(encodeEntity(state));
   expect(decodeEntity(JSON.parse(text))).toEqual(state);
-  expect(canonicalText(encodeEntity(rebuildFromLog(type, events.toReversed())))).toBe(text);
+  expect(canonicalText(encodeEntity(replayLog(type, events.toReversed())))).toBe(text);
   expect(state.attempts.size).toBe(2);
   expect(state.deletes).toHaveLength(1);
 });
 
-test('liveUpdates is encoded only if it differs from seen, and decoded in both forms', () => {
-  const plain = rebuildFromLog(type, [eventOf('us:1'), eventOf('eu:1')]);
-  const text = canonicalText(encodeEntity(plain));
-  expect(JSON.parse(text)).not.toHaveProperty('liveUpdates');
-  const named = { ...encodeEntity(plain), liveUpdates: { 'eu~1': 1, 'us~1': 1 } };
-  expect(decodeEntity(named)).toEqual(plain);
-  expect(canonicalText(encodeEntity(decodeEntity(named)))).toBe(text);
+test('the state of an entity that was never deleted has no properties about deletes', () => {
+  const plain = encodeEntity(replayLog(type, [eventOf('us:1'), eventOf('eu:1')]));
+  expect(Object.keys(plain)).toEqual(['attempts', 'deletes', 'events', 'fields', 'heads', 'seen']);
 
-  const deleted = rebuildFromLog(type, [
-    eventOf('us:1'),
-    eventOf('us:2', { kind: 'delete', context: 'us:1' }),
-  ]);
-  expect(encodeEntity(deleted)).toMatchObject({ liveUpdates: {} });
+  const deletes = ['us:1', 'eu:1'].map((dot) => eventOf(dot, { kind: 'delete', mutation: 'm' }));
+  const deleted = replayLog(type, deletes);
+  expect(encodeEntity(deleted)).toMatchObject({ exists: false, deleteCount: 1, hasRetriedDelete: true });
+  expect(decodeEntity(encodeEntity(deleted))).toEqual(deleted);
 });
 
 test('an empty entity is decoded to itself', () => {
@@ -113,7 +108,7 @@ function written(dot: string, field: FieldKey, change: Json, context?: string): 
 
 /** Whether the first event is superseded after the others are applied. */
 function superseded(first: Event, ...others: readonly Event[]): boolean {
-  return isSuperseded(rebuildFromLog(registers, [first, ...others]), first.changes);
+  return isSuperseded(replayLog(registers, [first, ...others]), first.changes);
 }
 
 test.each<[FieldKey, Json, Json]>([

@@ -1,12 +1,5 @@
 import { compareDots, type Dot, dotKey } from '../clocks/dot.js';
-import {
-  compare,
-  covers,
-  decodeVector,
-  encodeVector,
-  emptyVector,
-  type VersionVector,
-} from '../clocks/version-vector.js';
+import { covers, encodeVector, emptyVector, type VersionVector } from '../clocks/version-vector.js';
 import type { Dependencies } from '../sessions/dependencies.js';
 import { assert } from '../encoding/assert.js';
 import { decodeSession, encodeSession } from '../sessions/session-token.js';
@@ -15,13 +8,20 @@ import type { Json, JsonObject } from '../encoding/json.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import { parseJson } from '../encoding/parse-json.js';
 import { cachedJson, objectJson } from '../crdt/cached-json.js';
-import type { AttemptsByDot } from '../crdt/duplicates.js';
+import type { AttemptsByDot } from '../crdt/attempts.js';
 import { findPolicy, policyOf } from '../crdt/field-key.js';
-import { decodeHeads, encodeHeads, type Heads } from '../crdt/heads.js';
-import { decodeDot, encodeDot, storedArray, storedNumber, storedObject } from '../crdt/state-codec.js';
+import {
+  decodeDot,
+  decodeStoredVector,
+  encodeDot,
+  storedArray,
+  storedNumber,
+  storedObject,
+} from '../crdt/state-codec.js';
 import type { FieldChange, FieldKey } from '../events/event.js';
 import { definitionOf } from '../policies/definition-of.js';
 import { isRegister } from '../policies/policy-definition.js';
+import { decodeHead, encodeHead, type Head } from './heads.js';
 
 /** What the erasures of an entity have erased (PROTOCOL §17). */
 export interface Erased {
@@ -32,10 +32,7 @@ export interface Erased {
 }
 
 /**
- * Compact state of an entity (PROTOCOL §4): everything that reads need, and just enough to apply ordinary
- * events.
- *
- * Immutable. Equal `seen` vectors mean equal values (INV-4), but parts that no read shows may differ.
+ * The state of an entity (PROTOCOL §4): everything that reads need, and everything that `evolve` needs for further events. Immutable.
  */
 export interface EntityState {
   /** All applied events, duplicates included. */
@@ -44,18 +41,18 @@ export interface EntityState {
   readonly written?: VersionVector;
   /** Number of applied events, duplicates included. */
   readonly events: number;
-  /**
-   * Per actor, the last update that added something and that no delete removed. The entity exists while this is not
-   * empty.
-   */
-  readonly liveUpdates: VersionVector;
-  /**
-   * The deletes that did not happen before another delete, sorted by dot. With delete-wins, an update has an
-   * effect only if it has seen all of them. With update-wins, such an update is concurrent with no delete.
-   */
+  /** It follows from the heads and the fields (PROTOCOL §11). */
+  readonly exists: boolean;
+  /** The deletes and erasures that no later delete has seen, in order of dots. */
   readonly deletes: readonly Dot[];
-  /** The updates that added something, and that no later such update or delete has seen. They show conflicts with deletes. */
-  readonly heads: Heads;
+  /** The commands that have deleted the entity since its last erasure. */
+  readonly deleteCount: number;
+  /** Whether one of them has several attempts. */
+  readonly hasRetriedDelete: boolean;
+  /** Whether any update has changed a bounded counter. Such a change loses against a delete also under update-wins. */
+  readonly hasBoundedCounter: boolean;
+  /** In order of dots. Usually one. */
+  readonly heads: readonly Head[];
   /** State per field. Fields without changes are absent. */
   readonly fields: ReadonlyMap<FieldKey, unknown>;
   /**
@@ -75,8 +72,11 @@ export interface EntityState {
 export const emptyEntity: EntityState = {
   seen: emptyVector,
   events: 0,
-  liveUpdates: emptyVector,
+  exists: false,
   deletes: [],
+  deleteCount: 0,
+  hasRetriedDelete: false,
+  hasBoundedCounter: false,
   heads: [],
   fields: new Map(),
   attempts: new Map(),
@@ -99,7 +99,7 @@ export function isUnchangedSince(state: EntityState, version: VersionVector): bo
  * @returns `undefined` if the entity does not exist
  */
 export function storedValue(state: EntityState): JsonObject | undefined {
-  if (state.liveUpdates.size === 0) return undefined;
+  if (!state.exists) return undefined;
   const stored: [FieldKey, Json][] = [];
   for (const [fieldKey, field] of state.fields) {
     const value = policyOf(fieldKey).value(field);
@@ -110,7 +110,7 @@ export function storedValue(state: EntityState): JsonObject | undefined {
 
 /** The canonical JSON of `storedValue`. It lists only the parts of a large state that have changed. */
 export function cachedValueJson(state: EntityState): string | undefined {
-  if (state.liveUpdates.size === 0) return undefined;
+  if (!state.exists) return undefined;
   return objectJson(
     [...state.fields].flatMap(([fieldKey, field]) => {
       const json = cachedJson(policyOf(fieldKey), field, 'value');
@@ -119,31 +119,31 @@ export function cachedValueJson(state: EntityState): string | undefined {
   );
 }
 
-/**
- * Encodes the state as JSON. Equal states have the same canonical text. `liveUpdates` is omitted if it equals
- * `seen`, which is the case until the first delete or duplicate.
- */
+/** Encodes the state as JSON. Equal states have the same canonical text. */
 export function encodeEntity(state: EntityState): JsonObject {
-  const { seen, events, liveUpdates, dependencies, erased, written } = state;
-  const areAllLive = liveUpdates === seen || compare(liveUpdates, seen) === 'equal';
+  const { seen, events, exists, deleteCount, hasRetriedDelete, hasBoundedCounter } = state;
+  const { dependencies, erased, written } = state;
   const encoded: [string, Json][] = [];
   for (const [fieldKey, field] of state.fields) encoded.push([fieldKey, policyOf(fieldKey).encode(field)]);
   const attempts = attemptsOfCommands(state.attempts).map((group) => group.map(encodeDot));
-  const deletes = state.deletes.toSorted(compareDots).map(encodeDot);
+  const deletes = state.deletes.map(encodeDot);
   const fields = Object.fromEntries(encoded);
-  const heads = encodeHeads(state.heads);
+  const heads = state.heads.map(encodeHead);
   // Keys are in canonical order, which makes `canonicalText` fast.
-  if (!dependencies && !erased && !written && areAllLive)
+  if (exists && deleteCount === 0 && !hasBoundedCounter && !dependencies && !erased && !written)
     return { attempts, deletes, events, fields, heads, seen: encodeVector(seen) };
   return {
     attempts,
+    ...(deleteCount > 0 && { deleteCount }),
     deletes,
     ...(dependencies && { dependencies: encodeSession(dependencies) }),
     ...(erased && { erased: [encodeVector(erased.by), encodeVector(erased.events)] }),
     events,
+    ...(!exists && { exists }),
     fields,
+    ...(hasBoundedCounter && { hasBoundedCounter }),
+    ...(hasRetriedDelete && { hasRetriedDelete }),
     heads,
-    ...(!areAllLive && { liveUpdates: encodeVector(liveUpdates) }),
     seen: encodeVector(seen),
     ...(written && { written: encodeVector(written) }),
   };
@@ -175,9 +175,9 @@ function attemptsOfCommands(attempts: AttemptsByDot): readonly (readonly Dot[])[
 
 /**
  * Version of what `encodeEntity` returns. A verification compares only regions with the same one. `decodeEntity` must
- * read all earlier forms: base snapshots cannot be computed again.
+ * read all released forms: base snapshots cannot be computed again.
  */
-export const storedFormat = 7;
+export const storedFormat = 8;
 
 /** Decodes a state that this region encoded itself. Malformed data throws an `InvariantViolation`. */
 export function decodeEntity(json: Json): EntityState {
@@ -190,14 +190,15 @@ export function decodeEntity(json: Json): EntityState {
   const fields = new Map<FieldKey, unknown>();
   for (const [fieldKey, field] of Object.entries(storedObject(stored.fields)) as [FieldKey, Json][])
     fields.set(fieldKey, policyOf(fieldKey).decode(field));
-  const deletes = storedArray(stored.deletes).map(decodeDot);
-  const seen = decodeStoredVector(stored.seen);
   return {
-    seen,
+    seen: decodeStoredVector(stored.seen),
     events: storedNumber(stored.events),
-    liveUpdates: stored.liveUpdates === undefined ? seen : decodeStoredVector(stored.liveUpdates),
-    deletes,
-    heads: decodeHeads(stored.heads),
+    exists: stored.exists !== false,
+    deletes: storedArray(stored.deletes).map(decodeDot),
+    deleteCount: storedNumber(stored.deleteCount ?? 0),
+    hasRetriedDelete: stored.hasRetriedDelete === true,
+    hasBoundedCounter: stored.hasBoundedCounter === true,
+    heads: storedArray(stored.heads).map(decodeHead),
     fields,
     attempts,
     ...(stored.dependencies !== undefined && { dependencies: decodeDependencies(stored.dependencies) }),
@@ -227,12 +228,6 @@ function decodeDependencies(json: Json): Dependencies {
   const dependencies = decodeSession(json, shardsMax);
   assert(dependencies !== undefined, 'stored dependencies are cursors by shard');
   return dependencies;
-}
-
-function decodeStoredVector(json: Json | undefined): VersionVector {
-  const vector = decodeVector(json);
-  assert(vector !== undefined, 'a stored version vector is an object of seqs');
-  return vector;
 }
 
 /**

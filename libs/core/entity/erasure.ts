@@ -1,12 +1,5 @@
 import { compareDots } from '../clocks/dot.js';
-import {
-  covers,
-  emptyVector,
-  includes,
-  union,
-  withDot,
-  type VersionVector,
-} from '../clocks/version-vector.js';
+import { covers, emptyVector, union, withDot, type VersionVector } from '../clocks/version-vector.js';
 import { canonicalText } from '../encoding/canonical-json.js';
 import type { Event } from '../events/event.js';
 import { emptyEntity, type EntityState } from './entity-state.js';
@@ -29,24 +22,6 @@ export function withoutErased(
   erasures: VersionVector | undefined,
 ): readonly Event[] {
   return erasures?.size ? events.filter((event) => !isErased(event, erasures)) : events;
-}
-
-/**
- * Applies the erasures among the events, and the events that are erased. It ignores the others.
- *
- * @param events each once
- * @param through as for `rebuildFromLog`: a later erasure takes effect, but is not counted
- */
-export function applyErased(
-  start: EntityState,
-  events: readonly Event[],
-  through?: VersionVector,
-): EntityState {
-  const by = erasuresAfter(start.erased?.by, events);
-  if (by.size === 0) return start;
-  const isCounted = (event: Event): boolean =>
-    isErased(event, by) && !includes(start.seen, event.dot) && (!through || includes(through, event.dot));
-  return countErased(start, by, events.filter(isCounted));
 }
 
 /**

@@ -7,7 +7,7 @@ import {
   emptyVector,
   type VersionVector,
 } from '../clocks/version-vector.js';
-import { compareEvents } from '../crdt/duplicates.js';
+import { compareEvents } from '../crdt/attempts.js';
 import { getOrPut } from '../encoding/collections.js';
 import { isExpiry, type Event, type FieldKey } from '../events/event.js';
 import type { EntityState } from './entity-state.js';

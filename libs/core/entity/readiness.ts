@@ -12,9 +12,11 @@ export type QuarantinedReason =
   | 'invalid_change'
   | 'beyond_drift'
   | 'quarantined'
-  | 'duplicate_in_context';
+  | 'duplicate_in_context'
+  /** `evolve` has thrown, which is a bug in Atoll. */
+  | 'merge_failed';
 
-/** Why a stored event is pending. Each cause ends without an operator. */
+/** Why a stored event is pending. Each cause but `damaged` ends without an operator. */
 export type WaitCause =
   /** The event had seen `dot`, an event of its entity that is not applied here yet. */
   | { readonly kind: 'predecessor'; readonly dot: Dot }
@@ -24,8 +26,8 @@ export type WaitCause =
   | { readonly kind: 'undecided' }
   /** The event belongs to a later phase of its type. The move between eventual and strong is not decided here yet. */
   | { readonly kind: 'type_moving' }
-  /** The history of its entity is read first, outside of batches. */
-  | { readonly kind: 'rebuilding' };
+  /** The row of its entity, or another attempt of its command, cannot be read. */
+  | { readonly kind: 'damaged' };
 
 export type Readiness =
   | { readonly kind: 'ready' }

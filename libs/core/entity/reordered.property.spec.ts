@@ -5,6 +5,7 @@
 
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { commandsByDefinition, isLost, takesAway } from '@atoll/test/properties/entity-definition.js';
 import {
   playHistory,
   reorderings,
@@ -14,6 +15,8 @@ import {
 import { entityTypeOf } from '@atoll/test/properties/make-event.js';
 import { policyCases } from '@atoll/test/properties/policy-definitions.js';
 import { inFullSize } from '@atoll/test/scenario-size.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
+import { policyOf } from '../crdt/field-key.js';
 import { counter } from '../crdt/policies.js';
 import type { Operation } from '../crdt/policy.js';
 import { canonicalText } from '../encoding/canonical-json.js';
@@ -21,7 +24,6 @@ import type { Json } from '../encoding/json.js';
 import type { Event } from '../events/event.js';
 import { entityValue } from './declared-fields.js';
 import type { EntityType } from './entity-type.js';
-import { rebuildFromLog } from './rebuild-from-log.js';
 
 const runs = 600;
 
@@ -71,7 +73,7 @@ function withOwnAmounts(step: Reordering): Reordering {
 
 /** The value of the field; `undefined` if the entity does not exist. */
 function shown(type: EntityType, events: readonly Event[]): Json | undefined {
-  return entityValue(type, rebuildFromLog(type, events))?.it;
+  return entityValue(type, replayLog(type, events))?.it;
 }
 
 function shownInEachRegion(type: EntityType, events: readonly Event[]): readonly (Json | undefined)[] {
@@ -84,6 +86,20 @@ function isAnyDeleteMissed(events: readonly Event[]): boolean {
   return deletes.length < new Set(deletes.map(({ mutation }) => mutation.id)).size * regions.size;
 }
 
+/** Under delete-wins, an add that had seen only a lost attempt of a removal loses against the attempt that counts. */
+function hasPartlyLostRemoval({ onDelete }: EntityType, events: readonly Event[]): boolean {
+  const commands = commandsByDefinition(events);
+  return commands.some(({ canonical: { changes }, attempts }) => {
+    const isWinningRemoval = changes.some(
+      ({ fieldKey, change }) =>
+        /rwset|flag\(disable\)/.test(fieldKey) && takesAway(policyOf(fieldKey).readChange(change)),
+    );
+    return (
+      isWinningRemoval && new Set(attempts.map((attempt) => isLost(onDelete, attempt, commands))).size > 1
+    );
+  });
+}
+
 describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
   const all = Object.keys(policyCases);
 
@@ -93,7 +109,7 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
       fc.property(cases(onDelete, all, 1), ({ type, step }) => {
         const events = playHistory(type, [step]);
         const isAnyRejected = events.length < step.executions.length;
-        if (isAnyRejected) return;
+        if (isAnyRejected || hasPartlyLostRemoval(type, events)) return;
         const before = shownInEachRegion(type, events);
         if (new Set(before.map((value) => canonicalText(value === undefined ? [] : [value]))).size > 1)
           return;
@@ -139,9 +155,12 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
     fc.assert(
       fc.property(cases(onDelete, all, 0.5), ({ type, step }) => {
         const events = playHistory(type, [step]);
-        const others = events.filter(({ changes }) => changes[0]?.fieldKey !== 'likes:counter');
+        const isLike = ({ changes }: Event): boolean => changes[0]?.fieldKey === 'likes:counter';
+        const others = events.map((event): Event =>
+          isLike(event) ? { ...event, changes: [], noop: true } : event,
+        );
         const without = shown(type, others);
-        if (without === undefined || others.length === events.length) return;
+        if (without === undefined || !events.some(isLike)) return;
         compared += 1;
         expect(shown(type, events)).toEqual(without);
       }),

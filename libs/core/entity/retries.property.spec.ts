@@ -9,6 +9,7 @@ import {
 } from '@atoll/test/properties/entity-histories.js';
 import { policyCases } from '@atoll/test/properties/policy-definitions.js';
 import { propertyRuns } from '@atoll/test/scenario-size.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import { compareTimes } from '../clocks/hybrid-timestamp.js';
 import { covers, emptyVector, includes, union, type VersionVector } from '../clocks/version-vector.js';
 import { text } from '../crdt/policies.js';
@@ -16,7 +17,6 @@ import type { AnyPolicy, Operation } from '../crdt/policy.js';
 import type { Event } from '../events/event.js';
 import { entityValue } from './declared-fields.js';
 import type { EntityType } from './entity-type.js';
-import { rebuildFromLog } from './rebuild-from-log.js';
 
 const runs = propertyRuns(500);
 
@@ -84,8 +84,8 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
             const known = withoutEarlierAttempt(events, attempt);
             if (known === undefined) continue;
             met.lateAttempts += 1;
-            const before = entityValue(type, rebuildFromLog(type, known));
-            expect(entityValue(type, rebuildFromLog(type, [...known, attempt]))).toEqual(before);
+            const before = entityValue(type, replayLog(type, known));
+            expect(entityValue(type, replayLog(type, [...known, attempt]))).toEqual(before);
           }
         }),
         { numRuns: runs, met, above: runs / 10 },

@@ -5,11 +5,10 @@ import { addWinsMap, addWinsSet, counter, removeWinsSet } from '../crdt/policies
 import type { AnyPolicy } from '../crdt/policy.js';
 import { ChunkedMap } from '../encoding/chunked-map.js';
 import type { Json } from '../encoding/json.js';
-import { applyEvent } from './apply-event.js';
+import { evolve } from './evolve.js';
 import { decideChange, type FieldOperation } from './decide-change.js';
 import { entityValue } from './declared-fields.js';
-import { emptyEntity, type EntityState } from './entity-state.js';
-import type { EntityType } from './entity-type.js';
+import { emptyEntity } from './entity-state.js';
 
 const width = 500;
 const keys = Array.from({ length: width }, (_, at) => `key ${at}`);
@@ -21,12 +20,6 @@ function countPasses(run: () => void): number {
   const spy = vi.spyOn(ChunkedMap.prototype, Symbol.iterator).mockClear();
   run();
   return spy.mock.calls.length;
-}
-
-function applied(type: EntityType, state: EntityState, event: Parameters<typeof applyEvent>[2]): EntityState {
-  const result = applyEvent(type, state, event, []);
-  if (result.kind === 'rebuild') throw new Error('the event needs a rebuild');
-  return result.state;
 }
 
 const add = (key: string, by: number): Json => ({ at: key, then: { by } });
@@ -65,13 +58,13 @@ const cases: readonly (readonly [
 test.each(cases)('no change reads all entries of a wide %s', (_, policy, changeOf, operationOn) => {
   const type = entityTypeOf({ wide: policy });
   const changes = keys.map((key) => [fieldKeyOf('wide', policy), changeOf(key)] as const);
-  const before = applied(type, emptyEntity, eventOf('us:1', { changes }));
+  const before = evolve(type, emptyEntity, eventOf('us:1', { changes }));
   const shown = structuredClone(entityValue(type, before));
   const next = eventOf('us:2', {
     context: 'us:1',
     changes: [...changes, [fieldKeyOf('wide', policy), changeOf('new')]],
   });
-  expect(countPasses(() => void applied(type, before, next))).toBe(0);
+  expect(countPasses(() => void evolve(type, before, next))).toBe(0);
   const operations = [...keys, 'new'].map(operationOn);
   const stamp = { dot: next.dot, time: next.time, context: vectorOf('us:1') };
   const command = { kind: 'update', operations, hasObserved: false } as const;

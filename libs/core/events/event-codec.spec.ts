@@ -32,6 +32,39 @@ test('decodes the note of an event, and rejects one that is too long', () => {
   expect(decodeEvent(encodeEvent({ ...event, note: 'a'.repeat(noteLengthMax + 1) }))).toBeUndefined();
 });
 
+test.each<Partial<Event>>([
+  { deleteCount: 3 },
+  { kind: 'delete', carried: { 'likes:counter': { 'eu~1': [4, -7] } } },
+  { changes: [{ fieldKey: 'likes:counter', change: { by: 1 }, carried: [1, 2] }] },
+  { changes: [{ fieldKey: 'best:max', change: { value: 1 }, carried: 'spare' }] },
+  { changes: [0, null].map((carried) => ({ fieldKey: 'tags:rwset', change: { add: 1 }, carried })) },
+])('decodes the carried numbers %j from canonical JSON', (numbers) => {
+  const written = { ...event, caller: 'shop', dependencies: new Map([[1, vectorOf('eu:4')]]), ...numbers };
+  const text = encodeEvent(written);
+  expect(decodeEvent(text)).toEqual(written);
+  expect(canonicalText(JSON.parse(text))).toBe(text);
+});
+
+const tooDeep = '['.repeat(eventDepthMax + 1) + ']'.repeat(eventDepthMax + 1);
+
+test.each([
+  ...['0', '-1', '1.5', '"1"', 'null', '[1]', '9007199254740992'].map((count) => [
+    '"deleteCount":1',
+    `"deleteCount":${count}`,
+  ]),
+  ...['1', 'null', '[]', '{"a":1e999}', `{"a":${tooDeep}}`].map((totals) => [
+    '"carried":{}',
+    `"carried":${totals}`,
+  ]),
+  ...['"total",1', '1e999', tooDeep].map((rest) => ['"total"', rest]),
+])('INV-14: an event in which %s is replaced by %s is rejected', (part, forgedPart) => {
+  const changes = [{ fieldKey: 'a:counter', change: { by: 1 }, carried: 'total' }] as const;
+  const text = encodeEvent({ ...event, changes, carried: {}, deleteCount: 1 });
+  expect(decodeEvent(text)).toBeDefined();
+  const forged = text.replace(part, forgedPart);
+  expect(decodeEvent(forged)).toBeUndefined();
+});
+
 test.each<TypeOptions>([
   { onDelete: 'delete-wins', consistency: 'eventual' },
   { onDelete: 'update-wins', consistency: 'strong' },

@@ -57,7 +57,9 @@ export function encodeEvent(event: Event): string {
   const { erasure, group, met, metOmitted, noop, note, observed, phase, trace } = event;
   let text = `{${acks === undefined ? '' : '"acks":true,'}"actor":"${escaped(dot.actor)}"`;
   if (caller !== undefined) text += `,"caller":"${escaped(caller)}"`;
+  if (event.carried) text += `,"carried":${canonicalText(event.carried)}`;
   text += `,"changes":[${changesText(event.changes)}],"context":${vectorText(event.context)}`;
+  if (event.deleteCount !== undefined) text += `,"deleteCount":${event.deleteCount}`;
   if (dependencies) text += `,"dependencies":${canonicalText(encodeDependencies(dependencies))}`;
   if (event.domainEvent) text += `,"domainEvent":${canonicalText(event.domainEvent)}`;
   if (epoch !== undefined) text += `,"epoch":${quoted(epoch)}`;
@@ -97,8 +99,9 @@ function vectorText(vector: VersionVector): string {
 
 function changesText(changes: readonly FieldChange[]): string {
   let text = '';
-  for (const { fieldKey, change } of changes) {
-    const next = `["${escaped(fieldKey)}",${canonicalText(change)}]`;
+  for (const { fieldKey, change, carried } of changes) {
+    const rest = carried === undefined ? '' : `,${canonicalText(carried)}`;
+    const next = `["${escaped(fieldKey)}",${canonicalText(change)}${rest}]`;
     text = text === '' ? next : `${text},${next}`;
   }
   return text;
@@ -273,6 +276,8 @@ type OptionalParts = Pick<
   Event,
   | 'acks'
   | 'caller'
+  | 'carried'
+  | 'deleteCount'
   | 'noop'
   | 'note'
   | 'observed'
@@ -298,6 +303,14 @@ function readOptional(json: JsonObject): OptionalParts | undefined {
   if (json.caller !== undefined) {
     if (!isText(json.caller, callerLengthMax)) return undefined;
     parts.caller = json.caller;
+  }
+  if (json.carried !== undefined) {
+    if (!isObject(json.carried) || !isEncodable(json.carried, eventDepthMax)) return undefined;
+    parts.carried = json.carried;
+  }
+  if (json.deleteCount !== undefined) {
+    if (!isCount(json.deleteCount) || json.deleteCount === 0) return undefined;
+    parts.deleteCount = json.deleteCount;
   }
   if (json.noop !== undefined) {
     if (json.noop !== true) return undefined;
@@ -405,10 +418,12 @@ function readChanges(json: Json | undefined): readonly FieldChange[] | undefined
   if (!isArray(json)) return undefined;
   const changes: FieldChange[] = [];
   for (const entry of json) {
-    if (!isArray(entry) || entry.length !== 2) return undefined;
-    const [fieldKey, change] = entry;
+    if (!isArray(entry) || entry.length > 3) return undefined;
+    const [fieldKey, change, carried] = entry;
     if (!isFieldKey(fieldKey) || change === undefined) return undefined;
-    changes.push({ fieldKey, change });
+    if (carried === undefined) changes.push({ fieldKey, change });
+    else if (isEncodable(carried, eventDepthMax)) changes.push({ fieldKey, change, carried });
+    else return undefined;
   }
   return changes;
 }

@@ -1,7 +1,7 @@
 import type { Dot } from '../clocks/dot.js';
 import type { HybridTimestamp } from '../clocks/hybrid-timestamp.js';
 import type { VersionVector } from '../clocks/version-vector.js';
-import type { Json } from '../encoding/json.js';
+import type { Json, JsonObject } from '../encoding/json.js';
 import type { Annotations } from './annotations.js';
 
 /** Longest `Event.caller`, in UTF-16 code units. Each event carries the name. */
@@ -58,6 +58,8 @@ export interface TypeOptions {
 export interface FieldChange {
   readonly fieldKey: FieldKey;
   readonly change: Json;
+  /** What the policy needs to know of the state that the change was decided on, such as a running total. Clients do not see it. */
+  readonly carried?: Json;
 }
 
 /** A part of an entity that changes write. */
@@ -105,6 +107,10 @@ export interface Event extends Annotations {
   readonly kind: 'update' | 'delete';
   readonly schemaVersion: number;
   readonly changes: readonly FieldChange[];
+  /** Only of a delete under update-wins: as `FieldChange.carried`, by field key. */
+  readonly carried?: JsonObject;
+  /** Only of an update: the `deleteCount` of the entity in the region that created the event. Absent: 0. */
+  readonly deleteCount?: number;
   /** Absent: the defaults (`type-options.ts`). */
   readonly options?: TypeOptions;
   /** Causal context: the entity's `seen` vector in the region that created the event. */

@@ -80,3 +80,15 @@ export function countsForStability({ isJoined, removed }: ShardActors, region: s
   // A database that joins does not know yet whether the removed region has returned.
   return !isJoined || removed.get(region)?.isComplete !== true;
 }
+
+/**
+ * The only region that may revoke the escrow of removed regions: the first by name that is not completely removed (ADR 0012).
+ *
+ * @param origins the regions whose events this process stores. A peer process with other settings may have accepted further ones.
+ */
+export function firstRemainingRegion(
+  { removed, replacementRecords }: ShardActors,
+  origins: readonly string[],
+): string | undefined {
+  return [...origins, ...replacementRecords.keys()].sort().find((region) => !removed.get(region)?.isComplete);
+}

@@ -73,9 +73,6 @@ function incrementSteps(from: number, to: number): readonly Step[] {
   return increments.map((by) => step({ op: 'increment', by }));
 }
 
-/** A counter with an escrow lease changes without other fields. */
-const leaseRound = Infinity;
-
 function boundedCounterPreview(description: JsonObject): PolicyPreview {
   return {
     kind: 'units',
@@ -89,7 +86,6 @@ function boundedCounterDetails(description: JsonObject): PolicyDetails {
   const min = description.min as number;
   const max = (description.max as number | null) ?? Number.MAX_SAFE_INTEGER;
   const first = firstUnits(description);
-  const round = description.leaseMillis === undefined ? 0 : leaseRound;
   return {
     summary: 'Changes add up, and never pass the bounds',
     forms: { spend: { label: 'Take', argument: 'by' }, increment: { label: 'Add', argument: 'by' } },
@@ -107,7 +103,7 @@ function boundedCounterDetails(description: JsonObject): PolicyDetails {
       if (by !== 0 && reservedOf(from) !== 0)
         throw new UnreachableValue('it has reserved units; confirm or cancel their reservations first');
       if (units < min || units > max) throw expected(`a number from ${min} to ${max}`, units);
-      return by === 0 ? [] : [step({ op: by > 0 ? 'increment' : 'spend', by: Math.abs(by) }, round)];
+      return by === 0 ? [] : [step({ op: by > 0 ? 'increment' : 'spend', by: Math.abs(by) })];
     },
     touch: () => undefined,
     sample: () => (first === max ? first - 1 : first + 1),

@@ -1,39 +1,31 @@
 import type { Dot } from '../clocks/dot.js';
-import { decodeVector, emptyVector, encodeVector, includes } from '../clocks/version-vector.js';
+import { emptyVector, includes } from '../clocks/version-vector.js';
 import { openConflicts, sidesOf } from '../conflicts/conflicts.js';
-import { attemptsOf } from '../crdt/duplicates.js';
+import { attemptsOf } from '../crdt/attempts.js';
 import { policyOf } from '../crdt/field-key.js';
 import { storedNumber, storedObject } from '../crdt/state-codec.js';
-import { assert } from '../encoding/assert.js';
 import type { Json, JsonObject } from '../encoding/json.js';
-import { emptyCheckpoint, type Checkpoint } from '../entity/checkpoint.js';
-import { decodeEntity, encodeEntity, type EntityState } from '../entity/entity-state.js';
+import { decodeEntity, emptyEntity, encodeEntity, type EntityState } from '../entity/entity-state.js';
 import type { TypeOptions } from '../events/event.js';
 
-/** A checkpoint whose events were compacted. The log of its entity begins with it (PROTOCOL §16). */
-export interface BaseSnapshot extends Checkpoint {
-  /** The latest timestamp of the events in `known`, in milliseconds since 1970. No earlier state can be computed. */
+/** The state after the events that were compacted. The log of its entity begins with it (PROTOCOL §16). */
+export interface BaseSnapshot {
+  readonly state: EntityState;
+  /** No event of the state has a later timestamp, in milliseconds since 1970. No earlier state can be computed. */
   readonly untilMillis: number;
 }
 
 /** Of an entity that has all its events. */
-export const emptyBaseSnapshot: BaseSnapshot = { ...emptyCheckpoint, untilMillis: 0 };
+export const emptyBaseSnapshot: BaseSnapshot = { state: emptyEntity, untilMillis: 0 };
 
-export function encodeBaseSnapshot(baseSnapshot: BaseSnapshot): JsonObject {
-  return {
-    known: encodeVector(baseSnapshot.known),
-    state: encodeEntity(baseSnapshot.state),
-    untilMillis: baseSnapshot.untilMillis,
-  };
+export function encodeBaseSnapshot({ state, untilMillis }: BaseSnapshot): JsonObject {
+  return { state: encodeEntity(state), untilMillis };
 }
 
 /** Decodes a base snapshot that a region encoded. Malformed data throws an `InvariantViolation`. */
 export function decodeBaseSnapshot(json: Json): BaseSnapshot {
-  const stored = storedObject(json);
-  const known = decodeVector(stored.known);
-  assert(known !== undefined, 'a stored version vector is an object of seqs');
-  const state = decodeEntity(storedObject(stored.state));
-  return { state, known, untilMillis: storedNumber(stored.untilMillis) };
+  const { state, untilMillis } = storedObject(json);
+  return { state: decodeEntity(storedObject(state)), untilMillis: storedNumber(untilMillis) };
 }
 
 /**

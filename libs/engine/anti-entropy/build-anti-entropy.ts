@@ -7,7 +7,6 @@ import type { Runnable } from '../runtime/runnable.js';
 import { AntiEntropy, type OwnStreamCheck } from './anti-entropy.js';
 import { antiEntropyHandlers } from './anti-entropy-handlers.js';
 import { DependencyWatch } from './dependency-watch.js';
-import { EscrowKnowledge } from './escrow-knowledge.js';
 import { HeartbeatSender } from './heartbeat-sender.js';
 import { KnownCursors } from './known-cursors.js';
 import { RegionCursors } from './region-cursors.js';
@@ -56,7 +55,6 @@ export function buildAntiEntropy(
     owners,
   });
   const dependencies = new DependencyWatch(context, { workQueue, cursors, antiEntropy });
-  const escrowKnowledge = new EscrowKnowledge(context, { staleness });
   const runnable: Runnable = {
     start: () => antiEntropy.start(),
     async stop() {
@@ -65,5 +63,5 @@ export function buildAntiEntropy(
     },
   };
   const peerHandlers = antiEntropyHandlers(context, { antiEntropy, proofs, cursors, staleness });
-  return { cursors, staleness, antiEntropy, dependencies, escrowKnowledge, peerHandlers, runnable };
+  return { cursors, staleness, antiEntropy, dependencies, peerHandlers, runnable };
 }

@@ -9,7 +9,7 @@ const stock: EntityType = {
   schemaVersion: 1,
   onDelete: 'update-wins',
   consistency: 'eventual',
-  fields: new Map([['units', { policy: boundedCounter({ min: 0 }, { leaseMillis: 1_000 }) }]]),
+  fields: new Map([['units', { policy: boundedCounter({ min: 0 }) }]]),
 };
 const wait = { maxWaitMillis: 5_000 };
 

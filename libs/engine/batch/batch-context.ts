@@ -36,17 +36,11 @@ export interface BatchContext {
   /** Records of mutation ids that were created up to this time may have been deleted. */
   readonly mutationHorizonMillis: number;
   readonly actorOf: ClusterView['actorOf'];
-  readonly isRemoved: ClusterView['isRemoved'];
-  readonly allRegions: ClusterView['allRegions'];
-  readonly hasRecentMajority: ClusterView['hasRecentMajority'];
-  /** Whether an escrow transfer in this shard cannot be discarded any more, although it is not stable yet. */
-  readonly isFirm: (dot: Dot) => boolean;
+  readonly mayRevoke: ClusterView['mayRevoke'];
   /** The events of this shard that every region has applied. */
   readonly stable: VersionVector;
   /** By replaced actor: the number of its last event in this shard. What it wrote after that is lost. */
   readonly lastSeqs: ReadonlyMap<Actor, number>;
-  /** Whether many more events of other regions are on their way to this shard, as after a network partition. */
-  readonly hasBacklog: boolean;
   readonly data: BatchData;
 }
 
@@ -55,16 +49,14 @@ export type UnstampedEvent = Omit<Event, 'time' | 'prev' | 'shard'>;
 
 /** What this region knows of the others, for a decision about escrow. */
 export function clusterViewOf(
-  { stable, isFirm, ownActor, actorOf, isRemoved, allRegions, hasRecentMajority }: BatchContext,
+  { stable, ownActor, actorOf, mayRevoke }: BatchContext,
   mutationId: string,
 ): ClusterView {
   return {
-    isStable: (dot) => includes(stable, dot) || isFirm(dot),
+    isStable: (dot) => includes(stable, dot),
     isOriginRegion: originOf(mutationId)?.region === regionOf(ownActor),
     actorOf,
-    isRemoved,
-    allRegions,
-    hasRecentMajority,
+    mayRevoke,
   };
 }
 
@@ -90,8 +82,21 @@ export class Missing extends Error {
       | { readonly kind: 'entity'; readonly entity: EntityRef }
       | { readonly kind: 'catalog'; readonly write: CatalogWrite }
       | { readonly kind: 'mutations'; readonly id: string }
-      | { readonly kind: 'event'; readonly entity: EntityRef; readonly dot: Dot },
+      | { readonly kind: 'event'; readonly entity: EntityRef; readonly dot: Dot }
+      | { readonly kind: 'attempts'; readonly event: Event; readonly dots: readonly Dot[] },
   ) {
     super(`the batch needs ${need.kind}`);
+  }
+}
+
+/** Thrown when `evolve` has thrown for a stored event. The batch is decided again from the start, and quarantines the event. */
+export class MergeFailed extends Error {
+  override readonly name = 'MergeFailed';
+
+  constructor(
+    readonly event: Event,
+    cause: unknown,
+  ) {
+    super('an event could not be merged', { cause });
   }
 }

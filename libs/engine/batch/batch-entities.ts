@@ -1,8 +1,6 @@
-import type { Dot } from '@atoll/core/clocks/dot.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { CachedEntity } from '../shard/entity-cache.js';
 import type { BatchContext } from './batch-context.js';
-import type { MissingHistory } from './batch-data.js';
 import type { BatchCounts } from './batch-result.js';
 import { WorkingEntity } from './working-entity.js';
 
@@ -12,17 +10,12 @@ export class BatchEntities {
   readonly erasures: Event[] = [];
   private readonly working = new Map<string, WorkingEntity>();
   private readonly changedEntities = new Set<WorkingEntity>();
-  private readonly missingForCommands: Map<WorkingEntity, MissingHistory>;
 
-  /** @param outer for a dry run: the entities of its batch, which load the histories that are missing here */
   constructor(
     private readonly shard: number,
     private readonly context: BatchContext,
     private readonly counts: BatchCounts,
-    outer?: BatchEntities,
-  ) {
-    this.missingForCommands = outer?.missingForCommands ?? new Map();
-  }
+  ) {}
 
   of(entity: EntityRef, key = entityKey(entity)): WorkingEntity {
     const known = this.working.get(key);
@@ -32,46 +25,15 @@ export class BatchEntities {
     return created;
   }
 
-  /**
-   * The entity with a complete state, for a command.
-   *
-   * @returns `undefined` if its history is not loaded. The batch continues, to find all missing histories, and is decided again
-   */
-  rebuilt(ref: EntityRef, key = entityKey(ref)): WorkingEntity | undefined {
-    const entity = this.of(ref, key);
-    if (!entity.needsRebuild) return entity;
-    this.changedEntities.add(entity);
-    const missing = entity.rebuild();
-    if (!missing) return entity;
-    this.missingForCommands.set(entity, { ...missing, added: [...missing.added] });
-    return undefined;
-  }
-
-  /** Whether a command could not be decided. */
-  get hasSkippedCommands(): boolean {
-    return this.missingForCommands.size > 0;
-  }
-
-  /** The entities that need `rebuild`. */
-  toRebuild(): readonly WorkingEntity[] {
-    const changed = this.changed().filter(({ needsRebuild }) => needsRebuild);
-    return [...new Set([...changed, ...this.missingForCommands.keys()])];
-  }
-
-  /** @returns the history that is missing for the rebuild, or for a command */
-  rebuild(entity: WorkingEntity): MissingHistory | undefined {
-    return this.missingForCommands.get(entity) ?? entity.rebuild();
-  }
-
-  /** Applies an event that is ready. @param duplicates other events of its command */
-  apply(event: Event, duplicates: readonly Dot[]): void {
+  /** Applies an event that is ready. @param attempts the applied events of the same command @throws InvariantViolation */
+  apply(event: Event, attempts: readonly Event[]): void {
     const { counts } = this;
     const entity = this.of(event.entity);
-    entity.apply(event, duplicates);
+    entity.apply(event, attempts);
     this.changedEntities.add(entity);
     counts.applied += 1;
     if (event.erasure !== undefined) this.erasures.push(event);
-    if (duplicates.length > 0) counts.duplicates += 1;
+    if (attempts.length > 0) counts.duplicates += 1;
   }
 
   /** Writes the row of an entity without a patch. */
@@ -115,10 +77,5 @@ export class BatchEntities {
   /** In the order of their first change. */
   changed(): readonly WorkingEntity[] {
     return [...this.changedEntities];
-  }
-
-  /** Entities whose rebuild has to be prepared before their pending events can be applied. */
-  postponed(): readonly EntityRef[] {
-    return [...this.working.values()].filter(({ isPostponed }) => isPostponed).map(({ entity }) => entity);
   }
 }

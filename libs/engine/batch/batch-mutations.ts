@@ -1,5 +1,8 @@
-import { sameDot } from '@atoll/core/clocks/dot.js';
-import { isLaterUse } from '@atoll/core/crdt/duplicates.js';
+import { sameDot, type Dot } from '@atoll/core/clocks/dot.js';
+import { includes } from '@atoll/core/clocks/version-vector.js';
+import { isLaterUse } from '@atoll/core/crdt/attempts.js';
+import type { EntityState } from '@atoll/core/entity/entity-state.js';
+import { isErased } from '@atoll/core/entity/erasure.js';
 import { entityKey, type Event } from '@atoll/core/events/event.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
 import type { MutationRow } from '../ports/stores/mutation-store.js';
@@ -14,7 +17,7 @@ const noRows: readonly MutationRow[] = [];
  */
 export class BatchMutations {
   readonly added: MutationRow[] = [];
-  /** Records of received events with idempotency keys, by unique key. They replace those of an earlier use of the key. */
+  /** Records of received events with idempotency keys, by unique key. */
   private readonly received = new Map<string, MutationRow>();
   /** `added` by mutation id, up to `indexedCount`. Filled only by lookups, because most batches need none. */
   private readonly addedById = new Map<string, MutationRow[]>();
@@ -56,31 +59,9 @@ export class BatchMutations {
     return addedById;
   }
 
-  /**
-   * Records of the other events of the same command, which another region executed too: same mutation id, caller, entity,
-   * and index in the group (PROTOCOL §5). Records have no kind, so only the rebuild separates a delete from an update with its id.
-   *
-   * @throws Missing
-   */
+  /** As `duplicatesAmong`, of the committed records and those of the batch. @throws Missing */
   duplicatesOf(event: Event): readonly MutationRow[] {
-    // Only the leader executes strong commands, so these have no duplicates.
-    if (event.epoch !== undefined) return [];
-    const rows = this.rowsOf(event.mutation.id);
-    const [first] = rows;
-    // Fast path: nearly always the event's own record is the only one.
-    if (!first || (rows.length === 1 && sameDot(first.dot, event.dot))) return noRows;
-    const key = entityKey(event.entity);
-    const index = event.group?.index ?? 0;
-    const { caller = '' } = event;
-    return rows.filter(
-      (row) =>
-        row.shard === this.shard &&
-        row.caller === caller &&
-        row.groupIndex === index &&
-        !sameDot(row.dot, event.dot) &&
-        entityKey(row.entity) === key &&
-        !isLaterUse(event, row.dot),
-    );
+    return event.epoch === undefined ? duplicatesAmong(this.rowsOf(event.mutation.id), event) : noRows;
   }
 
   add(event: Event): void {
@@ -96,6 +77,43 @@ export class BatchMutations {
     };
     this.added.push(row);
     if (this.isReceivedKey(row))
-      this.received.set(`${row.dot.actor} ${row.groupIndex} ${row.id} ${row.caller}`, row);
+      this.received.set(
+        `${row.dot.actor} ${row.groupIndex} ${row.createdMillis} ${row.id} ${row.caller}`,
+        row,
+      );
   }
+}
+
+/**
+ * Records of the other events of the same command, which another region executed too: same mutation id, caller, entity,
+ * and index in the group (PROTOCOL §5). Records have no kind, so only `evolve` separates a delete from an update with its id.
+ */
+export function duplicatesAmong(rows: readonly MutationRow[], event: Event): readonly MutationRow[] {
+  const [first] = rows;
+  // Only the leader executes strong commands. For the others, the event's own record is nearly always the only one.
+  if (event.epoch !== undefined || !first || (rows.length === 1 && sameDot(first.dot, event.dot)))
+    return noRows;
+  const key = entityKey(event.entity);
+  const index = event.group?.index ?? 0;
+  const { caller = '' } = event;
+  return rows.filter(
+    (row) =>
+      row.shard === event.shard &&
+      row.caller === caller &&
+      row.groupIndex === index &&
+      !sameDot(row.dot, event.dot) &&
+      entityKey(row.entity) === key &&
+      !isLaterUse(event, row.dot),
+  );
+}
+
+/** Those of the duplicates that `evolve` needs: the applied ones. An erased attempt does not count, unless the command is the erasure (§17). */
+export function appliedAttempts(
+  duplicates: readonly MutationRow[],
+  { seen, erased }: EntityState,
+  event: Event,
+): readonly Dot[] {
+  const applied = duplicates.map(({ dot }) => dot).filter((dot) => includes(seen, dot));
+  if (!erased || event.erasure !== undefined) return applied;
+  return isErased(event, erased.by) ? [] : applied.filter((dot) => !includes(erased.events, dot));
 }

@@ -49,19 +49,12 @@ export function reject(code: ErrorCode, detail: string): RejectedDecision {
   return { kind: 'rejected', error: new OperatingError(code, detail) };
 }
 
-/** No client receives it: the batch is decided again with the history. */
-export function historyNotLoaded(): RejectedDecision {
-  return reject('unavailable', 'the history of the entity is not loaded');
-}
-
 /** Counts for metrics. They are reported after the commit. */
 export interface BatchCounts {
   applied: number;
   duplicates: number;
   /** Received events that were stored before. */
   redelivered: number;
-  /** Entity types, one for each time that an entity was rebuilt from its log. */
-  readonly rebuilds: string[];
   readonly quarantined: {
     readonly type: string;
     readonly reason: QuarantinedReason;
@@ -72,5 +65,5 @@ export interface BatchCounts {
 }
 
 export function noCounts(): BatchCounts {
-  return { applied: 0, duplicates: 0, redelivered: 0, rebuilds: [], quarantined: [], conflicts: [] };
+  return { applied: 0, duplicates: 0, redelivered: 0, quarantined: [], conflicts: [] };
 }

@@ -81,11 +81,6 @@ export class BatchUnapplied {
     return (this.summaryOf(key)?.counts.quarantined ?? 0) > 0;
   }
 
-  /** Whether events of the entity wait until its rebuild is prepared. */
-  isRebuilding(key: string): boolean {
-    return (this.summaryOf(key)?.counts.rebuilding ?? 0) > 0;
-  }
-
   add(row: UnappliedRow): void {
     const key = dotKey(row.dot);
     this.forget(row);

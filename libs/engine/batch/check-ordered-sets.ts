@@ -1,6 +1,5 @@
-import { stampChange, stampOfEvent } from '@atoll/core/crdt/duplicates.js';
 import { policyOf } from '@atoll/core/crdt/field-key.js';
-import { needsRebuild, onlyRemoves } from '@atoll/core/crdt/policy.js';
+import { onlyRemoves } from '@atoll/core/crdt/policy.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { isBookkeeping, type EntityType } from '@atoll/core/entity/entity-type.js';
 import type { Event } from '@atoll/core/events/event.js';
@@ -23,10 +22,10 @@ export function checkOrderedSets(
     const policy = policyOf(set.fieldKey);
     const changes = event.changes
       .filter(({ fieldKey }) => fieldKey === set.fieldKey)
-      .map(({ change }): unknown => policy.readChange(change));
+      .map(({ change, carried }) => ({ change: policy.readChange(change) as unknown, carried, event }));
     const movesEntries =
       event.changes.some(({ fieldKey }) => fieldKey === orderBy.fieldKey) && !isBookkeeping(event);
-    if (!movesEntries && changes.every((change) => onlyRemoves(policy, change))) continue;
+    if (!movesEntries && changes.every(({ change }) => onlyRemoves(policy, change))) continue;
     const sizeOf = (field: unknown): number => (policy.value(field) as readonly unknown[]).length;
     let field: unknown = state.fields.get(set.fieldKey) ?? policy.initial();
     const before = sizeOf(field);
@@ -35,11 +34,7 @@ export function checkOrderedSets(
         'too_large',
         `a change of '${orderBy.name}' would move ${before} entries of the index ${name}, and the limit is ${movedEntriesMax}; remove elements of '${set.name}' first`,
       );
-    const stamp = stampOfEvent(event, state.attempts);
-    for (const change of changes) {
-      const next: unknown = policy.apply(field, stampChange(stamp, change, 'canonical'));
-      if (next !== needsRebuild) field = next;
-    }
+    for (const stamped of changes) field = policy.evolve(field, stamped);
     if (sizeOf(field) > Math.max(before, elementsMax))
       return reject(
         'too_large',

@@ -2,6 +2,7 @@ import type { Actor } from '@atoll/core/clocks/dot.js';
 import { tick, type HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { boundMet, conflictsMetBy, metKeysBytes } from '@atoll/core/conflicts/conflicts.js';
 import { hasUnreadSiblings } from '@atoll/core/conflicts/unread-siblings.js';
+import { carriedByEvent } from '@atoll/core/entity/evolve.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { encodeEvent, findUnreadablePart } from '@atoll/core/events/event-codec.js';
 import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js';
@@ -21,13 +22,7 @@ import type { Limits } from '../ports/limits.js';
 import type { Hashing } from '../ports/record-auth.js';
 import type { BatchTypeMoves } from './batch-type-moves.js';
 import type { BatchStrongLog } from './batch-strong-log.js';
-import {
-  entityQuarantined,
-  historyNotLoaded,
-  reject,
-  type CommandDecision,
-  type RejectedDecision,
-} from './batch-result.js';
+import { entityQuarantined, reject, type CommandDecision, type RejectedDecision } from './batch-result.js';
 import type { BatchUnapplied } from './batch-unapplied.js';
 import { clusterViewOf, requireInCatalog, type BatchContext } from './batch-context.js';
 import { checkSeen, checkUnchanged } from './check-conditions.js';
@@ -42,7 +37,7 @@ import { defaultOptions, differingOption, optionsOf } from '@atoll/core/events/t
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import { pathOfExistence } from '@atoll/core/sessions/conditions.js';
 import type { MutationRow } from '../ports/stores/mutation-store.js';
-import { boundedFields, escrowFields, escrowRevoked, isAmong, isDiscarded } from '../shard/escrow-fields.js';
+import { boundedFields, escrowFields, isAmong } from '../shard/escrow-fields.js';
 
 /** The state of the batch before the command. `createEvents` does not change it. */
 export interface CreationContext {
@@ -54,8 +49,7 @@ export interface CreationContext {
   readonly strong: BatchStrongLog;
   readonly moves: BatchTypeMoves;
   readonly unapplied: BatchUnapplied;
-  /** See `BatchEntities.rebuilt`. */
-  readonly entity: (ref: EntityRef, key: string) => WorkingEntity | undefined;
+  readonly entity: (ref: EntityRef, key: string) => WorkingEntity;
   /** Records of the command's mutation id. */
   readonly mutations: readonly MutationRow[];
 }
@@ -180,7 +174,6 @@ function createEvent(batch: CreationContext, part: PreparedCommand, position: St
   const notReady = checkReady(batch, part, type, consistency);
   if (notReady) return notReady;
   const entity = batch.entity(part.entity, part.key);
-  if (!entity) return historyNotLoaded();
   const { state } = entity;
   const stale =
     checkVersion(part, consistency, state, context.lastSeqs) ??
@@ -198,6 +191,7 @@ function createEvent(batch: CreationContext, part: PreparedCommand, position: St
   const domainEvent = part.domainEvent && decideDomainEvent(type, part.domainEvent);
   if (domainEvent && 'code' in domainEvent) return rejectionOf(domainEvent);
   const event = eventOf(part, { at, position, type, shard: batch.shard, changes: decision.changes });
+  Object.assign(event, carriedByEvent(type, state, part.kind, context.ownActor));
   const stateLength = entity.stateLength();
   if (stateLength > context.limits.entityBytesMax && !fitsFullEntity(state, event))
     return reject(
@@ -229,11 +223,15 @@ function createEvent(batch: CreationContext, part: PreparedCommand, position: St
     );
   const stored = toStored(context.hashing, event);
   const { length } = stored.bytes;
-  if (length > context.limits.eventBytesMax)
+  if (length > context.limits.eventBytesMax) {
+    const advice = event.carried
+      ? ". A delete has the totals of the entity's counters, so remove keys of its maps first"
+      : '';
     return reject(
       'too_large',
-      `the change makes an event of ${length} bytes; at most ${context.limits.eventBytesMax}`,
+      `the change makes an event of ${length} bytes; at most ${context.limits.eventBytesMax}${advice}`,
     );
+  }
   return { kind: 'created', stored };
 }
 
@@ -329,7 +327,6 @@ export function outcomeOfRetry(
   type: EntityType | undefined,
   state: EntityState,
 ): CommandDecision {
-  if (type && isDiscarded(type, state, row.dot)) return { kind: 'rejected', error: escrowRevoked() };
   const { observed } = command;
   const hasUnread =
     type !== undefined && hasUnreadSiblings(type, state, { dot: row.dot, ...(observed && { observed }) });
@@ -346,10 +343,9 @@ function checkVersion(
   state: EntityState,
   lastSeqs: ReadonlyMap<Actor, number>,
 ): RejectedDecision | undefined {
-  const { seen, liveUpdates, erased } = state;
+  const { seen, exists, erased } = state;
   const isStrong = consistency === 'strong';
   const where = isStrong ? 'at the leader of its shard' : 'in this region';
-  const exists = liveUpdates.size > 0;
   if (ifMatch === 'absent' && exists)
     return reject('precondition_failed', `the entity exists already ${where} (If-None-Match: *)`);
   if (ifMatch === 'exists' && !exists) {

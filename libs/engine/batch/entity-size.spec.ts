@@ -1,9 +1,11 @@
 import { describe, expect, it, vi } from 'vitest';
 import { policyOf } from '@atoll/core/crdt/field-key.js';
+import { addWinsMap as counterMap, counter } from '@atoll/core/crdt/policies.js';
 import { addWinsMap, flag, removeWinsSet } from '@atoll/schema';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { MemoryShardStore } from '@atoll/adapters/memory/stores/memory-shard-store.js';
 import { like, likedPost, postOf, userId, view } from '@atoll/test/properties/large-posts.js';
+import { entityTypeOf } from '@atoll/test/properties/make-event.js';
 import { startPostWorld } from '@atoll/test/properties/post-world.js';
 import type { FieldOperation } from '../ports/commands.js';
 
@@ -25,6 +27,28 @@ it('does not let an entity grow beyond its limit, but deletes it', async () => {
   await world.converged();
   const { value } = await world.run(world.region('eu').reader.read(entity, { maxWaitMillis: 5_000 }));
   expect(value).toEqual({ count: 1, title: null });
+});
+
+it('rejects a delete whose totals do not fit into an event, until keys are removed', async () => {
+  const type = entityTypeOf({ lines: counterMap(counter()) }, 'update-wins');
+  const world = await MemoryWorld.started({
+    regions: ['us', 'eu'],
+    types: new Map([[type.name, type]]),
+    limits: { eventBytesMax: 1_500 },
+  });
+  const entity = { type: type.name, id: 'large' };
+  const submit = (region: string, kind: 'update' | 'delete', ...operations: FieldOperation[]) =>
+    world.run(world.region(region).commands.handle({ entity, kind, operations }, { maxWaitMillis: 5_000 }));
+  const lines = Array.from({ length: 30 }, (_, at) => ({ field: 'lines', key: `${at}`.padEnd(50) }));
+  for (const line of lines)
+    await submit('eu', 'update', { ...line, op: 'at', then: { op: 'increment', by: 1 } });
+  await world.converged();
+  await expect(submit('us', 'delete')).rejects.toMatchObject({
+    code: 'too_large',
+    message: expect.stringContaining('remove keys of its maps first'),
+  });
+  for (const line of lines.slice(5)) await submit('us', 'update', { ...line, op: 'remove' });
+  await expect(submit('us', 'delete')).resolves.toMatchObject({ changed: true });
 });
 
 it.each([

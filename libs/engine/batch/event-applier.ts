@@ -18,9 +18,10 @@ import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import { causeOf, isWaitingFor } from '../ports/stores/pending-rows.js';
 import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import { isAwaited } from '../shard/unapplied-seqs.js';
-import { Missing, type BatchContext } from './batch-context.js';
+import { MergeFailed, Missing, type BatchContext } from './batch-context.js';
+import type { Obstacle } from './batch-data.js';
 import type { BatchEntities } from './batch-entities.js';
-import type { BatchMutations } from './batch-mutations.js';
+import { appliedAttempts, type BatchMutations } from './batch-mutations.js';
 import type { BatchCounts } from './batch-result.js';
 import type { BatchUnapplied } from './batch-unapplied.js';
 import type { WorkingEntity } from './working-entity.js';
@@ -42,7 +43,10 @@ export interface EventApplierParts {
   readonly phaseOf: (type: EntityType, event: Event) => ReturnType<typeof checkPhase>;
 }
 
-const rebuilding = { kind: 'pending', cause: { kind: 'rebuilding' } } as const;
+const notApplied: Readonly<Record<Obstacle, Readiness>> = {
+  damaged: { kind: 'pending', cause: { kind: 'damaged' } },
+  merge_failed: { kind: 'quarantined', reason: 'merge_failed' },
+};
 
 /**
  * Applies stored events when they are ready: what they had seen is applied, what they depend on is applied, and the
@@ -68,21 +72,10 @@ export class EventApplier {
   retryUnapplied(entity: EntityRef): void {
     // Also a release that can read the entity does not find these events in its history.
     if (entity.type === unreadableType) return;
-    const { data } = this.context;
-    const working = this.parts.entities.of(entity);
-    const { key } = working;
-    if (data.faultOf(key) || this.hasLastingQuarantine(key)) return;
-    const prepared = data.prepared(key);
-    if (prepared) {
-      this.retryFirst(key, (row) => includes(prepared.upTo, row.dot) && this.retry(row));
-      // Before later events, which may not have seen the start of the prepared history.
-      working.rebuild();
-    } else if (this.unapplied.isRebuilding(key) && this.context.types.has(entity.type))
-      working.isPostponed = true;
-    for (let hasProgress = !working.isPostponed; hasProgress;) {
-      this.retryFirst(key, (row) => (prepared && !this.isLoaded(row) ? this.postpone(row) : this.retry(row)));
-      hasProgress = !working.isPostponed && this.retryOthers(key);
-    }
+    const key = entityKey(entity);
+    if (this.context.data.faultOf(key) || this.hasLastingQuarantine(key)) return;
+    do this.retryFirst(key, (row) => this.retry(row));
+    while (this.retryOthers(key));
   }
 
   /** @throws Missing */
@@ -94,10 +87,10 @@ export class EventApplier {
     return causes.some((row) => this.staysQuarantined(this.parts.storedEvent(row)));
   }
 
-  /** Must not postpone the entity: a prepared rebuild takes only pending events. @throws Missing */
+  /** @throws Missing */
   private staysQuarantined(event: Event): boolean {
     const result = this.groupOf(event)
-      .map((one) => this.check(one, this.duplicateDots(one), false))
+      .map((one) => this.readinessOf(one, false))
       .find(({ kind }) => kind !== 'ready');
     return result?.kind === 'quarantined' && !this.isOrphaned(event, result);
   }
@@ -146,18 +139,6 @@ export class EventApplier {
     return true;
   }
 
-  private isLoaded({ dot }: UnappliedRow): boolean {
-    const event = this.context.data.event(dot);
-    return event !== undefined && this.context.data.mutations(event.mutation.id) !== undefined;
-  }
-
-  /** Leaves an event to the next prepared rebuild, which reads it. */
-  private postpone(row: UnappliedRow): false {
-    this.parts.entities.of(row.entity).isPostponed = true;
-    this.unapplied.addPending(row, rebuilding.cause);
-    return false;
-  }
-
   /**
    * Checks an event again whose dependency the same transaction applies in another shard.
    *
@@ -183,17 +164,11 @@ export class EventApplier {
     }
     this.parts.mutations.add(event);
     this.applyTogether([event]);
-    // The events before an erasure may wait for a damaged history, which they no longer need.
-    if (event.erasure !== undefined && this.isRebuilding(event))
-      this.parts.entities.of(event.entity).isPostponed = true;
   }
 
   /** Applies all events of a group, or none: then all are pending, or all are quarantined. @throws Missing */
   applyTogether(group: readonly Event[]): void {
-    const results = group.map((event) => {
-      const result = this.readinessOf(event, this.isQuarantined(event.entity));
-      return result.kind === 'ready' && this.isRebuilding(event) ? rebuilding : result;
-    });
+    const results = group.map((event) => this.readinessOf(event, this.isQuarantined(event.entity)));
     const isAnyQuarantined = results.some(({ kind }) => kind === 'quarantined');
     const pending = results.find((result) => result.kind === 'pending');
     for (const [at, event] of group.entries()) {
@@ -202,10 +177,29 @@ export class EventApplier {
       else if (isAnyQuarantined) this.addQuarantined(event, 'quarantined');
       else if (pending)
         this.unapplied.addPending(event, (result?.kind === 'pending' ? result : pending).cause);
-      else this.parts.entities.apply(event, this.duplicateDots(event));
+      else this.apply(event);
     }
     if (isAnyQuarantined || pending) return;
     for (const event of group) this.applyPending(this.parts.entities.of(event.entity));
+  }
+
+  /** Applies an event that is ready. It reads no other event than the applied attempts of its command. @throws Missing, MergeFailed */
+  private apply(event: Event): void {
+    const { entities, mutations, storedEvent } = this.parts;
+    const { data } = this.context;
+    const { state, stored } = entities.of(event.entity);
+    const dots = appliedAttempts(mutations.duplicatesOf(event), state, event);
+    const isCommitted = (dot: Dot): boolean => stored !== undefined && includes(stored.state.seen, dot);
+    const missing = dots.filter((dot) => isCommitted(dot) && !data.hasAttempt(dot));
+    if (missing.length > 0) throw new Missing({ kind: 'attempts', event, dots: missing });
+    const attempts = dots.flatMap((dot) =>
+      isCommitted(dot) ? (data.attempt(dot) ?? []) : storedEvent({ entity: event.entity, dot }),
+    );
+    try {
+      entities.apply(event, attempts);
+    } catch (error) {
+      throw new MergeFailed(event, error);
+    }
   }
 
   /** Applies the pending events of an entity that have become ready by what was just applied to it. @throws Missing */
@@ -224,8 +218,6 @@ export class EventApplier {
     const result = this.groupReadiness(event, (other) => this.isQuarantined(other));
     if (result.kind === 'quarantined') this.addQuarantined(event, result.reason);
     else if (result.kind === 'pending') this.keepPending(event, result.cause);
-    else if (this.groupOf(event).some((one) => this.isRebuilding(one)))
-      this.unapplied.addPending(event, rebuilding.cause);
     else {
       this.applyUnapplied(event);
       return true;
@@ -256,7 +248,7 @@ export class EventApplier {
     const group = this.groupOf(event);
     for (const one of group) {
       this.unapplied.remove({ dot: one.dot, entity: one.entity, state: 'pending' });
-      this.parts.entities.apply(one, this.duplicateDots(one));
+      this.apply(one);
     }
     for (const one of group) if (one !== event) this.retryUnapplied(one.entity);
   }
@@ -317,19 +309,8 @@ export class EventApplier {
 
   /** Whether an event can be applied to the batch's state, has to wait, or has to be quarantined. @throws Missing */
   private readinessOf(event: Event, isEntityQuarantined: boolean): Readiness {
-    const attempts = this.duplicateDots(event);
-    const readiness = this.check(event, attempts, isEntityQuarantined);
-    if (readiness.kind !== 'ready') return readiness;
-    const entity = this.parts.entities.of(event.entity);
-    return this.context.data.faultOf(entity.key) || entity.mustPostpone(event, attempts)
-      ? rebuilding
-      : readiness;
-  }
-
-  /** The readiness of an event, whether or not it needs the history of its entity. @throws Missing */
-  private check(event: Event, attempts: readonly Dot[], isEntityQuarantined: boolean): Readiness {
     const { context } = this;
-    const { seen, erasures } = this.parts.entities.of(event.entity);
+    const { key, seen, erasures } = this.parts.entities.of(event.entity);
     const type = context.types.get(event.entity.type);
     const cataloged = isErased(event, erasures) ? withoutEffect(event, type) : event;
     const catalog = event.isUnreadable ? 'unreadable' : checkCatalog(context.catalog, type, cataloged);
@@ -341,7 +322,7 @@ export class EventApplier {
       isEntityQuarantined,
       ownActor: context.ownActor,
       nowMillis: context.nowMillis,
-      attempts,
+      attempts: this.parts.mutations.duplicatesOf(event).map(({ dot }) => dot),
       missingDependency: this.missingDependencyOf(event),
       shards: context.shardCount,
       firstUnseen: isErased(event, erasures)
@@ -352,13 +333,9 @@ export class EventApplier {
     // Otherwise an invalid event would keep a later release from declaring its type or its field.
     if (catalog === 'unlisted' && readiness.kind !== 'quarantined')
       throw new Missing({ kind: 'catalog', write: catalogWriteOf(cataloged) });
-    return readiness;
-  }
-
-  /** Received events wait behind earlier ones that need a rebuild: they might not have seen what it starts from. */
-  private isRebuilding({ entity, epoch, dot }: Event): boolean {
-    if (epoch !== undefined || dot.actor === this.context.ownActor) return false;
-    return this.unapplied.isRebuilding(entityKey(entity));
+    if (readiness.kind !== 'ready') return readiness;
+    const obstacle = context.data.faultOf(key) ? 'damaged' : context.data.obstacleOf(event.dot);
+    return obstacle ? notApplied[obstacle] : readiness;
   }
 
   /** Only for an event that was not checked yet. A strong event needs no check: its log alone decides the order. */
@@ -414,10 +391,6 @@ export class EventApplier {
 
   private isQuarantined(entity: EntityRef): boolean {
     return this.unapplied.isQuarantined(entityKey(entity));
-  }
-
-  private duplicateDots(event: Event): readonly Dot[] {
-    return this.parts.mutations.duplicatesOf(event).map(({ dot }) => dot);
   }
 }
 

@@ -1,7 +1,6 @@
-import { stampChange, stampOfEvent } from '@atoll/core/crdt/duplicates.js';
 import { cachedJson } from '@atoll/core/crdt/cached-json.js';
 import { policyOf } from '@atoll/core/crdt/field-key.js';
-import { isNoop, needsRebuild, onlyRemoves } from '@atoll/core/crdt/policy.js';
+import { isNoop, onlyRemoves } from '@atoll/core/crdt/policy.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { Event } from '@atoll/core/events/event.js';
 
@@ -14,24 +13,21 @@ import type { Event } from '@atoll/core/events/event.js';
  * - any changes that together make the state shorter.
  */
 export function fitsFullEntity(state: EntityState, event: Event): boolean {
-  const changes = event.changes.map(({ fieldKey, change }) => {
+  const changes = event.changes.map(({ fieldKey, change, carried }) => {
     const policy = policyOf(fieldKey);
-    return { fieldKey, policy, change: policy.readChange(change) as unknown };
+    return { fieldKey, policy, change: policy.readChange(change) as unknown, carried };
   });
   const areRemovals = changes.every(({ policy, change }) => onlyRemoves(policy, change));
   // Only a removal that names an element or a key can leave a new entry.
   if (areRemovals && changes.every(({ policy, change }) => policy.scopeOf(change).path.length === 0))
     return true;
-  const stamp = stampOfEvent(event, state.attempts);
   const fields = new Map(state.fields);
   let areEffectiveRemovals = areRemovals;
-  for (const { fieldKey, policy, change } of changes) {
+  for (const { fieldKey, policy, change, carried } of changes) {
     const before: unknown = fields.has(fieldKey) ? fields.get(fieldKey) : policy.initial();
-    const stamped = stampChange(stamp, change, 'canonical');
+    const stamped = { change, carried, event };
     areEffectiveRemovals &&= !isNoop(policy, before, stamped);
-    const after: unknown = policy.apply(before, stamped);
-    if (after !== needsRebuild) fields.set(fieldKey, after);
-    else if (!areRemovals) return false;
+    fields.set(fieldKey, policy.evolve(before, stamped));
   }
   if (areEffectiveRemovals) return true;
   let growth = 0;

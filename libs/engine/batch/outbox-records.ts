@@ -11,7 +11,6 @@ import { fieldKeyLengthMax, isExpiry, type EntityRef, type Event } from '@atoll/
 import { publishedFormat, type PublishedChange } from '@atoll/core/events/published-event.js';
 import type { RegionIdentity } from '../ports/event-log.js';
 import type { OutboxRecord, OutboxRow } from '../ports/stores/outbox-store.js';
-import { isDiscarded } from '../shard/escrow-fields.js';
 import { digestOfText } from '../shard/prepared-command.js';
 import type { BatchContext } from './batch-context.js';
 
@@ -85,7 +84,7 @@ function changesOf(entity: PublishedChanges, context: RecordContext): Change[] {
     if (event.erasure !== undefined)
       changes.push(writeOf(type, event, isLater ? undefined : idOf(event, context)));
     else if (isErased(event, state.erased?.by)) continue;
-    else if (isLater || isInternal(event) || isDiscarded(type, state, event.dot)) mayDiffer = true;
+    else if (isLater || isInternal(event)) mayDiffer = true;
     else changes.push(writeOf(type, event, idOf(event, context)));
   }
   const corrected = mayDiffer ? correctedFields(entity, changes) : undefined;

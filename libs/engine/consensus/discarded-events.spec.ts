@@ -74,7 +74,7 @@ async function counts(world: MemoryWorld): Promise<readonly unknown[]> {
 }
 
 describe('a discarded strong write', () => {
-  it('has no effect when a retried command rebuilds its entity', async () => {
+  it('has no effect after a retried command', async () => {
     const world = await movedToEventual();
     await restartAll(world);
     await likeInTwoRegions(world);
@@ -82,7 +82,7 @@ describe('a discarded strong write', () => {
   });
 
   it('is in no checkpoint of its long history', async () => {
-    const limits = { rebuildEventsMax: 4, checkpointEvents: 4 };
+    const limits = { checkpointEvents: 4 };
     const world = await movedToEventual({ limits });
     for (let written = 0; written < 20; written += 1) await like(world, 'us');
     await world.clock.advance(5_000);

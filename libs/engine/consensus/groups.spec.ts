@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
-import { boundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { Command, CommandPart, WriteOutcome } from '../ports/commands.js';
@@ -22,15 +21,6 @@ const types: EntityTypes = new Map([
   ['receipt', { ...account, name: 'receipt' }],
   ['note', { ...account, name: 'note', acks: 'local' }],
   ['tag', { ...account, name: 'tag', acks: 'local' }],
-  [
-    'ticket',
-    {
-      ...account,
-      name: 'ticket',
-      consistency: 'eventual',
-      fields: new Map([['balance', { policy: boundedCounter({ min: 0 }, { leaseMillis: 1_000 }) }]]),
-    },
-  ],
   ['plain', { ...account, name: 'plain', partitionBy: undefined }],
   ['loose', { ...account, name: 'loose', consistency: 'eventual' }],
 ] as [string, EntityType][]);
@@ -231,15 +221,6 @@ describe('an atomic change of several entities', () => {
       expect(rejected.map(({ entity }) => entity.id)).toEqual(['acme:n', 'acme:t']);
       expect(await bank.balancesOf(region, ['note', 'acme:n'], ['tag', 'acme:t'])).toEqual([1, 1]);
     }
-  });
-
-  it('cannot change a bounded counter with an escrow lease', async () => {
-    const bank = await Bank.started();
-    const mixed = { ...add('acme:a', 1), also: [add('acme:t', 1, 'ticket')] };
-    expect(await bank.rejection(bank.write('us', mixed))).toEqual({
-      code: 'invalid_value',
-      path: '/changes/1/operations',
-    });
   });
 });
 

@@ -8,7 +8,7 @@
  *
  * The check of a hash covers one row. Only a verification finds an event that was altered together with its hash.
  */
-import { dotKey, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
+import { dotKey, sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import {
   covers,
   emptyVector,
@@ -21,27 +21,16 @@ import {
 import { openConflicts, sidesOf } from '@atoll/core/conflicts/conflicts.js';
 import { findPolicy } from '@atoll/core/crdt/field-key.js';
 import { assert } from '@atoll/core/encoding/assert.js';
-import { decodeCheckpoint, type Checkpoint } from '@atoll/core/entity/checkpoint.js';
 import { decodeEntity, emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { isErased } from '@atoll/core/entity/erasure.js';
 import { entityKey, type EntityRef, type Event, type StoredEvent } from '@atoll/core/events/event.js';
 import type { BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
-import {
-  firstPageEvents,
-  outlineOf,
-  pageOf,
-  replay,
-  type LogOutline,
-  type PageRequest,
-  type ReplayGoal,
-} from '@atoll/core/retention/replay.js';
+import { canReach, outlineOf, Replay, type LogOutline } from '@atoll/core/retention/replay.js';
 import type { LoggedVersion } from '../ports/stores/entity-store.js';
 import type { ArrivalPage, EntityEventRange, EventRow, PageSize } from '../ports/stores/event-store.js';
-import { memoryOfEvents } from '../runtime/memory-size.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { TimeSlices, yieldToOthers } from '../runtime/time-slices.js';
-import { eventsAtOnce, turnsToReplay } from './events-at-once.js';
 import { FaultyEntities } from './faulty-entities.js';
 import {
   compacted,
@@ -49,12 +38,10 @@ import {
   damagedEvent,
   damagedRow,
   stopped,
-  tooLong,
   unreadable,
   type Compacted,
   type LogFault,
   type ReadFailure,
-  type Unfinished,
 } from './read-failures.js';
 import {
   baseSnapshotOfRow,
@@ -91,50 +78,51 @@ export interface Events<One = Event> {
   readonly events: readonly One[];
 }
 
-export interface StartChoice {
-  /** Starts from the checkpoint, unless the base snapshot is ahead of it. Default: from the base snapshot. */
-  readonly usesCheckpoint?: boolean;
-  /** In place of the stored checkpoint. */
-  readonly prepared?: Checkpoint | undefined;
-}
-
 export interface Start {
-  /** The base snapshot or a later checkpoint. */
-  readonly start: Checkpoint;
+  /** The state of the base snapshot, or a later checkpoint. */
+  readonly start: EntityState;
   readonly baseSnapshot: BaseSnapshot;
 }
 
-export interface HistoryRequest extends LoggedEntity, StartChoice {
-  /** With more events above the start, the result is `too-long`. */
-  readonly eventsMax: number;
+export interface HistoryRequest extends LoggedEntity {
   /** Applied events that are read also if `present` does not have them. */
   readonly upTo?: VersionVector;
 }
 
-/** All applied events above the start. Those of each actor are in order. */
-export interface History extends Events, Start {}
+/** All applied events above the base snapshot. Those of each actor are in order. */
+export interface History extends Events {
+  readonly baseSnapshot: BaseSnapshot;
+}
 
-export type HistoryResult = History | LogFault | Unfinished<'too-long'>;
+interface PointReads extends LoggedEntity {
+  readonly dots: readonly Dot[];
+}
+
+export interface ReplayGoal {
+  /** `state`: after these events. `snapshot`: after as many of them as a base snapshot or a checkpoint can have (`Replay.snapshot`). */
+  readonly kind: 'state' | 'snapshot';
+  readonly upTo: VersionVector;
+  /** See `ReplaySource`. */
+  readonly lateActor?: Actor | undefined;
+}
 
 export interface PageOptions {
-  /** Receives each page that is read. A replay can read an event several times. */
+  /** Receives each event once, in pages. */
   readonly visit?: (events: readonly Event[]) => void;
   /** Is called between two pages, so a short history is always read. */
   readonly shouldStop?: () => boolean;
 }
 
-export interface ReplayOptions extends PageOptions, StartChoice {
-  /** A result of `histories`. Nothing is read then. */
+export interface ReplayOptions extends PageOptions {
+  /** Starts from the checkpoint if that is useful. Default: from the base snapshot. */
+  readonly usesCheckpoint?: boolean;
+  /** A result of `shortHistories`. Nothing is read then. */
   readonly history?: History | undefined;
-  /** Events of each actor in a page. Default: fewer if they are probably large. */
-  readonly pageSize?: number;
-  /** Default: that of the present state. It can include pending events, which are then replayed too. */
-  readonly outline?: LogOutline;
 }
 
 export interface Replayed {
   readonly kind: 'replayed';
-  readonly checkpoint: Checkpoint;
+  readonly state: EntityState;
   readonly baseSnapshot: BaseSnapshot;
 }
 
@@ -152,12 +140,24 @@ interface Run {
   readonly rows: readonly EventRow[];
 }
 
+/** The next events of some actors. */
+interface Page {
+  readonly runs: readonly Run[];
+  /** An actor with fewer events has no further ones. */
+  readonly limit: number;
+  /** For the next page. It grows while the events are small. */
+  readonly nextLimit: number;
+}
+
+/** Events of each actor in the first page of a history. */
+export const firstPageEvents = 64;
+
 /** The histories of so many entities fit into one statement, if each is shorter than a first page. */
 export const entitiesAtOnce = 64;
 const statementSize: PageSize = { ...eventPage, limit: entitiesAtOnce * firstPageEvents };
 const oneRow: PageSize = { limit: 1, bytesMax: 1 };
 
-/** Of each actor in a page, which is decoded and replayed in one turn of the event loop. 1,024 ordinary events fit. */
+/** Of each actor in a page, which is decoded in one turn of the event loop. 1,024 ordinary events fit. */
 const actorPageBytesMax = 1024 * 1024;
 
 /** Unapplied events of an entity among which a damaged one is searched again. */
@@ -176,100 +176,113 @@ export class EntityLog {
   }
 
   /**
-   * The histories of different entities. Usually one statement reads their base snapshots, and another reads their events.
+   * The histories of different entities that are shorter than a first page. Usually one statement reads their base snapshots, and
+   * another reads their events.
    *
-   * @param bytesMax of the stored events together. The histories beyond it are `too-long`
-   * @returns in the order of the requests
+   * @returns in the order of the requests. `undefined` for a history that has to be read by itself: it is longer, or has a fault
    */
-  async histories(
-    requests: readonly HistoryRequest[],
-    bytesMax = Infinity,
-  ): Promise<readonly HistoryResult[]> {
-    const results = new Map<HistoryRequest, HistoryResult>();
-    const wanted: { request: HistoryRequest; from: Start; ranges: readonly EntityEventRange[] }[] = [];
+  async shortHistories(requests: readonly HistoryRequest[]): Promise<readonly (History | undefined)[]> {
+    const wanted: {
+      request: HistoryRequest;
+      baseSnapshot: BaseSnapshot;
+      ranges: readonly EntityEventRange[];
+    }[] = [];
     for await (const [request, found] of this.baseSnapshots(requests)) {
-      const { present, eventsMax, upTo = emptyVector } = request;
-      const from =
-        found.kind === 'found' ? await this.chooseStart(request, found.baseSnapshot, request) : found;
-      if (from.kind !== 'start') results.set(request, this.faulty.report(request, from));
-      else if (present.events - from.start.state.events <= eventsMax) {
-        const page = { above: from.start.state.seen, limit: eventsMax + 1 };
-        wanted.push({ request, from, ranges: rangesOf(request, page, union(present.seen, upTo)) });
-      }
+      const { present, upTo = emptyVector } = request;
+      if (found.kind !== 'found') continue;
+      const { baseSnapshot } = found;
+      if (present.events - baseSnapshot.state.events >= firstPageEvents) continue;
+      const ranges = rangesOf(request, baseSnapshot.state.seen, union(present.seen, upTo), firstPageEvents);
+      wanted.push({ request, baseSnapshot, ranges });
     }
     const runs = await this.read(
       wanted.flatMap(({ ranges }) => ranges),
-      bytesMax,
+      eventPage.bytesMax,
     );
-    for (const { request, from, ranges } of wanted) {
+    const histories = new Map<HistoryRequest, History>();
+    for (const { request, baseSnapshot, ranges } of wanted) {
       const own = runs.splice(0, ranges.length);
-      if (own.length < ranges.length || own.some(({ rows }) => rows.length > request.eventsMax)) continue;
+      if (own.length < ranges.length || own.some(({ rows }) => rows.length === firstPageEvents)) continue;
       const checked = this.checkForReplay(outlined(request), own);
-      const result =
-        checked.kind === 'events' ? { ...from, ...checked } : await this.explain(request, checked);
-      const [final] = result.kind === 'compacted' ? await this.histories([request], bytesMax) : [result];
-      if (final) results.set(request, final);
+      if (checked.kind === 'events') histories.set(request, { ...checked, baseSnapshot });
     }
-    return requests.map((request) => results.get(request) ?? tooLong(request.entity));
+    return requests.map((request) => histories.get(request));
   }
 
-  /** Computes a state or a checkpoint, one page at a time. It starts again if events are compacted meanwhile. */
+  /** Computes an earlier state, one page at a time. It starts again if events are compacted meanwhile. */
   async replay(
     logged: LoggedEntity,
     goal: ReplayGoal,
     options: ReplayOptions = {},
   ): Promise<Replayed | ReadFailure> {
     const { entity, present } = logged;
+    const { history, usesCheckpoint = false } = options;
     if (goal.kind === 'state' && present.erased && !covers(goal.upTo, present.erased.events))
       return { kind: 'compacted', detail: `The history of ${entityKey(entity)} begins with an erasure` };
-    const subject = options.outline ? { ...logged, outline: options.outline } : outlined(logged);
-    if (options.history) return this.replayFrom(subject, options.history, goal, options);
     for (;;) {
-      const found = await this.baseSnapshot(logged);
-      if (found.kind !== 'found') return found;
-      const from = await this.chooseStart(logged, found.baseSnapshot, options);
+      const found = history ?? (await this.baseSnapshot(logged));
+      if (!('baseSnapshot' in found)) return found;
+      const from = await this.chooseStart(logged, found.baseSnapshot, usesCheckpoint && !history);
       if (from.kind !== 'start') return this.faulty.report(logged, from);
-      const result = await this.replayFrom(subject, from, goal, options);
+      const result = await this.replayFrom(outlined(logged), from, goal, options);
       if (result.kind !== 'damaged' && result.kind !== 'unreadable') return result;
+      // No compaction explains a fault in an attempt that stays below the base snapshot.
+      if (result.dot && includes(from.baseSnapshot.state.seen, result.dot))
+        return this.faulty.report(logged, result);
       if ((await this.explain(logged, result)).kind !== 'compacted') return result;
     }
   }
 
   /** As `replay`, for a caller that trusts neither the row nor the stored base snapshot. It reports no fault. */
   async replayFrom(
-    subject: OutlinedEntity & { readonly present?: EntityState },
-    { start, baseSnapshot }: Start,
-    goal: ReplayGoal,
-    { history, pageSize, visit, shouldStop }: ReplayOptions = {},
+    subject: OutlinedEntity,
+    { start: latest, baseSnapshot }: Start,
+    { kind, upTo, lateActor }: ReplayGoal,
+    { history, visit, shouldStop }: ReplayOptions = {},
   ): Promise<Replayed | ReadFailure> {
-    const { clock, limits } = this.context;
-    const { type, entity, outline, present: state = start.state } = subject;
-    // A base snapshot does not have what the events that it considered have removed.
-    if (goal.kind === 'state' && !covers(goal.upTo, baseSnapshot.known))
-      return compacted(entity, baseSnapshot);
+    const { clock, telemetry } = this.context;
+    const { type, entity, outline } = subject;
+    const start = [latest, baseSnapshot.state].find((one) => kind === 'snapshot' || canReach(one, upTo));
+    if (!start) return compacted(entity, baseSnapshot);
+    const replay = new Replay({ type, outline, start, upTo, lateActor });
+    const slices = new TimeSlices(clock);
     // Events after the goal are read too: only the next event of an actor shows that one is missing.
-    const upTo = goal.kind === 'state' ? union(outline.seen, goal.upTo) : outline.seen;
-    const pageSizeFor = (events: readonly Event[]): number =>
-      pageSize ?? eventsAtOnce({ state, events }, 2 * limits.checkpointEvents);
-    const steps = replay({ type, outline, start, baseSnapshot, pageSizeFor }, goal);
-    const isShort =
-      history && history.events.length <= limits.rebuildEventsMax && turnsToReplay(history.events) <= 1;
-    let retainedBytes = 0;
-    let step = steps.next();
-    while (!step.done) {
-      const page: Events | LogFault = history
-        ? { kind: 'events', events: pageInMemory(history, step.value) }
-        : this.checkForReplay(subject, await this.readPage(subject, step.value, upTo));
-      if (page.kind !== 'events') return page;
-      if (step.value.isRetained) retainedBytes += memoryOfEvents(page.events);
-      if (retainedBytes > limits.historyBytesMax / 2) return tooLong(entity);
-      visit?.(page.events);
-      step = steps.next(page.events);
-      if (step.done || isShort) continue;
+    const last = union(outline.seen, upTo);
+    for (let limit = this.firstLimit; replay.wantedActors.length > 0;) {
+      const wanted = new Map(replay.wantedActors.map((actor) => [actor, seqOf(last, actor)]));
+      const page = history ? undefined : await this.readPage(subject, replay.state.seen, wanted, limit);
+      const read = history ?? this.checkForReplay(subject, page?.runs ?? []);
+      if (read.kind !== 'events') return read;
+      const events = replay.addPage(read.events, page?.limit ?? Infinity);
+      const attempts = await this.passedEvents(subject, replay.missingAttempts(events), baseSnapshot);
+      if (attempts.kind !== 'events') return attempts;
+      const known = new Map([...attempts.events, ...events].map((event) => [dotKey(event.dot), event]));
+      await slices.map(events, (event) => replay.apply(event, known));
+      telemetry.count('events_replayed_total', { type: type.name }, events.length);
+      visit?.(events);
+      if (!page || replay.wantedActors.length === 0) break;
+      limit = page.nextLimit;
       await yieldToOthers(clock);
       if (shouldStop?.()) return stopped(entity);
     }
-    return { kind: 'replayed', checkpoint: step.value, baseSnapshot };
+    return { kind: 'replayed', state: kind === 'state' ? replay.state : replay.snapshot, baseSnapshot };
+  }
+
+  /** Events that a replay has applied already. One that the base snapshot has replaced is left out. */
+  private async passedEvents(
+    subject: OutlinedEntity,
+    dots: readonly Dot[],
+    { state }: BaseSnapshot,
+  ): Promise<Events | LogFault> {
+    const events: Event[] = [];
+    for (const run of await this.read(dots.map((dot) => rangeAt(subject, dot, dot.seq)))) {
+      const dot = { actor: run.range.actor, seq: run.range.from };
+      if (run.rows.length === 0 && includes(state.seen, dot)) continue;
+      const checked = this.check(withDot(emptyVector, dot), [run]);
+      if (checked.kind !== 'events') return checked;
+      events.push(...checked.events);
+    }
+    return { kind: 'events', events };
   }
 
   /**
@@ -282,22 +295,17 @@ export class EntityLog {
     { above, upTo = logged.present.seen }: { readonly above: VersionVector; readonly upTo?: VersionVector },
     { visit, shouldStop }: PageOptions,
   ): Promise<{ readonly kind: 'scanned' } | ReadFailure> {
-    const { clock, limits } = this.context;
+    const { clock } = this.context;
     const { entity, present } = logged;
-    const eventsMax = 2 * limits.checkpointEvents;
-    for (let limit = Math.min(firstPageEvents, eventsMax); ;) {
-      const runs = await this.readPage(
-        logged,
-        { above, limit, onShortened: (lower) => (limit = lower) },
-        union(present.seen, upTo),
-      );
-      const page = this.check(present.seen, runs);
-      if (page.kind !== 'events') return this.explain(logged, page);
-      const events = page.events.filter(({ dot }) => includes(upTo, dot));
+    for (let limit = this.firstLimit; ;) {
+      const page = await this.readPage(logged, above, union(present.seen, upTo), limit);
+      const checked = this.check(present.seen, page.runs);
+      if (checked.kind !== 'events') return this.explain(logged, checked);
+      const events = checked.events.filter(({ dot }) => includes(upTo, dot));
       if (events.length > 0) visit?.(events);
-      if (events.length < limit) return { kind: 'scanned' };
+      if (events.length < page.limit) return { kind: 'scanned' };
       above = events.reduce((end, { dot }) => withDot(end, dot), above);
-      limit = Math.min(2 * limit, eventsAtOnce({ state: present, events }, eventsMax));
+      limit = page.nextLimit;
       await yieldToOthers(clock);
       if (shouldStop?.()) return stopped(entity);
     }
@@ -308,10 +316,28 @@ export class EntityLog {
    * was compacted or discarded, or if it is no event of the entity.
    */
   async eventsOf(logged: LoggedEntity, dots: readonly Dot[]): Promise<Events | LogFault> {
+    return this.checkPointReads(logged, await this.read(pointRanges({ ...logged, dots })));
+  }
+
+  /** As `eventsOf`, for the applied attempts that `evolve` needs, of several entities. @returns in the order of the requests */
+  async attemptsOf(requests: readonly PointReads[]): Promise<readonly (Events | LogFault)[]> {
+    const runs = await this.read(requests.flatMap(pointRanges));
+    const results: (Events | LogFault)[] = [];
+    for (const request of requests) {
+      const read = await this.checkPointReads(request, runs.splice(0, request.dots.length));
+      const erasures = request.present.erased?.by;
+      const unknown =
+        read.kind === 'events' ? read.events.find((one) => !canReplay(one, erasures)) : undefined;
+      results.push(unknown ? this.faulty.report(request, unreadable(request.entity, unknown.dot)) : read);
+    }
+    return results;
+  }
+
+  private async checkPointReads(logged: LoggedEntity, runs: readonly Run[]): Promise<Events | LogFault> {
     const events: Event[] = [];
     let found: FoundBaseSnapshot | undefined;
     let openSides: ReadonlySet<string> | undefined;
-    for (const run of await this.read(dots.map((dot) => rangeAt(logged, dot)))) {
+    for (const run of runs) {
       const checked = this.check(logged.present.seen, [run]);
       const isStored = run.rows[0]?.dot.seq === run.range.from;
       if (checked.kind === 'events') {
@@ -395,7 +421,7 @@ export class EntityLog {
    * @param stored the cursors of the shard
    */
   async records(subject: EntityInShard, stored: VersionVector): Promise<Events | LogFault> {
-    const runs = await this.read(rangesOf(subject, { above: emptyVector, limit: Infinity }, stored));
+    const runs = await this.read(rangesOf(subject, emptyVector, stored, Infinity));
     const checked = this.check(emptyVector, runs);
     return checked.kind === 'events' ? checked : this.faulty.report(subject, checked);
   }
@@ -407,7 +433,7 @@ export class EntityLog {
     upTo: VersionVector,
   ): AsyncGenerator<readonly InspectedRow[], void> {
     for (;;) {
-      const ranges = rangesOf(subject, { above, limit: eventPage.limit }, upTo);
+      const ranges = rangesOf(subject, above, upTo, eventPage.limit);
       const rows = await this.context.log.events.entityEventRows(ranges, eventPage);
       yield rows.map((row) => ({ dot: row.dot, event: eventOfRow(this.context, row, subject.shard) }));
       if (!isFullPage(rows, eventPage)) return;
@@ -431,16 +457,13 @@ export class EntityLog {
   async chooseStart(
     { entity }: TypedEntity,
     baseSnapshot: BaseSnapshot,
-    { usesCheckpoint = false, prepared }: StartChoice,
+    usesCheckpoint: boolean,
   ): Promise<(Start & { readonly kind: 'start' }) | LogFault> {
-    if (!usesCheckpoint) return { kind: 'start', start: baseSnapshot, baseSnapshot };
-    const row = prepared ? undefined : await this.context.log.entities.checkpoint(entity);
-    const checkpoint = row
-      ? decodeIfIntact(row.state, (json) => decodeCheckpoint(json))
-      : (prepared ?? baseSnapshot);
+    const { state } = baseSnapshot;
+    const row = usesCheckpoint ? await this.context.log.entities.checkpoint(entity) : undefined;
+    const checkpoint = row ? decodeIfIntact(row.state, (json) => decodeEntity(json)) : state;
     if (!checkpoint) return damaged(entity, 'its checkpoint cannot be decoded');
-    const start = covers(checkpoint.state.seen, baseSnapshot.state.seen) ? checkpoint : baseSnapshot;
-    return { kind: 'start', start, baseSnapshot };
+    return { kind: 'start', start: covers(checkpoint.seen, state.seen) ? checkpoint : state, baseSnapshot };
   }
 
   /** As `checkedStates`, for one entity. */
@@ -532,19 +555,28 @@ export class EntityLog {
     }
   }
 
+  private get firstLimit(): number {
+    return Math.min(firstPageEvents, 2 * this.context.limits.checkpointEvents);
+  }
+
+  /** The next events of each actor between two vectors. The limit is lowered if they are large. */
   private async readPage(
     subject: EntityInShard,
-    { above, limit, onShortened }: PageRequest,
+    above: VersionVector,
     upTo: VersionVector,
-  ): Promise<Run[]> {
+    limit: number,
+  ): Promise<Page> {
     for (;;) {
-      const ranges = rangesOf(subject, { above, limit }, upTo);
-      if (!onShortened || limit === 1) return this.read(ranges);
-      const { runs, complete } = await this.readUntil(ranges, ranges.length * actorPageBytesMax);
-      if (complete === runs.length) return runs;
+      const ranges = rangesOf(subject, above, upTo, limit);
+      const bytesMax = ranges.length * actorPageBytesMax;
+      const { runs, complete } = await this.readUntil(ranges, limit === 1 ? Infinity : bytesMax);
+      if (complete === runs.length) {
+        const hasRoom = runs.every(({ rows }) => 2 * bytesOfRows(rows) < actorPageBytesMax);
+        const limitMax = 2 * this.context.limits.checkpointEvents;
+        return { runs, limit, nextLimit: hasRoom ? Math.min(2 * limit, limitMax) : limit };
+      }
       const rows = runs.reduce((count, run) => count + run.rows.length, 0);
       limit = Math.max(1, Math.min(limit, Math.floor(rows / runs.length)) >> 1);
-      onShortened(limit);
     }
   }
 
@@ -628,19 +660,8 @@ export class EntityLog {
     }
     const found = await this.baseSnapshot(logged);
     if (found.kind !== 'found') return true;
-    return (await this.chooseStart(logged, found.baseSnapshot, { usesCheckpoint: true })).kind !== 'start';
+    return (await this.chooseStart(logged, found.baseSnapshot, true)).kind !== 'start';
   }
-}
-
-/** As `readPage`, it shortens a page of large events. */
-function pageInMemory({ events }: History, { above, limit, onShortened }: PageRequest): readonly Event[] {
-  let page = pageOf(events, { above, limit });
-  while (onShortened && limit > 1 && turnsToReplay(page) > 1) {
-    limit = Math.max(1, Math.min(limit, page.length) >> 1);
-    onShortened(limit);
-    page = pageOf(page, { above, limit });
-  }
-  return page;
 }
 
 function outlined(logged: LoggedEntity): OutlinedEntity & LoggedEntity {
@@ -650,8 +671,9 @@ function outlined(logged: LoggedEntity): OutlinedEntity & LoggedEntity {
 /** One range for each actor that has events between the vectors. */
 function rangesOf(
   { entity, shard }: EntityInShard,
-  { above, limit }: PageRequest,
+  above: VersionVector,
   upTo: VersionVector,
+  limit: number,
 ): readonly EntityEventRange[] {
   return [...upTo]
     .map(([actor, to]) => ({ entity, shard, actor, from: seqOf(above, actor) + 1, to, limit }))
@@ -660,8 +682,12 @@ function rangesOf(
 }
 
 /** If the log does not have the event, the range returns the next one, which shows whether the event is missing. */
-function rangeAt({ entity, shard, present }: LoggedEntity, { actor, seq }: Dot): EntityEventRange {
-  return { entity, shard, actor, from: seq, to: Math.max(seq, seqOf(present.seen, actor)), limit: 1 };
+function pointRanges({ dots, present, ...subject }: PointReads): readonly EntityEventRange[] {
+  return dots.map((dot) => rangeAt(subject, dot, Math.max(dot.seq, seqOf(present.seen, dot.actor))));
+}
+
+function rangeAt({ entity, shard }: EntityInShard, { actor, seq }: Dot, to: number): EntityEventRange {
+  return { entity, shard, actor, from: seq, to, limit: 1 };
 }
 
 /** The part of a range that is not read yet. */

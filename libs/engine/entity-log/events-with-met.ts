@@ -5,9 +5,8 @@ import {
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
-import { firstPageEvents } from '@atoll/core/retention/replay.js';
 import type { EventLog } from '../ports/event-log.js';
-import type { EntityLog, Events, LoggedEntity } from './entity-log.js';
+import { firstPageEvents, type EntityLog, type Events, type LoggedEntity } from './entity-log.js';
 import type { LogFault } from './read-failures.js';
 
 /**

@@ -80,9 +80,9 @@ function toCode(error: unknown): string {
 }
 
 /** The second like is the victim. */
-async function countToFive(world: MemoryWorld): Promise<void> {
+async function countToFive(world: MemoryWorld, second: Partial<Command> = { note }): Promise<void> {
   for (let count = 1; count <= 5; count += 1) {
-    await like(world, 'us', 'a', count === 2 ? { note } : { caller: 'shop' });
+    await like(world, 'us', 'a', count === 2 ? second : { caller: 'shop' });
     await world.clock.advance(10);
   }
   await world.converged();
@@ -96,7 +96,17 @@ async function concurrently(world: MemoryWorld, us: Partial<Command>, eu = us): 
   await world.clock.advance(5_000);
 }
 
-const retryInBoth = (world: MemoryWorld) => concurrently(world, { mutationId: world.newMutationId('us') });
+/** The victim is the attempt of us, which does not receive the attempt of eu yet. */
+async function retryApart(world: MemoryWorld): Promise<void> {
+  await countToFive(world, { caller: 'shop' });
+  const mutationId = world.newMutationId('us');
+  world.links.cut('eu', 'us');
+  await like(world, 'eu', 'a', { mutationId });
+  await like(world, 'us', 'a', { mutationId, note });
+  // A region that misses the last event of its own stream stops with `database_replaced`.
+  await like(world, 'us', 'later');
+  await world.clock.advance(1_000);
+}
 
 const countsAndPending = async (world: MemoryWorld) => ({
   us: await likesIn(world, 'us'),
@@ -134,23 +144,17 @@ interface Caller {
   readonly afterwards: unknown;
 }
 
-/** Without the check of hashes, the altered like counts 71, and us shows 76. */
-const retriedCommand: Caller = {
-  provoke: retryInBoth,
-  result: countsAndPending,
-  withFault: () => ({ us: 6, eu: 6, pending: 1 }),
-  afterwards: { us: 6, eu: 6, pending: 0 },
-};
-
 const callers: Readonly<Record<string, Caller>> = {
-  'a batch that applies a retried command': retriedCommand,
-  'a batch that applies a concurrent delete': {
-    provoke: (world) => concurrently(world, {}, deletion),
+  'a batch that applies a retried command': {
+    prepare: retryApart,
+    async provoke(world) {
+      world.links.healAll();
+      await world.clock.advance(5_000);
+    },
     result: countsAndPending,
-    withFault: () => ({ us: 6, eu: 1, pending: 1 }),
-    afterwards: { us: 1, eu: 1, pending: 0 },
+    withFault: () => ({ us: 6, eu: 6, pending: 1 }),
+    afterwards: { us: 6, eu: 6, pending: 0 },
   },
-  'a rebuild outside of batches': { ...retriedCommand, options: { limits: { rebuildEventsMax: 2 } } },
   'a checkpoint': {
     options: { limits: { checkpointEvents: 6 } },
     async result(world) {
@@ -209,6 +213,7 @@ const callers: Readonly<Record<string, Caller>> = {
     async prepare(world) {
       await concurrently(world, { ...title('us'), note }, title('eu'));
       await like(world, 'us', 'a', title('both'));
+      await world.converged();
     },
     result: async (world) => (await conflictIn(world, 'past'))?.sides.length,
     afterwards: 2,
@@ -256,7 +261,6 @@ for (const [name, caller] of Object.entries(callers)) {
   it.each(faults)(`${name} uses no event that is %s, and the status names the entity`, async (fault) => {
     const { world, plant, remove } = await start(options);
     await prepare(world);
-    await world.converged();
     plant(fault);
     await provoke?.(world);
     expect(await result(world).catch(toCode)).toEqual(withFault(fault));
@@ -273,17 +277,30 @@ for (const [name, caller] of Object.entries(callers)) {
   });
 }
 
+it.each(faults)(
+  'a batch applies a retried command and a concurrent delete although an old event is %s',
+  async (fault) => {
+    const { world, plant } = await start();
+    await countToFive(world);
+    plant(fault);
+    await concurrently(world, { mutationId: world.newMutationId('us') });
+    expect(await countsAndPending(world)).toEqual({ us: 6, eu: 6, pending: 0 });
+    await concurrently(world, {}, deletion);
+    expect(await countsAndPending(world)).toEqual({ us: 1, eu: 1, pending: 0 });
+  },
+);
+
 describe('a pending event', () => {
   it.each(['altered', 'missing'] as const)('that is %s is applied only after a repair', async (fault) => {
     const { world, plant } = await start();
-    await countToFive(world);
+    await retryApart(world);
     plant('altered');
-    await concurrently(world, { mutationId: world.newMutationId('us') });
+    world.links.healAll();
     await like(world, 'eu', 'a', { note });
     await world.clock.advance(1_000);
     plant(fault);
     await restart(world);
-    await repair(world, { entity: undefined, events: ['us~1:0:2'] });
+    await repair(world, { entity: undefined, events: ['us~1:0:6'] });
     await world.clock.advance(1_000);
     await like(world, 'us', 'b');
     expect(await likesIn(world, 'us')).toBe(6);
@@ -413,12 +430,12 @@ describe('a term start', () => {
 });
 
 it('a policy that throws during a replay counts as no damage, and does not stop the process', async () => {
-  const rebuild = vi.spyOn(policyOf('count:counter'), 'rebuild').mockImplementation(() => {
-    throw new TypeError('a bug');
-  });
-  onTestFinished(() => rebuild.mockRestore());
   const { world } = await start({ types: likesWith({ historyDays: 7 }), timing: shortDays });
   await countToFive(world);
+  const evolve = vi.spyOn(policyOf('count:counter'), 'evolve').mockImplementation(() => {
+    throw new TypeError('a bug');
+  });
+  onTestFinished(() => evolve.mockRestore());
   const failure = expect.stringContaining('The replay of likes/a has failed: a bug') as string;
   expect(await verifyIn(world, 'us', { isDeep: true })).toEqual({
     found: {},

@@ -13,7 +13,6 @@ const { entityTypes: types } = defineAtoll({
     offer: entity({ fields, historyDays: 7, expires: true }),
     quota: entity({ fields: { units: boundedCounter({ min: 0, max: 100 }) } }),
     credit: entity({ fields: { units: boundedCounter({ min: -31 }) } }),
-    ticket: entity({ fields: { units: boundedCounter({ min: 0, escrowLease: { millis: 1_000 } }) } }),
     account: entity({
       fields: { name, units: boundedCounter({ min: 0, max: 100 }) },
       consistency: 'strong',
@@ -210,18 +209,6 @@ describe('the bookkeeping of a bounded counter', () => {
     for (let second = 1; second <= 12; second += 1) await change('us', reserve(1, second * 1_000));
     await world.clock.advance(11_000);
     expect((await read('us')).value).toBeUndefined();
-  });
-
-  it('withdraws a revocation that a stopped process has left', async () => {
-    const { world, entity, change, row } = await start('ticket');
-    await change('us', add(3));
-    const operations = [{ field: 'units', op: 'propose', holder: 'us~1', isHolderLost: false }];
-    await world.run(
-      world.region('eu').commands.handle({ entity, kind: 'update', operations }, wait, 'region'),
-    );
-    await world.restart('eu');
-    await world.clock.advance(5_000);
-    expect(row('us')?.state).not.toContain('pending');
   });
 });
 

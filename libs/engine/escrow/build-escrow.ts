@@ -1,7 +1,6 @@
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import type { OwnedShards } from '../executor/build-executor.js';
-import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -9,9 +8,7 @@ import type { Runnable } from '../runtime/runnable.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
 import { Bookkeeping } from './bookkeeping.js';
 import { escrowHandlers } from './escrow-handlers.js';
-import { EscrowRevocation } from './escrow-revocation.js';
 import { EscrowTransfers } from './escrow-transfers.js';
-import { LeasedWrites } from './leased-writes.js';
 import { CommandDecider } from './command-decider.js';
 import { ReservationExpiry } from './reservation-expiry.js';
 
@@ -24,9 +21,8 @@ export function buildEscrow(
     owned: { workQueue },
     memory: { cache, entities },
     protocolVersions,
-    replication: { ackTracker, peerTracker, stable },
-    antiEntropy: { antiEntropy, escrowKnowledge },
-    requests,
+    replication: { peerTracker, stable },
+    antiEntropy: { antiEntropy },
     ownCommands,
   }: {
     readonly owned: OwnedShards;
@@ -34,48 +30,33 @@ export function buildEscrow(
     readonly protocolVersions: ProtocolVersions;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
-    readonly requests: PeerRequests;
     readonly ownCommands: OwnCommands;
   },
 ) {
-  const leasedWrites = new LeasedWrites(context, { ackTracker, escrowKnowledge, entities });
-  const revocation = new EscrowRevocation(context, {
-    requests,
-    workQueue,
-    peerTracker,
-    entities,
-    antiEntropy,
-    ownCommands,
-  });
   const transfers = new EscrowTransfers(context, {
     cache,
     workQueue,
     entities,
     stable,
     antiEntropy,
-    escrowKnowledge,
     peerTracker,
-    revocation,
     ownCommands,
     protocolVersions,
   });
   const expiry = new ReservationExpiry(context, { workQueue, stable, ownCommands });
-  const tasks = [expiry, transfers.shares, revocation.withdrawals];
+  const tasks = [expiry, transfers.shares];
   const bookkeeping = new Bookkeeping(context, { workQueue, entities, tasks });
   const runnable: Runnable = {
     start: () => bookkeeping.start(),
     async stop() {
-      // A transfer may begin a revocation.
       await Promise.all([bookkeeping.stop(), transfers.stop()]);
-      await revocation.stop();
     },
   };
   return {
-    leasedWrites,
     transfers,
     bookkeeping,
-    decider: new CommandDecider(context, { workQueue, transfers, revocation, leasedWrites }),
-    handlers: escrowHandlers(revocation, transfers),
+    decider: new CommandDecider(context, { workQueue, transfers }),
+    handlers: escrowHandlers(transfers),
     runnable,
   };
 }

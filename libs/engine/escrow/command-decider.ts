@@ -11,16 +11,12 @@ import type { DecidedCommand } from '../protocol/command-codec.js';
 import { mapStorageErrors } from '../runtime/errors.js';
 import { EventLookups } from '../shard/event-lookups.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
-import type { EscrowRevocation } from './escrow-revocation.js';
 import type { EscrowTransfers } from './escrow-transfers.js';
-import type { LeasedWrites } from './leased-writes.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface CommandDeciderParts {
   readonly workQueue: WorkQueue;
   readonly transfers: EscrowTransfers;
-  readonly revocation: Pick<EscrowRevocation, 'objectToRevocations'>;
-  readonly leasedWrites: LeasedWrites;
 }
 
 /** Pause before a command that waits for other regions is decided again. */
@@ -43,7 +39,7 @@ export class CommandDecider {
    * @throws OperatingError why it was rejected. `waitAfter` says whether to try again.
    */
   async decide(shard: number, command: PreparedCommand, deadlineMillis: number): Promise<DecidedCommand> {
-    const { workQueue, transfers, leasedWrites } = this.parts;
+    const { workQueue, transfers } = this.parts;
     if (command.isDryRun) {
       const tried = await workQueue.submit(shard, command, deadlineMillis);
       assert(isComplete(tried), 'a dry run is never replayed');
@@ -53,8 +49,6 @@ export class CommandDecider {
     transfers.pauseShares(command);
     const committed = await workQueue.submit(shard, command, deadlineMillis);
     if (transfers.hasEscrow(command)) transfers.prefetch(shard, command);
-    if (leasedWrites.usesLease(command))
-      await leasedWrites.confirm(shard, command, committed, deadlineMillis);
     if (isComplete(committed)) return committed;
     return { ...committed, ...(await mapStorageErrors(() => this.readOutcome(shard, committed.dot))) };
   }
@@ -66,32 +60,18 @@ export class CommandDecider {
     leftMillis: number,
   ): Promise<void> | undefined {
     const { clock, progress } = this.context;
-    // The steps for these errors store events.
-    if (command.isDryRun && (error.code === 'escrow_lapsed' || error.code === 'insufficient_escrow'))
-      return undefined;
+    // A transfer stores events.
+    if (command.isDryRun && error.code === 'insufficient_escrow') return undefined;
     switch (error.code) {
       case 'not_caught_up':
         return progress.next(leftMillis);
       case 'not_yet_stable':
         return sleep(clock, Math.min(leftMillis, retryPauseMillis));
-      case 'escrow_lapsed':
-        return this.objectToRevocation(shard, command, clock.monotonicMillis() + leftMillis);
       case 'insufficient_escrow':
         return this.obtainEscrow(error, shard, command, clock.monotonicMillis() + leftMillis);
       default:
         return undefined;
     }
-  }
-
-  private async objectToRevocation(
-    shard: number,
-    command: PreparedCommand,
-    deadlineMillis: number,
-  ): Promise<void> {
-    const { clock, progress } = this.context;
-    const { revocation } = this.parts;
-    await revocation.objectToRevocations(shard, command.entity);
-    await progress.next(Math.min(deadlineMillis - clock.monotonicMillis(), retryPauseMillis));
   }
 
   /** @throws OperatingError insufficient_escrow with what the other regions answered, if there is nothing to wait for */

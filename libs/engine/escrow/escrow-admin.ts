@@ -1,12 +1,17 @@
+import { regionOf } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
+import { firstRemainingRegion } from '@atoll/core/lifecycle/removals.js';
+import { reportedEnd } from '@atoll/core/lifecycle/shard-report.js';
 import { sleep } from '../ports/clock.js';
 import type { StateRow } from '../ports/stores/entity-store.js';
 import { PeerUnavailable } from '../ports/peers.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { RequestRouter } from '../protocol/request-router.js';
-import { escrowFields, escrowOfRegion, isRevocable } from '../shard/escrow-fields.js';
+import { escrowFields, escrowOfRegion } from '../shard/escrow-fields.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
+import { isTransient } from '../runtime/errors.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 import { storedActorsOf } from '../shard/stored-actors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -37,6 +42,7 @@ export interface EscrowOperationResult {
 
 export interface EscrowAdminParts {
   readonly router: Pick<RequestRouter, 'sendToOwner'>;
+  readonly requests: Pick<PeerRequests, 'one'>;
   readonly peerTracker: Pick<PeerTracker, 'isAlive'>;
 }
 
@@ -51,7 +57,8 @@ const pageBytesMax = 1024 * 1024;
 /** Entities per request. The operator repeats the request while some are left. */
 const entitiesMax = 200;
 const workers = 8;
-/** After this time the request returns, and the work continues. A revocation with a lease takes longer. */
+const requestMillisMax = 2_000;
+/** After this time the request returns, and the work continues. */
 const waitMillisMax = 5_000;
 
 /** Commands of operators that move escrow, before a region is removed or after its database was destroyed. */
@@ -92,13 +99,13 @@ export class EscrowAdmin {
    * Revokes the escrow of a region whose database is destroyed, in favour of this region. The region may have been taken out of the
    * settings already.
    *
-   * @throws OperatingError invalid_request; precondition_failed if that region runs, or is not removed in all shards
+   * @throws OperatingError invalid_request; precondition_failed if that region runs or is not removed, or if another region has to revoke
    */
   async revoke(from: string, execute: boolean): Promise<EscrowOperationResult> {
     if (!this.isOther(from) && !(await this.wasOther(from))) throw notAnotherRegion(from);
     const found = await this.findEscrow(from);
     if (found.length > 0 && this.parts.peerTracker.isAlive(from)) throw regionIsAlive(from);
-    if (found.length > 0 && execute && !(await this.isRemoved(from))) throw regionIsNotRemoved(from);
+    if (execute) await this.checkRevocation(from, new Set(found.map(({ shard }) => shard)));
     return this.forEach(
       found,
       { execute, message: `escrow of ${from} revoked` },
@@ -131,8 +138,36 @@ export class EscrowAdmin {
     return region !== log.identity.region && (await storedActorsOf(log, region)).length > 0;
   }
 
-  private async isRemoved(region: string): Promise<boolean> {
-    return (await this.context.log.ownership.owners()).every(({ actors }) => isRevocable(actors, region));
+  /** @throws OperatingError precondition_failed, with the next step of the operator */
+  private async checkRevocation(from: string, shards: ReadonlySet<number>): Promise<void> {
+    const { identity, log, origins, peers } = this.context;
+    const cursors = await log.shards.cursors();
+    for (const { shard, actors } of await log.ownership.owners()) {
+      if (!shards.has(shard)) continue;
+      if (!actors.removed.get(from)?.isComplete) throw regionIsNotRemoved(from, identity.region);
+      const first = firstRemainingRegion(actors, origins) ?? identity.region;
+      if (first !== identity.region) throw otherRegionRevokes(first, peers.regions.includes(first));
+      const behind = cursors
+        .get(shard)
+        ?.find(({ actor, stored, applied }) => applied < stored && actors.removed.has(regionOf(actor)));
+      if (behind) throw eventsAreUnapplied(regionOf(behind.actor), shard);
+      for (const other of peers.regions.filter((one) => !actors.removed.has(one)))
+        for (const region of actors.removed.keys())
+          if (!(await this.hasEndedStreams(other, shard, region))) throw regionIsNotRemoved(region, other);
+    }
+  }
+
+  /** Whether another region has completed a removal. It then rejects lost events, also if this region loses its database. */
+  private async hasEndedStreams(other: string, shard: number, region: string): Promise<boolean> {
+    const expected = { kind: 'joined', millisMax: requestMillisMax } as const;
+    try {
+      const report = await this.parts.requests.one(other, { kind: 'removal', shard, region }, expected);
+      const ended = new Map(report.removed).get(region);
+      return ended?.every((actor) => reportedEnd(report, actor) !== undefined) === true;
+    } catch (error) {
+      if (!isTransient(error)) throw error;
+      return false;
+    }
   }
 
   private async forEach(
@@ -192,10 +227,27 @@ function regionIsAlive(region: string): OperatingError {
   );
 }
 
-function regionIsNotRemoved(region: string): OperatingError {
+function regionIsNotRemoved(region: string, where: string): OperatingError {
   return new OperatingError(
     'precondition_failed',
-    `region ${region} is not removed, so sales of it can still arrive. First run 'atoll region remove ${region} --apply' until all other regions continue without it`,
+    `region ${region} is not known to be removed in ${where}, so sales of it can still arrive. First run 'atoll region remove ${region} --apply' until all other regions continue without it`,
+  );
+}
+
+function otherRegionRevokes(first: string, isConfigured: boolean): OperatingError {
+  const advice = isConfigured
+    ? `Run the command with '--region ${first}'`
+    : `It is not in the settings. If it was closed for good, run 'atoll region remove ${first} --apply'`;
+  return new OperatingError(
+    'precondition_failed',
+    `only ${first} can revoke escrow, because it is the first region by name that is not removed. ${advice}`,
+  );
+}
+
+function eventsAreUnapplied(region: string, shard: number): OperatingError {
+  return new OperatingError(
+    'precondition_failed',
+    `shard ${shard} has pending or quarantined events of the removed region ${region}, which may spend its units. See 'atoll status', and retry when they are applied`,
   );
 }
 

@@ -4,8 +4,9 @@ import { boundedCounter } from '@atoll/core/crdt/policies.js';
 import type { Operation } from '@atoll/core/crdt/policy.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
 import { removeIn, returnTo, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
+import { sleep } from '../ports/clock.js';
 import type { WriteOutcome } from '../ports/commands.js';
 import { silenceMillisMax } from '../replication/peer-tracker.js';
 
@@ -20,9 +21,18 @@ const entity = { type: 'stock', id: 's' };
 const sale = { op: 'spend', by: 2 };
 
 /** Each region has 3 units, which stay there until another region needs them. */
-async function started(regions = ['eu', 'us', 'ap']): Promise<MemoryWorld> {
+async function started(
+  regions = ['eu', 'us', 'ap'],
+  more: Partial<MemoryWorldOptions> = {},
+): Promise<MemoryWorld> {
   const types = new Map([['stock', stock]]);
-  const world = await MemoryWorld.started({ regions, types, shards: 2, limits: { escrowSharesMax: 0 } });
+  const world = await MemoryWorld.started({
+    regions,
+    types,
+    shards: 2,
+    limits: { escrowSharesMax: 0 },
+    ...more,
+  });
   for (const region of regions) await change(world, region, { op: 'increment', by: 3 });
   await world.converged();
   await world.clock.advance(1_000);
@@ -49,6 +59,7 @@ async function unitsIn(world: MemoryWorld, region: string): Promise<unknown> {
 async function revoke(world: MemoryWorld, successor: string, holder = 'eu'): Promise<boolean> {
   try {
     const { counters } = await world.run(world.region(successor).escrowAdmin.revoke(holder, true));
+    await world.clock.advance(1_000);
     return counters.some(({ done }) => done);
   } catch (error) {
     if (error instanceof OperatingError && error.code === 'precondition_failed') return false;
@@ -100,14 +111,14 @@ const retries = [
 ] as const;
 
 describe.each(retries)(
-  'a sale of eu that is retried in %s %s us revokes the escrow of eu',
+  'a sale of eu that is retried in %s %s ap revokes the escrow of eu',
   (region, when) => {
     /** @returns whether the escrow was revoked */
     async function retryAndRevoke(world: MemoryWorld, removal: () => Promise<unknown>): Promise<boolean> {
       const command = await executeAlone(world, sale);
       if (when === 'before') await change(world, region, sale, command);
       await removal();
-      const isRevoked = await revoke(world, 'us');
+      const isRevoked = await revoke(world, 'ap');
       if (when === 'after') await change(world, region, sale, command);
       return isRevoked;
     }
@@ -179,10 +190,10 @@ describe('the escrow of a lost region', () => {
     await change(world, 'us', sale, { mutationId });
     world.links.reconnect('ap', ['us']);
     await world.clock.advance(silenceMillisMax + 1_000);
-    expect(await revoke(world, 'us')).toBe(false);
+    expect(await revoke(world, 'ap')).toBe(false);
     resume();
     await removeIn(world, ['us', 'ap'], 'eu');
-    const { counters } = await world.run(world.region('us').escrowAdmin.revoke('eu', true));
+    const { counters } = await world.run(world.region('ap').escrowAdmin.revoke('eu', true));
     expect(counters).toMatchObject([{ spend: 1, done: true }]);
     expect(sale.by + (await sellOut(world, ['us', 'ap']))).toBe(9);
   });
@@ -191,9 +202,9 @@ describe('the escrow of a lost region', () => {
     const world = await started();
     const reserve = { op: 'reserve', by: 2, forMillis: 600_000 };
     const { dot, shard } = await change(world, 'ap', reserve, await executeAlone(world, reserve));
-    expect(await revoke(world, 'us')).toBe(false);
+    expect(await revoke(world, 'ap')).toBe(false);
     await removeIn(world, ['us', 'ap'], 'eu');
-    expect(await revoke(world, 'us')).toBe(true);
+    expect(await revoke(world, 'ap')).toBe(true);
     await change(world, 'ap', { op: 'confirm', reservation: formatDot(dot, shard) });
     await joinEmpty(world);
     expect(reserve.by + (await sellOut(world, ['us', 'ap', 'eu']))).toBe(9);
@@ -204,20 +215,10 @@ describe('the escrow of a lost region', () => {
     await executeAlone(world, { op: 'transfer', to: 'ap', by: 2 });
     await change(world, 'ap', { op: 'transfer', to: 'eu', by: 1 });
     await removeIn(world, ['us', 'ap'], 'eu');
-    expect(await revoke(world, 'us')).toBe(true);
-    expect(await unitsIn(world, 'us')).toEqual({ value: 9, escrowHere: 7 });
+    expect(await revoke(world, 'ap')).toBe(true);
+    expect(await unitsIn(world, 'ap')).toEqual({ value: 9, escrowHere: 6 });
     await joinEmpty(world);
     expect(await sellOut(world, ['ap', 'eu', 'us'])).toBe(9);
-  });
-
-  it('goes to one region if two revoke it at the same time', async () => {
-    const world = await started();
-    await executeAlone(world, sale);
-    await removeIn(world, ['us', 'ap'], 'eu');
-    const both = ['us', 'ap'].map((region) => world.region(region).escrowAdmin.revoke('eu', true));
-    const results = await world.run(Promise.all(both));
-    expect(results.flatMap(({ counters }) => counters).filter(({ done }) => done)).toHaveLength(1);
-    expect(await sellOut(world, ['us', 'ap'])).toBe(9);
   });
 
   it('INV-9: needs another removal after the region has joined again', async () => {
@@ -226,7 +227,7 @@ describe('the escrow of a lost region', () => {
     await removeIn(world, ['us', 'ap'], 'eu');
     await joinEmpty(world);
     await change(world, 'ap', sale, await executeAlone(world, sale));
-    const isRevoked = await revoke(world, 'us');
+    const isRevoked = await revoke(world, 'ap');
     world.links.reconnect('eu', ['us', 'ap']);
     await world.converged();
     expect(sale.by + (await sellOut(world, ['us', 'ap', 'eu']))).toBe(9);
@@ -237,7 +238,7 @@ describe('the escrow of a lost region', () => {
     const world = await started();
     await change(world, 'ap', sale, await executeAlone(world, sale));
     await removeIn(world, ['us', 'ap'], 'eu');
-    expect(await revoke(world, 'us')).toBe(true);
+    expect(await revoke(world, 'ap')).toBe(true);
     await change(world, 'eu', { op: 'spend', by: 1 });
     world.links.reconnect('eu', ['us', 'ap']);
     await world.clock.advance(10_000);
@@ -253,6 +254,161 @@ describe('the escrow of a lost region', () => {
     expect(await revoke(world, 'us')).toBe(true);
     await joinEmpty(world, ['us']);
     expect(sale.by + (await sellOut(world, ['us', 'eu']))).toBe(6);
+  });
+});
+
+describe('INV-12: the units of a removed region move once', () => {
+  const four = ['eu', 'us', 'ap', 'sa'];
+
+  async function removeEu(world: MemoryWorld, others = ['us', 'ap']): Promise<void> {
+    world.links.isolate('eu', others);
+    await world.clock.advance(silenceMillisMax + 1_000);
+    await removeIn(world, others, 'eu');
+    await world.clock.advance(1_000);
+  }
+
+  /** The command that `atoll escrow revoke` submits. It can be decided some time after the checks of that request. */
+  function submitRevocation(world: MemoryWorld, region: string): Promise<WriteOutcome> {
+    const command = {
+      entity,
+      kind: 'update',
+      operations: [{ field: 'units', op: 'revoke', holder: 'eu~1' }],
+    } as const;
+    return world.region(region).commands.handle(command, { maxWaitMillis: 20_000 }, 'region');
+  }
+
+  const beginRemoval = (world: MemoryWorld, region: string, lost: string): Promise<unknown> =>
+    world.run(world.region(region).removalAdmin.remove(lost, { apply: true, waitMillis: 15_000 }));
+
+  it('in the first remaining region by name, and the other regions say so', async () => {
+    const world = await started();
+    await removeEu(world);
+    await expect(world.run(world.region('us').escrowAdmin.revoke('eu', true))).rejects.toThrow('--region ap');
+    await world.run(Promise.allSettled(['us', 'ap'].map((region) => submitRevocation(world, region))));
+    expect(await sellOut(world, ['us', 'ap'])).toBe(9);
+  });
+
+  it('if the command is repeated, at the same time and later', async () => {
+    const world = await started();
+    await removeEu(world);
+    const again = () => world.region('ap').escrowAdmin.revoke('eu', true);
+    await world.run(Promise.all([again(), again()]));
+    expect(await world.run(again())).toMatchObject({ found: 0 });
+    await expect(world.run(submitRevocation(world, 'ap'))).rejects.toThrow('no usable escrow');
+    expect(await unitsIn(world, 'ap')).toEqual({ value: 9, escrowHere: 6 });
+    expect(world.count('escrow_revocations_total')).toBe(1);
+  });
+
+  it.each(['arrived', 'was lost'])(
+    'if the revoking region is removed too, and returns; its revocation %s',
+    async (fate) => {
+      const world = await started();
+      await removeEu(world);
+      if (fate === 'was lost') world.links.isolate('ap', ['us']);
+      await world.run(submitRevocation(world, 'ap'));
+      await world.clock.advance(1_000);
+      world.links.isolate('ap', ['us']);
+      await world.clock.advance(silenceMillisMax + 1_000);
+      await removeIn(world, ['us'], 'ap');
+      expect(await revoke(world, 'us', 'eu')).toBe(fate === 'was lost');
+      expect(await revoke(world, 'us', 'ap')).toBe(true);
+      expect(await sellOut(world, ['us'])).toBe(9);
+      await returnTo(world, world.emptyDatabase('ap'));
+      world.links.reconnect('ap', ['us']);
+      await world.clock.advance(15_000);
+      expect(await revoke(world, 'ap')).toBe(false);
+      expect(await unitsIn(world, 'ap')).toEqual({ value: 0, escrowHere: 0 });
+    },
+  );
+
+  it('if the revoking region is restored from an earlier backup', async () => {
+    const world = await started();
+    await removeEu(world);
+    const backup = snapshotOf(world, 'ap');
+    expect(await revoke(world, 'ap')).toBe(true);
+    await returnTo(world, backup);
+    await world.clock.advance(15_000);
+    expect(await revoke(world, 'ap')).toBe(false);
+    expect(await sellOut(world, ['us', 'ap'])).toBe(9);
+  });
+
+  it('only when every remaining region would reject its lost events', async () => {
+    const others = ['us', 'ap', 'sa'];
+    const world = await started(four);
+    await executeAlone(world, sale, others);
+    world.links.isolate('us', ['sa']);
+    for (const region of others) await beginRemoval(world, region, 'eu');
+    await removeIn(world, ['ap'], 'eu');
+    await expect(world.run(world.region('ap').escrowAdmin.revoke('eu', true))).rejects.toThrow(
+      'not known to be removed in us',
+    );
+  });
+
+  it('not by the next region, if the first one was only taken out of the settings', async () => {
+    const world = await started();
+    await removeEu(world);
+    await world.takeOut('ap');
+    await world.clock.advance(silenceMillisMax + 1_000);
+    await expect(world.run(world.region('us').escrowAdmin.revoke('eu', true))).rejects.toThrow(
+      'atoll region remove ap',
+    );
+    await removeIn(world, ['us'], 'ap');
+    expect(await revoke(world, 'us')).toBe(true);
+  });
+
+  it('not after the region has returned', async () => {
+    const world = await started();
+    await removeEu(world);
+    await joinEmpty(world);
+    await expect(world.run(submitRevocation(world, 'ap'))).rejects.toThrow('cannot revoke');
+  });
+
+  it('if the region returns while the revocation commits', async () => {
+    let slowCommit = Promise.resolve();
+    const world = await started(undefined, {
+      observe(region, ports) {
+        const { shards } = ports.log;
+        const commit = shards.commit.bind(shards);
+        const delayed: typeof commit = async (...args) => {
+          if (region === 'ap') await slowCommit;
+          return commit(...args);
+        };
+        const slow = new Proxy(shards, {
+          get: (store, key): unknown => (key === 'commit' ? delayed : Reflect.get(store, key)),
+        });
+        return { ...ports, log: Object.create(ports.log, { shards: { value: slow } }) as typeof ports.log };
+      },
+    });
+    await removeEu(world);
+    slowCommit = sleep(world.clock, 8_000);
+    const revocation = submitRevocation(world, 'ap');
+    await world.clock.advance(100);
+    await returnTo(world, world.emptyDatabase('eu'));
+    world.links.reconnect('eu', ['us', 'ap']);
+    await hasJoined(world);
+    expect(await unitsIn(world, 'eu')).toEqual({ value: 9, escrowHere: 0 });
+    await world.run(revocation);
+  });
+
+  it('if the region returns while the revoking region is half removed', async () => {
+    const world = await started(four);
+    await removeEu(world, ['us', 'ap', 'sa']);
+    world.links.isolate('ap', ['us', 'sa']);
+    await world.run(submitRevocation(world, 'ap'));
+    await world.clock.advance(silenceMillisMax + 1_000);
+    world.links.isolate('us', ['sa']);
+    for (const region of ['us', 'sa']) await beginRemoval(world, region, 'ap');
+    await returnTo(world, world.emptyDatabase('eu'));
+    world.links.reconnect('eu', ['us', 'sa']);
+    await hasJoined(world);
+    world.links.isolate('eu', ['us', 'sa']);
+    await change(world, 'eu', { op: 'spend', by: 3 });
+    await returnTo(world, world.emptyDatabase('ap'));
+    world.links.reconnect('ap', ['us', 'sa']);
+    await world.clock.advance(10_000);
+    world.links.healAll();
+    await world.clock.advance(20_000);
+    expect(3 + (await sellOut(world, ['ap', 'us', 'sa', 'eu']))).toBe(12);
   });
 });
 

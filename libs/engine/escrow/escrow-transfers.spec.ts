@@ -179,7 +179,7 @@ describe('escrow of a bounded counter', () => {
     });
   });
 
-  it('INV-12: is never revoked without a lease, however long its holder is silent', async () => {
+  it('INV-12: is never revoked without an operator, however long its holder is silent', async () => {
     const world = await started();
     await change(world, 'us', { op: 'increment', by: 8 });
     await world.converged();

@@ -1,4 +1,4 @@
-import { regionOf, type Dot } from '@atoll/core/clocks/dot.js';
+import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { declaredName } from '@atoll/core/entity/declared-fields.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
@@ -10,6 +10,7 @@ import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EscrowSide } from '@atoll/core/crdt/escrow/counter-change.js';
 import {
   type Escrow,
+  balanceOf,
   balancesByRegion,
   totalOf,
   usableBalanceOf,
@@ -20,16 +21,7 @@ import type { EntityCache } from '../shard/entity-cache.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { storedVector } from '../shard/shard-state.js';
 import { PeerUnavailable, type EscrowRequest, type EscrowResponse } from '../ports/peers.js';
-import {
-  boundedFields,
-  boundedPolicyOf,
-  isAmong,
-  escrowLeaseMillis,
-  escrowFields,
-  escrowOfRegion,
-} from '../shard/escrow-fields.js';
-import type { EscrowRevocation } from './escrow-revocation.js';
-import type { EscrowKnowledge } from '../anti-entropy/escrow-knowledge.js';
+import { boundedFields, boundedPolicyOf, isAmong, escrowFields } from '../shard/escrow-fields.js';
 import { isTransient } from '../runtime/errors.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
@@ -46,9 +38,7 @@ export interface EscrowTransfersParts {
   readonly entities: Pick<CommittedEntities, 'stateOf'>;
   readonly stable: (shard: number) => VersionVector;
   readonly antiEntropy: Pick<AntiEntropy, 'fetchEvent'>;
-  readonly escrowKnowledge: EscrowKnowledge;
   readonly peerTracker: Pick<PeerTracker, 'silentMillis'>;
-  readonly revocation: Pick<EscrowRevocation, 'hasLapsed' | 'revoke'>;
   readonly ownCommands: Pick<OwnCommands, 'submit'>;
   readonly protocolVersions: Pick<ProtocolVersions, 'checkCompatible'>;
 }
@@ -70,6 +60,7 @@ interface Shortage {
   nextPrefetchMillis: number;
 }
 
+const sides = ['spend', 'increment'] as const;
 const pollMillis = 50;
 /** How long a command waits for escrow before it is decided again. */
 const decideAgainMillis = 250;
@@ -163,7 +154,7 @@ export class EscrowTransfers {
           if (!hasRequested) await progress.next(Math.min(settleMillis, leftMillis));
           return { isExhausted: false, results: '' };
         }
-        if (!supply.isUnclaimed && this.withinReach(wanted, supply) < need.amount)
+        if (!supply.isUnclaimed && this.withinReach(supply) < need.amount)
           return { isExhausted: true, results: describeResults(shortage, supply) };
         const isOver =
           leftMillis <= 0 || (shortage.round === undefined && clock.monotonicMillis() >= decideAgainAt);
@@ -179,10 +170,9 @@ export class EscrowTransfers {
     }
   }
 
-  /** What this region can have at most. Leased escrow of a silent region is revoked, which can succeed at any time. */
-  private withinReach({ entity }: WantedEscrow, { own, others }: EscrowSupply): number {
-    const isLeased = escrowLeaseMillis(this.context.userTypes.get(entity.type)) !== undefined;
-    const silent = isLeased ? [] : this.silentRegions();
+  /** What this region can have at most. */
+  private withinReach({ own, others }: EscrowSupply): number {
+    const silent = this.silentRegions();
     return others.reduce((sum, { region, balance }) => sum + (silent.includes(region) ? 0 : balance), own);
   }
 
@@ -242,9 +232,8 @@ export class EscrowTransfers {
     };
   }
 
-  /** Under a lease, a region takes over the escrow of a silent region instead, and units in transit would not be usable meanwhile. */
   private missingShares({ entity, shard, type, state }: CounterEntity): readonly WantedEscrow[] {
-    if (state.liveUpdates.size === 0 || escrowLeaseMillis(type) !== undefined) return [];
+    if (!state.exists) return [];
     return escrowFields(type)
       .filter((fieldKey) => declaredName(type, fieldKey) !== undefined)
       .map((fieldKey): WantedEscrow => ({ entity, shard, fieldKey, side: 'spend' }))
@@ -340,7 +329,7 @@ export class EscrowTransfers {
     for (const field of boundedFields(userTypes.get(entity.type))) {
       const policy = boundedPolicyOf(field);
       const escrow = (state.fields.get(field) ?? policy.initial()) as Escrow;
-      for (const side of ['spend', 'increment'] as const) {
+      for (const side of sides) {
         const by = usableBalanceOf(escrow, policy.initialEscrow, { region: identity.region, side, isStable });
         const isUnlimited = side === 'increment' && policy.bounds.max === undefined;
         if (by > 0 && !isUnlimited) operations.push({ field, op: 'transfer', to, by, of: side });
@@ -350,6 +339,29 @@ export class EscrowTransfers {
     await this.parts.ownCommands.submit({ entity, kind: 'update', operations }, ownCommandMillisMax);
     // The operator decides when this region requests shares again.
     this.sharePauses.delete(entityKey(entity));
+    return true;
+  }
+
+  /**
+   * Moves the escrow that a removed region has in an entity to this region, with one event. The batch decides whether it may.
+   *
+   * @returns false if the region has none
+   * @throws OperatingError
+   */
+  async revoke(entity: EntityRef, holder: Actor): Promise<boolean> {
+    const from = regionOf(holder);
+    const { fields } = await this.parts.entities.stateOf(entity);
+    const isHeld = (field: FieldKey): boolean => {
+      const policy = boundedPolicyOf(field);
+      const escrow = (fields.get(field) ?? policy.initial()) as Escrow;
+      return sides.some((side) => balanceOf(escrow, policy.initialEscrow, from, side) > 0);
+    };
+    const operations = this.fieldsOf(entity)
+      .filter(isHeld)
+      .map((field) => ({ field, op: 'revoke', holder }));
+    if (operations.length === 0) return false;
+    await this.parts.ownCommands.submit({ entity, kind: 'update', operations }, ownCommandMillisMax);
+    this.context.telemetry.count('escrow_revocations_total', { from });
     return true;
   }
 
@@ -392,18 +404,14 @@ export class EscrowTransfers {
     return this.supplyIn(await this.parts.entities.stateOf(wanted.entity), wanted);
   }
 
-  private supplyIn(state: EntityState, { entity, shard, fieldKey, side }: WantedEscrow): EscrowSupply {
+  private supplyIn(state: EntityState, { shard, fieldKey, side }: WantedEscrow): EscrowSupply {
     const policy = boundedPolicyOf(fieldKey);
     const escrow = (state.fields.get(fieldKey) ?? policy.initial()) as Escrow;
     const { region } = this.context.identity;
     const stable = this.parts.stable(shard);
-    const isStable = (dot: Dot): boolean =>
-      includes(stable, dot) || this.parts.escrowKnowledge.isFirm(shard, dot);
+    const isStable = (dot: Dot): boolean => includes(stable, dot);
     const supply = supplyFor(policy, escrow, { side, region, isStable });
-    const isLeased = escrowLeaseMillis(this.context.userTypes.get(entity.type)) !== undefined;
-    // Leased escrow of a closed region is revoked like that of a silent one.
-    const isClosed = ({ region }: HeldEscrow): boolean =>
-      !isLeased && !this.context.peers.regions.includes(region);
+    const isClosed = ({ region }: HeldEscrow): boolean => !this.context.peers.regions.includes(region);
     return {
       ...supply,
       others: supply.others.filter((held) => !isClosed(held)),
@@ -444,7 +452,6 @@ export class EscrowTransfers {
       const next = supply.others.find(({ region }) => !requested.has(region));
       if (next === undefined || (need === 0 && (!isForShare || share <= 0))) return;
       requested.add(next.region);
-      if (await this.revokeIfLapsed(wanted, next.region)) continue;
       const want = need > 0 ? Math.max(need, share) : Math.min(share, this.surplusOf(next, supply));
       if (want > 0) await this.requestFrom(shortage, next.region, { need, want });
     }
@@ -454,20 +461,6 @@ export class EscrowTransfers {
   private surplusOf({ region, balance, usable }: HeldEscrow, supply: EscrowSupply): number {
     if (this.silentRegions().includes(region)) return 0;
     return Math.min(Math.floor(usable / 2), balance - this.fairShare(supply));
-  }
-
-  /**
-   * Starts to revoke the escrow of a region that has been silent for too long. That takes longer than a command waits.
-   */
-  private async revokeIfLapsed({ entity, shard }: WantedEscrow, region: string): Promise<boolean> {
-    const { userTypes: types } = this.context;
-    const { revocation, entities } = this.parts;
-    const type = types.get(entity.type);
-    if (!type || !revocation.hasLapsed(type.name, region)) return false;
-    const state = await entities.stateOf(entity);
-    const held = escrowOfRegion(type, state, region);
-    if (held) void revocation.revoke({ entity, shard, holder: held.actor, isHolderLost: false });
-    return true;
   }
 
   private async requestFrom(
@@ -493,8 +486,6 @@ export class EscrowTransfers {
       telemetry.count('escrow_requests_total', { from: region, result: response.kind });
       if (response.kind === 'rejected') return;
       this.parts.antiEntropy.fetchEvent(shard, response.dot);
-      if (escrowLeaseMillis(this.context.userTypes.get(entity.type)) !== undefined)
-        this.parts.escrowKnowledge.noteFirm(shard, response.dot);
       await this.waitUntilStored(shard, response.dot);
     } catch (error) {
       if (error instanceof OperatingError) shortage.unanswered.delete(region);

@@ -53,8 +53,8 @@ export async function applyDependents(
 }
 
 /**
- * Whether the final decisions apply everything that was relied on. A repeated decision may apply less, for example because a
- * rebuild has to be prepared first.
+ * Whether the final decisions apply everything that was relied on. A repeated decision may apply less, for example because
+ * the log of an entity is damaged.
  */
 export function isFulfilled(reliedOn: ReliedOn): boolean {
   for (const [{ batch }, vector] of reliedOn) if (!covers(batch.causalVector(), vector)) return false;

@@ -1,5 +1,6 @@
-import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
+import { dotKey, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
 import {
+  covers,
   emptyVector,
   includes,
   seqOf,
@@ -10,22 +11,22 @@ import { assert } from '@atoll/core/encoding/assert.js';
 import { emptyEntity } from '@atoll/core/entity/entity-state.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
+import { appliedAttempts, duplicatesAmong } from '../batch/batch-mutations.js';
 import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
 import { errorOf } from '../entity-log/read-failures.js';
-import type { HistoryLoader, Rebuilds } from './history-loader.js';
 import type { BatchContext, Missing } from '../batch/batch-context.js';
-import { BatchData, type PreparedRebuild } from '../batch/batch-data.js';
+import { BatchData } from '../batch/batch-data.js';
 import type { BatchRows, StateRow } from '../ports/stores/entity-store.js';
 import { causeOf } from '../ports/stores/pending-rows.js';
+import { typeNamed } from '../shard/committed-entities.js';
 import type { ClockGuard } from './clock-guard.js';
 import type { CachedEntity, EntityCache } from '../shard/entity-cache.js';
 import type { BufferedEvents } from '../shard/buffered-events.js';
 import type { MutationHorizon } from '../shard/known-mutations.js';
 import type { ShardWork } from './take-batch.js';
 import { partsOf } from '../shard/prepared-command.js';
-import { isRevocable } from '../shard/escrow-fields.js';
 import { eventsOf, middleOf, type Work } from './work-items.js';
-import { hasAppliedAllOf, type ShardState } from '../shard/shard-state.js';
+import { mayRevoke, type ShardState } from '../shard/shard-state.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { TimeSlices } from '../runtime/time-slices.js';
@@ -33,9 +34,7 @@ import { TimeSlices } from '../runtime/time-slices.js';
 export interface BatchLoaderParts {
   readonly clockGuard: Pick<ClockGuard, 'reading'>;
   readonly cache: EntityCache;
-  readonly entityLog: Pick<EntityLog, 'streamFrom' | 'checkRows'>;
-  readonly histories: Pick<HistoryLoader, 'addPrepared'>;
-  readonly rebuilds: Rebuilds;
+  readonly entityLog: Pick<EntityLog, 'streamFrom' | 'checkRows' | 'attemptsOf'>;
   readonly bufferedEvents: BufferedEvents;
   readonly horizon: MutationHorizon;
   readonly knowledge: RegionKnowledge;
@@ -48,15 +47,6 @@ export interface RegionKnowledge {
   readonly causal: (shard: number) => VersionVector;
   /** The events of a shard that every region has applied. */
   readonly stable: (shard: number) => VersionVector;
-  readonly escrow: EscrowView;
-}
-
-/** The part of `EscrowKnowledge` that a batch needs. */
-export interface EscrowView {
-  /** Whether the event can no longer be discarded, although not every region has applied it. */
-  isFirm(shard: number, dot: Dot): boolean;
-  /** Whether this region holds its escrow lease: a majority of regions, not counting `without`, has sent heartbeats within it. */
-  hasMajority(shard: number, leaseMillis: number, without: readonly string[]): boolean;
 }
 
 /** Unapplied events for which data is read at once: they often waited for the same event. */
@@ -68,7 +58,10 @@ const mutationRecordsMax = 512;
 /** A batch with so few entities is never too large. Splitting it would write the same states again and again. */
 const unsplitEntitiesMax = 8;
 
-/** Reads the states, mutation records and unapplied events that a batch needs, usually with one round trip before the decision. */
+/**
+ * Reads the states, mutation records and unapplied events that a batch needs, usually with one round trip before the decision. A
+ * further one reads the earlier attempts of retried commands.
+ */
 export class BatchLoader {
   constructor(
     private readonly context: RegionContext,
@@ -82,10 +75,9 @@ export class BatchLoader {
    * @throws LogUnavailable
    */
   async load(work: readonly ShardWork[]): Promise<ReadonlyMap<ShardWork, BatchData> | 'too-large'> {
-    const { bufferedEvents, histories } = this.parts;
+    const { bufferedEvents } = this.parts;
     const loaded = new Map<ShardWork, BatchData>();
     const wanted: Wanted[] = [];
-    const rebuilds = [];
     for (const one of work) {
       const { state } = one.queues;
       const data = new BatchData((dot) => bufferedEvents.get(state.shard, dot)?.event);
@@ -96,25 +88,14 @@ export class BatchLoader {
           wanted.push({ data, subject, isNew: isSurelyNew(state, item, subject) });
       }
       if (state.unapplied.isEmpty) continue;
-      const prepared = this.takePrepared(one, data);
-      for (const rebuild of prepared) rebuilds.push({ ...rebuild, data });
-      for (const event of likelyReady(one, data, prepared)) wanted.push({ data, subject: subjectOf(event) });
+      for (const event of likelyReady(one, data)) wanted.push({ data, subject: subjectOf(event) });
     }
     const hasFewEntities = new Set(wanted.map(({ subject }) => subject.key)).size <= unsplitEntitiesMax;
     const canSplit = work.length > 1 || work.some(({ items }) => middleOf(items) !== undefined);
     const bytesMax = canSplit && !hasFewEntities ? this.context.limits.batchBytesMax : Infinity;
     if ((await this.loadSubjects(wanted, bytesMax)) === 'too-large') return 'too-large';
-    if (rebuilds.length > 0) await histories.addPrepared(rebuilds);
+    await this.readAttempts([...loaded].flatMap(([one, data]) => unreadAttempts(one, data)));
     return loaded;
-  }
-
-  /** Adds the rebuilds to the data that are prepared for tasks of the batch. */
-  private takePrepared({ items }: ShardWork, data: BatchData): readonly PreparedRebuild[] {
-    return [...keysOf(items, 'task')].flatMap((key) => {
-      const prepared = this.parts.rebuilds.prepared(key);
-      if (prepared) data.addPrepared(key, prepared);
-      return prepared ?? [];
-    });
   }
 
   contextFor(shard: ShardState, data: BatchData): BatchContext {
@@ -138,16 +119,11 @@ export class BatchLoader {
         const known = knowledge.actorOf(region);
         return known && (shard.actors.replacementRecords.get(region)?.actor ?? known);
       },
-      isRemoved: (region) => isRevocable(shard.actors, region) && hasAppliedAllOf(shard, region),
-      allRegions: this.context.allRegions,
-      isFirm: (dot) => knowledge.escrow.isFirm(shard.shard, dot),
+      mayRevoke: (region) => mayRevoke(shard, region, this.context),
       lastSeqs: shard.actors.lastSeqs,
-      hasRecentMajority: (leaseMillis, without) =>
-        knowledge.escrow.hasMajority(shard.shard, leaseMillis, without),
       stable: knowledge.stable(shard.shard),
       mutationHorizonMillis: this.parts.horizon.millis,
       stableVectorOf: knowledge.stable,
-      hasBacklog: this.parts.rebuilds.hasBacklog(shard),
       data,
     };
   }
@@ -180,25 +156,45 @@ export class BatchLoader {
     if (soon.every((one) => data.hasSubjectOf(one))) return;
     const wanted = [...streams.flat(), ...this.nextPending(work, data)];
     await this.loadSubjects(wanted.map((one) => ({ data, subject: subjectOf(one) })));
+    await this.readAttempts(unreadAttempts(work, data));
   }
 
-  /** Loads what a decision was missing, and the same for the events that it will probably reach next. @throws LogUnavailable */
-  async loadMissing(work: ShardWork, data: BatchData, need: Missing['need']): Promise<void> {
+  /**
+   * Loads what a decision was missing, and the same for the events that it will probably reach next.
+   *
+   * @param applied the number of events that it had applied. At least as many are read ahead, so that the repeated decisions of a long
+   * queue of pending events together apply each only a few times
+   * @throws LogUnavailable
+   */
+  async loadMissing(work: ShardWork, data: BatchData, need: Missing['need'], applied: number): Promise<void> {
+    await this.loadNeed(work, data, need, applied);
+    await this.readAttempts(unreadAttempts(work, data));
+  }
+
+  private async loadNeed(
+    work: ShardWork,
+    data: BatchData,
+    need: Missing['need'],
+    applied: number,
+  ): Promise<void> {
     switch (need.kind) {
       case 'catalog':
         return this.context.catalog.addWritten(need.write);
       case 'event':
-        return this.loadEvents(work, data, need);
+        return this.loadEvents(work, data, need, Math.max(applied, this.unappliedAtOnce(work)));
+      case 'attempts':
+        return this.readAttempts([{ data, ...need }]);
       case 'mutations': {
         const keys = new Set([...keysOf(work.items, 'replay'), ...keysOf(work.items, 'event')]);
-        const ofEntities = [...keys].flatMap((key) => nextOfEntity(work.queues.state, data, key));
+        const count = Math.max(applied, mutationRecordsMax);
+        const ofEntities = [...keys].flatMap((key) => nextOfEntity(work.queues.state, data, key, count));
         const pending = this.nextPending(
           work,
           data,
           ({ mutation }) => data.mutations(mutation.id) !== undefined,
         );
-        const next = [...pending, ...ofEntities.slice(0, mutationRecordsMax)];
-        return this.loadMutations(data, [need.id, ...next.map(({ mutation }) => mutation.id)]);
+        const next = [...pending, ...ofEntities.slice(0, count)];
+        return this.loadMutations(data, next, need.id);
       }
       case 'entity': {
         const { entity } = need;
@@ -276,7 +272,8 @@ export class BatchLoader {
     const faults = rows.length > 0 ? await this.parts.entityLog.checkRows(rows, found.logged) : undefined;
     const records = Map.groupBy(found.mutations, ({ id }) => id);
     for (const { data, subject } of wanted) {
-      const { key, mutationId } = subject;
+      const { key, mutationId, event } = subject;
+      if (event) data.expected.add(event);
       if (!data.hasEntity(key)) data.addEntity(key, states.get(key));
       const fault = faults?.get(key);
       if (fault) data.addFault(key, fault);
@@ -299,9 +296,10 @@ export class BatchLoader {
     work: ShardWork,
     data: BatchData,
     { entity, dot }: Pick<Event, 'entity' | 'dot'>,
+    limit: number,
   ): Promise<void> {
     const { shard } = work.queues.state;
-    const size = { limit: this.unappliedAtOnce(work), bytesMax: this.context.limits.fetchBytesMax };
+    const size = { limit, bytesMax: this.context.limits.fetchBytesMax };
     const found = await this.parts.entityLog.streamFrom({ entity, shard }, dot, size);
     if (found.kind !== 'events') {
       if (data.faultOf(entityKey(entity))) throw errorOf(found);
@@ -310,17 +308,44 @@ export class BatchLoader {
     for (const { event } of found.events) data.addEvent(event);
     await this.loadMutations(
       data,
-      found.events.map(({ event }) => event.mutation.id),
+      found.events.map(({ event }) => event),
     );
   }
 
-  private async loadMutations(data: BatchData, ids: readonly string[]): Promise<void> {
+  private async loadMutations(
+    data: BatchData,
+    events: readonly Event[],
+    ...otherIds: readonly string[]
+  ): Promise<void> {
+    const ids = [...otherIds, ...events.map(({ mutation }) => mutation.id)];
     const { mutations } = await this.context.log.entities.prepare({
       entities: [],
       mutations: [...new Set(ids)],
     });
     const found = Map.groupBy(mutations, ({ id }) => id);
     for (const id of ids) data.addMutations(id, found.get(id) ?? []);
+    for (const event of events) data.expected.add(event);
+  }
+
+  private async readAttempts(wanted: readonly WantedAttempts[]): Promise<void> {
+    if (wanted.length === 0) return;
+    const { types, telemetry } = this.context;
+    const requests = wanted.map(({ data, event: { entity, shard }, dots }) => {
+      const present = data.entity(entityKey(entity))?.state ?? emptyEntity;
+      return { type: typeNamed(entity.type, types), entity, shard, present, dots };
+    });
+    const results = await this.parts.entityLog.attemptsOf(requests);
+    for (const [at, { event, dots, data }] of wanted.entries()) {
+      const result = results[at] as (typeof results)[number];
+      telemetry.count('attempts_read_total', {}, dots.length);
+      if (result.kind !== 'events') data.addObstacle(event.dot, 'damaged');
+      else
+        for (const dot of dots)
+          data.addAttempt(
+            dot,
+            result.events.find((attempt) => sameDot(attempt.dot, dot)),
+          );
+    }
   }
 
   private decode(row: StateRow): CachedEntity {
@@ -330,57 +355,87 @@ export class BatchLoader {
   }
 }
 
+function receivedEventsOf(items: readonly Work[]): readonly Event[] {
+  return items.flatMap((item) => (item.kind === 'event' ? eventsOf(item) : [])).map(({ event }) => event);
+}
+
+/** The events of a shard that are stored once the batch is committed. An event that had seen others stays pending. */
+function storedAfter({ items, queues: { state } }: ShardWork): VersionVector {
+  const stored = new Map([...state.cursors].map(([actor, cursor]) => [actor, cursor.stored]));
+  for (const { dot } of receivedEventsOf(items))
+    stored.set(dot.actor, Math.max(dot.seq, seqOf(stored, dot.actor)));
+  return stored;
+}
+
+/** The applied attempts that the expected events need. Without them, each retried command would repeat the decision. */
+function unreadAttempts(work: ShardWork, data: BatchData): readonly WantedAttempts[] {
+  const wanted: WantedAttempts[] = [];
+  let stored: VersionVector | undefined;
+  for (const event of data.expected) {
+    const duplicates = duplicatesAmong(data.mutations(event.mutation.id) ?? [], event);
+    const state = duplicates.length > 0 ? data.entity(entityKey(event.entity))?.state : undefined;
+    if (!state || includes(state.seen, event.dot) || data.obstacleOf(event.dot)) continue;
+    const dots = appliedAttempts(duplicates, state, event).filter((dot) => !data.hasAttempt(dot));
+    if (dots.length > 0 && covers((stored ??= storedAfter(work)), event.context))
+      wanted.push({ data, event, dots });
+  }
+  return wanted;
+}
+
 /** The unapplied events in memory that the items of a batch will probably apply. */
-function likelyReady(
-  { items, queues: { state } }: ShardWork,
-  data: BatchData,
-  rebuilds: readonly PreparedRebuild[],
-): readonly Event[] {
+function likelyReady(work: ShardWork, data: BatchData): readonly Event[] {
+  const { state } = work.queues;
   const arriving = new Map<string, VersionVector>();
-  for (const { event } of items.flatMap((item) => (item.kind === 'event' ? eventsOf(item) : []))) {
+  for (const event of receivedEventsOf(work.items)) {
     const key = entityKey(event.entity);
     if (state.unapplied.has(key)) arriving.set(key, withDot(arriving.get(key) ?? emptyVector, event.dot));
   }
+  const stored = storedAfter(work);
   return [
-    ...[...arriving].flatMap(([key, last]) => releasedBy(last, state, data, key)),
-    ...[...keysOf(items, 'replay')].flatMap((key) => nextOfEntity(state, data, key)),
-    ...rebuilds.flatMap(({ entity, unapplied }) => [
-      ...unapplied,
-      ...nextOfEntity(state, data, entityKey(entity)),
-    ]),
+    ...[...arriving].flatMap(([key, last]) =>
+      waitsFor(last, state, key) ? releasedBy(stored, state, data, key) : [],
+    ),
+    ...[...keysOf(work.items, 'replay')].flatMap((key) => nextOfEntity(state, data, key)),
   ];
 }
 
-/** The unapplied events of an entity that wait for arriving events, and for no later ones of these actors. */
+/** The unapplied events of an entity that had seen only stored events, and the next one of each actor, which is checked too. */
 function releasedBy(
-  arriving: VersionVector,
+  stored: VersionVector,
   state: ShardState,
   data: BatchData,
   key: string,
 ): readonly Event[] {
+  return nextOfEntity(state, data, key).filter((event, at, events) => {
+    const before = events[at - 1];
+    return before?.dot.actor !== event.dot.actor || covers(stored, before.context);
+  });
+}
+
+/** Whether the first unapplied event of some actor of the entity waits for one of the arriving events. */
+function waitsFor(arriving: VersionVector, state: ShardState, key: string): boolean {
   const summary = state.unapplied.summaryOf(key);
-  const isAwaited = [...summary.actors()].some((actor) => {
+  return [...summary.actors()].some((actor) => {
     const [first] = summary.dotsAbove(actor, 0);
     const row = first && state.unapplied.byDot(key).get(dotKey(first));
     const cause = row && causeOf(row);
     return cause?.kind === 'predecessor' && includes(arriving, cause.dot);
   });
-  if (!isAwaited) return [];
-  return nextOfEntity(state, data, key).filter(({ context }) =>
-    [...arriving].every(([actor, seq]) => seqOf(context, actor) <= seq),
-  );
 }
 
-/** The next unapplied events of an entity that are in memory without their mutation records. None while it waits for a rebuild. */
-function nextOfEntity({ unapplied }: ShardState, data: BatchData, key: string): readonly Event[] {
+/** The next unapplied events of an entity that are in memory without their mutation records. */
+function nextOfEntity(
+  { unapplied }: ShardState,
+  data: BatchData,
+  key: string,
+  count = mutationRecordsMax,
+): readonly Event[] {
   const summary = unapplied.summaryOf(key);
-  const prepared = data.prepared(key);
-  if (summary.counts.rebuilding > 0 && !prepared) return [];
   return [...summary.actors()].flatMap((actor) => {
     const events: Event[] = [];
-    for (const dot of summary.dotsAbove(actor, seqOf(prepared?.upTo ?? emptyVector, actor))) {
+    for (const dot of summary.dotsAbove(actor, 0)) {
       const event = data.event(dot);
-      if (!event || events.length === mutationRecordsMax) break;
+      if (!event || events.length === count) break;
       if (!data.mutations(event.mutation.id)) events.push(event);
     }
     return events;
@@ -404,10 +459,18 @@ interface Wanted {
   readonly isNew?: boolean;
 }
 
+interface WantedAttempts {
+  readonly data: BatchData;
+  readonly event: Event;
+  readonly dots: readonly Dot[];
+}
+
 interface Subject {
   readonly key: string;
   readonly entity: EntityRef;
   readonly mutationId?: string | undefined;
+  /** A received or unapplied event. */
+  readonly event?: Event;
 }
 
 function subjectsOf(item: Work): readonly Subject[] {
@@ -423,6 +486,7 @@ function subjectsOf(item: Work): readonly Subject[] {
   return eventsOf(item).map(({ event }) => subjectOf(event));
 }
 
-function subjectOf({ entity, mutation }: Event): Subject {
-  return { key: entityKey(entity), entity, mutationId: mutation.id };
+function subjectOf(event: Event): Subject {
+  const { entity, mutation } = event;
+  return { key: entityKey(entity), entity, mutationId: mutation.id, event };
 }

@@ -7,8 +7,7 @@ import { MutationHorizon } from '../shard/known-mutations.js';
 import { BatchLoader, type RegionKnowledge } from './batch-loader.js';
 import { ClockGuard } from './clock-guard.js';
 import { CommitHealth } from './commit-health.js';
-import { Executor } from './executor.js';
-import type { Checkpoints, HistoryLoader, Rebuilds } from './history-loader.js';
+import { Executor, type Checkpoints } from './executor.js';
 import { Ownership, type DatabaseChange } from './ownership.js';
 import type { ShardListener } from './shard-listener.js';
 import { ShardOwners } from './shard-owners.js';
@@ -36,8 +35,6 @@ export function buildExecutor(
     owned: { clockGuard, commitHealth, horizon, owners, workQueue },
     memory: { cache, largeEntities, bufferedEvents },
     checkpoints,
-    histories,
-    rebuilds,
     links,
     knowledge,
     onMoved,
@@ -47,8 +44,6 @@ export function buildExecutor(
     readonly owned: OwnedShards;
     readonly memory: ShardMemory;
     readonly checkpoints: Checkpoints;
-    readonly histories: HistoryLoader;
-    readonly rebuilds: Rebuilds;
     readonly links: LinkDelays;
     readonly knowledge: RegionKnowledge;
     readonly onMoved: () => void;
@@ -61,8 +56,6 @@ export function buildExecutor(
     entityLog,
     cache,
     bufferedEvents,
-    histories,
-    rebuilds,
     clockGuard,
     horizon,
     knowledge,
@@ -74,8 +67,6 @@ export function buildExecutor(
     largeEntities,
     bufferedEvents,
     checkpoints,
-    histories,
-    rebuilds,
     causal,
     links,
     workQueue,

@@ -281,7 +281,8 @@ describe('a commit that reaches the time limit of the database', () => {
 });
 
 describe('a bug in a merge policy', () => {
-  let isBroken = false;
+  /** The method that fails for a count of 7. */
+  let broken: 'evolve' | 'encode' | undefined;
   const fails = (): never => {
     throw new TypeError('a bug');
   };
@@ -292,12 +293,18 @@ describe('a bug in a merge policy', () => {
       operation.by === 13 ? fails() : plain.decide(state, operation, stamp),
   };
   beforeEach(() => {
-    const apply = vi
-      .spyOn(policyOf('count:counter'), 'apply')
-      .mockImplementation((state, stamped) =>
-        isBroken ? fails() : (plain as AnyPolicy).apply(state, stamped),
-      );
-    return () => apply.mockRestore();
+    broken = undefined;
+    const ofKey = policyOf('count:counter');
+    const real: AnyPolicy = { ...ofKey };
+    const checked = (method: typeof broken, state: unknown): unknown =>
+      broken === method && real.value(state) === 7 ? fails() : state;
+    const spies = [
+      vi
+        .spyOn(ofKey, 'evolve')
+        .mockImplementation((state, write) => checked('evolve', real.evolve(state, write))),
+      vi.spyOn(ofKey, 'encode').mockImplementation((state) => real.encode(checked('encode', state))),
+    ];
+    return () => spies.forEach((spy) => spy.mockRestore());
   });
   const likes: EntityType = {
     name: 'likes',
@@ -309,29 +316,76 @@ describe('a bug in a merge policy', () => {
   const started = (): Promise<MemoryWorld> =>
     MemoryWorld.started({ regions: ['eu', 'us'], types: new Map([['likes', likes]]) });
 
-  it('rejects the command that it concerns, and no other one of the batch', async () => {
-    const world = await started();
-    const eu = world.region('eu');
-    const commands = [1, 13, 2].map((by) =>
-      eu.commands.handle(world.incrementCommand('likes', 'a', by), wait),
-    );
-    const outcomes = await world.run(Promise.allSettled(commands));
-    expect(outcomes.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
-    expect(outcomes[1]).toMatchObject({ reason: { code: 'internal' } });
-    expect((await world.run(eu.reader.read({ type: 'likes', id: 'a' }, wait))).value).toEqual({ count: 3 });
+  it.each([
+    ['decide', 13],
+    ['evolve', 6],
+  ])(
+    'in %s rejects the command that it concerns, and no other one of the batch',
+    async (_method, failing) => {
+      const world = await started();
+      broken = 'evolve';
+      const eu = world.region('eu');
+      const commands = [1, failing, 2].map((by) =>
+        eu.commands.handle(world.incrementCommand('likes', 'a', by), wait),
+      );
+      const outcomes = await world.run(Promise.allSettled(commands));
+      expect(outcomes.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
+      expect(outcomes[1]).toMatchObject({ reason: { code: 'internal' } });
+      expect((await world.run(eu.reader.read({ type: 'likes', id: 'a' }, wait))).value).toEqual({ count: 3 });
+      expect(world.count('unexpected_errors_total')).toBe(1);
+    },
+  );
+
+  it('in evolve quarantines the event that it concerns, until a release without the bug starts', async () => {
+    const world = await MemoryWorld.started({
+      regions: ['eu', 'us'],
+      shards: 1,
+      types: new Map([['likes', likes]]),
+    });
+    const write = (id: string, by: number): Promise<unknown> =>
+      world.run(world.region('us').commands.handle(world.incrementCommand('likes', id, by), wait));
+    const inEu = async () => ({
+      counts: [await likesIn(world, 'eu', 'a'), await likesIn(world, 'eu', 'b')],
+      unapplied: [...world.databases.get('eu')!.shard(0).unapplied.values()].map(({ dot, reason }) => [
+        dot.seq,
+        reason,
+      ]),
+      stopped: (await world.region('eu').status.readLocal()).stoppedStreams,
+    });
+    const restart = () => world.restart('eu').then(() => world.clock.advance(4_000));
+    const release = world.pauseDeliveries('eu');
+    for (const by of [1, 6, 2]) await write('a', by);
+    await write('b', 1);
+    broken = 'evolve';
+    release();
+    await world.clock.advance(1_000);
+    const quarantined = {
+      counts: [1, 1],
+      unapplied: [
+        [2, 'merge_failed'],
+        [3, 'quarantined'],
+      ],
+      stopped: [],
+    };
+    expect(await inEu()).toEqual(quarantined);
     expect(world.count('unexpected_errors_total')).toBe(1);
+    await restart();
+    expect(await inEu()).toEqual(quarantined);
+    broken = undefined;
+    await restart();
+    expect(await inEu()).toEqual({ counts: [9, 1], unapplied: [], stopped: [] });
   });
 
-  it('ends the stream of the region whose event it concerns, in that shard', async () => {
+  it('in encode ends the stream of the region whose event it concerns, in that shard', async () => {
     const world = await started();
     const write = (region: string, id: string): Promise<unknown> =>
-      world.run(world.region(region).commands.handle(world.incrementCommand('likes', id, 1), wait));
+      world.run(world.region(region).commands.handle(world.incrementCommand('likes', id, 7), wait));
     const release = world.pauseDeliveries('eu');
     await write('us', 'a');
-    isBroken = true;
+    broken = 'encode';
     release();
     await world.clock.until(() => world.count('unexpected_errors_total') > 0, 'eu has received the event');
-    isBroken = false;
+    broken = undefined;
     const { stoppedStreams } = await world.region('eu').status.readLocal();
     expect(stoppedStreams).toMatchObject([{ shard: world.shardOf('likes', 'a'), reason: 'rejected' }]);
     const other = ['b', 'c', 'd', 'e', 'f'].find(
@@ -345,11 +399,11 @@ describe('a bug in a merge policy', () => {
   it('loses no event if the stream is resumed before its lost region is removed', async () => {
     const world = await started();
     const release = world.pauseDeliveries('eu');
-    await world.run(world.region('us').commands.handle(world.incrementCommand('likes', 'a', 1), wait));
-    isBroken = true;
+    await world.run(world.region('us').commands.handle(world.incrementCommand('likes', 'a', 7), wait));
+    broken = 'encode';
     release();
     await world.clock.advance(1_000);
-    isBroken = false;
+    broken = undefined;
     world.links.isolate('us', ['eu']);
     await world.clock.advance(5_000);
     expect(await likesIn(world, 'eu')).toBeUndefined();
@@ -360,7 +414,7 @@ describe('a bug in a merge policy', () => {
       router.sendToOwner({ kind: 'rebuild', ...row, baseSnapshotBefore: testHashing.sha256OfText('') }),
     );
     await removeIn(world, ['eu'], 'us');
-    expect(await likesIn(world, 'eu')).toBe(1);
+    expect(await likesIn(world, 'eu')).toBe(7);
   });
 });
 

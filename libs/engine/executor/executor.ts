@@ -1,14 +1,14 @@
 import { assert } from '@atoll/core/encoding/assert.js';
 import { dotKey, regionOf } from '@atoll/core/clocks/dot.js';
 import { withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { entityKey, type Event, type StoredEvent } from '@atoll/core/events/event.js';
+import { entityKey, type EntityRef, type Event, type StoredEvent } from '@atoll/core/events/event.js';
 import { sleep } from '../ports/clock.js';
 import { CommitRejected, CommitTimedOut, CommitUnknown } from '../ports/event-log.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import { applyDependents, isFulfilled, type ReliedOn } from './apply-dependents.js';
 import type { BatchLoader } from './batch-loader.js';
-import type { Checkpoints, HistoryLoader, Rebuilds } from './history-loader.js';
 import type { CommitHealth } from './commit-health.js';
 import type { EntityCache } from '../shard/entity-cache.js';
 import type { LargeEntities } from '../shard/large-entities.js';
@@ -20,7 +20,7 @@ import type { ShardBatch } from '../batch/shard-batch.js';
 import type { PartOutcome } from '../ports/commands.js';
 import type { OwnershipStore } from '../ports/stores/ownership-store.js';
 import type { ShardCommit } from '../ports/stores/shard-store.js';
-import { completeDecisions, ShardDecision } from './shard-decision.js';
+import { ShardDecision } from './shard-decision.js';
 import type { ShardListener } from './shard-listener.js';
 import type { ShardOwners } from './shard-owners.js';
 import type { ShardQueues, ShardWork } from './take-batch.js';
@@ -30,14 +30,17 @@ import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { TimeSlices } from '../runtime/time-slices.js';
 
+/** The part of `EntityCheckpoints` that batches need. */
+export interface Checkpoints {
+  grown(shard: number, entity: EntityRef, state: EntityState): void;
+}
+
 export interface ExecutorParts {
   readonly health: Pick<CommitHealth, 'observe' | 'failed'>;
   readonly loader: BatchLoader;
-  readonly histories: HistoryLoader;
   readonly cache: EntityCache;
   readonly largeEntities: Pick<LargeEntities, 'record'>;
   readonly checkpoints: Checkpoints;
-  readonly rebuilds: Rebuilds;
   /** Cursors that satisfy dependencies, of any shard. */
   readonly causal: (shard: number) => VersionVector;
   readonly bufferedEvents: BufferedEvents;
@@ -157,7 +160,7 @@ export class Executor {
    * broken invariant, costs only that item: the batch works on a copy of the committed state.
    */
   private async decide(work: readonly ShardWork[], mayLink: boolean): Promise<DecidedBatch | Failure> {
-    const { loader, histories, causal } = this.parts;
+    const { loader, causal } = this.parts;
     const { clock, telemetry } = this.context;
     const { slices } = this;
     let hasDependents = false;
@@ -178,7 +181,6 @@ export class Executor {
       const reliedOn = hasDependents
         ? await applyDependents(decisions, { causal, limits: this.context.limits })
         : nothing;
-      await completeDecisions(decisions, histories, slices);
       if (!isFulfilled(reliedOn)) return { kind: 'not-linkable' };
       const shards: DecidedShard[] = [];
       const repeated = { length: 0 };
@@ -237,8 +239,6 @@ export class Executor {
     const callbacks = decided.map((one) => this.changeState(one));
     for (const notify of callbacks) notify?.();
     for (const { decision } of decided) {
-      for (const entity of decision.batch.entities.postponed())
-        this.parts.rebuilds.prepare(decision.shard, entity);
       for (const [command, outcome] of decision.decisions) answer(command, outcome);
       for (const [task, result] of decision.results) task.resolve(result);
     }
@@ -314,7 +314,6 @@ export class Executor {
     if (own > 0) telemetry.count('events_committed_total', {}, own);
     if (received.length > 0) this.reportLag(received);
     if (counts.duplicates > 0) telemetry.count('duplicate_events_total', {}, counts.duplicates);
-    for (const type of counts.rebuilds) telemetry.count('rebuilds_total', { type });
     for (const { type, reason, events } of counts.quarantined)
       telemetry.count('events_quarantined_total', { type, reason }, events);
     for (const labels of counts.conflicts) telemetry.count('conflicts_total', labels);

@@ -1,5 +1,5 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { policyOf } from '@atoll/core/crdt/field-key.js';
+import { formatDot } from '@atoll/core/clocks/dot.js';
 import { addWinsMap, counter, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { SeededRandom } from '@atoll/test/simulation/harness/seeded-random.js';
@@ -7,37 +7,31 @@ import { entityTypeOf } from '@atoll/test/properties/make-event.js';
 import { WorkingEntity } from '../batch/working-entity.js';
 import { sleep } from '../ports/clock.js';
 import type { Command } from '../ports/commands.js';
-import type { Limits } from '../ports/limits.js';
 
 const lines = addWinsMap(counter());
 const type = entityTypeOf({ title: lastWriterWins(), lines }, 'update-wins');
-const keys = 200;
 const shards = 2;
 /** Each region writes 250 times per second. */
 const writesPerStep = 10;
 const stepMillis = 40;
-/** A backlog of seconds arrives in many batches, and is a long history for the hottest keys. */
-const limits = {
-  batchItemsMax: 32,
-  recordEventsMax: 16,
-  fetchEventsMax: 32,
-  backlogEventsMin: 16,
-  backlogRebuildEventsMax: 16,
-  rebuildEventsMax: 100,
-};
+const partitionMillis = 2_000;
+/**
+ * A backlog of seconds arrives in many batches. No entity has enough events for a checkpoint: that is a replay in the background, with or
+ * without a partition, and long-history.spec.ts counts it.
+ */
+const limits = { batchItemsMax: 32, recordEventsMax: 16, fetchEventsMax: 32, checkpointEvents: 1_000_000 };
 
 interface Workload {
+  readonly keys: number;
   readonly retriedShare: number;
   /** Whether each write depends on the last answered write of its region. */
   readonly isCausal?: true;
-  readonly limits: Partial<Limits>;
   readonly change: (random: SeededRandom) => Pick<Command, 'kind' | 'operations'>;
 }
 
 const registers: Workload = {
+  keys: 200,
   retriedShare: 0,
-  // Checkpoints read events also without a conflict.
-  limits: { checkpointEvents: 1_000_000 },
   change: (random) => ({
     kind: 'update',
     operations: [{ field: 'title', op: 'set', value: random.fraction() }],
@@ -45,8 +39,8 @@ const registers: Workload = {
 };
 
 const carts: Workload = {
-  retriedShare: 0.01,
-  limits: { checkpointEvents: 32 },
+  keys: 200,
+  retriedShare: 0.05,
   change(random) {
     const drawn = random.fraction();
     if (drawn < 0.01) return { kind: 'delete', operations: [] };
@@ -58,7 +52,7 @@ const carts: Workload = {
 };
 
 /** Draws keys with YCSB's Zipf distribution. */
-function zipfKeys(random: SeededRandom): () => string {
+function zipfKeys(random: SeededRandom, keys: number): () => string {
   let total = 0;
   const sums = Array.from({ length: keys }, (_, rank) => (total += (rank + 1) ** -0.99));
   return () => {
@@ -67,15 +61,34 @@ function zipfKeys(random: SeededRandom): () => string {
   };
 }
 
-/** Commits take simulated time, so a backlog is stored while the regions write. */
-function started(regions: readonly string[], ofWorkload: Partial<Limits>): Promise<MemoryWorld> {
+/**
+ * Commits take simulated time, so a backlog is stored while the regions write.
+ *
+ * @param onRead is called for each event that a region reads from its log
+ */
+function started(
+  regions: readonly string[],
+  onRead: (region: string, dot: string) => void,
+): Promise<MemoryWorld> {
   return MemoryWorld.started({
     regions,
     types: new Map([[type.name, type]]),
     shards,
-    limits: { ...limits, ...ofWorkload },
+    limits,
     linkMillis: 40,
-    observe: (_region, ports) => {
+    observe: (region, ports) => {
+      const { events } = ports.log;
+      const [ofEntities, ofStream] = [events.entityEventRows.bind(events), events.eventRows.bind(events)];
+      events.entityEventRows = async (ranges, size) => {
+        const rows = await ofEntities(ranges, size);
+        for (const { dot, range } of rows) onRead(region, formatDot(dot, ranges[range]!.shard));
+        return rows;
+      };
+      events.eventRows = async (range) => {
+        const rows = await ofStream(range);
+        for (const { dot } of rows) onRead(region, formatDot(dot, range.shard));
+        return rows;
+      };
       const commit = ports.log.shards.commit.bind(ports.log.shards);
       ports.log.shards.commit = async (commits, isLinked) => {
         await sleep(ports.clock, 5 + commits.flatMap(({ events }) => events).length / 5);
@@ -86,15 +99,16 @@ function started(regions: readonly string[], ofWorkload: Partial<Limits>): Promi
   });
 }
 
-/** All regions write the same keys before, during and after a network partition of us. @returns what they do from its end on */
-async function heal(
-  regions: readonly string[],
-  { retriedShare, isCausal, limits: ofWorkload, change }: Workload,
-  partitionMillis: number,
-) {
-  const world = await started(regions, ofWorkload);
+/** All regions write the same keys before, during and after a network partition of us. @returns what they have done together */
+async function heal(regions: readonly string[], { keys, retriedShare, isCausal, change }: Workload) {
+  const reads: { readonly region: string; readonly dot: string }[] = [];
+  const world = await started(regions, (region, dot) => reads.push({ region, dot }));
+  const applications = vi.spyOn(WorkingEntity.prototype, 'apply');
+  onTestFinished(() => applications.mockRestore());
   const random = new SeededRandom(7);
-  const nextKey = zipfKeys(random);
+  const nextKey = zipfKeys(random, keys);
+  /** The mutation ids of retried commands, by the dots of their attempts. */
+  const retried = new Map<string, string>();
   const failures: unknown[] = [];
   const sessions = new Map<string, string>();
   const submit = (region: string): void => {
@@ -111,7 +125,10 @@ async function heal(
         .commands.handle(session ? { ...command, consistency: 'causal', session } : command, {
           maxWaitMillis: 1_000,
         })
-        .then((outcome) => sessions.set(target, outcome.session))
+        .then((outcome) => {
+          sessions.set(target, outcome.session);
+          if (targets.length > 1) retried.set(formatDot(outcome.dot, outcome.shard), command.mutationId);
+        })
         .catch((error: unknown) => failures.push(error));
     }
   };
@@ -121,23 +138,12 @@ async function heal(
       await world.clock.advance(stepMillis);
     }
   };
-  const total = (
-    name:
-      | 'events_received_total'
-      | 'events_committed_total'
-      | 'batches_repeated_total'
-      | 'conflicts_total'
-      | 'rebuild_events_read_total',
-  ): number => [...world.telemetry.values()].reduce((sum, { counts }) => sum + (counts.get(name) ?? 0), 0);
 
   await writeFor(200);
+  // The first write of a region adds the type to its catalog.
+  const repeatedAtStart = world.count('batches_repeated_total');
   world.links.isolate('us', regions.slice(1));
   await writeFor(partitionMillis);
-  for (const { counts } of world.telemetry.values()) counts.clear();
-  const rebuilds = vi.spyOn(policyOf('lines:map(counter)'), 'rebuild');
-  onTestFinished(() => rebuilds.mockRestore());
-  const applications = vi.spyOn(WorkingEntity.prototype, 'apply');
-  onTestFinished(() => applications.mockRestore());
   world.links.healAll();
   await writeFor(partitionMillis / 4);
   await world.clock.advance(500);
@@ -148,45 +154,54 @@ async function heal(
     Object.fromEntries([...entities].map(([key, { value, conflicts }]) => [key, { value, conflicts }])),
   );
   for (const other of others) expect(other).toEqual(first);
-  // In and outside of batches. Each update of a cart has one change.
-  const replays = rebuilds.mock.calls.map(([changes]) => changes.length);
-  const received = total('events_received_total');
+  // A retried command has two attempts, so each region needs one of them.
+  const needed = reads.flatMap(({ region, dot }) =>
+    retried.has(dot) ? `${region} ${retried.get(dot)}` : [],
+  );
+  const stored = world.count('events_committed_total') + world.count('events_received_total');
+  expect(world.count('attempts_read_total')).toBe(needed.length);
   return {
-    appliedPerEvent: (applications.mock.calls.length - total('events_committed_total')) / received,
-    replayedPerEvent: replays.reduce((sum, events) => sum + events, 0) / received,
-    longestReplay: Math.max(0, ...replays),
-    eventsRead: total('rebuild_events_read_total'),
-    repeatedBatches: total('batches_repeated_total'),
-    conflicts: total('conflicts_total'),
+    conflicts: world.count('conflicts_total'),
+    attemptsRead: new Set(needed).size,
+    waste: {
+      attemptsReadAgain: needed.length - new Set(needed).size,
+      otherEventsRead: reads.length - needed.length,
+      eventsReplayed: world.count('events_replayed_total'),
+      eventsAppliedAgain: applications.mock.calls.length - stored,
+      batchesRepeated: world.count('batches_repeated_total') - repeatedAtStart,
+    },
   };
 }
 
+const none = {
+  attemptsReadAgain: 0,
+  otherEventsRead: 0,
+  eventsReplayed: 0,
+  eventsAppliedAgain: 0,
+  batchesRepeated: 0,
+};
+
 describe.each([[['us', 'eu']], [['us', 'eu', 'ap']]])('the end of a network partition of %j', (regions) => {
   it('reads no event and decides no batch again for the conflicts of registers', async () => {
-    const counts = await heal(regions, registers, 2_000);
+    const counts = await heal(regions, registers);
     expect(counts.conflicts).toBeGreaterThan(500);
-    expect(counts).toMatchObject({ eventsRead: 0, repeatedBatches: 0, appliedPerEvent: 1 });
+    expect(counts).toMatchObject({ attemptsRead: 0, waste: none });
   });
 
-  it.each([1_500, 3_000, 6_000])(
-    'applies and replays a bounded number of events for each change of a cart, after %i ms',
-    async (millis) => {
-      const { appliedPerEvent, replayedPerEvent, longestReplay } = await heal(regions, carts, millis);
-      expect(appliedPerEvent).toBeLessThanOrEqual(2.5);
-      expect(replayedPerEvent).toBeGreaterThan(0);
-      expect(replayedPerEvent).toBeLessThanOrEqual(4);
-      expect(longestReplay).toBeLessThanOrEqual(3 * limits.rebuildEventsMax);
+  it.each([1, 200])(
+    'applies each event once, and reads only the earlier attempts, each once: %i carts',
+    async (keys) => {
+      const { attemptsRead, waste } = await heal(regions, { ...carts, keys });
+      expect(waste).toEqual(none);
+      expect(attemptsRead).toBeGreaterThan(100);
     },
   );
 
-  it('applies a bounded number of events for chains of causal writes', async () => {
-    const { appliedPerEvent } = await heal(regions, { ...carts, isCausal: true }, 2_000);
-    expect(appliedPerEvent).toBeLessThanOrEqual(2.5);
-  });
-
-  it('merges carts whose histories and pending events do not fit into memory', async () => {
-    const tight = { ...carts, retriedShare: 0.05, limits: { checkpointEvents: 8, historyBytesMax: 200_000 } };
-    const { appliedPerEvent } = await heal(regions, tight, 2_000);
-    expect(appliedPerEvent).toBeLessThanOrEqual(2.5);
+  it('repeats little for chains of causal writes', async () => {
+    const { waste, attemptsRead } = await heal(regions, { ...carts, isCausal: true });
+    expect(waste).toMatchObject({ otherEventsRead: 0, eventsReplayed: 0 });
+    // An attempt is read again if its event has to wait for a dependency.
+    expect(waste.attemptsReadAgain).toBeLessThan(attemptsRead / 4);
+    expect(waste.eventsAppliedAgain).toBeLessThan(100);
   });
 });

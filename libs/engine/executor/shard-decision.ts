@@ -1,40 +1,13 @@
-import { Missing, type BatchContext } from '../batch/batch-context.js';
+import { entityKey } from '@atoll/core/events/event.js';
+import { MergeFailed, Missing, type BatchContext } from '../batch/batch-context.js';
 import type { CommandDecision } from '../batch/batch-result.js';
 import { ShardBatch } from '../batch/shard-batch.js';
 import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { TimeSlices } from '../runtime/time-slices.js';
 import type { BatchLoader } from './batch-loader.js';
-import type { HistoryLoader } from './history-loader.js';
 import type { ShardWork } from './take-batch.js';
 import type { CommandWork, TaskWork, Work } from './work-items.js';
-
-/**
- * Decides the shards of a batch, and rebuilds their entities. The histories of all shards are loaded together. A shard is decided again
- * only if a command needed a history, or if received events have to stay pending after all.
- *
- * @throws LogUnavailable
- */
-export async function completeDecisions(
-  decisions: readonly ShardDecision[],
-  histories: HistoryLoader,
-  slices: TimeSlices,
-): Promise<void> {
-  for (;;) {
-    for (const decision of decisions) await decision.decide();
-    const missing = [];
-    for (const { batch, context } of decisions)
-      for (const entity of batch.entities.toRebuild()) {
-        const history = await slices.run(() => batch.entities.rebuild(entity));
-        if (history) missing.push({ ...history, data: context.data });
-      }
-    if (missing.length === 0) return;
-    const outdated = await histories.load(missing);
-    for (const decision of decisions)
-      if (decision.batch.entities.hasSkippedCommands || outdated.has(decision.context.data))
-        decision.restart();
-  }
-}
 
 /** When the commands of one entity have taken so long, its further commands wait for the next batch. Other entities do not. */
 const entityMillisMax = 100;
@@ -101,15 +74,34 @@ export class ShardDecision {
         if (step instanceof Promise) await step;
         this.taken += 1;
       } catch (error) {
-        if (!(error instanceof Missing)) throw error;
-        await this.parts.loader.loadMissing(this.work, this.context.data, error.need);
+        if (error instanceof MergeFailed) this.quarantineNextTime(error);
+        else if (error instanceof Missing)
+          await this.parts.loader.loadMissing(
+            this.work,
+            this.context.data,
+            error.need,
+            this.current.counts.applied,
+          );
+        else throw error;
         this.restart();
       }
     }
   }
 
+  /** A bug in the merge of one entity must not stop the stream of its region. */
+  private quarantineNextTime({ event: { entity, dot }, cause }: MergeFailed): void {
+    const { telemetry } = this.parts;
+    this.context.data.addObstacle(dot, 'merge_failed');
+    telemetry.count('unexpected_errors_total', { during: 'event' });
+    telemetry.log('error', 'an unexpected error: an event is quarantined', {
+      entity: entityKey(entity),
+      dot,
+      error: cause,
+    });
+  }
+
   /** Forgets the results of all steps. */
-  restart(): void {
+  private restart(): void {
     this.parts.telemetry.count('batches_repeated_total');
     this.current = new ShardBatch(this.work.queues.state, this.context);
     this.taken = 0;

@@ -49,8 +49,6 @@ export interface TakenBatch {
   readonly commands: number;
   /** Sum over all commands. */
   readonly waitedMillis: number;
-  /** Whether the commands have waited so long that a backlog has to slow down. */
-  readonly isDelayed: boolean;
   /** Received events that batches with delayed commands have taken beyond their share, because a record is taken whole. */
   readonly excessEvents: number;
 }
@@ -110,7 +108,6 @@ export function takeBatch(shards: readonly ShardQueues[], rules: BatchRules): Ta
     work: partial.filter(({ items }) => items.length > 0),
     commands,
     waitedMillis,
-    isDelayed,
     excessEvents,
   };
 }

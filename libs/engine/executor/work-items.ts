@@ -78,8 +78,6 @@ const leavesOutcomeOpen: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'deadline_exceeded',
   'unavailable',
   'internal',
-  'escrow_lapsed',
-  'escrow_revoked',
   'mutation_reused',
 ]);
 

@@ -61,34 +61,6 @@ it('takes a command into the next batch although a backlog has queued more repla
   expect([kinds.length, kinds.indexOf('command')]).toEqual([limitsDefault.batchItemsMax, 16]);
 });
 
-it('rejects held commands when their shard is lost', async () => {
-  const workQueue = new WorkQueue(limitsDefault, new ManualClock());
-  workQueue.acquired(createShardState(0, image));
-  void workQueue.holdingCommands(0, command('a').key, () => Promise.resolve());
-  const held = workQueue.submit(0, command('a'), 1_000);
-  const items = workQueue.nextBatch(workQueue.workers[0]!).flatMap((work) => work.items);
-  expect([items.map(({ kind }) => kind), workQueue.depths.commands]).toEqual([['task'], 1]);
-  workQueue.lost(0);
-  expect(workQueue.depths.commands).toBe(0);
-  await expect(held).rejects.toMatchObject({ code: 'owner_moved' });
-});
-
-it.each([{ commandQueueMax: 4 }, { commandQueueBytesMax: 4 * command('a').bytes }])(
-  'keeps half of the queue for entities that are not held, with %j',
-  (limits) => {
-    const workQueue = new WorkQueue({ ...limitsDefault, ...limits }, new ManualClock());
-    workQueue.acquired(createShardState(0, image));
-    void workQueue.holdingCommands(0, command('a').key, () => Promise.resolve());
-    const rejected: string[] = [];
-    for (const id of ['a', 'a', 'a', 'a', 'b', 'c'])
-      workQueue.queueCommand(0, command(id), 1_000, {
-        done: () => undefined,
-        failed: () => rejected.push(id),
-      });
-    expect(rejected).toEqual(['a', 'a']);
-  },
-);
-
 it('fills batches with a backlog only while no client writes', async () => {
   const clock = new ManualClock();
   const workQueue = new WorkQueue(limitsDefault, clock);
@@ -123,7 +95,6 @@ it('gives a backlog a smaller share while commands wait long, although each reco
     const items = workQueue.nextBatch(worker).flatMap((work) => work.items);
     workQueue.batchEnded(worker);
     eventsOfBatches.push(items.filter(({ kind }) => kind === 'event').length);
-    expect(workQueue.hasDelayedWriters).toBe(waitMillis === 100);
   }
   expect(eventsOfBatches).toEqual([record, 0, record, 0, record, record, record]);
 });
@@ -421,7 +392,7 @@ describe('workers', () => {
   });
 });
 
-describe('batches that take 600 ms, as beside the rebuilds after a network partition', () => {
+describe('batches that take 600 ms', () => {
   async function rejectedOf(commandsPerBatch: number, decidedPerBatch = Infinity): Promise<number> {
     const clock = new ManualClock();
     const workQueue = new WorkQueue(limitsDefault, clock);

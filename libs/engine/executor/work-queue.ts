@@ -61,12 +61,6 @@ interface BatchInProgress {
   commandBytes: number;
 }
 
-/** Commands of an entity that batches have passed over. They count as queued commands, but not as items. */
-interface HeldCommands {
-  readonly queues: ShardQueues;
-  readonly commands: CommandWork[];
-}
-
 /** Commands, received events and tasks that wait for a batch, by shard, within limits (INV-15). */
 export class WorkQueue {
   readonly workers: readonly Worker[];
@@ -81,16 +75,12 @@ export class WorkQueue {
    */
   private readonly workerByShard = new Map<number, Worker>();
   private readonly inProgress = new Map<Worker, BatchInProgress>();
-  /** By entity key. */
-  private readonly held = new Map<string, HeldCommands>();
   /** Whether an event is replayed for which events of another worker's shards wait. */
   private isChained = false;
   /** Number of batches since the last one that took the items of all workers. */
   private separateBatches = 0;
   private batchNumber = 0;
   private lastCommandMillis = -Infinity;
-  /** Of the last batch with commands. */
-  private wasDelayed = false;
   private closed = false;
   /** False when the process stops. */
   isReceiving = true;
@@ -145,7 +135,6 @@ export class WorkQueue {
     const worker = this.workerOf(shard);
     const queues = worker.shards.get(shard);
     if (!queues) return false;
-    for (const [key, held] of this.held) if (held.queues === queues) this.release(key);
     worker.shards.delete(shard);
     for (const work of queues.commands.drain()) {
       this.itemLeft(work);
@@ -188,11 +177,6 @@ export class WorkQueue {
     if (!this.hasRoom(command.caller, { bytes: command.bytes }))
       return waiter.failed(
         new OperatingError('overloaded', 'the command queue of this process has no room for this client'),
-      );
-    // Held commands must leave room for those of other entities.
-    if (this.held.has(command.key) && this.isHalfFull)
-      return waiter.failed(
-        new OperatingError('overloaded', 'too many commands wait for the rebuild of this entity'),
       );
     const work = new CommandWork(command, deadlineMillis, waiter, this.clock);
     queues.commands.push(work);
@@ -280,33 +264,6 @@ export class WorkQueue {
     return done;
   }
 
-  /**
-   * Runs work while the commands of an entity wait. Batches continue with all other items.
-   *
-   * @param key of an entity that is not held yet
-   * @throws OperatingError owner_moved
-   */
-  async holdingCommands<T>(shard: number, key: string, work: () => Promise<T>): Promise<T> {
-    const queues = this.workerOf(shard).shards.get(shard);
-    if (queues) this.held.set(key, { queues, commands: [] });
-    try {
-      // The batch in progress may have commands of the entity.
-      await this.betweenBatches(shard, () => Promise.resolve());
-      return await work();
-    } finally {
-      this.release(key);
-    }
-  }
-
-  private release(key: string): void {
-    const held = this.held.get(key);
-    if (!held) return;
-    this.held.delete(key);
-    held.queues.commands.unshift(held.commands);
-    this.queuedItems += held.commands.length;
-    this.workerOf(held.queues.state.shard).wake.notify();
-  }
-
   /** Resolves when the received events are below their limit. */
   async untilRoom(): Promise<void> {
     while (this.queuedEvents.bytes > this.limits.applyQueueBytesMax && this.isReceiving && !this.closed) {
@@ -317,11 +274,6 @@ export class WorkQueue {
   /** Whether clients write at the moment. */
   get hasWriters(): boolean {
     return this.clock.monotonicMillis() - this.lastCommandMillis < writersMillis;
-  }
-
-  /** Whether clients write, and their commands wait long for a batch. */
-  get hasDelayedWriters(): boolean {
-    return this.hasWriters && this.wasDelayed;
   }
 
   get depths(): { readonly commands: number; readonly commandBytes: number; readonly eventBytes: number } {
@@ -376,13 +328,6 @@ export class WorkQueue {
     return this.inProgress.size > 0 ? [] : this.workers;
   }
 
-  private get isHalfFull(): boolean {
-    return (
-      this.queuedCommands.total >= this.limits.commandQueueMax / 2 ||
-      this.queuedCommandBytes.total >= this.limits.commandQueueBytesMax / 2
-    );
-  }
-
   private get isSmall(): boolean {
     return this.queuedItems <= smallBatchItemsMax;
   }
@@ -396,7 +341,7 @@ export class WorkQueue {
     const nowMillis = this.clock.monotonicMillis();
     this.batchNumber += 1;
     const taken = new Map<ShardQueues, number>();
-    const { work, commands, waitedMillis, isDelayed, excessEvents } = takeBatch(shards, {
+    const { work, commands, waitedMillis, excessEvents } = takeBatch(shards, {
       limits: this.limits,
       nowMillis,
       batchNumber: this.batchNumber,
@@ -412,7 +357,6 @@ export class WorkQueue {
       nextEvent: (queues) => this.takeEvent(queues),
     });
     worker.excessEvents = excessEvents;
-    if (commands > 0) this.wasDelayed = isDelayed;
     const isEmptied = shards.every((queues) => queues.commands.length === 0);
     if (commands > 0) this.congestion.recordTaken(commands, waitedMillis / commands, nowMillis, isEmptied);
     return work.length > 0 ? [...work, ...this.dependentsOf(work, shards)] : [];
@@ -441,12 +385,6 @@ export class WorkQueue {
       }
       const next = queues.commands.shift();
       if (!next) return undefined;
-      const held = this.held.get(next.command.key);
-      if (held) {
-        held.commands.push(next);
-        this.queuedItems -= 1;
-        continue;
-      }
       this.itemLeft(next);
       if (next.deadlineMillis < nowMillis) {
         this.congestion.recordTaken(0, nowMillis - next.queuedMillis, nowMillis);

@@ -1,17 +1,15 @@
 import type { EntityLog } from '../entity-log/entity-log.js';
 import type { OwnedShards } from '../executor/build-executor.js';
-import { HistoryLoader } from '../executor/history-loader.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
 import { EntityCheckpoints } from './entity-checkpoints.js';
 import { MutationLogCleaner } from './mutation-log-cleaner.js';
-import { PostponedRebuilds } from './postponed-rebuilds.js';
 
 export type History = ReturnType<typeof buildHistory>;
 
-/** Works on what is stored, outside of batches: makes checkpoints, prepares rebuilds, deletes old mutation records. */
+/** Works on what is stored, outside of batches: makes checkpoints, and deletes old mutation records. */
 export function buildHistory(
   context: RegionContext,
   {
@@ -28,15 +26,6 @@ export function buildHistory(
 ) {
   const cleaner = new MutationLogCleaner(context, { workQueue, peerTracker, horizon });
   const checkpoints = new EntityCheckpoints(context, { entityLog, workQueue, entities, stable });
-  const histories = new HistoryLoader(context, { entityLog, checkpoints });
-  const rebuilds = new PostponedRebuilds(context, {
-    workQueue,
-    entities,
-    entityLog,
-    histories,
-    checkpoints,
-    peerTracker,
-  });
   const runnable: Runnable = {
     start() {
       cleaner.start();
@@ -44,8 +33,8 @@ export function buildHistory(
     },
     async stop() {
       await cleaner.stop();
-      await Promise.all([checkpoints.stop(), rebuilds.stop()]);
+      await checkpoints.stop();
     },
   };
-  return { checkpoints, histories, rebuilds, runnable };
+  return { checkpoints, runnable };
 }

@@ -7,7 +7,7 @@ import { sleep } from '../ports/clock.js';
 const entity = { type: 'likes', id: 'a' };
 const wait = { maxWaitMillis: 5_000 };
 /** Small, so that a short history is a long one. */
-const limits = { checkpointEvents: 32, rebuildEventsMax: 50 };
+const limits = { checkpointEvents: 32 };
 const historyEvents = 100;
 
 function started(regions: readonly string[]): Promise<MemoryWorld> {
@@ -29,32 +29,6 @@ async function writeHistoryInUs(world: MemoryWorld): Promise<void> {
     world.region('us').commands.handle(world.incrementCommand(entity.type, entity.id, 1), wait);
   await world.run(Promise.all(Array.from({ length: historyEvents }, submit)));
 }
-
-it.each([
-  ['eu', 'ap'],
-  ['ap', 'eu'],
-])(
-  'applies concurrent writes that wait behind a late duplicate: an increment of %s, then a title of %s',
-  async (first, second) => {
-    const world = await started(['us', 'eu', 'ap']);
-    const mutationId = world.newMutationId('us');
-    world.links.isolate('eu', ['us', 'ap']);
-    for (const region of ['us', 'eu']) await like(world, region, 'a', { mutationId });
-    await writeHistoryInUs(world);
-    const resume = world.pauseHistories('us');
-    world.links.healAll();
-    await world.clock.advance(5_000);
-    world.links.isolate('eu', ['ap']);
-    await like(world, first);
-    await world.clock.advance(20);
-    await like(world, second, 'a', { operations: [{ field: 'title', op: 'set', value: 'tea' }] });
-    await world.clock.advance(20);
-    resume();
-    await world.clock.advance(5_000);
-    const { value } = await world.run(world.region('us').reader.read(entity, wait));
-    expect(value).toEqual({ count: historyEvents + 2, title: 'tea' });
-  },
-);
 
 describe('a command in a checkpoint, whose other attempt returns after an unnoticed restore', () => {
   async function returned(): Promise<MemoryWorld> {

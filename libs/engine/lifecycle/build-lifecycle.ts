@@ -46,7 +46,12 @@ export function buildLifecycle(
   const actorChanges = new ActorChanges(context, { receiver, dependencies });
   const waits = new Waits(context);
   const kafkaBacklog = new KafkaBacklog(context, { receiver, consumer, workQueue, waits });
-  const replacementRecords = new ReplacementRecords(context, { actorChanges, kafkaBacklog, peerTracker });
+  const replacementRecords = new ReplacementRecords(context, {
+    workQueue,
+    actorChanges,
+    kafkaBacklog,
+    peerTracker,
+  });
   const shardRemovals = new ShardRemovals(context, { actorChanges, kafkaBacklog, peerTracker });
   const joining = new Joining(context, {
     workQueue,

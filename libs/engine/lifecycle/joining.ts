@@ -220,6 +220,9 @@ export class Joining {
       case 'apply': {
         await this.untilCovered(state, settledVector, round);
         if (await this.replaceAwaitedActors(state, claim)) return postponed;
+        // Until its removal is complete, a region that was not asked can return with a revocation of this region's escrow (ADR 0012).
+        if (state.joinState.excused.some((region) => state.actors.removed.get(region)?.isComplete === false))
+          return postponed;
         const ageMillis = this.context.clock.monotonicMillis() - round.respondedMillis;
         return { kind: 'applied', settled: settledVector(state), ageMillis };
       }

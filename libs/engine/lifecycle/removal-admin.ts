@@ -41,10 +41,10 @@ export class RemovalAdmin {
     region: string,
     { apply, waitMillis }: { apply: boolean; waitMillis: number },
   ): Promise<RemovalReport> {
-    const { clock, log, peers } = this.context;
+    const { clock, log, origins } = this.context;
     const actors = await this.actorsOf(region);
     // A region that the settings do not name any more can still be removed, so that its escrow can be revoked.
-    if (region === log.identity.region || (!peers.regions.includes(region) && actors.length === 0))
+    if (region === log.identity.region || (!origins.includes(region) && actors.length === 0))
       throw new OperatingError('invalid_request', `'${region}' is not another region of this cluster`);
     const { peerTracker } = this.parts;
     const isRunning = peerTracker.isAlive(region);

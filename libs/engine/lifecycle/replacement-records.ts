@@ -8,6 +8,7 @@ import {
   judgeReplacement,
   storeReportedEnds,
 } from '@atoll/core/lifecycle/replacement-records.js';
+import type { WorkQueue } from '../executor/work-queue.js';
 import type { JoinResponse } from '../protocol/messages.js';
 import { isSignedReplacementRecord } from '../protocol/replacement-record.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
@@ -17,6 +18,7 @@ import type { ActorChanges } from './actor-changes.js';
 import type { KafkaBacklog } from './kafka-backlog.js';
 
 export interface ReplacementRecordsParts {
+  readonly workQueue: Pick<WorkQueue, 'betweenBatches'>;
   readonly actorChanges: ActorChanges;
   readonly kafkaBacklog: KafkaBacklog;
   readonly peerTracker: Pick<PeerTracker, 'forgetApplied'>;
@@ -68,17 +70,19 @@ export class ReplacementRecords {
 
   /** @returns false while events of the earlier databases are queued */
   private async accept(state: ShardState, replacementRecord: ReplacementRecord): Promise<boolean> {
-    const { actorChanges, peerTracker } = this.parts;
+    const { actorChanges, peerTracker, workQueue } = this.parts;
     const { actor, replaces } = replacementRecord;
     const { shard } = state;
-    if (
-      !(await actorChanges.save(
+    let isSaved = false;
+    // A batch in progress may have revoked the escrow of the region. The response must include that event (ADR 0012).
+    await workQueue.betweenBatches(shard, async () => {
+      isSaved = await actorChanges.save(
         state,
         ({ actors }) => acceptReplacement(actors, replacementRecord),
         replaces,
-      ))
-    )
-      return false;
+      );
+    });
+    if (!isSaved) return false;
     peerTracker.forgetApplied(shard, regionOf(actor));
     this.context.telemetry.log('info', 'accepted a new database of another region', { shard, actor });
     return true;

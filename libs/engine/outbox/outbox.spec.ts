@@ -211,19 +211,12 @@ describe('a public topic', () => {
     expect(await effectsIn('eu', 'us')).toHaveLength(1);
   });
 
-  it('has no bookkeeping, and takes back a sale that a revocation discards', async () => {
-    await start({ types: published({}, boundedCounter({ min: 0 }, { leaseMillis: 1_000 })) });
+  it('has no bookkeeping', async () => {
+    await start({ types: published({}, boundedCounter({ min: 0 })) });
     const units = (op: string, by: number) => ({ operations: [{ field: 'extra', op, by }] });
     await like(world, 'us', 'a', units('increment', 60));
     await world.clock.advance(3_000);
-    world.links.isolate('us', ['eu', 'ap']);
-    await expect(like(world, 'us', 'a', { ...liked, ...units('spend', 10) })).rejects.toThrow();
-    await world.clock.advance(5_000);
-    await world.run(
-      world
-        .region('eu')
-        .commands.handle({ entity, kind: 'update', ...units('spend', 55) }, { maxWaitMillis: 10_000 }),
-    );
+    await like(world, 'eu', 'a', units('spend', 55));
     await heal();
     expect(await typesIn('eu')).toEqual(['updated', 'updated']);
     expect((await topicIn('us')).at(-1)).toMatchObject({ value: { extra: { value: 5 } } });

@@ -7,14 +7,15 @@ export type OperatorStep =
       /**
        * - `start`, `stop`: all processes of the region.
        * - `join`, `remove`: `atoll region join`, `atoll region remove`.
-       * - `revoke`: `atoll escrow revoke --from`.
        * - `take-out`: deploy the other regions with settings that do not name it.
        * - `deploy`: give it the same release as all other regions.
        * - `resolve`: apply the remedy of the wait that it reports among its problems.
        */
-      readonly action: 'start' | 'stop' | 'join' | 'remove' | 'revoke' | 'take-out' | 'deploy' | 'resolve';
+      readonly action: 'start' | 'stop' | 'join' | 'remove' | 'take-out' | 'deploy' | 'resolve';
       readonly region: string;
     }
+  /** `atoll escrow revoke --region <successor> --from <region>`. */
+  | { readonly action: 'revoke'; readonly region: string; readonly successor: string }
   | { readonly action: 'change-voters'; readonly change: VoterChange }
   | { readonly action: 'move'; readonly type: string; readonly to: Consistency; readonly isAbort: boolean };
 

@@ -93,7 +93,6 @@ const opaque = text(Number.MAX_SAFE_INTEGER);
 const bootstrap = { format: text(100), source: orNull(actor) };
 
 /** A formatted dot. */
-const proposal = text(200);
 
 /** A request about one shard. The process that owns the shard in the receiving region responds. */
 const shardRequest = {
@@ -107,9 +106,6 @@ const shardRequest = {
   /** Asks for a `ShardStatus`. */
   status: { shard },
   handover: { shard, to: region, force: flag },
-  /** The first step of a revocation (`escrow/escrow-revocation.ts`), about all counters of one entity. */
-  vote: { shard, ...entityFields, proposal, holder: actor, isHolderLost: flag },
-  withdraw: { shard, ...entityFields, proposal },
   /** Only inside a region, from an operator who states that the holder's database is destroyed. */
   revoke: { shard, ...entityFields, holder: actor },
   /** Only inside a region, from an operator: transfers the usable escrow of one entity. */
@@ -211,8 +207,6 @@ const response = variants({
   revoked: { isRevoked: flag },
   drained: { isDrained: flag },
   published: { damaged: list(entityFields.id, 1_000) },
-  /** The event that did what was requested. */
-  event: { actor, seq: count() },
   outcome: { outcome: decidedCommand },
   /**
    * What the database `actor` knows of a shard. `replacementRecords`: the databases that the regions use in place of earlier ones, its own

@@ -449,10 +449,7 @@ describe('the history', () => {
     expect(await lostNotes(task)).toEqual(['once']);
   });
 
-  it.each([
-    ['marks an attempt that lost to a delete, and was replaced before its retry arrived', 'x', ['eu']],
-    ['does not mark such an attempt if another key was written', 'y', []],
-  ])('%s', async (_name, key, lost) => {
+  it('does not mark a write of which one attempt followed the delete, although another region had seen only the other', async () => {
     await start();
     const retried = { entity: task, mutationId: world.newMutationId('eu') };
     await apart(async () => {
@@ -466,10 +463,10 @@ describe('the history', () => {
       world.links.healAll();
       world.links.isolate('us', ['ap', 'eu']);
       while ((await seenIn('ap')).size === 1) await world.clock.advance(100);
-      await write('ap', [setAt('lines', key, 'newer')], { entity: task });
+      await write('ap', [setAt('lines', 'x', 'newer')], { entity: task });
       await write('us', [setAt('lines', 'x', 'edit')], { ...retried, note: 'us' });
     });
-    expect(await lostNotes(task)).toEqual(lost);
+    expect(await lostNotes(task)).toEqual([]);
   });
 });
 

@@ -7,14 +7,13 @@ import {
   openConflicts,
   sidesOf,
 } from '@atoll/core/conflicts/conflicts.js';
-import { attemptsOf, compareEvents } from '@atoll/core/crdt/duplicates.js';
-import { policyOf } from '@atoll/core/crdt/field-key.js';
+import { attemptsOf, compareEvents, includesAttemptOf } from '@atoll/core/crdt/attempts.js';
+import { policyOf, scopeOfChange } from '@atoll/core/crdt/field-key.js';
 import type { ChangeScope } from '@atoll/core/crdt/policy.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { declaredName, named, type Named } from '@atoll/core/entity/declared-fields.js';
 import { withoutErased } from '@atoll/core/entity/erasure.js';
-import { countedChanges } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Conflict, Event, FieldChange, Place } from '@atoll/core/events/event.js';
 import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
 import { eventsWithMet } from '../entity-log/events-with-met.js';
@@ -49,8 +48,6 @@ const cachedEventsMax = 16;
 export class EntityConflicts {
   /** By dot. */
   private readonly events = new Map<string, Event>();
-  /** By the latest attempt of a command. */
-  private readonly counted = new WeakMap<Event, readonly FieldChange[]>();
   private readonly scopes = new WeakMap<FieldChange, ChangeScope>();
 
   constructor(
@@ -134,16 +131,15 @@ export class EntityConflicts {
     const { type, entity, shard } = this.logged;
     const { fieldKey, path } = conflict;
     const sides = sidesOf(conflict).flatMap((dot, at): readonly ConflictSide[] => {
-      const event = this.latestAttempt(dot);
+      const event = this.attemptOfSide(conflict, dot);
       if (!event) return [];
       const { time, kind, caller, note } = event;
-      const counted = this.counted.get(event) ?? countedChanges(this.attempts(dot));
-      this.counted.set(event, counted);
-      const changes = named(
-        type,
-        counted.filter((change) => this.isAt(conflict, change)),
-      );
-      return [{ dot, kept: at < conflict.kept.length, time, kind, caller, note, changes }];
+      const kept = at < conflict.kept.length;
+      const isWritable =
+        fieldKey !== everyField ||
+        !(this.wasDeleted(conflict, event) || (!kept && this.mayBeRestored(event)));
+      const changes = named(type, isWritable ? event.changes.filter((one) => this.isAt(conflict, one)) : []);
+      return [{ dot, kept, time, kind, caller, note, changes }];
     });
     const policy = fieldKey === everyField ? type.onDelete : policyOf(fieldKey).name;
     return {
@@ -160,13 +156,15 @@ export class EntityConflicts {
   /** What a user needs to bring back an entity after a delete. */
   private async valuesOf(conflict: Conflict): Promise<Pick<ListedConflict, 'sides' | 'removed'>> {
     const { entityLog, logged } = this;
-    const events = sidesOf(conflict).flatMap((dot) => this.latestAttempt(dot) ?? []);
-    const isWrittenAgain = this.isWrittenAfterDelete(events);
+    const events = sidesOf(conflict).flatMap((dot) => this.attemptOfSide(conflict, dot) ?? []);
+    const isWrittenAgain = this.isWrittenAfterDelete(sidesOf(conflict).flatMap((dot) => this.attempts(dot)));
     const sides: ConflictSide[] = [];
     for (const side of this.listed(conflict).sides) {
       const hasValue = side.kind === 'update' && !(side.kept && isWrittenAgain);
-      const update = hasValue ? this.latestAttempt(side.dot) : undefined;
-      sides.push(update ? { ...side, value: await valueWithoutDelete(entityLog, logged, update) } : side);
+      // Each attempt can follow other writes, and the side stands for all of them.
+      const missed = this.attempts(side.dot).filter((attempt) => this.isMissedHead(attempt));
+      const attempts = missed.sort(compareEvents).slice(isWrittenAgain ? -1 : 0);
+      sides.push(hasValue ? { ...side, value: await valueWithoutDelete(entityLog, logged, attempts) } : side);
     }
     const deletion = events.sort(compareEvents).findLast(({ kind }) => kind === 'delete');
     if (!deletion || isWrittenAgain) return { sides };
@@ -178,14 +176,36 @@ export class EntityConflicts {
     const { heads, deletes, attempts } = this.logged.present;
     const dots = deletes.flatMap((dot) => attemptsOf(dot, attempts));
     return (
-      heads.some(({ missedRemoval }) => !missedRemoval) ||
+      heads.some(({ missedDelete }) => !missedDelete) ||
       sides.some(({ kind, context }) => kind === 'update' && dots.some((dot) => includes(context, dot)))
     );
   }
 
-  /** Its timestamp counts for the command. */
-  private latestAttempt(dot: Dot): Event | undefined {
-    return this.attempts(dot).toSorted(compareEvents).at(-1);
+  /** The latest attempt that wrote the place. Against a delete it is one that missed the delete, because its value may have lost writes. */
+  private attemptOfSide(place: Place, dot: Dot): Event | undefined {
+    const attempts = this.attempts(dot).toSorted(compareEvents);
+    const isAtPlace = (event: Event): boolean =>
+      place.fieldKey === everyField
+        ? this.isMissedHead(event)
+        : event.changes.some((change) => this.isAt(place, change));
+    return attempts.findLast(isAtPlace) ?? attempts.at(-1);
+  }
+
+  private isMissedHead({ dot }: Event): boolean {
+    return this.logged.present.heads.some((head) => head.missedDelete && sameDot(head.dot, dot));
+  }
+
+  /** A delete has seen another attempt of the update. The update is then a side only for earlier writes, and a restore must not repeat it. */
+  private wasDeleted(conflict: Conflict, { dot }: Event): boolean {
+    const { attempts } = this.logged.present;
+    return sidesOf(conflict)
+      .flatMap((side) => this.attempts(side))
+      .some((other) => other.kind === 'delete' && includesAttemptOf(other.context, dot, attempts));
+  }
+
+  /** A write has replaced another attempt of this head. That write can be a restore, and a second one would count twice. */
+  private mayBeRestored(event: Event): boolean {
+    return this.isMissedHead(event) && !this.attempts(event.dot).every((other) => this.isMissedHead(other));
   }
 
   private attempts(dot: Dot): readonly Event[] {
@@ -205,8 +225,7 @@ export class EntityConflicts {
   }
 
   private readScope(change: FieldChange): ChangeScope {
-    const policy = policyOf(change.fieldKey);
-    const scope = policy.scopeOf(policy.readChange(change.change));
+    const scope = scopeOfChange(change);
     this.scopes.set(change, scope);
     return scope;
   }

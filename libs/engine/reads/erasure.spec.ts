@@ -1,16 +1,17 @@
 import { describe, expect, it } from 'vitest';
-import { includes } from '@atoll/core/clocks/version-vector.js';
+import { emptyVector, includes, withDot } from '@atoll/core/clocks/version-vector.js';
 import { openConflicts, sidesOf } from '@atoll/core/conflicts/conflicts.js';
 import { boundedCounter, lastWriterWins, removeWinsSet } from '@atoll/core/crdt/policies.js';
 import { entityValue } from '@atoll/core/entity/declared-fields.js';
+import { emptyEntity } from '@atoll/core/entity/entity-state.js';
 import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { decodeEvent } from '@atoll/core/events/event-codec.js';
 import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
 import { regionContext } from '@atoll/test/simulation/harness/region-context.js';
 import { withUnknownPolicy } from '@atoll/test/simulation/harness/unknown-policy.js';
 import { randomBelow } from '@atoll/test/properties/entity-histories.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import { EntityLog } from '../entity-log/entity-log.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
 import { decodeStoredState } from '../shard/decode-stored-state.js';
@@ -109,53 +110,50 @@ describe('an erasure', () => {
     }
   });
 
-  it.each([2, 1_000])(
-    'leaves the conflicts of later events, if a batch reads %i events',
-    async (rebuildEventsMax) => {
-      let conflictCount = 0;
-      for (let seed = 1; seed <= 12; seed += 1) {
-        const { world, customer, send, valueIn, allApplied } = await start('eventual', {
-          limits: { rebuildEventsMax },
-        });
-        const random = randomBelow(seed);
-        for (let round = 0; round < 5; round += 1) {
-          world.links.isolate('us', ['eu', 'ap']);
-          for (let step = 0; step < 10; step += 1) {
-            const kind = (['erase', 'delete'] as const)[random(round < 3 ? 10 : 40)] ?? 'update';
-            const operations =
-              kind === 'update' ? [{ field: 'name', op: 'set', value: `${round} ${step}` }] : [];
-            const command = { kind, operations, mutationId: `key-${round}-${step}` } as const;
-            await send(regions[random(3)]!, command);
-            if (random(4) === 0) await send('us', command);
-          }
-          world.links.healAll();
-          await world.clock.advance([15, 300, 3_000][random(3)]!);
+  it('leaves the conflicts of later events', async () => {
+    let conflictCount = 0;
+    for (let seed = 1; seed <= 12; seed += 1) {
+      const { world, customer, send, valueIn, allApplied } = await start('eventual');
+      const random = randomBelow(seed);
+      for (let round = 0; round < 5; round += 1) {
+        world.links.isolate('us', ['eu', 'ap']);
+        for (let step = 0; step < 10; step += 1) {
+          const kind = (['erase', 'delete'] as const)[random(round < 3 ? 10 : 40)] ?? 'update';
+          const operations =
+            kind === 'update' ? [{ field: 'name', op: 'set', value: `${round} ${step}` }] : [];
+          const command = { kind, operations, mutationId: `key-${round}-${step}` } as const;
+          await send(regions[random(3)]!, command);
+          if (random(4) === 0) await send('us', command);
         }
-        await allApplied();
-        const events = world.databases
-          .get('us')!
-          .shard(0)
-          .histories.get('customer/acme:1')!
-          .map(({ bytes }) => decodeEvent(Buffer.from(bytes).toString())!);
-        const erasures = events.filter(({ erasure }) => erasure !== undefined);
-        const later = events.filter(({ context }) => erasures.every(({ dot }) => includes(context, dot)));
-        const expected = [
-          ...openConflicts(customer, rebuildFromLog(customer, later)),
-          ...later.flatMap(({ met = [] }) => met),
-        ].map((conflict) => ({ field: conflict.fieldKey.split(':')[0], dots: sidesOf(conflict) }));
-        conflictCount += expected.length;
-        for (const region of regions) {
-          const found = await conflictsIn(world, region);
-          expect(
-            new Set(found.map(({ field, sides }) => ({ field, dots: sides.map(({ dot }) => dot) }))),
-            `seed ${seed}`,
-          ).toEqual(new Set(expected));
-          expect(await valueIn(region)).toEqual(entityValue(customer, rebuildFromLog(customer, later)));
-        }
+        world.links.healAll();
+        await world.clock.advance([15, 300, 3_000][random(3)]!);
       }
-      expect(conflictCount).toBeGreaterThan(0);
-    },
-  );
+      await allApplied();
+      const events = world.databases
+        .get('us')!
+        .shard(0)
+        .histories.get('customer/acme:1')!
+        .map(({ bytes }) => decodeEvent(Buffer.from(bytes).toString())!);
+      const erasures = events.filter(({ erasure }) => erasure !== undefined);
+      const later = events.filter(({ context }) => erasures.every(({ dot }) => includes(context, dot)));
+      const erased = events.filter((event) => !later.includes(event));
+      const seen = erased.reduce((vector, { dot }) => withDot(vector, dot), emptyVector);
+      const state = replayLog(customer, later, { ...emptyEntity, seen });
+      const expected = [...openConflicts(customer, state), ...later.flatMap(({ met = [] }) => met)].map(
+        (conflict) => ({ field: conflict.fieldKey.split(':')[0], dots: sidesOf(conflict) }),
+      );
+      conflictCount += expected.length;
+      for (const region of regions) {
+        const found = await conflictsIn(world, region);
+        expect(
+          new Set(found.map(({ field, sides }) => ({ field, dots: sides.map(({ dot }) => dot) }))),
+          `seed ${seed}`,
+        ).toEqual(new Set(expected));
+        expect(await valueIn(region)).toEqual(entityValue(customer, state));
+      }
+    }
+    expect(conflictCount).toBeGreaterThan(0);
+  });
 
   it('of a strong entity is signed by the leader, and rejects a write from an earlier version', async () => {
     const { world, name, erase, send } = await start('strong');
@@ -194,14 +192,11 @@ describe('an erasure', () => {
     });
   });
 
-  it('is applied behind a retried command that needs more history than a batch reads', async () => {
-    const { world, name, send, erase, valueIn, allApplied } = await start('eventual', {
-      limits: { rebuildEventsMax: 4 },
-    });
+  it('is applied behind a retried command', async () => {
+    const { world, name, send, erase, valueIn, allApplied } = await start('eventual');
     await name('us', 'Maria');
     await world.converged();
     world.links.isolate('ap', ['us', 'eu']);
-    for (let count = 0; count < 20; count += 1) await name('us', `Maria ${count}`);
     const retried = {
       operations: [{ field: 'name', op: 'set', value: 'Maria' }],
       mutationId: world.newMutationId('us'),
@@ -271,7 +266,7 @@ describe('an erasure in a region that has quarantined an event', () => {
     expect(latest?.event.time.wallMillis).toBeLessThanOrEqual(world.clock.wallMillis());
   });
 
-  it('ends that of an unknown policy beside a bounded counter, and the entity can be rebuilt', async () => {
+  it('ends that of an unknown policy beside a bounded counter, and the entity can be replayed', async () => {
     const releases = withPolicyInAp('eventual', { units: { policy: boundedCounter({ min: 0 }) } });
     const { world, send, change, erase, valueIn, allApplied } = await start('eventual', releases);
     await change('ap', call);

@@ -13,7 +13,6 @@ import type { ArrivalPage } from '../ports/stores/event-store.js';
 import type { MutationRow } from '../ports/stores/mutation-store.js';
 import type { ShardStore, UnappliedRow } from '../ports/stores/shard-store.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
-import { isDiscarded as isRevoked } from '../shard/escrow-fields.js';
 import { findLostWrites } from './find-lost-writes.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
@@ -27,7 +26,7 @@ export interface HistoryEntry {
   readonly state: 'applied' | 'pending' | 'quarantined' | 'duplicate' | 'discarded' | 'erased';
   /** Why it is quarantined. */
   readonly reason?: string;
-  /** True if a concurrent delete, removal or revocation of escrow took the effect from the event, or from one of its changes. */
+  /** True if a concurrent delete or removal took the effect from the event, or from one of its changes. */
   readonly lost: boolean;
 }
 
@@ -112,10 +111,7 @@ export class EventHistory {
       .map(({ event }) => event);
     const sources = { log: this.context.log, entityLog: this.parts.entityLog };
     const lost = await findLostWrites(sources, { ...before, present: state }, applied);
-    return entries.map((entry) => ({
-      ...entry,
-      lost: lost.has(entry.event) || isRevoked(type, state, entry.event.dot),
-    }));
+    return entries.map((entry) => ({ ...entry, lost: lost.has(entry.event) }));
   }
 
   /** The history begins above these events. Those that were concurrent with an erasure stay in it, without their values. */
@@ -239,7 +235,6 @@ export class EventHistory {
     const [event] = read.events;
     const without = withoutEffect(state, dot, event);
     if (without) return without;
-    if (isRevoked(type, state, dot)) return 'discarded';
     if (event && isSuperseded(state, event.changes)) return 'superseded';
     return this.parts.stabilityTest(shard)(dot) ? 'converged' : 'applied';
   }

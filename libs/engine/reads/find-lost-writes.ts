@@ -2,11 +2,10 @@ import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { covers, emptyVector, intersection, union, withDot } from '@atoll/core/clocks/version-vector.js';
 import { countConflicts } from '@atoll/core/conflicts/conflicts.js';
 import { LostWrites } from '@atoll/core/conflicts/lost-writes.js';
-import { attemptsOf } from '@atoll/core/crdt/duplicates.js';
+import { attemptsOf } from '@atoll/core/crdt/attempts.js';
 import { withoutErased } from '@atoll/core/entity/erasure.js';
 import type { Event } from '@atoll/core/events/event.js';
-import { firstPageEvents } from '@atoll/core/retention/replay.js';
-import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
+import { firstPageEvents, type EntityLog, type LoggedEntity } from '../entity-log/entity-log.js';
 import { errorOf } from '../entity-log/read-failures.js';
 import type { EventLog } from '../ports/event-log.js';
 
@@ -27,7 +26,7 @@ export async function findLostWrites(
     return new Set();
   const lost = new LostWrites(type, present.attempts);
   const places = lost.placesAtRisk(page);
-  if (places.removed.size === 0) return new Set();
+  if (places.size === 0) return new Set();
   const add = (events: readonly Event[]): void => {
     for (const event of withoutErased(events, present.erased?.by)) lost.add(event);
   };

@@ -1,7 +1,6 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { entityValue } from '@atoll/core/entity/declared-fields.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { addWinsMap, counter, defineAtoll, entity as entityOf, lastWriterWins, text } from '@atoll/schema';
 import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
@@ -9,6 +8,7 @@ import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/har
 import { SeededRandom } from '@atoll/test/simulation/harness/seeded-random.js';
 import { storedEventsOf } from '@atoll/test/simulation/harness/stored-events.js';
 import { MemoryEventStore } from '@atoll/adapters/memory/stores/memory-event-store.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
 import type { Moment } from '../ports/point-in-time.js';
 
@@ -85,7 +85,7 @@ describe('a point-in-time read', () => {
     const events = await storedEventsOf(log, entity, shard);
     const type = types.get(name)!;
     const replay = (isEarlier: (event: Event) => boolean) =>
-      entityValue(type, rebuildFromLog(type, events.filter(isEarlier)));
+      entityValue(type, replayLog(type, events.filter(isEarlier)));
     expect(events.length).toBeGreaterThan(120);
     for (const { dot, context, time } of events.filter((_, index) => index % 9 === 0)) {
       const atMillis = time.wallMillis;
@@ -115,14 +115,15 @@ describe('a point-in-time read', () => {
     expect(await valueAt(world, { before: last })).toMatchObject({ count: 400 });
     expect(pageSizes().reduce((sum, size) => sum + size)).toBeLessThan(100);
     expect(await valueAt(world, { before: written[300]! })).toMatchObject({ count: 300 });
-    expect(Math.max(...pageSizes())).toBe(64);
+    // Twice the events between two checkpoints.
+    expect(Math.max(...pageSizes())).toBe(16);
 
     const hurried = valueAt(world, { before: written[300]! }, note, { maxWaitMillis: 0 });
     await expect(hurried).rejects.toMatchObject({ code: 'deadline_exceeded' });
   });
 
-  it('reads a text whose writers used the same ids without keeping all its events in memory', async () => {
-    const world = await start({ limits: { checkpointEvents: 8, historyBytesMax: 2 ** 14 } });
+  it('reads a text whose writers used the same ids, over several pages', async () => {
+    const world = await start({ limits: { checkpointEvents: 8 } });
     // An update of yjs in which the client 1 inserts one character.
     const typing = (character: string): Command => {
       const update = btoa(`\x01\x01\x01\x00\x04\x01\x04text\x01${character}\x00`);

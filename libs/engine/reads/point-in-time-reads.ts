@@ -140,7 +140,7 @@ export class PointInTimeReads {
       shouldStop: () => clock.monotonicMillis() >= deadlineMillis,
     };
     const result = await this.parts.entityLog.replay(logged, { kind: 'state', upTo }, options);
-    return result.kind === 'replayed' ? { kind: 'state', state: result.checkpoint.state } : result;
+    return result.kind === 'replayed' ? { kind: 'state', state: result.state } : result;
   }
 
   /** @throws OperatingError event_not_found, or that of a `ReadFailure` */
@@ -162,9 +162,9 @@ export class PointInTimeReads {
   ): Promise<{ readonly kind: 'cut'; readonly cut: VersionVector } | ReadFailure> {
     const found = await this.parts.entityLog.baseSnapshot(logged);
     if (found.kind !== 'found') return found;
-    const { state, known, untilMillis } = found.baseSnapshot;
+    const { state, untilMillis } = found.baseSnapshot;
     if (state.events > 0 && millis < untilMillis) return compacted(logged.entity, found.baseSnapshot);
-    return { kind: 'cut', cut: union(cut, known) };
+    return { kind: 'cut', cut: union(cut, state.seen) };
   }
 
   /** What the region of an event had applied when it created the event. @throws as `eventsUntil` */

@@ -1,5 +1,11 @@
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
-import { includes, union, withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import {
+  emptyVector,
+  includes,
+  union,
+  withDot,
+  type VersionVector,
+} from '@atoll/core/clocks/version-vector.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { entityValue } from '@atoll/core/entity/declared-fields.js';
 import type { Event } from '@atoll/core/events/event.js';
@@ -31,19 +37,19 @@ export async function valueAtVersion(
     },
   );
   if (result.kind === 'damaged' || result.kind === 'unreadable') throw errorOf(result);
-  return result.kind === 'replayed' ? entityValue(logged.type, result.checkpoint.state) : undefined;
+  return result.kind === 'replayed' ? entityValue(logged.type, result.state) : undefined;
 }
 
 /**
- * The value after an update that missed a delete, and after the later updates that missed it too. Those that only remove are no
+ * The value after some attempts of an update that missed a delete, and after the later updates that missed it too. Those that only remove are no
  * sides of the conflict, but a restore must not undo them. Results and errors are those of `valueAtVersion`.
  */
 export async function valueWithoutDelete(
   entityLog: EntityLog,
   logged: LoggedEntity,
-  update: Event,
+  attempts: readonly Event[],
 ): Promise<JsonObject | undefined> {
-  const above = withDot(update.context, update.dot);
+  const above = attempts.reduce((all, { context, dot }) => union(all, withDot(context, dot)), emptyVector);
   const firstDeletes = new Map<Actor, Dot>();
   const laterVersions: VersionVector[] = [];
   let count = 0;
@@ -51,7 +57,8 @@ export async function valueWithoutDelete(
     count += events.length;
     for (const { kind, dot, context } of events) {
       if (kind === 'delete' && !firstDeletes.has(dot.actor)) firstDeletes.set(dot.actor, dot);
-      if (includes(context, update.dot)) laterVersions.push(withDot(context, dot));
+      if (attempts.some((attempt) => includes(context, attempt.dot)))
+        laterVersions.push(withDot(context, dot));
     }
   };
   const result = await entityLog.scan(logged, { above }, { visit, shouldStop: () => count > eventsMax });

@@ -95,10 +95,9 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     protocolVersions,
     replication,
     antiEntropy,
-    requests,
     ownCommands,
   });
-  const rules = { types: context.types, shards: context.identity.shards, leasedWrites: escrow.leasedWrites };
+  const rules = { types: context.types, shards: context.identity.shards };
   const consensus = buildConsensus(context, {
     entityLog,
     owned,
@@ -203,7 +202,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     ownCommands,
   });
   const typeAdmin = new TypeAdmin(context, { router });
-  const escrowAdmin = new EscrowAdmin(context, { router, peerTracker });
+  const escrowAdmin = new EscrowAdmin(context, { router, requests, peerTracker });
   const removalAdmin = new RemovalAdmin(context, { router, peerTracker });
   const repair = (request: RepairRequest) =>
     Repair.run(context, { ...verification.asking, entityLog, router }, request);
@@ -284,7 +283,6 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     actorOf: (from: string) => peerTracker.actorOf(from),
     causal: (shard: number) => cursors.vector(shard, 'causal'),
     stable,
-    escrow: antiEntropy.escrowKnowledge,
   };
   const executor = buildExecutor(
     context,
@@ -293,8 +291,6 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
       owned,
       memory,
       checkpoints: history.checkpoints,
-      histories: history.histories,
-      rebuilds: history.rebuilds,
       links,
       knowledge,
       onMoved() {
@@ -321,7 +317,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     queries.builder,
     // Elections, joins and transfers of escrow wait for the events that it fetches.
     antiEntropy.runnable,
-    // Joins and revocations of escrow wait for leaders.
+    // Joins wait for leaders.
     consensus.runnable,
     lifecycle.runnable,
     escrow.runnable,

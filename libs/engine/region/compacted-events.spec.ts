@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
-import { encodeCheckpoint } from '@atoll/core/entity/checkpoint.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
+import { encodeEntity } from '@atoll/core/entity/entity-state.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import { encodeBaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
 import { counter, defineAtoll, entity as entityOf } from '@atoll/schema';
@@ -9,6 +8,7 @@ import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { storedEventsOf } from '@atoll/test/simulation/harness/stored-events.js';
 import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import type { Command } from '../ports/commands.js';
 import type { Limits } from '../ports/limits.js';
 
@@ -41,9 +41,9 @@ async function compactHistory(world: MemoryWorld): Promise<number> {
   const log = new MemoryEventLog(database);
   const type = types.get('note')!;
   const events = await storedEventsOf(log, note, 0);
-  const state = rebuildFromLog(type, events);
+  const state = replayLog(type, events);
   const untilMillis = events.at(-1)!.time.wallMillis;
-  const baseSnapshot = canonicalText(encodeBaseSnapshot({ state, known: state.seen, untilMillis }));
+  const baseSnapshot = canonicalText(encodeBaseSnapshot({ state, untilMillis }));
   await log.compaction.compactEvents({ shard: 0, ownerEpoch: database.shard(0).ownerEpoch }, [
     {
       entity: note,
@@ -67,7 +67,7 @@ async function damage(world: MemoryWorld): Promise<void> {
   await world.clock.advance(4_000);
 }
 
-/** One increment is executed in both regions, so each has to rebuild the note. */
+/** One increment is executed in both regions. */
 async function retryInBoth(world: MemoryWorld): Promise<void> {
   world.links.isolate('us', ['eu']);
   const command = { ...increment(note), mutationId: world.newMutationId('us') };
@@ -98,7 +98,7 @@ async function follow(world: MemoryWorld, type: string) {
 }
 
 describe('an entity with a base snapshot', () => {
-  it('is rebuilt from it', async () => {
+  it('counts a retried command once', async () => {
     const world = await start();
     await compactHistory(world);
     await retryInBoth(world);
@@ -106,22 +106,17 @@ describe('an entity with a base snapshot', () => {
     expect(await valueOf(world)).toEqual({ count: 6 });
   });
 
-  // The note has 6 events, and the checkpoint has 2. A batch uses the checkpoint itself only if it may read the other 4.
-  it.each([
-    ['in the background', 2],
-    ['in a batch', 4],
-  ])('is not rebuilt %s from a checkpoint that was saved after compaction', async (_, rebuildEventsMax) => {
-    const world = await start({ rebuildEventsMax });
+  it('is not replayed from an older checkpoint that was saved after compaction', async () => {
+    const world = await start({ checkpointEvents: 2 });
     const log = new MemoryEventLog(world.databases.get('us')!);
     const type = types.get('note')!;
     const events = (await storedEventsOf(log, note, 0)).slice(0, 2);
-    const state = rebuildFromLog(type, events);
-    await compactHistory(world);
-    const text = canonicalText(encodeCheckpoint({ state, known: state.seen }));
+    const state = replayLog(type, events);
+    const untilMillis = await compactHistory(world);
+    await world.run(world.region('us').commands.handle(increment(note), wait));
+    const text = canonicalText(encodeEntity(state));
     await log.entities.saveCheckpoint({ entity: note, shard: 0, events: 2, state: text });
-    await retryInBoth(world);
-    await world.converged();
-    expect(await valueOf(world)).toEqual({ count: 6 });
+    expect(await valueOf(world, untilMillis)).toEqual({ count: 5 });
   });
 
   it('tells for which entities the history for an undo is missing', async () => {
@@ -162,12 +157,12 @@ describe('an entity with a base snapshot', () => {
 });
 
 describe('a log that has lost an event', () => {
-  it('does not replace a state by one without the event', async () => {
+  it('applies a retried command, and keeps the effect of the lost event', async () => {
     const world = await start();
     await damage(world);
     await retryInBoth(world);
     expect(await valueOf(world)).toEqual({ count: 6 });
-    expect(world.databases.get('us')!.shard(0).unapplied.size).toBe(1);
+    expect(world.databases.get('us')!.shard(0).unapplied.size).toBe(0);
   });
 
   it('fails point-in-time reads, and feeds', async () => {

@@ -12,7 +12,7 @@ const first = refs[0]!;
 
 /** A region in which each call of one method of a policy moves the clock, and is counted per turn of the event loop. */
 async function start(
-  method: 'decide' | 'value' | 'rebuild' | 'encode',
+  method: 'decide' | 'value' | 'evolve' | 'encode',
   consistency: EntityType['consistency'] = 'eventual',
   regions = ['us'],
 ) {
@@ -20,7 +20,7 @@ async function start(
   const real: AnyPolicy = counter();
   const counted = (...parameters: unknown[]): unknown => {
     calls.millis += calls.millisEach;
-    calls.inTurn += method === 'rebuild' ? (parameters[0] as unknown[]).length : 1;
+    calls.inTurn += 1;
     calls.mostInTurn = Math.max(calls.mostInTurn, calls.inTurn);
     return Reflect.apply(real[method], real, parameters);
   };
@@ -56,10 +56,8 @@ async function start(
     }),
   });
   const us = world.region('us');
-  const increment = (entity = first, length = 1) => {
-    const operations = Array.from({ length }, () => ({ field: 'count', op: 'increment', by: 1 }));
-    return us.commands.handle({ entity, kind: 'update', operations }, wait);
-  };
+  const increment = (entity = first) =>
+    us.commands.handle(world.incrementCommand(entity.type, entity.id, 1), wait);
   await world.run(Promise.all(refs.map((ref) => increment(ref))));
   await world.clock.advance(100);
   Object.assign(calls, { millisEach: 10, inTurn: 0, mostInTurn: 0 });
@@ -115,39 +113,27 @@ describe('expensive work leaves turns of the event loop to others', () => {
     expect(new Set(turns).size).toBeGreaterThanOrEqual(20);
   });
 
-  it('in the replay of events with many operations', async () => {
-    const { world, us, calls, increment } = await start('rebuild');
-    await world.run(Promise.all(Array.from({ length: 60 }, () => increment(first, 1_000))));
+  it('in a replay', async () => {
+    const { world, us, calls, increment } = await start('evolve');
+    await world.run(Promise.all(refs.map(() => increment())));
     const { dot, shard } = await world.run(increment());
+    Object.assign(calls, { inTurn: 0, mostInTurn: 0 });
     const { value } = await world.run(us.pointInTime.read(first, { before: { dot, shard } }, wait));
-    expect(value).toMatchObject({ count: 60_001 });
-    expect(calls.mostInTurn).toBeLessThan(40_000);
-  }, 30_000);
+    expect(value).toMatchObject({ count: 41 });
+    expect(calls.mostInTurn).toBeGreaterThan(0);
+    expect(calls.mostInTurn).toBeLessThanOrEqual(3);
+  });
 
-  it.each([
-    ['one entity whose events have many operations', [first], 30, 1_000, 12_000],
-    ['many entities', refs, 1, 1, 9],
-  ])(
-    'in the rebuild of %s',
-    async (_name, entities, events, operations, inTurnMax) => {
-      const { world, us, calls, increment } = await start('rebuild', 'eventual', ['us', 'eu']);
-      await world.converged();
-      world.links.isolate('us', ['eu']);
-      const writes = entities.flatMap((entity) => [
-        ...Array.from({ length: events }, () => increment(entity, operations)),
-        world.region('eu').commands.handle({ entity, kind: 'delete', operations: [] }, wait),
-      ]);
-      await world.run(Promise.all(writes));
-      world.links.healAll();
-      await world.converged();
-      expect((await world.run(us.reader.read(first, wait))).value).toMatchObject({
-        count: events * operations,
-      });
-      expect(calls.mostInTurn).toBeGreaterThan(0);
-      expect(calls.mostInTurn).toBeLessThanOrEqual(inTurnMax);
-    },
-    30_000,
-  );
+  it('in the events of a backlog', async () => {
+    const { world, calls, increment } = await start('evolve', 'eventual', ['us', 'eu']);
+    world.links.isolate('us', ['eu']);
+    await world.run(Promise.all(refs.map(() => increment())));
+    Object.assign(calls, { inTurn: 0, mostInTurn: 0 });
+    world.links.healAll();
+    await world.converged();
+    expect(calls.mostInTurn).toBeGreaterThan(0);
+    expect(calls.mostInTurn).toBeLessThanOrEqual(3);
+  });
 });
 
 it('a read of many entities does not keep their states, which can be much larger than their values', async () => {

@@ -70,6 +70,7 @@ export class OperationsReader {
       actor,
       isStopped: lifecycle.isStopped,
       links,
+      origins: this.context.origins,
       shards,
       responses,
       joining,

@@ -15,13 +15,8 @@ const stock: EntityType = {
   consistency: 'eventual',
   fields: new Map<string, Field>([['units', { policy: boundedCounter({ min: 0 }) }]]),
 };
-const leased: EntityType = {
-  ...stock,
-  name: 'leased',
-  fields: new Map<string, Field>([['units', { policy: boundedCounter({ min: 0 }, { leaseMillis: 1_000 }) }]]),
-};
 const payment = strongType('payment', { fields: { state: { policy: lastWriterWins() } } });
-const types = new Map([stock, leased, payment].map((type) => [type.name, type]));
+const types = new Map([stock, payment].map((type) => [type.name, type]));
 
 const started = (regions = ['us', 'eu', 'ap']): Promise<MemoryWorld> =>
   MemoryWorld.started({ regions, types, shards: 2, limits: { escrowSharesMax: 0 } });
@@ -37,9 +32,9 @@ function change(
   return world.run(world.region(region).commands.handle(command, { maxWaitMillis }));
 }
 
-async function unitsIn(world: MemoryWorld, region: string, type = 'stock'): Promise<unknown> {
+async function unitsIn(world: MemoryWorld, region: string): Promise<unknown> {
   const { value } = await world.run(
-    world.region(region).reader.read({ type, id: '1' }, { maxWaitMillis: 1_000 }),
+    world.region(region).reader.read({ type: 'stock', id: '1' }, { maxWaitMillis: 1_000 }),
   );
   return value?.units;
 }
@@ -71,13 +66,14 @@ describe('a region that was taken out of the settings', () => {
     });
     expect(world.clock.monotonicMillis() - began).toBeLessThan(1_000);
 
-    const revoke = () => world.run(world.region('us').escrowAdmin.revoke('eu', true));
+    const revoke = () => world.run(world.region('ap').escrowAdmin.revoke('eu', true));
     await expect(revoke()).rejects.toMatchObject({ code: 'precondition_failed' });
     await world.clock.advance(silenceMillisMax);
     await removeIn(world, ['us', 'ap'], 'eu');
     await expect(revoke()).resolves.toMatchObject({
       counters: [{ actor: 'eu~1', spend: 30, done: true }],
     });
+    await world.converged();
     await change(world, 'us', 'stock', { field: 'units', op: 'spend', by: 35 });
     await world.converged();
     expect(await unitsIn(world, 'ap')).toEqual({ value: 0, escrowHere: 0 });
@@ -94,19 +90,10 @@ describe('a region that was taken out of the settings', () => {
     await world.takeOut('eu');
     await world.clock.advance(silenceMillisMax);
     await removeIn(world, ['us', 'ap'], 'eu');
-    await world.run(world.region('us').escrowAdmin.revoke('eu', true));
+    await world.run(world.region('ap').escrowAdmin.revoke('eu', true));
+    await world.converged();
     await change(world, 'us', 'stock', { field: 'units', op: 'spend', by: 30 });
     expect(await unitsIn(world, 'us')).toMatchObject({ value: 0 });
-  });
-
-  it('loses its units by itself if they have a lease', async () => {
-    const world = await started(['us', 'eu', 'ap', 'sa']);
-    await world.clock.advance(1_000);
-    await change(world, 'eu', 'leased', { field: 'units', op: 'increment', by: 30 });
-    await world.converged();
-    await world.takeOut('eu');
-    await change(world, 'us', 'leased', { field: 'units', op: 'spend', by: 30 }, 20_000);
-    expect(await unitsIn(world, 'us', 'leased')).toMatchObject({ value: 0 });
   });
 
   it('can be removed from the voters of strong shards afterwards', async () => {

@@ -39,14 +39,19 @@ it('a key that is used again after its record was dropped is a new command in ev
   const both = [3, false];
   expect(await valuesOf(world, 'a')).toEqual([both, both]);
 
-  // A command that is retried in both regions makes them compute the entity from its log.
   world.links.isolate('us', ['eu']);
   const retried = { ...world.incrementCommand('likes', 'a', 4), mutationId: world.newMutationId('us') };
   for (const region of ['eu', 'us']) await world.run(world.region(region).commands.handle(retried, wait));
   world.links.reconnect('us', ['eu']);
   const all = [7, false];
   expect(await valuesOf(world, 'a')).toEqual([all, all]);
-  expect(world.count('rebuilds_total')).toBeGreaterThan(0);
+  const { dot, shard } = await world.run(
+    world.region('eu').commands.handle(world.incrementCommand('likes', 'a', 1), wait),
+  );
+  const replayed = world
+    .region('eu')
+    .pointInTime.read({ type: 'likes', id: 'a' }, { before: { dot, shard } }, wait);
+  expect((await world.run(replayed)).value?.count, 'a replay of the log').toBe(7);
 });
 
 it('a key that is used again for another entity does not stop replication', async () => {

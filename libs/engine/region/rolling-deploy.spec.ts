@@ -105,7 +105,7 @@ describe('a field that only one region declares', () => {
       await expect(write('eu', note, operation)).rejects.toMatchObject({ code: 'unknown_field' });
   });
 
-  it('is hidden by a rollback, and returns with its values and without a rebuild', async () => {
+  it('is hidden by a rollback, and returns with its values and without a replay', async () => {
     await start({ us: next });
     world.links.isolate('us', regions);
     await write('us', note, tag('red'));
@@ -117,7 +117,7 @@ describe('a field that only one region declares', () => {
     await deploy('eu', next);
     await write('eu', note, tag('blue'));
     expect(await valueIn('eu')).toMatchObject({ title: 'rolled back', tags: ['blue', 'red'] });
-    expect(world.count('rebuilds_total')).toBe(0);
+    expect(world.count('events_replayed_total')).toBe(0);
     const history = await world.run(world.region('eu').history.ofEntity(note, { limit: 9 }));
     expect(history.map(({ event }) => event.schemaVersion)).toEqual([2, 1, 2]);
   });
@@ -464,7 +464,7 @@ describe('releases with different bounded counters', () => {
     });
   });
 
-  it('revoke the units of a removed region, although a voter declares a further counter', async () => {
+  it('revoke the units of a removed region, although the revoking region declares a further counter', async () => {
     const more = release({ stock: entity({ fields: { units, extra: units } }) });
     await start({ us: next, eu: next, ap: more }, { limits: { escrowSharesMax: 0 } });
     await write('eu', item, increment('units', 9));
@@ -473,26 +473,9 @@ describe('releases with different bounded counters', () => {
     await world.clock.advance(5_000);
     await removeIn(world, ['us', 'ap'], 'eu');
     await world.clock.advance(2_000);
-    await world.run(world.region('us').escrowAdmin.revoke('eu', true));
+    await world.run(world.region('ap').escrowAdmin.revoke('eu', true));
     await world.clock.advance(2_000);
     await write('us', item, spend('units', 9));
-  });
-
-  it('keep the sales of a counter without a lease when the lease of another counter lapses', async () => {
-    const leased = boundedCounter({ min: 0, escrowLease: { millis: 1_000 } });
-    const withLease = release({ stock: entity({ fields: { leased } }) });
-    await start({ us: withLease, eu: withLease, ap: withLease }, { limits: { escrowSharesMax: 0 } });
-    await world.clock.advance(2_000);
-    await write('ap', item, increment('leased', 5));
-    await deploy('ap', next);
-    await write('ap', item, increment('units', 5));
-    await world.clock.advance(2_000);
-    world.links.isolate('ap', regions);
-    await write('ap', item, spend('units', 5));
-    await world.clock.advance(5_000);
-    await write('us', item, spend('leased', 5));
-    world.links.healAll();
-    expect(await storedEverywhere(item)).toMatchObject({ 'units:bounded(0,)': { value: 0 } });
   });
 });
 

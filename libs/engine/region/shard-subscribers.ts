@@ -114,9 +114,10 @@ export class ShardSubscribers implements ShardListener {
 }
 
 /**
- * Entities with events that the last owner could not apply, and this process perhaps can: it may have another release.
+ * Entities with events that the last owner could not apply, and this process perhaps can: it may have another release, or
+ * the damage may be repaired.
  */
 function retryable(unapplied: readonly UnappliedRow[]): Iterable<UnappliedRow['entity']> {
-  const rows = unapplied.filter((row) => row.state === 'quarantined' || isWaitingFor(row, 'rebuilding'));
+  const rows = unapplied.filter((row) => row.state === 'quarantined' || isWaitingFor(row, 'damaged'));
   return new Map(rows.map(({ entity }) => [entityKey(entity), entity])).values();
 }

@@ -57,7 +57,8 @@ async function follow(world: MemoryWorld, steps: readonly OperatorStep[]): Promi
     else if (step.action === 'stop') await stop(world, step.region);
     else if (step.action === 'take-out') await world.takeOut(step.region);
     else if (step.action === 'join') await world.run(world.guarded(step.region).join(true));
-    else if (step.action === 'revoke') await world.run(us.escrowAdmin.revoke(step.region, true));
+    else if (step.action === 'revoke')
+      await world.run(world.region(step.successor).escrowAdmin.revoke(step.region, true));
     else if (step.action === 'remove')
       for (const from of regions.filter((one) => one !== step.region)) await remove(world, step.region, from);
     else throw new Error('the test deploys by itself');

@@ -1,4 +1,5 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
+import { firstRemainingRegion } from '@atoll/core/lifecycle/removals.js';
 import { noEpoch, sameEpoch } from '@atoll/core/consensus/epoch.js';
 import type { VoterChange, Membership } from '@atoll/core/consensus/membership.js';
 import type { VoterStatus } from '../consensus/membership-admin.js';
@@ -18,6 +19,8 @@ export interface OperationFacts {
   readonly isStopped: boolean;
   /** The other regions of the settings. */
   readonly links: readonly LinkStatus[];
+  /** All regions of the settings, also closed ones. */
+  readonly origins: readonly string[];
   /** All shards of this region. */
   readonly shards: readonly ShardOwner[];
   /** Of the other regions that have responded just now. */
@@ -195,7 +198,12 @@ function joinOf(subject: string, facts: OperationFacts): UnfinishedOperation | u
   };
 }
 
-function revocationOf(subject: string, { region }: OperationFacts): UnfinishedOperation {
+function revocationOf(subject: string, facts: OperationFacts): UnfinishedOperation {
+  const {
+    region,
+    shards: [shard],
+  } = facts;
+  const successor = (shard && firstRemainingRegion(shard.actors, facts.origins)) ?? region;
   return {
     operation: 'revoke-escrow',
     subject,
@@ -203,7 +211,7 @@ function revocationOf(subject: string, { region }: OperationFacts): UnfinishedOp
     pendingIn: [region],
     pendingShards: [],
     isHarmful: false,
-    forward: [{ action: 'revoke', region: subject }],
+    forward: [{ action: 'revoke', region: subject, successor }],
     back: [],
   };
 }

@@ -219,15 +219,6 @@ export class PeerTracker {
     return this.peer(region).created;
   }
 
-  /** The last events of other regions that are on their way to a shard: reported, and not stored yet. */
-  backlogOf({ shard, cursors, stoppedStreams }: ShardState): readonly Dot[] {
-    return [...this.peers].flatMap(([region, { created }]) => {
-      const last = created.get(shard);
-      if (!last || !this.isAlive(region) || stoppedStreams.has(last.actor)) return [];
-      return last.seq > (cursors.get(last.actor)?.stored ?? 0) ? [last] : [];
-    });
-  }
-
   /** How far a region stores this region's own stream, per shard; `undefined` before anything was received from it. */
   ownEventsStoredIn(region: string): OwnEventsStored | undefined {
     const peer = this.peers.get(region);

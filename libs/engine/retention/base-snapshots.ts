@@ -1,21 +1,13 @@
 import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
-import {
-  covers,
-  emptyVector,
-  intersection,
-  union,
-  withDot,
-  type VersionVector,
-} from '@atoll/core/clocks/version-vector.js';
+import { covers, emptyVector, intersection, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { sidesOf } from '@atoll/core/conflicts/conflicts.js';
-import { includesAttemptOf } from '@atoll/core/crdt/duplicates.js';
+import { includesAttemptOf } from '@atoll/core/crdt/attempts.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { countErased, withoutErased } from '@atoll/core/entity/erasure.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import { encodeBaseSnapshot, keptEvents, type BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
-import { eventsWithin, firstPageEvents } from '@atoll/core/retention/replay.js';
 import {
   entitiesAtOnce,
   type EntityLog,
@@ -25,13 +17,12 @@ import {
 } from '../entity-log/entity-log.js';
 import { eventsWithMet } from '../entity-log/events-with-met.js';
 import { damaged, orFailed, type ReadFailure } from '../entity-log/read-failures.js';
-import { eventPage } from '../entity-log/stored-rows.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { BaseSnapshotChange } from '../ports/stores/compaction-store.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { withTimeout } from '../runtime/with-timeout.js';
 import type { ShardState } from '../shard/shard-state.js';
-import { ownerOf, type CompactionTarget } from './watermarks.js';
+import { ownerOf } from './watermarks.js';
 
 /** Why the base snapshot of an entity cannot move. */
 export interface Obstacle {
@@ -64,7 +55,7 @@ export class BaseSnapshots {
   ) {}
 
   /**
-   * A base snapshot stays behind the target if an attempt of one of its commands, or a revocation of escrow, is later. It then moves with that event.
+   * A base snapshot stays behind the target if an attempt of one of its commands is later. It then moves with that event.
    * Concurrent calls are safe: of two that start from the same base snapshot, one has no effect.
    *
    * @param ids of different entities in the shard
@@ -75,7 +66,7 @@ export class BaseSnapshots {
     state: ShardState,
     type: EntityType,
     ids: readonly string[],
-    target: CompactionTarget,
+    target: VersionVector,
   ): Promise<Obstacle | undefined> {
     const { entityLog } = this.parts;
     let obstacle: Obstacle | undefined;
@@ -84,18 +75,17 @@ export class BaseSnapshots {
       const rows = await this.context.log.entities.states(entities, bytesAtOnce);
       const requests: HistoryRequest[] = [];
       const subjects = entities.slice(0, rows.length).map((entity) => ({ entity, shard: state.shard }));
-      // An older row would hide attempts and removals from the base snapshot.
+      // An older row would hide attempts from the base snapshot.
       for (const logged of await entityLog.checkedStates(subjects)) {
         if (logged.kind !== 'logged') obstacle ??= obstacleOf(logged);
         // An entity has no state if all its events were discarded.
-        else if (logged.present.events > 0) requests.push({ ...logged, eventsMax: firstPageEvents - 1 });
+        else if (logged.present.events > 0) requests.push(logged);
       }
-      const histories = await entityLog.histories(requests, eventPage.bytesMax);
+      const histories = await entityLog.shortHistories(requests);
       const hasMet = await this.context.log.conflicts.hasMet(requests.map(({ entity }) => entity));
       const changes: BaseSnapshotChange[] = [];
       for (const [at, logged] of requests.entries()) {
-        const history = histories[at]?.kind === 'events' ? histories[at] : undefined;
-        const move = await this.nextBaseSnapshot(logged, history, target);
+        const move = await this.nextBaseSnapshot(logged, histories[at], target);
         if (!move) continue;
         const result = 'cause' in move ? move : await this.changeFor(logged, move, hasMet[at] === true);
         if ('cause' in result) obstacle ??= result;
@@ -140,7 +130,7 @@ export class BaseSnapshots {
     const scanned = await entityLog.scan(logged, { above: after.seen, upTo: last }, { visit });
     if (scanned.kind === 'compacted') return 'kept';
     if (scanned.kind !== 'scanned') return obstacleOf(scanned);
-    const moved = { ...before, state: after, known: union(before.known, union(after.seen, erased.by)) };
+    const moved = { ...before, state: after };
     const change = await this.changeFor(logged, { before, after: moved }, !covers(erased.events, after.seen));
     if ('cause' in change) return change;
     await this.store(state, type, [change]);
@@ -190,33 +180,23 @@ export class BaseSnapshots {
   private async nextBaseSnapshot(
     logged: LoggedEntity,
     history: History | undefined,
-    { upTo, next }: CompactionTarget,
+    upTo: VersionVector,
   ): Promise<Move | Obstacle | undefined> {
     const { entity, present } = logged;
-    // The base snapshot does not have the changes that these have erased, also if they are later than `next`.
-    let known = present.erased?.by ?? emptyVector;
     let untilMillis = 0;
-    const visit = (page: readonly Event[]): void => {
-      const events = eventsWithin(next, page);
-      for (const { dot } of events) known = withDot(known, dot);
+    const visit = (events: readonly Event[]): void => {
       // No policy reads an erased event, and its timestamp may be far ahead.
-      for (const { time } of withoutErased(events, present.erased?.by)) {
+      for (const { time } of withoutErased(events, present.erased?.by))
         untilMillis = Math.max(untilMillis, time.wallMillis);
-      }
     };
-    const goal = { kind: 'checkpoint', upTo, considered: next, pending: [] } as const;
-    const replayed = this.parts.entityLog.replay(logged, goal, { history, pageSize: firstPageEvents, visit });
+    const replayed = this.parts.entityLog.replay(logged, { kind: 'snapshot', upTo }, { history, visit });
     const result = await orFailed(this.context.telemetry, entity, replayed);
     if (result.kind !== 'replayed') return obstacleOf(result);
-    const { checkpoint, baseSnapshot: before } = result;
-    if (checkpoint.state.events === 0) return undefined;
-    const moved = {
-      state: checkpoint.state,
-      known: union(before.known, known),
-      untilMillis: Math.max(before.untilMillis, untilMillis),
-    };
+    const { state, baseSnapshot: before } = result;
+    if (state.events === 0) return undefined;
+    const moved = { state, untilMillis: Math.max(before.untilMillis, untilMillis) };
     // An unchanged base snapshot is stored again, because an interrupted compaction may have left some of its events.
-    return { before, after: checkpoint.state === before.state ? before : moved };
+    return { before, after: state === before.state ? before : moved };
   }
 
   /**

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import * as schema from '@atoll/schema';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
-import type { Command, FieldOperation } from '../ports/commands.js';
+import type { Command } from '../ports/commands.js';
 
 const fields = {
   register: schema.lastWriterWins(),
@@ -14,12 +14,6 @@ const fields = {
 const { entityTypes: types } = schema.defineAtoll({
   entities: {
     customer: schema.entity({ fields }),
-    stock: schema.entity({
-      fields: {
-        register: fields.register,
-        units: schema.boundedCounter({ min: 0, escrowLease: { millis: 1_000 } }),
-      },
-    }),
     account: schema.entity({ fields: { register: fields.register }, consistency: 'strong' }),
     cart: schema.entity({ fields, historyDays: 7, expires: true }),
   },
@@ -128,25 +122,6 @@ describe('erased events', () => {
       expect(audit).toMatchObject([{ completedMillis: expect.any(Number) }]);
       expect(storesName(world, region), `${region} stores the erased name`).toBe(false);
     }
-  });
-
-  it('are deleted although escrow was revoked after the erasure', async () => {
-    const { world, send } = await start('stock');
-    const change = (region: string, operation: FieldOperation) =>
-      send(region, { kind: 'update', operations: [operation] });
-    await change('us', { field: 'register', op: 'set', value: 'Maria' });
-    await send('us', { kind: 'erase', operations: [] });
-    await world.clock.advance(1_000);
-    await change('us', { field: 'units', op: 'increment', by: 5 });
-    await world.converged();
-    world.links.isolate('us', ['eu', 'ap']);
-    await world.clock.advance(4_000);
-    await change('eu', { field: 'units', op: 'spend', by: 5 });
-    expect(world.count('escrow_revocations_total')).toBe(1);
-    expect(storesName(world, 'eu')).toBe(true);
-    world.links.healAll();
-    await world.clock.advance(historyMillis);
-    for (const region of regions) expect(storesName(world, region)).toBe(false);
   });
 
   it('are deleted with a strong write of a deposed leader, which was discarded', async () => {

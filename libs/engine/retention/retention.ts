@@ -123,7 +123,7 @@ export class Retention {
           state,
           type,
           ids.filter((id) => !advanced.has(id)),
-          target,
+          target.upTo,
         );
         advanced = new Set(ids);
         if (obstacle)

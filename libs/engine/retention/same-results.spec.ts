@@ -1,14 +1,6 @@
 import { expect, it } from 'vitest';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
-import {
-  addWinsMap,
-  boundedCounter,
-  counter,
-  defineAtoll,
-  entity,
-  lastWriterWins,
-  multiValue,
-} from '@atoll/schema';
+import { addWinsMap, counter, defineAtoll, entity, lastWriterWins, multiValue } from '@atoll/schema';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
 
@@ -22,25 +14,16 @@ const release = (options = {}) =>
         fields: { lines: addWinsMap(counter()), coupon: lastWriterWins(), name: multiValue() },
         ...options,
       }),
-      stock: entity({
-        fields: { units: boundedCounter({ min: 0, escrowLease: { millis: 1_000 } }) },
-        ...options,
-      }),
     },
   }).entityTypes;
-const [cart, stock] = [
-  { type: 'cart', id: 'a' },
-  { type: 'stock', id: 'a' },
-];
+const cart = { type: 'cart', id: 'a' };
 const wait = { maxWaitMillis: 10_000 };
 const tea = (by: number) => ({ field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by } });
-const units = (op: string, by: number) => ({ field: 'units', op, by });
 /** Longer than 7 watermarks. */
 const historyMillis = 8_000;
 
 function write(world: MemoryWorld, region: string, operation: FieldOperation, more: Partial<Command> = {}) {
-  const subject = operation.field === 'units' ? stock : cart;
-  const command = { entity: subject, kind: 'update', operations: [operation], ...more } as const;
+  const command = { entity: cart, kind: 'update', operations: [operation], ...more } as const;
   return world.run(world.region(region).commands.handle(command, wait));
 }
 
@@ -57,9 +40,8 @@ async function afterCompaction(): Promise<MemoryWorld> {
   for (const region of regions) await write(world, region, tea(2));
   await write(world, 'eu', { field: 'coupon', op: 'set', value: 'old' });
   await write(world, 'eu', { field: 'name', op: 'set', value: 'Ann' });
-  await write(world, 'us', units('increment', 50));
   await world.clock.advance(historyMillis);
-  expect(regions.map((region) => eventsIn(world, region))).toEqual([1, 1, 6]);
+  expect(regions.map((region) => eventsIn(world, region))).toEqual([1, 1, 5]);
   // Nothing of the compacted events stays in memory.
   for (const region of regions) await world.restart(region);
   await world.clock.advance(4_000);
@@ -68,7 +50,7 @@ async function afterCompaction(): Promise<MemoryWorld> {
 
 function eventsIn(world: MemoryWorld, region: string): number {
   const { histories } = world.databases.get(region)!.shard(0);
-  return ['cart/a', 'stock/a'].flatMap((key) => histories.get(key) ?? []).length;
+  return histories.get('cart/a')?.length ?? 0;
 }
 
 /** Heals all links. Then all regions must have the same values and open conflicts, also when the new events are compacted too. */
@@ -77,7 +59,7 @@ async function resultOf(world: MemoryWorld) {
     const { entities } = world.databases.get(region)!;
     const { conflicts } = await world.run(world.region(region).conflicts.page({ state: 'open', limit: 9 }));
     return {
-      values: ['cart/a', 'stock/a'].map((key) => JSON.parse(entities.get(key)?.value ?? 'null') as unknown),
+      cart: JSON.parse(entities.get('cart/a')?.value ?? 'null') as unknown,
       conflicts,
     };
   };
@@ -89,7 +71,7 @@ async function resultOf(world: MemoryWorld) {
   for (const region of regions) expect(await inRegion(region)).toEqual(result);
   // Only the sides stay, or else the event of the name.
   expect(eventsIn(world, 'us')).toBe(result.conflicts.flatMap(({ sides }) => sides).length || 1);
-  return { cart: result.values[0], stock: result.values[1], conflicts: result.conflicts };
+  return result;
 }
 
 it('counts a command once that is retried in another region', async () => {
@@ -130,14 +112,4 @@ it('shows what a delete has removed', async () => {
   );
   expect(conflicts[0]?.removed).toMatchObject({ lines: { tea: 6 } });
   expect(await resultOf(world)).toMatchObject({ cart: { 'lines:map(counter)': { tea: 1 } } });
-});
-
-it('discards a sale that is concurrent with a revocation of escrow', async () => {
-  const world = await afterCompaction();
-  world.links.isolate('us', ['eu', 'ap']);
-  await expect(write(world, 'us', units('spend', 10))).rejects.toMatchObject({ code: 'escrow_lapsed' });
-  expect(eventsIn(world, 'us')).toBe(2);
-  await write(world, 'eu', units('spend', 45));
-  expect(world.count('escrow_revocations_total')).toBe(1);
-  expect(await resultOf(world)).toMatchObject({ stock: { 'units:bounded(0,,1000)': { value: 5 } } });
 });

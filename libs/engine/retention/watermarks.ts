@@ -6,7 +6,7 @@ import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
 
-/** Which events a base snapshot may contain, and which ones it considers. */
+/** Which events a base snapshot may contain. */
 export interface CompactionTarget {
   /** A watermark, or a part of one. */
   readonly upTo: VersionVector;

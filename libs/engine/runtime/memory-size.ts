@@ -100,9 +100,10 @@ const changeBytes = 56;
 export function memoryOfEvent(event: Event): number {
   const { entity, mutation, context, changes, options, observed, met, dependencies } = event;
   let bytes = eventBytes + memoryOfText(entity.id) + mutation.id.length + memoryOfTable(context.size);
-  for (const { fieldKey, change } of changes) bytes += changeBytes + fieldKey.length + memoryOf(change);
+  for (const { fieldKey, change, carried } of changes)
+    bytes += changeBytes + fieldKey.length + memoryOf(change) + memoryOf(carried);
   bytes += memoryOf(options) + memoryOf(observed) + memoryOf(met) + memoryOf(dependencies);
-  bytes += memoryOf(event.domainEvent) + memoryOf(event.metadata);
+  bytes += memoryOf(event.domainEvent) + memoryOf(event.metadata) + memoryOf(event.carried);
   return bytes + memoryOf(event.trace) + memoryOf(event.note) + memoryOf(event.user);
 }
 

@@ -34,21 +34,16 @@ const nestable: readonly Case[] = [
   [schema.multiValue(undefined, { merge: ([first]) => first ?? null }), set, 'a'],
   inMap([schema.counter(), increment, 4]),
 ];
-const withoutLease: readonly Case[] = [
+const cases: readonly Case[] = [
   ...nestable,
   ...nestable.map(inMap),
   [schema.lastWriterWins(undefined, { default: 'b' }), set, 'a'],
   [schema.boundedCounter({ min: -5 }), { op: 'spend', by: 2 }, { value: -4 }],
   [schema.boundedCounter({ min: 1, max: 9 }), increment, { value: 5 }],
 ];
-const escrowLease = { millis: 1_000 };
-const withLease: readonly Case[] = [
-  [schema.boundedCounter({ min: -5, escrowLease }), { op: 'spend', by: 2 }, { value: -4 }],
-  [schema.boundedCounter({ min: 1, max: 9, escrowLease }), increment, { value: 5 }],
-];
 
 /** Together they have each policy that an index accepts. Field `fN` is case N. */
-const indexesWithoutLease: Indexes = {
+const indexes: Indexes = {
   a: { by: ['f0', 'f1', 'f2', 'f3'], orderBy: 'f27' },
   b: { by: ['f6', 'f7', 'f8', 'f9'], orderBy: 'f2' },
   c: { by: ['f4'] },
@@ -63,17 +58,15 @@ const short = { retentionCheckMillis: 500, watermarkMillis: 1_000, historyDayMil
 
 it.each(
   (['update-wins', 'delete-wins'] as const).flatMap((onDelete) => [
-    ['eventual', onDelete, {}, withoutLease] as const,
-    ['leased', onDelete, {}, withLease] as const,
-    ['strong', onDelete, { consistency: 'strong', acks: 'local' }, withoutLease] as const,
+    ['eventual', onDelete, {}] as const,
+    ['strong', onDelete, { consistency: 'strong', acks: 'local' }] as const,
   ]),
 )(
   'creates, changes, finds, deletes and expires an entity with all options (%s, %s)',
-  async (kind, onDelete, options, cases) => {
+  async (kind, onDelete, options) => {
     const fields = Object.fromEntries(cases.map(([field], at) => [`f${at}`, field]));
     const operations = cases.map(([, operation], at) => ({ ...operation, field: `f${at}` }));
     const values = Object.fromEntries(cases.map(([, , value], at) => [`f${at}`, value]));
-    const indexes: Indexes = kind === 'leased' ? { a: { orderBy: 'f0' } } : indexesWithoutLease;
     const item = schema.entity({
       fields,
       indexes: indexes as never,

@@ -3,14 +3,14 @@ import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { encodeEntity } from '@atoll/core/entity/entity-state.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { eventOf, entityTypeOf, vectorOf } from '@atoll/test/properties/make-event.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import { EntityCache, type CachedEntity } from './entity-cache.js';
 
 const type = entityTypeOf({ name: lastWriterWins() }, 'update-wins');
 const first: Event = eventOf('us:1', { changes: [['name:lww', { value: 'tea' }]] });
 const second: Event = eventOf('us:2', { context: 'us:1', changes: [['name:lww', { value: 'rum' }]] });
-const state = rebuildFromLog(type, [first, second]);
+const state = replayLog(type, [first, second]);
 const text = canonicalText(encodeEntity(state));
 
 function cached(id: string, changes: Partial<CachedEntity> = {}): CachedEntity {
@@ -42,7 +42,7 @@ test('replaces an encoded entity when it is set again', () => {
   const cache = small();
   cache.set('a', cached('a'));
   fill(cache, 0, 20);
-  const older = rebuildFromLog(type, [first]);
+  const older = replayLog(type, [first]);
   cache.set('a', cached('a', { state: older, text: canonicalText(encodeEntity(older)) }));
   fill(cache, 20, 40);
   expect(cache.get('a')?.state.seen).toEqual(vectorOf('us:1'));

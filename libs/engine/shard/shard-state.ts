@@ -1,4 +1,5 @@
 import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
+import { firstRemainingRegion } from '@atoll/core/lifecycle/removals.js';
 import type { HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { type VersionVector, covers, seqOf } from '@atoll/core/clocks/version-vector.js';
 import type { Event } from '@atoll/core/events/event.js';
@@ -165,10 +166,23 @@ export function settledVector(shard: ShardState): VersionVector {
   return storedBelow(shard, ({ lowestUnsettled }) => lowestUnsettled);
 }
 
-/** Whether all stored events of a region are applied, of each of its databases. */
-export function hasAppliedAllOf({ cursors }: ShardState, region: string): boolean {
-  return [...cursors].every(
-    ([actor, { stored, applied }]) => regionOf(actor) !== region || applied >= stored,
+/**
+ * Whether this region may revoke the escrow of another region (ADR 0012). It needs all events of each removed region: the holder has
+ * spent units, and another removed region may have revoked them already.
+ */
+export function mayRevoke(
+  { actors, cursors }: Pick<ShardState, 'actors' | 'cursors'>,
+  holder: string,
+  {
+    identity,
+    origins,
+  }: { readonly identity: { readonly region: string }; readonly origins: readonly string[] },
+): boolean {
+  const isRemoved = (region: string): boolean => actors.removed.get(region)?.isComplete === true;
+  return (
+    isRemoved(holder) &&
+    firstRemainingRegion(actors, origins) === identity.region &&
+    [...cursors].every(([actor, { stored, applied }]) => !isRemoved(regionOf(actor)) || applied >= stored)
   );
 }
 

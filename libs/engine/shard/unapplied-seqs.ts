@@ -70,24 +70,19 @@ export class UnappliedSeqs {
 export class UnappliedSummary {
   constructor(
     private readonly seqs = new Map<Actor, SortedSeqs>(),
-    readonly counts = { pending: 0, quarantined: 0, rebuilding: 0 },
+    readonly counts = { pending: 0, quarantined: 0 },
   ) {}
 
   add(row: UnappliedRow): void {
     const { actor, seq } = row.dot;
     getOrPut(this.seqs, actor, () => new SortedSeqs([seq])).add(seq);
-    this.count(row, 1);
+    this.counts[row.state] += 1;
   }
 
   /** @param row as it was added */
   delete(row: UnappliedRow): void {
     this.seqs.get(row.dot.actor)?.delete(row.dot.seq);
-    this.count(row, -1);
-  }
-
-  private count(row: UnappliedRow, change: 1 | -1): void {
-    this.counts[row.state] += change;
-    if (isWaitingFor(row, 'rebuilding')) this.counts.rebuilding += change;
+    this.counts[row.state] -= 1;
   }
 
   actors(): Iterable<Actor> {

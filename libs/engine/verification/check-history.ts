@@ -1,14 +1,13 @@
 import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
-import { emptyVector, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { commandKey } from '@atoll/core/crdt/duplicates.js';
+import { covers, emptyVector, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { commandKey } from '@atoll/core/crdt/attempts.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
-import { discardsSomething } from '@atoll/core/entity/checkpoint.js';
 import { erasuresAfter } from '@atoll/core/entity/erasure.js';
 import { entityKey, type Event } from '@atoll/core/events/event.js';
 import { combineDependencies, type Dependencies } from '@atoll/core/sessions/dependencies.js';
-import { eventsWithin, firstPageEvents, outlineOf, type LogOutline } from '@atoll/core/retention/replay.js';
-import type { EntityLog, TypedEntity } from '../entity-log/entity-log.js';
+import { outlineOf, type LogOutline } from '@atoll/core/retention/replay.js';
+import { firstPageEvents, type EntityLog, type TypedEntity } from '../entity-log/entity-log.js';
 import { damagedEvent, tooLong, type EventFault, type Unfinished } from '../entity-log/read-failures.js';
 import { vectorOf } from '../anti-entropy/region-cursors.js';
 import { suspectsMax, unprovenMax } from '../protocol/verification-messages.js';
@@ -44,8 +43,6 @@ export interface CheckedHistory {
   readonly damaged: readonly EventFault[];
   /** The first events that only other regions can confirm. */
   readonly unproven: readonly UnprovenEvent[];
-  /** The first ones of each actor. Only these are compared with their successors in the stream. */
-  readonly firstEvents: readonly Event[];
   /** For a replay up to a vector. It comes from the events, because the row may be wrong. */
   readonly outlineAt: (upTo: VersionVector) => LogOutline;
   /** Of the events within the cut, also the stable ones. */
@@ -66,10 +63,11 @@ export async function checkHistory(
   const cursors = (await context.log.shards.cursors()).get(shard) ?? [];
   const found = await readHistory(entityLog, history, vectorOf(cursors, 'stored'));
   if (!found) return tooLong(entity);
-  const { doubtful, firstEvents, commands, erasures, discarding, dependencies } = found;
+  const { doubtful, firstDots, commands, erasures, dependencies } = found;
   const damaged: EventFault[] = [];
   const unproven: UnprovenEvent[] = [];
-  const candidates = [...doubtful, ...firstEvents.map(({ dot }) => dot)];
+  // Only the first events of each actor are compared with their successors in the stream.
+  const candidates = [...doubtful, ...firstDots];
   for (const dot of new Map(candidates.map((one) => [dotKey(one), one])).values()) {
     const cursor = cursors.find(({ actor }) => actor === dot.actor);
     if (!cursor || dot.seq > cursor.stored) continue;
@@ -90,14 +88,15 @@ export async function checkHistory(
   const outlineAt = (upTo: VersionVector): LogOutline => ({
     seen: ofStart.seen,
     attempts,
-    erasures: erasuresAfter(ofStart.erasures, eventsWithin(upTo, erasures)),
-    discarding: [...ofStart.discarding, ...discarding],
+    erasures: erasuresAfter(
+      ofStart.erasures,
+      erasures.filter(({ dot, context }) => includes(upTo, dot) && covers(upTo, context)),
+    ),
   });
   return {
     kind: 'checked',
     damaged,
     unproven: unproven.slice(0, unprovenMax),
-    firstEvents,
     outlineAt,
     dependencies,
   };
@@ -112,10 +111,9 @@ async function readHistory(entityLog: EntityLog, history: HistoryToCheck, stored
     for (const [actor, seq] of vector) named.set(dotKey({ actor, seq }), { actor, seq });
   };
   const doubtful: Dot[] = [];
-  const first = new Map<string, Event[]>();
+  const first = new Map<string, Dot[]>();
   const commands = new Map<string, Dot[]>();
   const erasures: Event[] = [];
-  const discarding: Dot[] = [];
   let dependencies: Dependencies | undefined;
   name(seen);
   for await (const rows of entityLog.inspect(history, start.seen, stored)) {
@@ -128,10 +126,9 @@ async function readHistory(entityLog: EntityLog, history: HistoryToCheck, stored
       }
       name(event.context);
       const ofActor = getOrPut(first, dot.actor, () => []);
-      if (ofActor.length < firstPageEvents) ofActor.push(event);
+      if (ofActor.length < firstPageEvents) ofActor.push(dot);
       getOrPut(commands, commandKey(event), () => []).push(dot);
       if (event.erasure !== undefined) erasures.push(event);
-      if (discardsSomething(event)) discarding.push(dot);
       if (includes(cut, dot))
         dependencies = combineDependencies(dependencies, event.dependencies, () => emptyVector);
     }
@@ -140,5 +137,5 @@ async function readHistory(entityLog: EntityLog, history: HistoryToCheck, stored
     read.has(key) || includes(start.seen, dot) ? [] : [dot],
   );
   doubtful.push(...unread.slice(0, suspectsMax));
-  return { doubtful, firstEvents: [...first.values()].flat(), commands, erasures, discarding, dependencies };
+  return { doubtful, firstDots: [...first.values()].flat(), commands, erasures, dependencies };
 }

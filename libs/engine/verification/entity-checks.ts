@@ -1,3 +1,4 @@
+import type { Actor } from '@atoll/core/clocks/dot.js';
 import { covers, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
@@ -14,7 +15,7 @@ import type { EntityRef, TypeOptions } from '@atoll/core/events/event.js';
 import { hashToShard, shardOfEntity } from '@atoll/core/events/sharding.js';
 import { defaultOptions, encodeOptions } from '@atoll/core/events/type-options.js';
 import type { BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
-import { eventsWithin, firstPageEvents } from '@atoll/core/retention/replay.js';
+import { canReach } from '@atoll/core/retention/replay.js';
 import { vectorOf } from '../anti-entropy/region-cursors.js';
 import {
   entitiesAtOnce,
@@ -26,14 +27,13 @@ import {
   type TypedEntity,
 } from '../entity-log/entity-log.js';
 import { orFailed, type ReadFailure } from '../entity-log/read-failures.js';
-import { baseSnapshotOfRow, decodeIfIntact, eventPage } from '../entity-log/stored-rows.js';
+import { baseSnapshotOfRow, decodeIfIntact } from '../entity-log/stored-rows.js';
 import { entityRow, type EntityRow } from '../ports/entity-row.js';
 import type { Request, Response } from '../protocol/messages.js';
 import { rangeEntitiesMax } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { workMillisMax } from './check-chain.js';
 import { checkHistory, isAbsent, type CheckedHistory } from './check-history.js';
-import { dependsOnOrder } from './depends-on-order.js';
 
 export type DigestsRequest = Extract<Request, { readonly kind: 'digests' }>;
 export type DigestsResponse = Extract<Response, { readonly kind: 'digests' }>;
@@ -61,7 +61,7 @@ interface Subject extends TypedEntity {
 /** How an entity is replayed. */
 interface Replays {
   readonly baseSnapshot: BaseSnapshot;
-  readonly replay: (upTo: VersionVector) => Promise<Replayed | ReadFailure>;
+  readonly replay: (upTo: VersionVector, lateActor?: Actor) => Promise<Replayed | ReadFailure>;
   /** Whether the entity may have a checkpoint that `replay` does not use. */
   readonly skipsCheckpoint: boolean;
 }
@@ -206,7 +206,7 @@ export class EntityChecks {
     const { history, baseSnapshot } = log;
     const result = history.damaged[0] ?? (await log.replay(this.cutOf(subject)));
     if (result.kind !== 'replayed') return result;
-    return { kind: 'rebuilt', state: result.checkpoint.state, history, baseSnapshot };
+    return { kind: 'rebuilt', state: result.state, history, baseSnapshot };
   }
 
   private async examineOne(entity: EntityRef, baseSnapshotText: string | undefined): Promise<Examined> {
@@ -214,21 +214,20 @@ export class EntityChecks {
     const cut = this.cutOf(subject);
     const log = await this.checkLog(subject, baseSnapshotText);
     if (log.kind !== 'checked') return this.explain(subject, log);
-    const { damaged, unproven, firstEvents } = log.history;
+    const { damaged, unproven } = log.history;
     const first = damaged[0] ?? (await log.replay(cut));
     if (first.kind !== 'replayed') return this.explain(subject, first);
-    const replay = this.digestOf(first.checkpoint.state);
+    const replay = this.digestOf(first.state);
     const found = { replay, ...(unproven.length > 0 && { unproven }) };
 
     const row = await this.judge(subject, replay, log);
     if (row.kind === 'correct') return found;
     if (row.kind !== 'wrong') return this.explain(subject, row);
-    const events = eventsWithin(cut, firstEvents);
-    // With a checkpoint as their start, the first events do not follow the base snapshot.
-    const isOrdered =
-      log.skipsCheckpoint &&
-      dependsOnOrder(this.type, log.baseSnapshot, events, (state) => this.digestOf(state));
-    return { ...found, cause: isOrdered ? 'order' : 'row' };
+    // If an event carries a wrong total, the state depends on whether it is applied before or after a concurrent event.
+    for (const lateActor of first.state.seen.keys())
+      if (this.compare(await log.replay(cut, lateActor), replay).kind === 'wrong')
+        return { ...found, cause: 'order' };
+    return { ...found, cause: 'row' };
   }
 
   /** What a failed read says about the entity. */
@@ -245,17 +244,17 @@ export class EntityChecks {
   private async checkLog(
     subject: Subject,
     baseSnapshotText: string | undefined,
-    choice = { usesCheckpoint: true },
+    { usesCheckpoint } = { usesCheckpoint: true },
   ): Promise<CheckedLog | ReadFailure> {
     const { context, entityLog } = this;
     const found = baseSnapshotOfRow(subject, baseSnapshotText);
     if (found.kind !== 'found') return found;
     const { baseSnapshot } = found;
-    const latest = await entityLog.chooseStart(subject, baseSnapshot, choice);
+    const latest = await entityLog.chooseStart(subject, baseSnapshot, usesCheckpoint);
     const start =
-      latest.kind === 'start' && this.isLong(latest.start.state, baseSnapshot) ? latest.start : baseSnapshot;
+      latest.kind === 'start' && this.isLong(latest.start, baseSnapshot) ? latest.start : baseSnapshot.state;
     const cut = this.cutOf(subject);
-    if (!covers(cut, start.known))
+    if (!canReach(start, cut))
       return {
         kind: 'compacted',
         detail: 'its base snapshot or checkpoint has events that another region is missing',
@@ -264,23 +263,23 @@ export class EntityChecks {
     const seen = subject.state?.seen ?? emptyVector;
     const history = await checkHistory(context, entityLog, {
       ...subject,
-      start: start.state,
+      start,
       seen,
       cut,
       shouldStop,
     });
     if (history.kind !== 'checked') return history;
-    const replay: Replays['replay'] = (upTo) => {
+    const replay: Replays['replay'] = (upTo, lateActor) => {
       const outlined = { ...subject, outline: history.outlineAt(upTo) };
       const replayed = entityLog.replayFrom(
         outlined,
         { start, baseSnapshot },
-        { kind: 'state', upTo },
+        { kind: 'state', upTo, lateActor },
         { shouldStop },
       );
       return orFailed(context.telemetry, subject.entity, replayed);
     };
-    return { kind: 'checked', history, baseSnapshot, replay, skipsCheckpoint: start === baseSnapshot };
+    return { kind: 'checked', history, baseSnapshot, replay, skipsCheckpoint: start === baseSnapshot.state };
   }
 
   /** The digest of an entity at the cut. It trusts the row, so a row that seems wrong is only a suspect: `examine` decides. */
@@ -299,14 +298,14 @@ export class EntityChecks {
     const { baseSnapshot } = found;
     const cut = this.cutOf(subject);
     const isLong = this.isLong(state, baseSnapshot);
-    const from = await entityLog.chooseStart(subject, baseSnapshot, { usesCheckpoint: isLong });
-    if (from.kind !== 'start' || !covers(cut, from.start.known)) return suspect;
+    const from = await entityLog.chooseStart(subject, baseSnapshot, isLong);
+    if (from.kind !== 'start' || !canReach(from.start, cut)) return suspect;
 
     const options = { history, usesCheckpoint: !isDeep || isLong, shouldStop: this.timeLimit() };
     const replay: Replays['replay'] = (upTo) => this.replay({ ...subject, present: state }, upTo, options);
     const atCut = await replay(cut);
     if (atCut.kind !== 'replayed') return suspect;
-    const digest = this.digestOf(atCut.checkpoint.state);
+    const digest = this.digestOf(atCut.state);
     const skipsCheckpoint = !options.usesCheckpoint && !history;
     const { kind } = await this.judge(subject, digest, { baseSnapshot, replay, skipsCheckpoint });
     return { digest, isCorrect: kind === 'correct' };
@@ -315,16 +314,10 @@ export class EntityChecks {
   /** Reads the histories that are shorter than a page together. @returns by id */
   private async shortHistories(subjects: readonly Subject[]): Promise<ReadonlyMap<string, History>> {
     const requests = subjects.flatMap((subject) =>
-      subject.state
-        ? { ...subject, present: subject.state, upTo: this.cutOf(subject), eventsMax: firstPageEvents - 1 }
-        : [],
+      subject.state ? { ...subject, present: subject.state, upTo: this.cutOf(subject) } : [],
     );
-    const results = await this.entityLog.histories(requests, eventPage.bytesMax);
-    return new Map(
-      requests.flatMap(({ entity }, at) =>
-        results[at]?.kind === 'events' ? [[entity.id, results[at]]] : [],
-      ),
-    );
+    const results = await this.entityLog.shortHistories(requests);
+    return new Map(requests.flatMap(({ entity }, at) => (results[at] ? [[entity.id, results[at]]] : [])));
   }
 
   /** @param atCut the digest of the replay at the cut */
@@ -333,7 +326,7 @@ export class EntityChecks {
     if (!row || !state) return verdict(!row && atCut === '');
     if (state.events === 0 || !this.hasColumnsOf(subject, row, state)) return { kind: 'wrong' };
     // A row that is missing events of its base snapshot cannot be replayed.
-    if (!covers(state.seen, replays.baseSnapshot.known)) return { kind: 'wrong' };
+    if (!canReach(replays.baseSnapshot.state, state.seen)) return { kind: 'wrong' };
     const digest = this.digestOf(state);
     const ofRow = covers(this.cutOf(subject), state.seen)
       ? verdict(digest === atCut)
@@ -359,7 +352,7 @@ export class EntityChecks {
   }
 
   private compare(result: Replayed | ReadFailure, digest: string): Verdict {
-    return result.kind === 'replayed' ? verdict(this.digestOf(result.checkpoint.state) === digest) : result;
+    return result.kind === 'replayed' ? verdict(this.digestOf(result.state) === digest) : result;
   }
 
   /** @returns whether the time for one entity is over */

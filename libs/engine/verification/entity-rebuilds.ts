@@ -87,9 +87,7 @@ export class EntityRebuilds {
           ? undefined
           : { state: baseSnapshot, events: newBaseSnapshot.state.events },
     };
-    const isReplaced = await checkpoints.whileRepairing(key, () =>
-      log.verification.replaceEntity(replacement),
-    );
+    const isReplaced = await checkpoints.whileRepairing(() => log.verification.replaceEntity(replacement));
     if (!isReplaced) throw changed;
     if (state.events >= this.context.limits.checkpointEvents) checkpoints.grown(shard.shard, entity, state);
   }

@@ -109,7 +109,7 @@ async function compactEvents(world: MemoryWorld, id: string, inRegions = regions
   const shard = world.shardOf('likes', id);
   for (const database of inRegions.map((region) => world.databases.get(region)!)) {
     const state = decodeEntity(JSON.parse(database.entities.get(`likes/${id}`)!.state) as Json);
-    const baseSnapshot = canonicalText(encodeBaseSnapshot({ state, known: state.seen, untilMillis: 0 }));
+    const baseSnapshot = canonicalText(encodeBaseSnapshot({ state, untilMillis: 0 }));
     const change = {
       entity,
       baseSnapshot,
@@ -593,6 +593,42 @@ describe('a repair', () => {
     expect(await repair(world, 'a')).toBe('repaired');
     expect(await found(world, deep)).toEqual({});
   });
+
+  it.each([0, 100])(
+    'makes regions equal after a removal with a wrong total, and %i earlier events',
+    async (count) => {
+      const world = await worldWith(['a']);
+      for (let at = 0; at < count; at += 1) await like(world, 'us');
+      await world.converged();
+      const { entities } = world.databases.get('eu')!;
+      const row = rowOf(world, 'a');
+      entities.set('likes/a', { ...row, state: row.state.replace(/"us~1":\[\d+,(?=\d+,\d+,0\])/, '$&9') });
+      await world.restart('eu');
+      await world.clock.advance(4_000);
+      // The delete carries the damaged total of us, and removes the damaged run in eu.
+      world.links.isolate('eu', ['us', 'ap']);
+      await like(world, 'eu', 'a', { kind: 'delete', operations: [] });
+      await like(world, 'us');
+      await world.clock.advance(100);
+      world.links.healAll();
+      await world.converged();
+      const counts = async (): Promise<Set<unknown>> => {
+        const all = new Set();
+        for (const region of regions) all.add(await likesIn(world, region));
+        return all;
+      };
+      expect((await counts()).size).toBe(2);
+
+      // A replay takes the delete first, as eu did.
+      for (const request of [shallow, deep])
+        expect(await found(world, request)).toEqual({ 'us a': 'order', 'ap a': 'order' });
+      const states = [];
+      for (const region of regions) states.push(await repair(world, 'a', {}, region));
+      expect(states).toEqual(['repaired', 'sound', 'repaired']);
+      expect(await counts()).toEqual(new Set([1]));
+      expect(await found(world, deep)).toEqual({});
+    },
+  );
 
   it('restores the log first, and takes only the event that the chain names', async () => {
     const world = await worldWith(['a'], { regions: ['ap', 'us', 'eu'] });

@@ -18,7 +18,7 @@ export function buildWrites(
     owned: { horizon, owners, workQueue },
     replication: { ackTracker, stable },
     antiEntropy: { cursors },
-    escrow: { decider, leasedWrites, transfers },
+    escrow: { decider, transfers },
     consensus: { majority, strongCommands },
     reads: { sessions },
     lifecycle,
@@ -52,7 +52,6 @@ export function buildWrites(
     sessions,
     stable,
     transfers,
-    leasedWrites,
     ackTracker,
     router: commandRouter,
   });

@@ -6,7 +6,6 @@ import { unstableDependencies } from '@atoll/core/sessions/dependencies.js';
 import { combineSessions, withCursors, type SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { EscrowTransfers } from '../escrow/escrow-transfers.js';
-import type { LeasedWrites } from '../escrow/leased-writes.js';
 import { isComplete } from '../escrow/command-decider.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
@@ -33,7 +32,6 @@ export interface CommandHandlerParts {
   readonly sessions: Sessions;
   readonly stable: (shard: number) => VersionVector;
   readonly transfers: Pick<EscrowTransfers, 'hasEscrow'>;
-  readonly leasedWrites: LeasedWrites;
   readonly router: Pick<CommandRouter, 'waitForMajority' | 'decide'>;
   readonly ackTracker: AckTracker;
 }
@@ -82,7 +80,7 @@ export class CommandHandler {
     return new Promise((resolve, reject) => {
       if (sender === 'client') {
         this.parts.lifecycle.requireServing();
-        validateCommand(command, { types: this.context.types, leasedWrites: this.parts.leasedWrites });
+        validateCommand(command, { types: this.context.types });
       }
       const answer = new Answer(this.context, this.parts.admission, command, resolve, reject);
       try {
@@ -106,7 +104,7 @@ export class CommandHandler {
   /** Checks everything that needs no state of an entity. @throws OperatingError */
   private identify(command: Command, { acks, maxWaitMillis, failsFast }: WriteOptions): Write {
     const { clock, timing, hashing, log, allRegions, random, types } = this.context;
-    const { horizon, leasedWrites, sessions, stable } = this.parts;
+    const { horizon, sessions, stable } = this.parts;
     const deadlineMillis = clock.monotonicMillis() + maxWaitMillis;
     const isLocal = acks === undefined || acks === 'local';
     const acksNeeded = isLocal
@@ -122,7 +120,7 @@ export class CommandHandler {
       sessionVector: session.get(shard),
       dependencies: causal ? unstableDependencies(session, stable) : undefined,
       acks,
-      needsAcks: acksNeeded > 0 || leasedWrites.usesLease(command),
+      needsAcks: acksNeeded > 0,
     };
     const prepared = prepareCommand(command, preparation, hashing);
     return { command, shard, session, acksNeeded, deadlineMillis, failsFast, prepared };

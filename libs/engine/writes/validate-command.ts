@@ -7,7 +7,6 @@ import { entityIdLengthMax, isEntityRef } from '@atoll/core/events/event-codec.j
 import { entityKey, groupSizeMax, type EntityRef } from '@atoll/core/events/event.js';
 import { mutationIdLengthMax, originOf } from '@atoll/core/events/mutation-id.js';
 import { partitionKey, shardOfEntity } from '@atoll/core/events/sharding.js';
-import type { LeasedWrites } from '../escrow/leased-writes.js';
 import type { Clock } from '../ports/clock.js';
 import type { Command, CommandPart } from '../ports/commands.js';
 import type { Timing } from '../ports/limits.js';
@@ -15,7 +14,6 @@ import type { MutationHorizon } from '../shard/known-mutations.js';
 
 export interface CommandRules {
   readonly types: EntityTypes;
-  readonly leasedWrites: Pick<LeasedWrites, 'usesLease' | 'mixesFields'>;
 }
 
 /**
@@ -66,7 +64,7 @@ export function validateForwarded(
 const partsOf = (command: Command): readonly CommandPart[] =>
   command.also ? [command, ...command.also] : [command];
 
-function validateParts(command: Command, { types, leasedWrites }: CommandRules): void {
+function validateParts(command: Command, { types }: CommandRules): void {
   const parts = partsOf(command);
   const isAtomic = !command.isDryRun;
   if (!isAtomic && parts.some(({ entity }) => entityKey(entity) !== entityKey(command.entity)))
@@ -77,12 +75,6 @@ function validateParts(command: Command, { types, leasedWrites }: CommandRules):
         'too_large',
         `an entity id has at most ${entityIdLengthMax} UTF-16 code units`,
       );
-  for (const [index, part] of parts.entries()) {
-    const isWithOthers = isAtomic && parts.length > 1 && leasedWrites.usesLease(part);
-    if (!isWithOthers && !leasedWrites.mixesFields(part)) continue;
-    const detail = 'a bounded counter with an escrow lease changes alone, or with others of its entity';
-    throw rejection('invalid_value', `${pathOf(command, index)}/operations`, detail);
-  }
   if (command.also && isAtomic) checkAtomicChange(parts, types);
 }
 

@@ -1,8 +1,7 @@
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { parseDot } from '@atoll/core/clocks/dot.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
-import { newMutationId } from '@atoll/client';
-import { boundedCounter, counter, defineAtoll, entity } from '@atoll/schema';
+import { counter, defineAtoll, entity } from '@atoll/schema';
 import { hashToShard } from '@atoll/core/events/sharding.js';
 import { feedClientsMax, pageSizeMax } from '@atoll/api/limits.js';
 import { errorCatalogue } from '@atoll/api/error-catalogue.js';
@@ -20,7 +19,6 @@ useFastClock();
 
 const tokens = [{ role: 'read', name: 'reader', token: 'the-token-of-a-reader-only' }] as const;
 const payment = entity({ fields: { state: counter() }, consistency: 'strong' });
-const ticket = entity({ fields: { left: boundedCounter({ min: 0, escrowLease: { millis: 1_000 } }) } });
 const account = entity({
   fields: { balance: counter() },
   consistency: 'strong',
@@ -31,7 +29,6 @@ const carts = defineAtoll({
   entities: {
     ...apiSchema.entities,
     payment,
-    ticket,
     account,
     bench,
     memo: entity({ fields: bench.fields }),
@@ -43,7 +40,6 @@ const otherCarts = defineAtoll({
     cart: apiSchema.entities.cart,
     memo: entity({ fields: bench.fields, onDelete: 'delete-wins' }),
     payment,
-    ticket,
     account,
   },
 });
@@ -251,46 +247,6 @@ const scenarios: Partial<Record<ErrorCode, () => Promise<TestResponse>>> = {
     return stock('reserved', { op: 'confirm', reservation: body.dot });
   },
   reservation_in_other_region: () => stock('reserved', { op: 'cancel', reservation: 'eu~1:0:1' }),
-  async escrow_lapsed() {
-    apiServers.cut();
-    const response = await counted(
-      base.us,
-      'ticket',
-      { op: 'increment', by: 1 },
-      { 'atoll-max-wait': '300' },
-    );
-    apiServers.heal();
-    return response;
-  },
-  mutation_id_of_other_region: () =>
-    counted(base.us, 'ticket', { op: 'increment', by: 1 }, { 'idempotency-key': newMutationId('eu') }),
-  async escrow_revoked() {
-    // Two regions cannot revoke by lease.
-    const servers = await MemoryApiServers.started([], { us: carts, eu: carts, ap: carts });
-    try {
-      const [us, eu] = [(await servers.listen('us')).base, (await servers.listen('eu')).base];
-      const patient = { 'atoll-max-wait': '30000' };
-      const sell = (key: string, headers: Record<string, string>) =>
-        counted(eu, 'ticket', { op: 'spend', by: 2 }, { ...headers, 'idempotency-key': key });
-      // eu stores a sale that no other region receives. On a busy machine its lease can end before that.
-      const key = await vi.waitFor(
-        async () => {
-          servers.links.healAll();
-          await counted(eu, 'ticket', { op: 'increment', by: 5 }, { ...patient, 'atoll-acks': 'all' });
-          servers.links.isolate('eu', ['us', 'ap']);
-          const key = newMutationId('eu');
-          expect((await sell(key, { 'atoll-max-wait': '300' })).body.detail).toContain('is stored');
-          return key;
-        },
-        { timeout: apiServerStartMillisMax },
-      );
-      expect((await counted(us, 'ticket', { op: 'spend', by: 5 }, patient)).status).toBe(200);
-      servers.links.healAll();
-      return await sell(key, patient);
-    } finally {
-      await servers.stop();
-    }
-  },
   async clock_out_of_bounds() {
     apiServers.wallAheadMillis = 3_600_000;
     const response = await patch('early', { coupon: 'A' });

@@ -1,18 +1,33 @@
 import { expect, test } from 'vitest';
 import type { EventLog } from '@atoll/engine/ports/event-log.js';
+import type { MutationRow } from '@atoll/engine/ports/stores/mutation-store.js';
 import { cart, mutationRow, otherActor, Writer } from './fixtures.js';
 
 type Opened = () => { readonly log: EventLog; readonly other: EventLog };
 
 /** Kafka offsets and mutations. */
 export function bookkeepingContract(opened: Opened): void {
-  test('replaces the record of an idempotency key when its region used the key again', async () => {
+  test('keeps the record of each use of a received idempotency key, and discards them one by one', async () => {
+    const { log } = opened();
+    const writer = await Writer.of(log);
+    const [first, second, third] = [1, 2, 3].map((seq) =>
+      mutationRow({ actor: otherActor, seq }, { id: 'k', createdMillis: 1_800_000_000_000 + seq }),
+    ) as [MutationRow, MutationRow, MutationRow];
+    const stored = async () => (await log.entities.prepare({ entities: [], mutations: ['k'] })).mutations;
+    await writer.write({ receivedKeys: [first] });
+    await writer.write({ receivedKeys: [second, third] });
+    expect(await stored()).toEqual([first, second, third]);
+    await writer.write({ discardedMutations: [second] });
+    expect(await stored()).toEqual([first, third]);
+  });
+
+  test('replaces the record of an idempotency key that its region used again at the same time', async () => {
     const { log } = opened();
     const writer = await Writer.of(log);
     const first = mutationRow({ actor: otherActor, seq: 1 }, { id: 'k' });
     const second = mutationRow(
       { actor: otherActor, seq: 9 },
-      { id: 'k', entity: cart('2'), digest: 'other' },
+      { id: 'k', entity: cart('2'), digest: 'other', createdMillis: first.createdMillis },
     );
     await writer.write({ receivedKeys: [first] });
     await writer.write({ receivedKeys: [second] });

@@ -5,12 +5,12 @@ import { declaredField } from '@atoll/core/entity/declared-fields.js';
 import { encodeEntity, storedValue } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { IndexDefinition } from '@atoll/core/entity/index-definition.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type { EventLog } from '@atoll/engine/ports/event-log.js';
 import type { IndexPage, IndexQuery } from '@atoll/engine/ports/stores/index-store.js';
 import { defineAtoll, entity, type Fields, type IndexSchema } from '@atoll/schema';
 import { eventOf } from '../../properties/make-event.js';
+import { replayLog } from '../../properties/replay-log.js';
 
 /** The type `cart` with one index, named `it`. */
 export function indexedCart(
@@ -35,7 +35,7 @@ export function rowAfter(type: EntityType, id: string, ...operations: readonly F
     if (decision.kind === 'rejected') throw new Error(decision.detail);
     return { ...eventOf(dot), changes: [{ fieldKey, change: policy.writeChange(decision.change) }] };
   });
-  const state = rebuildFromLog(type, events.length > 0 ? events : [eventOf('us:1')]);
+  const state = replayLog(type, events.length > 0 ? events : [eventOf('us:1')]);
   return {
     entity: { type: type.name, id },
     shard: 0,

@@ -11,10 +11,10 @@ import { openFaultHarness, type FaultHarness } from './fault-harness.js';
 const minute = 60_000;
 const regions = ['us', 'eu', 'ap'] as const;
 const increments = sized({ short: 4_000, full: 50_000 });
-/** Written while a region is away, so that nothing becomes stable. More than a batch rebuilds an entity from. */
+/** Written while a region is away, so that nothing becomes stable. */
 const incrementsWithoutRegion = sized({ short: 2_500, full: 15_000 });
 const batchSize = 500;
-/** Stored events that one operation may read in each region. */
+/** Stored events that each region may read during one operation. A checkpoint may be computed meanwhile. */
 const eventsReadMax = 2_000;
 const wait = { maxWaitMillis: 30_000 };
 const viral = { type: 'tally', id: 'viral' };
@@ -74,7 +74,13 @@ async function checkpointEvents(region: string): Promise<number> {
 /** The number of stored events that each region read for an operation, until all regions had applied it. */
 async function eventsReadFor(operation: () => Promise<unknown>): Promise<readonly number[]> {
   const read = () =>
-    Promise.all(regions.map((region) => harness.counter(region, 'rebuild_events_read_total')));
+    Promise.all(
+      regions.map(
+        async (region) =>
+          (await harness.counter(region, 'events_replayed_total')) +
+          (await harness.counter(region, 'attempts_read_total')),
+      ),
+    );
   const before = await read();
   await operation();
   await awaitConvergence(harness.clients, 2 * minute);
@@ -107,7 +113,7 @@ it(
 );
 
 it(
-  'applies changes of other entities while a region is away and a long history is read',
+  'applies changes of other entities while a region is away and a command of a long history is retried',
   async () => {
     await harness.kill('ap');
     const before = Number((await countIn('us')) ?? 0);

@@ -1,5 +1,4 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { newMutationId } from '@atoll/client';
 import { readTopology } from '@atoll/client/admin';
 import { retryCall } from '@atoll/client/internal';
 import { cutBetween, healBetween } from '@atoll/devstack/links.js';
@@ -113,60 +112,3 @@ it(
   },
   sized({ short: 6, full: 12 }) * minute,
 );
-
-const ticket = { type: 'ticket', id: 't' };
-
-/** Returns `ok` or the error code. */
-async function changeTicket(
-  region: string,
-  op: string,
-  by: number,
-  mutationId = newMutationId(region),
-): Promise<string> {
-  const options = { mutationId, maxWaitMillis: 3_000 };
-  return harness
-    .client(region)
-    .change(ticket, { operations: [{ field: 'left', op, by }] }, options)
-    .then(
-      () => 'ok',
-      (error: unknown) => String((error as { readonly code?: string }).code),
-    );
-}
-
-/** Retries one command. An attempt that fails may be stored, and a new command would not find its units any more. */
-async function untilTicketChanged(region: string, op: string, by: number): Promise<void> {
-  const mutationId = newMutationId(region);
-  await until(async () => (await changeTicket(region, op, by, mutationId)) === 'ok');
-}
-
-async function ticketsLeft(region: string): Promise<unknown> {
-  const read = await harness
-    .client(region)
-    .read(ticket, { maxWaitMillis: 1_000 })
-    .catch(() => undefined);
-  return (read?.value as { readonly left?: { readonly value: number } } | null | undefined)?.left?.value;
-}
-
-const everyRegionHas = async (count: unknown): Promise<boolean> =>
-  (await Promise.all(regions.map(ticketsLeft))).every((left) => left === count);
-
-it('INV-12: a paused region spends nothing of its revoked escrow when it resumes', async () => {
-  // Heartbeats must arrive well within the lease of the escrow, which is one second.
-  await harness.setLatency('none');
-  await untilTicketChanged('eu', 'increment', 50);
-  const all = await ticketsLeft('eu');
-  await until(() => everyRegionHas(all));
-  const paused = harness.service('eu');
-  paused.signal('SIGSTOP');
-  try {
-    // These requests wait in the socket. The process handles them before it knows of the revocation.
-    const early = Promise.all(Array.from({ length: 5 }, () => changeTicket('eu', 'spend', 10)));
-    await untilTicketChanged('us', 'spend', Number(all));
-    paused.signal('SIGCONT');
-    const late = Promise.all(Array.from({ length: 5 }, () => changeTicket('eu', 'spend', 10)));
-    expect([...(await early), ...(await late)]).not.toContain('ok');
-    await until(() => everyRegionHas(0));
-  } finally {
-    paused.signal('SIGCONT');
-  }
-}, 90_000);

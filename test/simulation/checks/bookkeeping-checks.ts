@@ -7,7 +7,7 @@ import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { storedEntities } from './commit-checks.js';
 import type { ObservedWorld } from './observed-world.js';
 
-/** `undefined` if all reservations and revocations have ended, and each region that is not drained has a share of each counter that it declares. */
+/** `undefined` if all reservations have ended, and each region that is not drained has a share of each counter that it declares. */
 export function whyNotSettled(world: ObservedWorld): string | undefined {
   const { databases } = world;
   for (const database of databases) {
@@ -18,8 +18,7 @@ export function whyNotSettled(world: ObservedWorld): string | undefined {
         if (!isBoundedCounter(policy)) continue;
         const name = `${field} of ${entityKey(entity)} in ${region}`;
         if (escrow.reservations.length > 0) return `${name} has a reservation`;
-        if (escrow.revocations.pending.length > 0) return `${name} has a pending revocation`;
-        if (database.isDrained || type.consistency === 'strong' || policy.leaseMillis !== undefined) continue;
+        if (database.isDrained || type.consistency === 'strong') continue;
         const declared = world.declaredIn(region)?.get(type.name);
         if (!declared || !declaredName(declared, field)) continue;
         const fairShare = Math.floor(
@@ -27,8 +26,7 @@ export function whyNotSettled(world: ObservedWorld): string | undefined {
         );
         const unitsOf = ({ identity }: MemoryDatabase) =>
           balanceOf(escrow, policy.initialEscrow, identity.region, 'spend');
-        const canGet =
-          state.liveUpdates.size > 0 && fairShare > 0 && databases.some((one) => unitsOf(one) > fairShare);
+        const canGet = state.exists && fairShare > 0 && databases.some((one) => unitsOf(one) > fairShare);
         if (canGet && unitsOf(database) < Math.max(1, Math.floor(fairShare / 4)))
           return `${name} has no share`;
       }

@@ -6,6 +6,7 @@ import {
   emptyVector,
   includes,
   seqOf,
+  withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
@@ -18,14 +19,15 @@ import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { everyField, openConflicts } from '@atoll/core/conflicts/conflicts.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
-import { decodeEntity, storedValue, type EntityState } from '@atoll/core/entity/entity-state.js';
+import { decodeEntity, emptyEntity, storedValue, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import type { Head } from '@atoll/core/entity/heads.js';
 import { balanceOf, regionsWithEscrow, type Escrow } from '@atoll/core/crdt/escrow/escrow.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import { lastCompactedVector } from '@atoll/engine/ports/stores/compaction-store.js';
 import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
+import { replayLog } from '../../properties/replay-log.js';
 import { testHashing } from '../harness/memory-auth.js';
 import { findSeq, type MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { typesOfRelease, type Release } from '../world/entity-types.js';
@@ -82,10 +84,9 @@ export class CommitChecks {
       const state = decodeEntity(parseJson(row.state) as Json);
       checkBounds(`${name} in ${region}`, type, state);
       if (nonNullTypes.includes(type.name)) checkNonNull(row.entity, entityValue(type, state));
-      const isOfClient = ([actor, seq]: [string, number]): boolean =>
-        !this.bookkeeping.has(formatDot({ actor, seq }, part.shard));
+      const isOfClient = ({ dot }: Head): boolean => !this.bookkeeping.has(formatDot(dot, part.shard));
       check(
-        row.value === null || [...state.liveUpdates].some(isOfClient),
+        row.value === null || state.heads.some(isOfClient),
         `§11: ${name} exists in ${region} without the write of a client`,
       );
       checkConflictCounts(`${name} in ${region}`, row, type, state);
@@ -117,15 +118,7 @@ export function checkNonNull(entity: EntityRef, value: JsonObject | undefined): 
 }
 
 /** Clients of the simulation cancel no reservations. */
-const bookkeepingKinds: readonly unknown[] = [
-  'claim',
-  'transfer',
-  'cancel',
-  'propose',
-  'vote',
-  'withdraw',
-  'revoke',
-];
+const bookkeepingKinds: readonly unknown[] = ['claim', 'transfer', 'cancel', 'revoke'];
 
 /** Does not ask the policies, whose rules it checks. */
 export function isBookkeepingEvent({ changes }: Event): boolean {
@@ -263,13 +256,21 @@ export function replayToPointInTime(
       !left.includes(event) || !later.some((one) => one === event || includes(event.context, one.dot)),
   );
   const reader = { actor: database.identity.actor, isStable: () => true };
-  return { atMillis, value: entityValue(type, rebuildFromLog(type, earlier), reader) };
+  return { atMillis, value: entityValue(type, replayLog(type, earlier), reader) };
 }
 
 /** The events that had seen every erasure (PROTOCOL §17). */
 export function withoutErased(events: readonly Event[]): readonly Event[] {
   const erasures = events.filter(({ erasure }) => erasure !== undefined);
   return events.filter(({ context }) => erasures.every(({ dot }) => includes(context, dot)));
+}
+
+/** Does not use the code of erasures, which it checks. The erased events are only causes of the others. */
+export function replayWithoutErased(type: EntityType, events: readonly Event[]): EntityState {
+  const left = withoutErased(events);
+  const erased = events.filter((event) => !left.includes(event));
+  const seen = erased.reduce((vector, { dot }) => withDot(vector, dot), emptyVector);
+  return replayLog(type, left, { ...emptyEntity, seen });
 }
 
 function replay(database: MemoryDatabase) {
@@ -284,7 +285,7 @@ function replay(database: MemoryDatabase) {
       if (!entity || !type) continue;
       entities.set(key, {
         events,
-        value: canonicalText(storedValue(rebuildFromLog(type, withoutErased(events))) ?? null),
+        value: canonicalText(storedValue(replayWithoutErased(type, events)) ?? null),
       });
     }
   return entities;

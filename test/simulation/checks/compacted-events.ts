@@ -1,7 +1,13 @@
 import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
-import { includes } from '@atoll/core/clocks/version-vector.js';
+import {
+  decodeVector,
+  emptyVector,
+  includes,
+  type VersionVector,
+} from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import { entityKey } from '@atoll/core/events/event.js';
+import type { Json } from '@atoll/core/encoding/json.js';
+import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import { lastCompactedVector } from '@atoll/engine/ports/stores/compaction-store.js';
 import type { DiscardedRow } from '@atoll/engine/ports/stores/shard-store.js';
 import { findSeq, type EventRecord, type MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
@@ -22,6 +28,11 @@ interface CompactedEvent {
 /** It is a further table, which no region reads. So snapshots and copies of the database have it too. */
 export function compactedFrom(database: MemoryDatabase & { compacted?: Compacted }): Compacted {
   return (database.compacted ??= { events: new Map() });
+}
+
+export function baseSnapshotVersion({ baseSnapshots }: MemoryDatabase, entity: EntityRef): VersionVector {
+  const row = baseSnapshots.get(entityKey(entity));
+  return row ? decodeVector((JSON.parse(row.state) as { state: { seen: Json } }).state.seen)! : emptyVector;
 }
 
 /** Runs a compaction, which takes effect before it returns, and remembers what it removes. */

@@ -1,23 +1,17 @@
 import { dotKey, formatDot, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
-import {
-  covers,
-  decodeVector,
-  emptyVector,
-  includes,
-  type VersionVector,
-} from '@atoll/core/clocks/version-vector.js';
+import { covers, includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { everyField, isLeftToUsers, openConflicts, sidesOf } from '@atoll/core/conflicts/conflicts.js';
-import { policyOf } from '@atoll/core/crdt/field-key.js';
+import { commandKey } from '@atoll/core/crdt/attempts.js';
+import { policyOf, scopeOfChange } from '@atoll/core/crdt/field-key.js';
 import { named as withNames, type Named } from '@atoll/core/entity/declared-fields.js';
-import type { Json } from '@atoll/core/encoding/json.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { isErased } from '@atoll/core/entity/erasure.js';
-import { rebuildFromLog } from '@atoll/core/entity/rebuild-from-log.js';
 import { entityKey, type Conflict, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { ConflictQuery, ListedConflict } from '@atoll/engine/ports/conflicts.js';
 import type { HistoryEntry } from '@atoll/engine/reads/event-history.js';
 import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { judgeConflicts, type JudgedWrite } from '@atoll/test/properties/conflict-promise.js';
+import { replayLog } from '../../properties/replay-log.js';
 import {
   check,
   checkConflictCounts,
@@ -26,7 +20,7 @@ import {
   storedEntities,
   withoutErased,
 } from './commit-checks.js';
-import { compactedFrom } from './compacted-events.js';
+import { baseSnapshotVersion, compactedFrom } from './compacted-events.js';
 import { logOf } from './erasure-checks.js';
 import type { EventOrigins } from './event-origins.js';
 import type { ObservedWorld } from './observed-world.js';
@@ -61,7 +55,7 @@ export class ConflictChecks {
     const database = world.databases[0]!;
     this.replayed = storedEntities(database).map(({ entity, type }) => {
       const events = logOf(database, entity);
-      const state = rebuildFromLog(type, events);
+      const state = replayLog(type, events);
       const past = withoutErased(events).flatMap(({ dot, met = [] }) =>
         met.map((one) => ({ ...one, metBy: dot })),
       );
@@ -122,7 +116,7 @@ export class ConflictChecks {
     for (const { entity, seen, events, [state]: named } of this.replayed) {
       const logged = withNames(this.declared.get(entity.type)!, withSidesAmong(withoutErased(events), named));
       const key = entityKey(entity);
-      // Regions write to entities with leases by themselves.
+      // Regions write to bounded counters by themselves.
       if (sources.some(({ entities }) => !covers(seen, seenOf(entities.get(key)!.state)))) continue;
       const compacted = sources.map((database) => baseSnapshotVersion(database, entity));
       const isInHistory = ({ metBy }: Named<LoggedConflict>): boolean =>
@@ -186,11 +180,6 @@ export function checkSidesStored(
   }
 }
 
-function baseSnapshotVersion({ baseSnapshots }: MemoryDatabase, entity: EntityRef): VersionVector {
-  const row = baseSnapshots.get(entityKey(entity));
-  return row ? decodeVector((JSON.parse(row.state) as { state: { seen: Json } }).state.seen)! : emptyVector;
-}
-
 /** Lists show only events of the same entity (rule 9). After a fork, `met` can name the numbers of others. */
 function withSidesAmong(
   events: readonly Event[],
@@ -214,7 +203,7 @@ function textOf({ field, path, kept, lost, metBy }: Named<LoggedConflict>): stri
   return `${[field, ...path].join('/')} (${sides}${metBy ? `, met by ${dotKey(metBy)}` : ''})`;
 }
 
-/** The policies and features that the conflicts of an entity involve. */
+/** The policies and features that the conflicts and retries of an entity involve. */
 function* situationsOf({ type, events, open, past }: Replayed): Iterable<string> {
   for (const { fieldKey } of [...open, ...past])
     yield `conflict of ${fieldKey === everyField ? type.onDelete : policyOf(fieldKey).name}`;
@@ -225,8 +214,24 @@ function* situationsOf({ type, events, open, past }: Replayed): Iterable<string>
     if (events.some((other) => other !== event && other.mutation.id === event.mutation.id))
       yield 'conflict met by a retried command';
   }
+  yield* retriesAmong(left);
   const withDeletes = [...open, ...past].filter(({ fieldKey }) => fieldKey === everyField);
   const sides = new Set(withDeletes.flatMap(sidesOf).map(dotKey));
   for (const { fieldKey } of events.flatMap(({ dot, changes }) => (sides.has(dotKey(dot)) ? changes : [])))
     yield `delete concurrent with ${policyOf(fieldKey).name}`;
+}
+
+function* retriesAmong(events: readonly Event[]): Iterable<string> {
+  const kindOf = ({ kind, changes }: Event): string => {
+    if (kind === 'delete') return kind;
+    return changes.some((change) => scopeOfChange(change).removes !== 'nothing') ? 'removal' : 'write';
+  };
+  for (const attempts of Map.groupBy(events, commandKey).values()) {
+    if (attempts.length < 2) continue;
+    yield `retried ${kindOf(attempts[0]!)}`;
+    for (const event of events.filter((one) => !attempts.includes(one))) {
+      const seen = attempts.filter(({ dot }) => includes(event.context, dot)).length;
+      if (seen > 0 && seen < attempts.length) yield `${kindOf(event)} that had seen only some attempts`;
+    }
+  }
 }

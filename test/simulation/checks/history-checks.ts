@@ -2,7 +2,7 @@ import { checkPlace } from '../../histories/consistency/linearizability.js';
 import { declaredFields } from '@atoll/core/entity/declared-fields.js';
 import { storedValue } from '@atoll/core/entity/entity-state.js';
 import type { PlaceOperation } from '@atoll/demo/history/single-place.js';
-import { dotKey, formatDot, sameDot } from '@atoll/core/clocks/dot.js';
+import { dotKey, formatDot } from '@atoll/core/clocks/dot.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { balancesByRegion, type Escrow } from '@atoll/core/crdt/escrow/escrow.js';
 import type { JsonObject } from '@atoll/core/encoding/json.js';
@@ -110,41 +110,29 @@ export class HistoryChecks {
       const value = storedValue(state);
       for (const { name: field, fieldKey, policy } of countersOf(type.name)) {
         const shown = value?.[fieldKey] ?? 0;
-        if (!isBoundedCounter(policy) || !value?.[fieldKey])
-          this.checkCounter(entity, field, Number(shown), new Set());
+        if (!isBoundedCounter(policy) || !value?.[fieldKey]) this.checkCounter(entity, field, Number(shown));
         else {
           const { value: free, reserved = 0 } = shown as {
             readonly value: number;
             readonly reserved?: number;
           };
           const escrow = state.fields.get(fieldKey) as Escrow;
-          const { discarded } = escrow.revocations;
           const held = sum([...balancesByRegion(escrow, policy.initialEscrow, 'spend').values()].map(Number));
           check(
             type.consistency === 'strong' || reserved > 0 || held === free - policy.bounds.min,
             `INV-12: ${fieldKey} of ${entityKey(entity)} is ${free}, and the regions hold ${held} units`,
           );
-          // Of a retried command, the canonical attempt counts.
-          const undone = [...discarded].filter((dot) =>
-            sameDot(state.attempts.get(dotKey(dot))?.[0] ?? dot, dot),
-          );
-          this.checkCounter(entity, field, free + reserved, new Set(undone.map(dotKey)));
+          this.checkCounter(entity, field, free + reserved);
         }
       }
     }
   }
 
-  /**
-   * INV-12: sales count as clients saw them. A revocation of escrow may undo only a command that no surviving database has
-   * acknowledged. So the bounds of the counter hold for the clients too.
-   */
-  private checkCounter(entity: EntityRef, field: string, value: number, undone: ReadonlySet<string>): void {
-    const counted = this.history.commands.filter((sent) => {
-      const records = this.recordsOf(sent);
-      return (
-        this.mustCount(sent) || (records.length > 0 && !records.some(({ dot }) => undone.has(dotKey(dot))))
-      );
-    });
+  /** INV-12: sales count as clients saw them. So the bounds of the counter hold for the clients too. */
+  private checkCounter(entity: EntityRef, field: string, value: number): void {
+    const counted = this.history.commands.filter(
+      (sent) => this.mustCount(sent) || this.recordsOf(sent).length > 0,
+    );
     const expected = sum(counted.map((sent) => amountOf(sent, entity, field)));
     check(
       value === expected,

@@ -8,7 +8,6 @@ import { isBookkeeping } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type Event } from '@atoll/core/events/event.js';
 import type { PublishedRecord } from '@atoll/core/events/published-event.js';
 import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
-import { isDiscarded } from '@atoll/engine/shard/escrow-fields.js';
 import { testHashing } from '../harness/memory-auth.js';
 import { findSeq, type MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { commonTypes, unlistedFields } from '../world/entity-types.js';
@@ -99,7 +98,7 @@ export function checkValuesPublished(
 export function checkPublishedCommands(world: ObservedWorld, run: RunFacts): void {
   const database = world.databases[0]!;
   const { hasLosses, hasMoves } = run;
-  for (const { entity, type, state } of storedEntities(database)) {
+  for (const { entity, type } of storedEntities(database)) {
     if (!commonTypes.has(entity.type)) continue;
     const log = logOf(database, entity);
     const records = world.regions
@@ -117,7 +116,7 @@ export function checkPublishedCommands(world: ObservedWorld, run: RunFacts): voi
           `§19: ${data.actor} has published a write of ${entityKey(entity)} that is not in the log`,
         );
     for (const event of withoutErased(log)) {
-      if (event.erasure !== undefined || isDiscarded(type, state, event.dot)) continue;
+      if (event.erasure !== undefined) continue;
       if (isBookkeeping(event) && !event.domainEvent) continue;
       checkCommand(world, event, byId.get(idOf(event)) ?? [], run);
     }

@@ -1,11 +1,9 @@
 import { dotKey, formatDot, type Dot } from '@atoll/core/clocks/dot.js';
-import { decodeVector } from '@atoll/core/clocks/version-vector.js';
-import type { JsonObject } from '@atoll/core/encoding/json.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
 import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { check } from './commit-checks.js';
-import { compactedFrom } from './compacted-events.js';
+import { baseSnapshotVersion, compactedFrom } from './compacted-events.js';
 import type { ObservedWorld } from './observed-world.js';
 
 /** Watermarks follow each other no sooner than the rounds of retention do, by the fastest clock. */
@@ -39,13 +37,16 @@ export class RetentionChecks {
    */
   checkCompaction(database: MemoryDatabase, { shard, events, entities }: Compaction): void {
     for (const dot of events) this.checkAge(database, { shard, dot, watermarks: 4 }, 'compacts');
-    for (const key of entities.map(entityKey)) {
-      const baseSnapshot = JSON.parse(database.baseSnapshots.get(key)?.state ?? '{"known":{}}') as JsonObject;
-      for (const [actor, seq] of decodeVector(baseSnapshot['known'])!) {
+    for (const entity of entities) {
+      for (const [actor, seq] of baseSnapshotVersion(database, entity)) {
         const dot = { actor, seq };
         // An erasure ends the history at once.
         if (!database.shard(shard).erasures.has(dotKey(dot)))
-          this.checkAge(database, { shard, dot, watermarks: 3 }, `ends the history of ${key} at`);
+          this.checkAge(
+            database,
+            { shard, dot, watermarks: 3 },
+            `ends the history of ${entityKey(entity)} at`,
+          );
       }
     }
   }

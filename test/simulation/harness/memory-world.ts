@@ -109,7 +109,6 @@ export class MemoryWorld {
   /** Regions whose databases answer reads and renew leases, but store nothing more. */
   readonly fullDisks = new Set<string>();
   private readonly pausedReads = new Map<string, Promise<void>>();
-  private readonly pausedHistories = new Map<string, Promise<void>>();
   /** Number of `EntityStore.prepare` calls per region. */
   readonly prepareCalls = new Map<string, number>();
   /** Consensus requests that arrived in another region, in order. */
@@ -244,6 +243,7 @@ export class MemoryWorld {
       address,
       types,
       allRegions: this.network.regions,
+      closedRegions: this.options.regions.filter((one) => !this.network.regions.includes(one)),
       ...(this.options.voters && { voters: this.options.voters }),
       preferredLeader: this.options.preferredLeader,
       protocol: protocols?.get(name) ?? protocols?.get(region),
@@ -295,19 +295,13 @@ export class MemoryWorld {
     });
   }
 
-  /** Event log whose `prepare` and `entityEventRows` wait while they are paused. */
+  /** Event log whose `prepare` waits while it is paused. */
   private withPausableReads(region: string, log: MemoryEventLog): MemoryEventLog {
     const prepare = log.entities.prepare.bind(log.entities);
     log.entities.prepare = async (wanted) => {
       await this.pausedReads.get(region);
       this.prepareCalls.set(region, (this.prepareCalls.get(region) ?? 0) + 1);
       return prepare(wanted);
-    };
-    const entityEventRows = log.events.entityEventRows.bind(log.events);
-    log.events.entityEventRows = async (ranges, size) => {
-      const keys = [region, ...ranges.map(({ entity }) => `${region} ${entity.id}`)];
-      await keys.map((key) => this.pausedHistories.get(key)).find((paused) => paused !== undefined);
-      return entityEventRows(ranges, size);
     };
     return log;
   }
@@ -328,11 +322,6 @@ export class MemoryWorld {
   /** Delays the reads before each batch until the returned function is called. */
   pauseReads(region: string): () => void {
     return pause(this.pausedReads, region);
-  }
-
-  /** Delays reads of the history of all entities, or of one, until the returned function is called. */
-  pauseHistories(region: string, entityId?: string): () => void {
-    return pause(this.pausedHistories, entityId === undefined ? region : `${region} ${entityId}`);
   }
 
   /** Delays records from the region's cluster until the returned function is called. */

@@ -102,9 +102,9 @@ export type DamageKind = keyof typeof damages;
 /** The key of a field in JSON, with any policy. */
 const keyPattern = (field: string): string => `"${field}:[^"]+":`;
 
-/** In the text of a state or a base snapshot. */
+/** Raises the running total of one actor, in the text of a state or a base snapshot. */
 export const raiseCounter = (text: string, field: string): string =>
-  text.replace(new RegExp(`${keyPattern(field)}\\{"[^"]+":\\[?`), '$&9');
+  text.replace(new RegExp(`${keyPattern(field)}\\[?\\{"[^"]+":\\[\\d+,`), '$&9');
 
 /** In the text of an event. */
 export const raiseIncrement = (text: string): string => text.replace('"by":', '$&7');

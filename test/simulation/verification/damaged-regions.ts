@@ -135,11 +135,11 @@ export class DamagedRegions {
 
   private plan(): readonly Planned[] {
     const { world, swarm, random } = this;
-    // Regions renew leases, and request shares of a stock that a write has brought back. Such a write can replace the damage, or
+    // Regions request shares of a bounded counter that a write has brought back. Such a write can replace the damage, or
     // be decided on a wrong row.
     const isWrittenByRegions = (entity: EntityRef): boolean =>
-      entity.type === 'ticket' ||
-      (entity.type === 'stock' && !world.databases[0]!.entities.get(entityKey(entity))?.value);
+      ['stock', 'ticket'].includes(entity.type) &&
+      !world.databases[0]!.entities.get(entityKey(entity))?.value;
     const used = [...new Map(swarm.entities.map((entity) => [entityKey(entity), entity])).values()].filter(
       (entity) => !isWrittenByRegions(entity),
     );
@@ -220,7 +220,6 @@ export class DamagedRegions {
     );
   }
 
-  /** No command is sent to two regions: its second attempt would rebuild the row. */
   private async writeBusy(region: string, random: SeededRandom): Promise<void> {
     const { world } = this;
     for (; this.isWriting; await world.pause(random.between(10, 150) * world.regions.length)) {

@@ -1,8 +1,10 @@
 import { OperatingError } from '@atoll/core/errors.js';
+import { entityKey, type Event } from '@atoll/core/events/event.js';
 import type { Finding } from '@atoll/engine/ports/verification.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
-import { check } from '../checks/commit-checks.js';
+import { check, storedEntities } from '../checks/commit-checks.js';
+import { logOf } from '../checks/erasure-checks.js';
 import type { SimWorld } from '../world/sim-world.js';
 
 const commandMillisMax = 30_000;
@@ -45,6 +47,43 @@ export async function verifyUndamaged(world: SimWorld, region: string): Promise<
   const { findings, whyIncomplete } = await verifyRegions(world, region, true);
   check(findings.length === 0, `INV-4: a verification finds ${JSON.stringify(findings)}`);
   return whyIncomplete;
+}
+
+/**
+ * An event that had seen the lost branch of a fork can carry wrong totals, so the order of arrival can matter (PROTOCOL §4). The operator
+ * repairs these entities. A verification must find no others.
+ *
+ * @returns why that is not finished
+ */
+export async function repairWrongTotals(world: SimWorld): Promise<string | undefined> {
+  const { observer, databases, regions } = world;
+  if (!observer.isForked) return undefined;
+  const database = databases[0]!;
+  const carriesNumbers = ({ carried, deleteCount, changes }: Event): boolean =>
+    [carried, deleteCount, ...changes.map((change) => change.carried)].some((one) => one !== undefined);
+  const suspected = storedEntities(database)
+    .filter(({ entity }) =>
+      observer.origins.onLostBranch(database, logOf(database, entity)).some(carriesNumbers),
+    )
+    .map(({ entity }) => entityKey(entity));
+  if (suspected.length === 0) return undefined;
+  world.tally('totals of a lost branch');
+  const { findings, whyIncomplete } = await verifyRegions(world, regions[0]!, true);
+  for (const finding of findings) {
+    const { region, entity, cause } = finding;
+    const key = entity ? entityKey(entity) : '';
+    // A verification cannot try other orders of the events in a base snapshot.
+    const mayBeRow = world.database(region).memory.baseSnapshots.has(key);
+    check(
+      suspected.includes(key) && (cause === 'order' || (cause === 'row' && mayBeRow)),
+      `INV-4: after a fork, a verification finds ${JSON.stringify(finding)}`,
+    );
+    world.tally('wrong total repaired');
+    await command(world, region, (service) =>
+      service.repair({ entity, events: [], from: undefined, dryRun: false }),
+    );
+  }
+  return findings.length > 0 ? `repairs leave ${JSON.stringify(findings)}` : whyIncomplete;
 }
 
 /** No false alarm while clients write, and faults, deploys and disasters occur. The run does not wait for the last verifications. */

@@ -257,8 +257,7 @@ export class Client {
     if (response instanceof AcksIncomplete) acknowledge(response.outcome, 'local');
     if (response === undefined || response instanceof OperatingError) {
       this.rejected(`${mutationId} in ${region}`, response, command.session);
-      // A change that a revocation has discarded is stored too.
-      sent.isInDoubt ||= response === undefined || response.retryable || response.code === 'escrow_revoked';
+      sent.isInDoubt ||= response === undefined || response.retryable;
       return response?.retryable === false;
     }
     acknowledge(response, acks);

@@ -128,9 +128,6 @@ const word: Draw = (random) => ({
 });
 const units: SimField = { policy: boundedCounter({ min: 0 }), draw: trade };
 
-/** A few heartbeats. */
-const ticketLeaseMillis = 250;
-
 /** Only browsers write these. */
 const browserFields: Readonly<Record<string, SimField>> = {
   marks: { policy: addWinsMap(counter()) },
@@ -223,7 +220,7 @@ const fieldsByType: Readonly<
   stock: {
     onDelete: 'update-wins',
     fields: {
-      units: { policy: boundedCounter({ min: 0 }), draw: trade },
+      units: units,
       held: { policy: boundedCounter({ min: -3, max: 12 }), draw: trade },
     },
   },
@@ -235,12 +232,12 @@ const fieldsByType: Readonly<
       word: { policy: multiValue(), draw: word },
     },
   },
-  /** Escrow with a lease, which other regions can take over. */
+  /** Two bounded counters, whose escrow one event drains or revokes. */
   ticket: {
     onDelete: 'update-wins',
     fields: {
-      left: { policy: boundedCounter({ min: 0 }, { leaseMillis: ticketLeaseMillis }), draw: trade },
-      seats: { policy: boundedCounter({ min: 0, max: 60 }, { leaseMillis: ticketLeaseMillis }), draw: trade },
+      left: units,
+      seats: { policy: boundedCounter({ min: 0, max: 60 }), draw: trade },
     },
   },
   /** Only atomic groups change `coins`, so their sum is always 0. */
@@ -267,7 +264,7 @@ const fieldsByType: Readonly<
     onDelete: 'update-wins',
     consistency: 'strong',
     fields: {
-      units: { policy: boundedCounter({ min: 0 }), draw: trade },
+      units: units,
       held: { policy: boundedCounter({ min: -3, max: 12 }), draw: trade },
     },
   },
@@ -374,7 +371,7 @@ const laterFields: FieldsByType = {
   stock: { spare: units },
   wallet: { spare: units },
   shelf: { ...withFloor, spare: units },
-  ticket: { spare: { policy: boundedCounter({ min: 0 }, { leaseMillis: ticketLeaseMillis }), draw: trade } },
+  ticket: { spare: units },
 };
 
 const changedFields: Partial<Record<Release, FieldsByType>> = {

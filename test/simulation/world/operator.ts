@@ -60,7 +60,6 @@ export class Operator {
     const entry = { isDestroyed };
     this.givenUp.set(region, entry);
     const removes = !isDestroyed || random.chance(0.5);
-    const successor = random.pick(world.others(region));
     const isBack = world.pause(forMillis).then(() => {
       if (this.givenUp.get(region) === entry) this.givenUp.delete(region);
     });
@@ -70,7 +69,8 @@ export class Operator {
       await world.pause(random.between(100, 700))
     ) {
       if (removes) void this.remove(region, random.pick(world.others(region)));
-      if (isDestroyed && random.chance(0.5))
+      // All but the first remaining region by name must reject the command.
+      for (const successor of isDestroyed && random.chance(0.5) ? world.others(region) : [])
         void this.run(successor, `escrow revoke --from ${region}`, ({ process }) =>
           process.escrowAdmin.revoke(region, true),
         );

@@ -46,7 +46,7 @@ export class QuietEntities {
     }
   }
 
-  /** Two commands that have a conflict, or one that is executed twice and needs a rebuild. */
+  /** Two commands that have a conflict, or one that is executed twice. */
   private async writeInTwoRegions(entity: EntityRef, register: string, random: SeededRandom): Promise<void> {
     const { world, client } = this;
     const first = random.pick(world.regions);

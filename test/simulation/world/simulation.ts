@@ -24,7 +24,7 @@ import { Browsers } from '../browsers/browsers.js';
 import { TopicConsumers } from '../checks/topic-consumers.js';
 import { checkUniqueValues, raceForAddresses } from '../services/sign-ups.js';
 import { DamagedRegions } from '../verification/damaged-regions.js';
-import { verifyMeanwhile, verifyUndamaged } from '../verification/verify-regions.js';
+import { repairWrongTotals, verifyMeanwhile, verifyUndamaged } from '../verification/verify-regions.js';
 import { readThroughApi } from './api-reader.js';
 import { Client, request } from './clients.js';
 import { causeDisasters } from './disasters.js';
@@ -272,7 +272,7 @@ async function recover(run: Run): Promise<void> {
   await eventually(world, whyNotWell);
   if (swarm.has('deploys')) {
     // The regions become equal, and end all reservations, while they still run different releases.
-    await eventually(world, () => whyNotSettled(world) ?? whyNotQuiet(world.databases));
+    await eventually(world, () => whyNotAtRest(world));
     checkConverged(world.databases.map(withCompacted));
     await Promise.all(world.regions.map((region) => world.deploy(region, lastRelease)));
     await eventually(world, async () => world.whyNotStarted() ?? (await whyNotWell()));
@@ -285,6 +285,12 @@ async function recover(run: Run): Promise<void> {
   for (const region of world.regions) await probe(world, region);
   if (!world.observer.isForked) await run.browsers?.checkLiveness((whyNot) => eventually(world, whyNot));
   await eventually(world, whyNotWell);
+}
+
+/** Regions can write by themselves during a repair. */
+async function whyNotAtRest(world: SimWorld): Promise<string | undefined> {
+  const whyBusy = (): string | undefined => whyNotSettled(world) ?? whyNotQuiet(world.databases);
+  return whyBusy() ?? (await repairWrongTotals(world)) ?? whyBusy();
 }
 
 /** Restarts a region when it has compacted its own last event of a shard, which the archive still has. */
@@ -350,7 +356,7 @@ async function checkEnd(run: Run): Promise<void> {
   // After that, no region creates an event by itself.
   if (swarm.has('expiry'))
     await eventually(world, () => whyNotExpired(world) ?? whyNotQuiet(world.databases));
-  await eventually(world, () => whyNotSettled(world) ?? whyNotQuiet(world.databases));
+  await eventually(world, () => whyNotAtRest(world));
   const databases = world.databases.map(withCompacted);
   check(
     !world.telemetry.counts.has('log_gaps_total') || observer.lostDatabases > 0,

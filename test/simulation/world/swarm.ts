@@ -30,8 +30,8 @@ const featureShares = {
   // Users race for unique values.
   signUps: 0.15,
   escrow: 0.7,
-  // Bounded counters whose escrow expires.
-  leases: 0.4,
+  // Two bounded counters in one entity.
+  tickets: 0.4,
   // Bounded counters of a strong type.
   wallets: 0.35,
   // Required fields, whole sets, and the time of the region.
@@ -138,7 +138,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
   const types = [
     ...Array.from({ length: random.between(1, 3) }, () => random.pick(mergedTypes)),
     ...(has('escrow') ? ['stock'] : []),
-    ...(has('leases') ? ['ticket'] : []),
+    ...(has('tickets') ? ['ticket'] : []),
     ...(has('objects') ? ['draft', 'article'] : []),
     ...(has('wallets') ? ['wallet'] : []),
     ...(has('deploys') && random.chance(0.7) ? [random.pick(['late', 'locker'])] : []),
@@ -159,7 +159,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
     shards: random.between(1, 4),
     regionsWithTwoProcesses: regions.filter(() => random.chance(0.25)),
     // Far more than real clocks. It makes the check of staleness less exact.
-    driftPart: has('leases') && random.chance(0.5) ? 0.25 : 0,
+    driftPart: random.chance(0.2) ? 0.25 : 0,
     isFirstStart: random.chance(0.2) || has('twin'),
     mixesReleases: has('deploys'),
     compactsEvents: has('retention'),

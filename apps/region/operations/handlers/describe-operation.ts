@@ -75,7 +75,7 @@ function describeStep(step: OperatorStep): Step {
     case 'revoke':
       return run(
         `take over the units of ${step.region}`,
-        `escrow revoke --from ${step.region} --database-is-destroyed`,
+        `escrow revoke --region ${step.successor} --from ${step.region} --database-is-destroyed`,
       );
     case 'change-voters':
       return run('change the voters of strong shards', voterCommand(step.change));

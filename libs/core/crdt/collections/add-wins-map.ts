@@ -1,32 +1,33 @@
-import type { Dot } from '../../clocks/dot.js';
-import {
-  decodeVector,
-  emptyVector,
-  encodeVector,
-  withDot,
-  type VersionVector,
-} from '../../clocks/version-vector.js';
-import { assert } from '../../encoding/assert.js';
+import type { Actor } from '../../clocks/dot.js';
 import { canonicalText, quoted } from '../../encoding/canonical-json.js';
 import { ChunkedMap } from '../../encoding/chunked-map.js';
-import { isObject, type Json, type JsonObject } from '../../encoding/json.js';
+import { definedProperties, isObject, propertyOf, type Json, type JsonObject } from '../../encoding/json.js';
 import { cachedJson, joinMembers, jsonOfChunks } from '../cached-json.js';
 import {
   isNoop,
-  needsRebuild,
   onlyRemoves,
+  type Attempt,
   type Decision,
   type DecisionStamp,
   type JsonForm,
   type MergePolicy,
-  type NeedsRebuild,
   type Operation,
   type Rejection,
+  type Stamp,
   type StampedChange,
 } from '../policy.js';
-import { findRemoved, withoutRemoved } from '../rebuild.js';
 import { storedArray, storedObject } from '../state-codec.js';
 import { hasExactly, invalidValue, isStorable, unknownOperation, wrongArguments } from '../validation.js';
+import {
+  attemptsByKey,
+  decodeMarks,
+  encodeMarks,
+  hasShownWrite,
+  linkTwins,
+  unseenBy,
+  withMark,
+  type Write,
+} from '../writes.js';
 import { conflictsOfEntries } from './conflicts-of-entries.js';
 
 export type MapChange<Inner> =
@@ -35,11 +36,8 @@ export type MapChange<Inner> =
 
 /** The state of one key. */
 interface Entry<Inner> {
-  /**
-   * The last change of each actor that added something at the key, without removed ones. The key is in the map while this is
-   * not empty.
-   */
-  readonly liveChanges: VersionVector;
+  /** The changes that added something at the key, and that no later such change or removal had seen. */
+  readonly marks: readonly Write[];
   /** The state of the value. It may be needed after the key was removed: a remove-wins set keeps its removals. */
   readonly inner: Inner;
 }
@@ -62,13 +60,20 @@ export function addWinsMap<Inner, InnerChange>(
 ): MergePolicy<AddWinsMap<Inner>, MapChange<InnerChange>> {
   type State = AddWinsMap<Inner>;
   const entries = entryPolicy(inner);
-  const { conflictsAt, mergeSiblings, siblings } = inner;
+  const { carriedByRemoval, conflictsAt, mergeSiblings, reset, siblings } = inner;
+  const withEntry = (state: State, key: string, entry: Entry<Inner>): State =>
+    state.with(key, entries.isEmpty(entry) ? undefined : entry);
+  const mapEntries = (state: State, change: (entry: Entry<Inner>, key: string) => Entry<Inner>): State =>
+    ChunkedMap.from(
+      [...state]
+        .map(([key, entry]): [string, Entry<Inner>] => [key, change(entry, key)])
+        .filter(([, entry]) => !entries.isEmpty(entry)),
+    );
   return {
     name: 'add-wins-map',
     code: `map(${inner.code})`,
     description: { name: 'add-wins-map', of: inner.description },
     valueSchema: inner.valueSchema,
-    appliesDuplicates: inner.appliesDuplicates,
     replacesObserved: inner.replacesObserved,
 
     initial: () => new ChunkedMap(),
@@ -80,14 +85,27 @@ export function addWinsMap<Inner, InnerChange>(
         ? { at: change.key, then: inner.writeChange(change.then) }
         : { remove: change.key },
 
-    apply(state, stamped) {
+    evolve(state, stamped) {
       const { key } = stamped.change;
-      const after = entries.apply(state.get(key) ?? entries.initial, stamped);
-      if (after === needsRebuild) return needsRebuild;
-      return state.with(key, entries.isEmpty(after) ? undefined : after);
+      return withEntry(state, key, entries.evolve(state.get(key) ?? entries.initial, stamped));
     },
-    removeWhere: (state, isRemoved) => removeFromEntries(state, isRemoved, entries),
-    rebuild: (log, start) => rebuildEntries(log, entries, start),
+    link(state, attempts) {
+      for (const [key, atKey] of attemptsByKey(attempts, (change) => change.key))
+        state = withEntry(state, key, entries.link(state.get(key) ?? entries.initial, atKey));
+      return state;
+    },
+    remove: (state, { event, carried }) =>
+      mapEntries(state, (entry, key) =>
+        entries.remove(entry, { event, carried: isObject(carried) ? propertyOf(carried, key) : undefined }),
+      ),
+    ...(carriedByRemoval && {
+      carriedByRemoval: (state: State, actor: Actor) =>
+        definedProperties([...state].map(([key, entry]) => [key, carriedByRemoval(entry.inner, actor)])),
+    }),
+    ...(reset && {
+      reset: (state: State) => mapEntries(state, (entry) => ({ marks: [], inner: reset(entry.inner) })),
+    }),
+    showsWrite: ({ chunks }) => chunks.some((chunk) => chunk.some(({ value }) => entries.isPresent(value))),
     scopeOf(change) {
       if (change.kind === 'remove') return { path: [change.key], removes: 'seen' };
       const { path, removes } = inner.scopeOf(change.then);
@@ -97,13 +115,13 @@ export function addWinsMap<Inner, InnerChange>(
     winnersOver(state, change) {
       const entry = state.get(change.key) ?? entries.initial;
       if (change.kind === 'at') return inner.winnersOver?.(entry.inner, change.then);
-      return [...entry.liveChanges].map(([actor, seq]) => ({ actor, seq }));
+      return entries.isPresent(entry) ? entry.marks.map(({ dot }) => dot) : [];
     },
 
     isNoop(state, stamped) {
       const { change } = stamped;
       const entry = state.get(change.key);
-      const isPresent = entry !== undefined && entry.liveChanges.size > 0;
+      const isPresent = entry !== undefined && entries.isPresent(entry);
       if (change.kind === 'remove') return !isPresent;
       if (!isPresent) return onlyRemoves(inner, change.then);
       return isNoop(inner, entry.inner, { ...stamped, change: change.then });
@@ -114,7 +132,7 @@ export function addWinsMap<Inner, InnerChange>(
     }),
 
     value(state) {
-      const shown = [...state].filter(([, { liveChanges }]) => liveChanges.size > 0);
+      const shown = [...state].filter(([, entry]) => entries.isPresent(entry));
       return Object.fromEntries(shown.map(([key, entry]) => [key, inner.value(entry.inner)]));
     },
     ...(siblings && {
@@ -133,52 +151,13 @@ export function addWinsMap<Inner, InnerChange>(
       const members = jsonOfChunks(this, state, form, (chunk) =>
         joinMembers(
           chunk
-            .filter(({ value }) => form === 'encode' || value.liveChanges.size > 0)
+            .filter(({ value }) => form === 'encode' || entries.isPresent(value))
             .map(({ key, value }) => `${quoted(key)}:${entries.json(value, form)}`),
         ),
       );
       return `{${joinMembers(members)}}`;
     },
   };
-}
-
-function removeFromEntries<Inner, InnerChange>(
-  state: AddWinsMap<Inner>,
-  isRemoved: (dot: Dot) => boolean,
-  entries: EntryPolicy<Inner, InnerChange>,
-): AddWinsMap<Inner> | NeedsRebuild {
-  const left: [string, Entry<Inner>][] = [];
-  for (const [key, entry] of state) {
-    const after = entries.removeWhere(entry, isRemoved);
-    if (after === needsRebuild) return needsRebuild;
-    if (!entries.isEmpty(after)) left.push([key, after]);
-  }
-  return ChunkedMap.from(left);
-}
-
-function rebuildEntries<Inner, InnerChange>(
-  log: readonly StampedChange<MapChange<InnerChange>>[],
-  entries: EntryPolicy<Inner, InnerChange>,
-  start: AddWinsMap<Inner> = new ChunkedMap(),
-): AddWinsMap<Inner> {
-  let state = start;
-  for (const [key, ofKey] of byKey(log)) {
-    const entry = entries.rebuild(ofKey, start.get(key));
-    state = state.with(key, entries.isEmpty(entry) ? undefined : entry);
-  }
-  return state;
-}
-
-function byKey<Inner>(
-  log: readonly StampedChange<MapChange<Inner>>[],
-): ReadonlyMap<string, readonly StampedChange<MapChange<Inner>>[]> {
-  const groups = new Map<string, StampedChange<MapChange<Inner>>[]>();
-  for (const stamped of log) {
-    const group = groups.get(stamped.change.key);
-    if (group) group.push(stamped);
-    else groups.set(stamped.change.key, [stamped]);
-  }
-  return groups;
 }
 
 interface DecisionInput<Inner, InnerChange> {
@@ -199,6 +178,7 @@ function decide<Inner, InnerChange>(
     return {
       kind: 'accepted',
       change: read,
+      carried: entry && inner.carriedByRemoval?.(entry.inner, stamp.dot.actor),
       ...(entry && { steps: cachedJson(inner, entry.inner, 'encode').length }),
     };
   }
@@ -206,8 +186,6 @@ function decide<Inner, InnerChange>(
   const atKey = (map: AddWinsMap<Inner>): Inner => map.get(key)?.inner ?? inner.initial();
   const unreadEvents = stamp.unreadEvents && {
     ...stamp.unreadEvents,
-    // The state does not say which event removed a key.
-    mayRemove: true,
     fieldState: atKey(stamp.unreadEvents.fieldState as AddWinsMap<Inner>),
   };
   const innerStamp = unreadEvents ? { ...stamp, unreadEvents } : stamp;
@@ -248,83 +226,61 @@ function isKey(json: Json | undefined): json is string {
 }
 
 /** Merges the changes at one key: the removals of the key, and the changes of its value by the inner policy. */
-interface EntryPolicy<Inner, InnerChange> {
-  readonly initial: Entry<Inner>;
-  apply(entry: Entry<Inner>, stamped: StampedChange<MapChange<InnerChange>>): Entry<Inner> | NeedsRebuild;
-  removeWhere(entry: Entry<Inner>, isRemoved: (dot: Dot) => boolean): Entry<Inner> | NeedsRebuild;
-  rebuild(log: readonly StampedChange<MapChange<InnerChange>>[], start?: Entry<Inner>): Entry<Inner>;
-  isEmpty(entry: Entry<Inner>): boolean;
-  encode(entry: Entry<Inner>): Json;
-  decode(json: Json): Entry<Inner>;
-  json(entry: Entry<Inner>, form: JsonForm): string;
-}
-
-function entryPolicy<Inner, InnerChange>(
-  inner: MergePolicy<Inner, InnerChange>,
-): EntryPolicy<Inner, InnerChange> {
-  const initial: Entry<Inner> = { liveChanges: emptyVector, inner: inner.initial() };
+function entryPolicy<Inner, InnerChange>(inner: MergePolicy<Inner, InnerChange>) {
+  type Change = MapChange<InnerChange>;
+  const initial: Entry<Inner> = { marks: [], inner: inner.initial() };
   const initialInnerText = canonicalText(inner.encode(initial.inner));
 
-  function removeWhere(entry: Entry<Inner>, isRemoved: (dot: Dot) => boolean): Entry<Inner> | NeedsRebuild {
-    const left = inner.removeWhere(entry.inner, isRemoved);
-    return left === needsRebuild
-      ? needsRebuild
-      : { liveChanges: withoutRemoved(entry.liveChanges, isRemoved), inner: left };
+  function remove(entry: Entry<Inner>, removal: Stamp): Entry<Inner> {
+    return { marks: unseenBy(entry.marks, removal.event), inner: inner.remove(entry.inner, removal) };
   }
 
-  function apply(
-    entry: Entry<Inner>,
-    stamped: StampedChange<MapChange<InnerChange>>,
-  ): Entry<Inner> | NeedsRebuild {
-    const { change, role, isEffective, dot, covers } = stamped;
-    if (change.kind === 'remove') return role === 'duplicate' ? entry : removeWhere(entry, covers);
-    const after = inner.apply(entry.inner, { ...stamped, change: change.then });
-    if (after === needsRebuild) return needsRebuild;
-    const isLive = isEffective && !onlyRemoves(inner, change.then);
-    return { liveChanges: isLive ? withDot(entry.liveChanges, dot) : entry.liveChanges, inner: after };
+  function evolve(entry: Entry<Inner>, stamped: StampedChange<Change>): Entry<Inner> {
+    const { change, event, isLost } = stamped;
+    if (change.kind === 'remove') return isLost ? entry : remove(entry, stamped);
+    return {
+      marks: isLost || onlyRemoves(inner, change.then) ? entry.marks : withMark(entry.marks, event),
+      inner: inner.evolve(entry.inner, { ...stamped, change: change.then }),
+    };
   }
 
-  function rebuild(
-    log: readonly StampedChange<MapChange<InnerChange>>[],
-    start: Entry<Inner> = initial,
-  ): Entry<Inner> {
-    const isRemoved = findRemoved(log, ({ kind }) => kind === 'remove');
-    const innerChanges: StampedChange<InnerChange>[] = [];
-    const removals = log.filter(({ change, role }) => change.kind === 'remove' && role === 'canonical');
-    const before =
-      removals.length > 0 ? removeWhere(start, (dot) => removals.some(({ covers }) => covers(dot))) : start;
-    assert(before !== needsRebuild, 'a removal has seen everything that a checkpoint contains, or nothing');
-    let { liveChanges } = before;
-    log.forEach((stamped, at) => {
-      const { change, dot } = stamped;
-      if (change.kind === 'remove') return;
-      const isEffective = stamped.isEffective && isRemoved[at] !== true;
-      if (isEffective && !onlyRemoves(inner, change.then)) liveChanges = withDot(liveChanges, dot);
-      innerChanges.push({ ...stamped, change: change.then, isEffective });
+  function link(entry: Entry<Inner>, attempts: readonly Attempt<Change>[]): Entry<Inner> {
+    const left = attempts
+      .map((attempt) => ({ ...attempt, changes: leftOf(attempt.changes) }))
+      .filter(({ changes }) => changes.length > 0);
+    if (left.length < 2 || !left.some(({ isAdded }) => isAdded)) return entry;
+    const marking = left.filter(({ changes }) => changes.some((change) => !onlyRemoves(inner, change)));
+    return { marks: linkTwins(entry.marks, marking), inner: inner.link(entry.inner, left) };
+  }
+
+  /** The changes of the value, without the writes that their own event has removed with the key. */
+  function leftOf(changes: readonly Change[]): readonly InnerChange[] {
+    const removedBefore = changes.findLastIndex(({ kind }) => kind === 'remove');
+    return changes.flatMap((change, at) => {
+      if (change.kind === 'remove') return [];
+      return at > removedBefore || inner.scopeOf(change.then).removes !== 'nothing' ? [change.then] : [];
     });
-    return { liveChanges, inner: inner.rebuild(innerChanges, before.inner) };
   }
+
+  /** A hidden mark can have replaced the mark of a write that still shows. */
+  const isPresent = ({ marks, inner: state }: Entry<Inner>): boolean =>
+    marks.length > 0 && (hasShownWrite(marks) || inner.showsWrite(state));
 
   const isEmpty = (entry: Entry<Inner>): boolean =>
-    entry.liveChanges.size === 0 &&
+    entry.marks.length === 0 &&
     (inner.isInitial?.(entry.inner) ?? canonicalText(inner.encode(entry.inner)) === initialInnerText);
 
-  const encode = ({ liveChanges, inner: state }: Entry<Inner>): Json => [
-    encodeVector(liveChanges),
-    inner.encode(state),
-  ];
+  const encode = ({ marks, inner: state }: Entry<Inner>): Json => [encodeMarks(marks), inner.encode(state)];
 
   function decode(json: Json): Entry<Inner> {
-    const [vector, state] = storedArray(json);
-    const liveChanges = decodeVector(vector);
-    assert(liveChanges !== undefined, 'expected a version vector in a stored map entry');
-    return { liveChanges, inner: inner.decode(state as Json) };
+    const [marks, state] = storedArray(json);
+    return { marks: decodeMarks(marks), inner: inner.decode(state as Json) };
   }
 
-  function json({ liveChanges, inner: state }: Entry<Inner>, form: JsonForm): string {
+  function json({ marks, inner: state }: Entry<Inner>, form: JsonForm): string {
     const ofInner = cachedJson(inner, state, form);
-    return form === 'value' ? ofInner : `[${canonicalText(encodeVector(liveChanges))},${ofInner}]`;
+    return form === 'value' ? ofInner : `[${canonicalText(encodeMarks(marks))},${ofInner}]`;
   }
 
-  return { initial, apply, removeWhere, rebuild, isEmpty, encode, decode, json };
+  return { initial, evolve, link, remove, isPresent, isEmpty, encode, decode, json };
 }

@@ -1,14 +1,7 @@
+import type { Dot } from '../../clocks/dot.js';
 import type { Json } from '../../encoding/json.js';
-import {
-  addContribution,
-  decodeTotals,
-  encodeTotals,
-  removeFromTotals,
-  type ActorTotals,
-} from '../actor-totals.js';
-import { addExactly, decodeSum, encodeSum, toNearestNumber, type ExactSum } from '../exact-sum.js';
+import { addExactly, toNearestNumber, type ExactSum } from '../exact-sum.js';
 import type { Decision, MergePolicy, Operation } from '../policy.js';
-import { applyInOrder } from '../rebuild.js';
 import {
   hasExactly,
   invalidValue,
@@ -17,13 +10,19 @@ import {
   unknownOperation,
   wrongArguments,
 } from '../validation.js';
-
-export interface CounterChange {
-  readonly by: number;
-}
-
-/** The sum of the increments of each actor, without removed ones. */
-export type Counter = ActorTotals<ExactSum>;
+import {
+  decodeCounter,
+  emptyCounter,
+  encodeCounter,
+  linkIncrements,
+  sumOf,
+  totalBefore,
+  totalsSeenBy,
+  withIncrement,
+  withoutIncrements,
+  type Counter,
+  type CounterChange,
+} from './counter-state.js';
 
 /**
  * A counter: the sum of all increments. An increment counts once, also if its command was retried. There are no bounds,
@@ -40,40 +39,40 @@ export function counter(): MergePolicy<Counter, CounterChange> {
 
 /** @param incrementMin the smallest valid increment */
 function counterOf(name: string, code: string, incrementMin: number): MergePolicy<Counter, CounterChange> {
-  const policy: MergePolicy<Counter, CounterChange> = {
+  return {
     name,
     code,
     description: { name },
-    appliesDuplicates: false,
     replacesObserved: false,
 
-    initial: () => new Map(),
-    decide: (state, operation) => decideIncrement(state, operation, { name, incrementMin }),
+    initial: () => emptyCounter,
+    isInitial: ({ runs }) => runs.size === 0,
+    decide: (state, operation, { dot }) => decideIncrement(state, operation, { name, incrementMin, dot }),
     readChange(json) {
       const by = hasExactly(json, ['by']) ? readInteger(json.by) : 'invalid';
       return typeof by === 'number' && by >= incrementMin ? { by } : undefined;
     },
     writeChange: ({ by }) => ({ by }),
 
-    apply: (state, { change, dot, isEffective }) =>
-      isEffective ? addContribution(state, { dot, amount: change.by }, addExactly) : state,
-    removeWhere: removeFromTotals,
-    rebuild: (log, start) => applyInOrder(policy, log, start),
+    evolve: withIncrement,
+    link: linkIncrements,
+    remove: withoutIncrements,
+    carriedByRemoval: totalsSeenBy,
+    showsWrite: (state) => sumOf(state) !== 0,
     scopeOf: () => ({ path: [], removes: 'nothing' }),
 
     isNoop: (_state, { change: { by } }) => by === 0,
 
     value: (state) => toNearestNumber(sumOf(state)),
-    encode: (state) => encodeTotals(state, encodeSum),
-    decode: (json) => decodeTotals(json, decodeSum),
+    encode: encodeCounter,
+    decode: decodeCounter,
   };
-  return policy;
 }
 
 function decideIncrement(
   state: Counter,
   operation: Operation,
-  { name, incrementMin }: { readonly name: string; readonly incrementMin: number },
+  { name, incrementMin, dot }: { readonly name: string; readonly incrementMin: number; readonly dot: Dot },
 ): Decision<CounterChange> {
   if (operation.op !== 'increment') return unknownOperation(name, operation, ['increment']);
   const wrong = wrongArguments(operation, ['by']);
@@ -84,19 +83,13 @@ function decideIncrement(
   if (by < incrementMin) return invalidValue('/by', `A ${name} does not accept negative increments.`);
   const sum = sumOf(state);
   if (leavesRange(sum, by)) return outOfRange('/by', 'The sum would leave ±(2^53−1).');
-  return { kind: 'accepted', change: { by } };
+  return { kind: 'accepted', change: { by }, carried: totalBefore(state, dot) };
 }
 
 /** True if the new sum is outside of ±(2^53−1) and not closer to the range than the current one. */
 function leavesRange(sum: ExactSum, by: number): boolean {
   if (typeof addExactly(sum, by) === 'number') return false;
   return sum > 0 ? by >= 0 : by <= 0;
-}
-
-function sumOf(state: Counter): ExactSum {
-  let sum: ExactSum = 0;
-  for (const { total } of state.values()) sum = addExactly(sum, total);
-  return sum;
 }
 
 /** A counter that rejects negative increments, also from peers. */

@@ -1,4 +1,4 @@
-import type { MergePolicy, StampedChange } from '../policy.js';
+import type { MergePolicy } from '../policy.js';
 import { unknownOperation, wrongArguments } from '../validation.js';
 import {
   addWins,
@@ -36,24 +36,29 @@ function flagOf<Presence>(
     name: 'flag',
     code: `flag(${concurrent === 'enable-wins' ? 'enable' : 'disable'})`,
     description: { name: 'flag', concurrent },
-    appliesDuplicates: false,
     replacesObserved: false,
 
     initial: () => presence.initial,
-    decide(_state, operation) {
+    decide(state, operation) {
       const { op } = operation;
       if (op !== 'enable' && op !== 'disable')
         return unknownOperation('flag', operation, ['enable', 'disable']);
-      return wrongArguments(operation, []) ?? { kind: 'accepted', change: op };
+      const carried = op === 'enable' ? presence.carriedByAdd(state) : undefined;
+      return wrongArguments(operation, []) ?? { kind: 'accepted', change: op, carried };
     },
     readChange: (json) => (json === 'enable' || json === 'disable' ? json : undefined),
     writeChange: (change) => change,
 
-    apply: (state, stamped) => presence.apply(state, toSetOperation(stamped)),
-    removeWhere: (state, isRemoved) => presence.removeWhere(state, isRemoved),
-    rebuild: (log, start) => presence.rebuild(log.map(toSetOperation), start),
+    evolve: (state, stamped) => presence.evolve(state, toSetOperation(stamped.change), stamped),
+    link: (state, attempts) =>
+      presence.link(
+        state,
+        attempts.map((attempt) => ({ ...attempt, changes: attempt.changes.map(toSetOperation) })),
+      ),
+    remove: (state, { event }) => presence.remove(state, event),
+    showsWrite: (state) => presence.isPresent(state),
     scopeOf: (change) => ({ path: [], removes: change === 'disable' ? presence.removes : 'nothing' }),
-    winnersOver: (state, change) => presence.winnersOver(state, change === 'enable' ? 'add' : 'remove'),
+    winnersOver: (state, change) => presence.winnersOver(state, toSetOperation(change)),
 
     isNoop: (state, { change }) => presence.isPresent(state) === (change === 'enable'),
     ...(presence.conflictsOf && { conflictsAt: presence.conflictsOf }),
@@ -65,6 +70,6 @@ function flagOf<Presence>(
   };
 }
 
-function toSetOperation(stamped: StampedChange<FlagChange>): StampedChange<SetOperation> {
-  return { ...stamped, change: stamped.change === 'enable' ? 'add' : 'remove' };
+function toSetOperation(change: FlagChange): SetOperation {
+  return change === 'enable' ? 'add' : 'remove';
 }

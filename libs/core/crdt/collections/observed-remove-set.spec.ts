@@ -48,14 +48,14 @@ describe('add-wins set', () => {
       .thenEverywhere([]);
   });
 
-  it('keeps an element if a retried add and a retried removal had each seen the other, and the add is later', () => {
+  it('removes an element if a retried add and a retried removal had each seen the other, also if the add is later', () => {
     scenario(addWinsSet())
       .write('us', add('tea'), { as: 'added' })
       .write('us', remove('tea'), { as: 'removed' })
       .write('eu', remove('tea'), { as: 'removed' })
       .write('eu', add('tea'), { as: 'added' })
       .heal()
-      .thenEverywhere(['tea']);
+      .thenEverywhere([]);
   });
 
   it('removes an element if a retried add and a retried removal had each seen the other, and the removal is later', () => {
@@ -126,7 +126,7 @@ describe('a set with a value schema', () => {
     const time = { wallMillis: 1, counter: 0, actor: 'eu~1' };
     const stamp = { dot: { actor: 'eu~1', seq: 2 }, time, hasObserved: false };
     const policy = addWinsSet(years);
-    const old = ChunkedMap.from([['"MCM"', [{ actor: 'eu~1', seq: 1 }]]]);
+    const old = ChunkedMap.from([['"MCM"', [{ dot: { actor: 'eu~1', seq: 1 } }]]]);
     expect(policy.decide(old, remove('MCM'), stamp).kind).toBe('accepted');
     expect(policy.decide(old, add('MCM'), stamp).kind).toBe('rejected');
   });

@@ -3,9 +3,10 @@ import { ChunkedMap } from '../../encoding/chunked-map.js';
 import type { Json } from '../../encoding/json.js';
 import { parseJson } from '../../encoding/parse-json.js';
 import { joinMembers, jsonOfChunks } from '../cached-json.js';
-import type { Decision, MergePolicy, Operation, StampedChange, ValueSchema } from '../policy.js';
+import type { Decision, MergePolicy, Operation, ValueSchema } from '../policy.js';
 import { storedObject } from '../state-codec.js';
 import { hasExactly, invalidValue, isStorable, unknownOperation, wrongArguments } from '../validation.js';
+import { attemptsByKey } from '../writes.js';
 import { conflictsOfEntries } from './conflicts-of-entries.js';
 import {
   addWins,
@@ -60,6 +61,7 @@ function observedRemoveSet<Presence>(
 ): MergePolicy<ObservedRemoveSet<Presence>, SetChange> {
   type State = ObservedRemoveSet<Presence>;
   const { conflictsOf } = presencePolicy;
+  const presenceAt = (state: State, key: string): Presence => state.get(key) ?? presencePolicy.initial;
   const withPresence = (state: State, key: string, presence: Presence): State =>
     state.with(key, presencePolicy.isEmpty(presence) ? undefined : presence);
   const presentKeys = (state: State): readonly string[] =>
@@ -72,44 +74,48 @@ function observedRemoveSet<Presence>(
     code,
     description: { name, ...(schema && { schema: schema.description }) },
     valueSchema: schema,
-    appliesDuplicates: false,
     replacesObserved: false,
 
     initial: () => new ChunkedMap(),
     isInitial: (state) => state.isEmpty,
-    decide: (state, operation) =>
-      decide({ name, schema, has: (element) => state.get(canonicalText(element)) !== undefined }, operation),
+    decide(state, operation) {
+      const has = (element: Element): boolean => state.get(canonicalText(element)) !== undefined;
+      const decision = decide({ name, schema, has }, operation);
+      if (decision.kind === 'rejected' || decision.change.op === 'remove') return decision;
+      const presence = presenceAt(state, canonicalText(decision.change.element));
+      return { ...decision, carried: presencePolicy.carriedByAdd(presence) };
+    },
     readChange,
     writeChange: ({ op, element }): Json => (op === 'add' ? { add: element } : { remove: element }),
 
-    apply(state, stamped) {
-      const key = canonicalText(stamped.change.element);
-      const presence = presencePolicy.apply(
-        state.get(key) ?? presencePolicy.initial,
-        toPresenceChange(stamped),
-      );
-      return withPresence(state, key, presence);
+    evolve(state, stamped) {
+      const { op, element } = stamped.change;
+      const key = canonicalText(element);
+      return withPresence(state, key, presencePolicy.evolve(presenceAt(state, key), op, stamped));
     },
-    removeWhere(state, isRemoved) {
+    link(state, attempts) {
+      for (const [key, atKey] of attemptsByKey(attempts, ({ element }) => canonicalText(element))) {
+        const operations = atKey.map((one) => ({ ...one, changes: one.changes.map(({ op }) => op) }));
+        state = withPresence(state, key, presencePolicy.link(presenceAt(state, key), operations));
+      }
+      return state;
+    },
+    remove(state, { event }) {
       const left: [string, Presence][] = [];
       for (const [key, before] of state) {
-        const presence = presencePolicy.removeWhere(before, isRemoved);
+        const presence = presencePolicy.remove(before, event);
         if (!presencePolicy.isEmpty(presence)) left.push([key, presence]);
       }
       return ChunkedMap.from(left);
     },
-    rebuild(log, start = new ChunkedMap()): State {
-      let state = start;
-      for (const [key, ofElement] of byElement(log))
-        state = withPresence(state, key, presencePolicy.rebuild(ofElement, start.get(key)));
-      return state;
-    },
+    showsWrite: ({ chunks }) =>
+      chunks.some((chunk) => chunk.some(({ value }) => presencePolicy.isPresent(value))),
     scopeOf: ({ op, element }) => ({
       path: [canonicalText(element)],
       removes: op === 'remove' ? presencePolicy.removes : 'nothing',
     }),
     winnersOver: (state, { op, element }) =>
-      presencePolicy.winnersOver(state.get(canonicalText(element)) ?? presencePolicy.initial, op),
+      presencePolicy.winnersOver(presenceAt(state, canonicalText(element)), op),
 
     isNoop(state, { change: { op, element } }) {
       const presence = state.get(canonicalText(element));
@@ -139,23 +145,6 @@ function observedRemoveSet<Presence>(
 /** Chunks are sorted by UTF-16, and the value by UTF-8. These orders differ only between a surrogate and a higher code unit. */
 function mayDifferInOrder(texts: readonly string[]): boolean {
   return [/[\ue000-\uffff]/, /[\ud800-\udfff]/].every((units) => texts.some((text) => units.test(text)));
-}
-
-function byElement(
-  log: readonly StampedChange<SetChange>[],
-): ReadonlyMap<string, readonly StampedChange<SetOperation>[]> {
-  const groups = new Map<string, StampedChange<SetOperation>[]>();
-  for (const stamped of log) {
-    const key = canonicalText(stamped.change.element);
-    const group = groups.get(key);
-    if (group) group.push(toPresenceChange(stamped));
-    else groups.set(key, [toPresenceChange(stamped)]);
-  }
-  return groups;
-}
-
-function toPresenceChange(stamped: StampedChange<SetChange>): StampedChange<SetOperation> {
-  return { ...stamped, change: stamped.change.op };
 }
 
 interface DecidingSet {

@@ -1,32 +1,42 @@
 import { compareDots, sameDot, type Dot } from '../../clocks/dot.js';
 import type { Json } from '../../encoding/json.js';
 import {
-  decodeHeads,
-  encodeHeads,
-  headsAfterRemoval,
-  headsAfterUpdate,
-  headsThatMissedRemoval,
-  rebuildHeads,
-  sidesWhereRemovalsWin,
-  type Heads,
-} from '../heads.js';
-import type { ChangeScope, FieldConflict, StampedChange } from '../policy.js';
-import { findRemoved } from '../rebuild.js';
-import { decodeDots, encodeDots, storedArray } from '../state-codec.js';
+  hasSeen,
+  type Attempt,
+  type ChangeScope,
+  type EventStamp,
+  type FieldConflict,
+  type Stamp,
+} from '../policy.js';
+import { decodeDots, encodeDots, storedArray, storedNumber } from '../state-codec.js';
+import {
+  decodeMarks,
+  encodeMarks,
+  hasShownWrite,
+  hasWrite,
+  linkTwins,
+  unseenBy,
+  withMark,
+  withoutHidden,
+  withWrite,
+  type Write,
+} from '../writes.js';
 
 /** A change of one element of a set. For a flag, which is a set of one element, enabling adds and disabling removes. */
 export type SetOperation = 'add' | 'remove';
 
 /**
  * Merges the adds and removals of one element: `addWins` or `removeWins`. `Presence` is the state of the element. Sets drop
- * elements whose state is empty.
+ * elements whose state is empty. The methods are those of `MergePolicy`.
  */
 export interface PresencePolicy<Presence> {
   readonly initial: Presence;
   readonly removes: Exclude<ChangeScope['removes'], 'nothing'>;
-  apply(presence: Presence, stamped: StampedChange<SetOperation>): Presence;
-  removeWhere(presence: Presence, isRemoved: (dot: Dot) => boolean): Presence;
-  rebuild(log: readonly StampedChange<SetOperation>[], start?: Presence): Presence;
+  /** The `carried` of an add. */
+  carriedByAdd(presence: Presence): Json | undefined;
+  evolve(presence: Presence, operation: SetOperation, stamp: Stamp): Presence;
+  link(presence: Presence, attempts: readonly Attempt<SetOperation>[]): Presence;
+  remove(presence: Presence, event: EventStamp): Presence;
   isPresent(presence: Presence): boolean;
   winnersOver(presence: Presence, operation: SetOperation): readonly Dot[];
   /** The conflict of the element, if it has one. Absent if no add can lose. */
@@ -37,133 +47,101 @@ export interface PresencePolicy<Presence> {
   decode(json: Json): Presence;
 }
 
-/** The adds that no removal had seen and no later add replaced, in order of dots. */
-export type AddWins = readonly Dot[];
+/** The adds that no removal had seen and no later add replaced. */
+export type AddWins = readonly Write[];
 
 /** An element is present while there is an add that no removal had seen. */
 export const addWins: PresencePolicy<AddWins> = {
   initial: [],
   removes: 'seen',
-  apply(adds, stamped) {
-    const { change, dot, covers, isEffective } = stamped;
-    if (change === 'remove') return without(adds, covers);
-    const left = without(adds, covers);
-    return isEffective ? withDotOf(left, dot) : left;
-  },
-  removeWhere: without,
-  rebuild(log, start = []) {
-    const isRemoved = findRemoved(log, (operation) => operation === 'remove');
-    const removals = log.filter(({ change }) => change === 'remove');
-    let adds = without(start, (dot) => removals.some(({ covers }) => covers(dot)));
-    log.forEach((stamped, at) => {
-      const { change, dot, covers, isEffective } = stamped;
-      if (change === 'add' && isEffective && isRemoved[at] !== true)
-        adds = withDotOf(without(adds, covers), dot);
-    });
-    return adds;
-  },
-  isPresent: (adds) => adds.length > 0,
-  winnersOver: (adds, operation) => (operation === 'remove' ? adds : []),
+  carriedByAdd: () => undefined,
+  evolve: (adds, operation, { event }) =>
+    operation === 'add' ? withMark(adds, event) : unseenBy(adds, event),
+  link: (adds, attempts) => linkTwins(adds, attempts.filter(endsWithAdd)),
+  remove: unseenBy,
+  isPresent: hasShownWrite,
+  winnersOver: (adds, operation) => (operation === 'remove' ? withoutHidden(adds).map(({ dot }) => dot) : []),
   isEmpty: (adds) => adds.length === 0,
-  encode: encodeDots,
-  decode: decodeDots,
+  encode: encodeMarks,
+  decode: decodeMarks,
 };
+
+function endsWithAdd({ changes }: Attempt<SetOperation>): boolean {
+  return changes.at(-1) === 'add';
+}
+
+interface CountingAdd extends Write {
+  /** The `removalCount` in its region. */
+  readonly removalCount: number;
+}
 
 export interface RemoveWins {
-  /** The adds that had seen every removal and that no later add replaced. */
-  readonly adds: readonly Dot[];
-  /** The removals that no later removal had seen. They are kept, because concurrent adds may still arrive. */
+  /** The adds that no removal had seen and no later add replaced, also those that missed a removal. */
+  readonly adds: readonly CountingAdd[];
+  /** The removals that no later removal had seen. They are the winning sides of a conflict. */
   readonly removals: readonly Dot[];
-  /** The latest adds, also those that missed a removal. Usually the same object as `adds`, and then not stored. */
-  readonly heads: Heads;
+  /** The commands that have removed the element. An add needs to have seen only one attempt of each, so dots cannot decide. */
+  readonly removalCount: number;
 }
 
-/** An element is present while there is an add that had seen every removal. A delete of the entity keeps the removals. */
+/** An element is present while there is an add that had seen every removal. A delete under update-wins keeps the removals. */
 export const removeWins: PresencePolicy<RemoveWins> = {
-  initial: presenceOf([], [], []),
+  initial: { adds: [], removals: [], removalCount: 0 },
   removes: 'unaware',
-  apply({ adds, removals, heads }, stamped) {
-    const { change, dot, covers, isEffective } = stamped;
-    // No add that was applied before can have seen the new removal.
-    if (change === 'remove')
-      return presenceOf([], withRemoval(removals, stamped), headsAfterRemoval(heads, stamped));
-    if (!isEffective) return presenceOf(adds, removals, heads);
-    const counted = removals.every(covers) ? withDotOf(without(adds, covers), dot) : adds;
-    return presenceOf(counted, removals, headsAfterUpdate(heads, stamped, removals));
+  carriedByAdd: ({ removalCount }) => (removalCount > 0 ? removalCount : undefined),
+  evolve({ adds, removals, removalCount }, operation, { event, carried }) {
+    const { dot } = event;
+    if (operation === 'add') {
+      const isCount = typeof carried === 'number' && Number.isSafeInteger(carried) && carried > 0;
+      const add = { dot, removalCount: isCount ? carried : 0 };
+      return { adds: withWrite(unseenBy(adds, event), add), removals, removalCount };
+    }
+    const isCounted = removals.some((removal) => sameDot(removal, dot));
+    return {
+      adds: unseenBy(adds, event),
+      removals: [...removals.filter((removal) => !hasSeen(event, removal)), dot].sort(compareDots),
+      removalCount: isCounted ? removalCount : removalCount + 1,
+    };
   },
-  removeWhere: ({ adds, removals, heads }, isRemoved) =>
-    presenceOf(without(adds, isRemoved), removals, without(heads, isRemoved)),
-  rebuild(log, start = removeWins.initial) {
-    const logged = log.filter(({ change }) => change === 'remove');
-    const removals = logged.reduce(withRemoval, start.removals);
-    let adds = logged.length > 0 ? [] : start.adds;
-    log.forEach((stamped, at) => {
-      const { change, dot, covers, isEffective } = stamped;
-      if (change === 'remove' || !isEffective || !removals.every(covers)) return;
-      // A retried add can cover a removal, and not an earlier one that was retried after the add.
-      if (stamped.attempts && !logged.every((removal) => covers(removal.dot))) return;
-      if (isRemovedByItsOwnEvent(log, at)) return;
-      adds = withDotOf(without(adds, covers), dot);
-    });
-    const isRemoved = findRemoved(log, (operation) => operation === 'remove');
-    const heads = rebuildHeads(start.heads, {
-      updates: log.filter(({ change }) => change === 'add'),
-      removals: logged,
-      latestRemovals: removals,
-      isRemoved: (add) => !add.isEffective || isRemoved[log.lastIndexOf(add)] === true,
-    });
-    return presenceOf(adds, removals, heads);
+  link({ adds, removals, removalCount }, attempts) {
+    const removing = attempts.filter(({ changes }) => changes.includes('remove'));
+    const isCountedTwice = removing.length > 1 && removing.some(({ isAdded }) => isAdded);
+    return {
+      adds: linkTwins(adds, attempts.filter(endsWithAdd)),
+      removals,
+      removalCount: isCountedTwice ? removalCount - 1 : removalCount,
+    };
   },
-  conflictsOf({ adds, removals, heads }) {
-    const missed = headsThatMissedRemoval(heads);
-    if (missed.length === 0) return [];
-    const isLive = (head: Dot): boolean => adds.some((add) => sameDot(add, head));
-    return [{ path: [], ...sidesWhereRemovalsWin(missed, removals, isLive) }];
+  remove: (presence, event) => ({ ...presence, adds: unseenBy(presence.adds, event) }),
+  conflictsOf(presence) {
+    const { adds, removals, removalCount } = presence;
+    if (adds.every((add) => add.removalCount >= removalCount)) return [];
+    const winning = winningAdds(presence);
+    const lost = withoutHidden(adds)
+      .filter(({ dot, twins }) => !(twins?.dots ?? [dot]).some((attempt) => hasWrite(winning, attempt)))
+      .map(({ dot }) => dot);
+    return lost.length === 0 ? [] : [{ path: [], kept: removals, lost }];
   },
-  isPresent: ({ adds }) => adds.length > 0,
-  winnersOver: ({ adds, removals }, operation) => (operation === 'add' && adds.length === 0 ? removals : []),
-  isEmpty: ({ adds, removals, heads }) => adds.length + removals.length + heads.length === 0,
-  encode({ adds, removals, heads }) {
-    const stored = [encodeDots(adds), encodeDots(removals)];
-    return heads === adds ? stored : [...stored, encodeHeads(heads)];
+  isPresent: (presence) => winningAdds(presence).length > 0,
+  winnersOver: (presence, operation) =>
+    operation === 'add' && !removeWins.isPresent(presence) ? presence.removals : [],
+  isEmpty: ({ adds, removals }) => adds.length + removals.length === 0,
+  encode({ adds, removals, removalCount }) {
+    const counts = [removalCount, ...adds.map((add) => add.removalCount)];
+    const isNeverRemoved = counts.every((count) => count === 0);
+    return isNeverRemoved ? [encodeMarks(adds)] : [encodeMarks(adds), encodeDots(removals), ...counts];
   },
   decode(json) {
-    const [storedAdds, removals, heads] = storedArray(json);
-    const adds = decodeDots(storedAdds);
-    return presenceOf(adds, decodeDots(removals), heads === undefined ? adds : decodeHeads(heads));
+    const [adds, removals = [], removalCount = 0, ...counts] = storedArray(json);
+    return {
+      adds: decodeMarks(adds).map((add, at) => ({ ...add, removalCount: storedNumber(counts[at] ?? 0) })),
+      removals: decodeDots(removals),
+      removalCount: storedNumber(removalCount),
+    };
   },
 };
 
-function presenceOf(adds: readonly Dot[], removals: readonly Dot[], heads: Heads): RemoveWins {
-  const areAdds =
-    heads.length === adds.length &&
-    heads.every((head, at) => !head.missedRemoval && sameDot(head, adds[at] as Dot));
-  return { adds, removals, heads: areAdds ? adds : heads };
-}
-
-/** Replaces the removals that the new one has seen: an add that has seen the new one has seen them too. */
-function withRemoval(
-  removals: readonly Dot[],
-  { dot, everyAttemptCovers }: StampedChange<SetOperation>,
-): readonly Dot[] {
-  return withDotOf(without(removals, everyAttemptCovers), dot);
-}
-
-/** True if the same event removes the element after adding it. The changes of one event are adjacent in the log. */
-function isRemovedByItsOwnEvent(log: readonly StampedChange<SetOperation>[], at: number): boolean {
-  const { dot } = log[at] as StampedChange<SetOperation>;
-  for (let later = at + 1; later < log.length; later += 1) {
-    const stamped = log[later] as StampedChange<SetOperation>;
-    if (!sameDot(stamped.dot, dot)) return false;
-    if (stamped.change === 'remove') return true;
-  }
-  return false;
-}
-
-function without<One extends Dot>(dots: readonly One[], isRemoved: (dot: Dot) => boolean): readonly One[] {
-  return dots.filter((dot) => !isRemoved(dot));
-}
-
-function withDotOf(dots: readonly Dot[], dot: Dot): readonly Dot[] {
-  return [...dots, dot].sort(compareDots);
+/** The adds that had seen every removal. */
+function winningAdds({ adds, removalCount }: RemoveWins): readonly CountingAdd[] {
+  return withoutHidden(adds).filter((add) => add.removalCount >= removalCount);
 }

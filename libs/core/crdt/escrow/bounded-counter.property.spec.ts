@@ -7,23 +7,20 @@ import {
   escrowIn,
   counterSteps,
   playCounterSteps,
-  retriedSales,
 } from '@atoll/test/properties/bounded-counter-histories.js';
 import { hasDuplicates, inRandomOrder, randomBelow } from '@atoll/test/properties/entity-histories.js';
-import { emptyReplica, rebuild, receive, restart, storedBytes } from '@atoll/test/properties/replica.js';
+import { emptyReplica, receive, replay, restart, storedBytes } from '@atoll/test/properties/replica.js';
 import type { EntityState } from '../../entity/entity-state.js';
 import type { EntityType } from '../../entity/entity-type.js';
 import type { DeleteRule, Event } from '../../events/event.js';
 import { boundedCounter, type BoundedCounterPolicy } from './bounded-counter.js';
-import { regionsWithEscrow, balanceOf, type CounterBounds, type Escrow } from './escrow.js';
+import { regionsWithEscrow, balanceOf, type CounterBounds } from './escrow.js';
 
-const kinds: readonly (readonly [string, CounterBounds, DeleteRule, number | undefined])[] = [
-  ['stock (min 0)', { min: 0 }, 'update-wins', undefined],
-  ['stock under a lease', { min: 0 }, 'update-wins', 1_000],
-  ['a quota under a lease', { min: 0, max: 8 }, 'delete-wins', 1_000],
-  ['stock (min 0), delete-wins', { min: 0 }, 'delete-wins', undefined],
-  ['a quota (0 to 8)', { min: 0, max: 8 }, 'update-wins', undefined],
-  ['an overdraft (-5 to 3)', { min: -5, max: 3 }, 'delete-wins', undefined],
+const kinds: readonly (readonly [string, CounterBounds, DeleteRule])[] = [
+  ['stock (min 0)', { min: 0 }, 'update-wins'],
+  ['stock (min 0), delete-wins', { min: 0 }, 'delete-wins'],
+  ['a quota (0 to 8)', { min: 0, max: 8 }, 'update-wins'],
+  ['an overdraft (-5 to 3)', { min: -5, max: 3 }, 'delete-wins'],
 ];
 
 /** Also in the short size: the rarest situation of the first test occurs in 2% of the cases. */
@@ -61,10 +58,8 @@ function checkByDefinition(policy: BoundedCounterPolicy, state: EntityState, eve
   }
 }
 
-describe.each(kinds)('%s', (_name, bounds, onDelete, leaseMillis) => {
-  const policy = boundedCounter(bounds, leaseMillis === undefined ? {} : { leaseMillis });
-  /** With a lease, regions reject mutation ids of other regions, so there are no duplicates and few unstable credits. */
-  const isLeased = leaseMillis !== undefined;
+describe.each(kinds)('%s', (_name, bounds, onDelete) => {
+  const policy = boundedCounter(bounds);
   const type: EntityType = {
     name: 'sample',
     schemaVersion: 1,
@@ -74,22 +69,16 @@ describe.each(kinds)('%s', (_name, bounds, onDelete, leaseMillis) => {
   };
 
   test('INV-12: the counter is within its bounds in every region after every event', () => {
-    const met = { attempts: 0, rejected: 0, deletes: 0, stable: 0, unstable: 0, revoked: 0, discarded: 0 };
+    const met = { attempts: 0, rejected: 0, deletes: 0, stable: 0, unstable: 0, revoked: 0 };
     assertWithCoverage(
       fc.property(counterSteps(), (steps) => {
-        let hasDiscarded = false;
-        const { events, rejected } = playCounterSteps(type, steps, (state) => {
-          checkBounds(policy, state);
-          const escrow = escrowIn(state);
-          hasDiscarded ||= (escrow?.revocations.discarded.length ?? 0) > 0;
-        });
-        if (hasDiscarded) met.discarded += 1;
-        if (isLeased || hasDuplicates(events)) met.attempts += 1;
+        const { events, rejected } = playCounterSteps(type, steps, (state) => checkBounds(policy, state));
+        if (hasDuplicates(events)) met.attempts += 1;
         if (rejected.has('insufficient_escrow')) met.rejected += 1;
         const texts = events.map(({ changes }) => JSON.stringify(changes));
         if (events.some(({ kind }) => kind === 'delete') && rejected.has('not_yet_stable')) met.deletes += 1;
-        if (isLeased || texts.some((text) => text.includes('"stableCredits"'))) met.stable += 1;
-        if (isLeased || texts.some((text) => text.includes('"mayBeDuplicate"'))) met.unstable += 1;
+        if (texts.some((text) => text.includes('"stableCredits"'))) met.stable += 1;
+        if (texts.some((text) => text.includes('"mayBeDuplicate"'))) met.unstable += 1;
         if (texts.some((text) => text.includes('"revoke"'))) met.revoked += 1;
       }),
       { numRuns: runs, met, above: runs / 100 },
@@ -110,29 +99,10 @@ describe.each(kinds)('%s', (_name, bounds, onDelete, leaseMillis) => {
           checkBounds(policy, replica.state);
         }
         checkByDefinition(policy, replica.state, events);
-        expect(storedBytes(rebuild(replica))).toBe(storedBytes(replica));
+        expect(storedBytes(replay(replica))).toBe(storedBytes(replica));
         expect(storedBytes(restart(replica))).toBe(storedBytes(replica));
       }),
       { numRuns: runs },
     );
   });
 });
-
-test.each(Object.entries(retriedSales))(
-  'INV-12: a sale that was retried %s a revocation does not spend the revoked units when its first attempt arrives',
-  (_order, steps) => {
-    const policy = boundedCounter({ min: 0 });
-    const fields = new Map([[counterField, { policy }]]);
-    const type: EntityType = {
-      name: 'sample',
-      schemaVersion: 1,
-      onDelete: 'update-wins',
-      consistency: 'eventual',
-      fields,
-    };
-    const { events } = playCounterSteps(type, steps);
-    expect(hasDuplicates(events)).toBe(true);
-    const { state } = events.reduce(receive, emptyReplica(type));
-    expect(policy.value(escrowIn(state) as Escrow)).toEqual({ value: 8, escrow: { us: 8 } });
-  },
-);

@@ -1,13 +1,15 @@
-import { regionOf, sameRegion, type Dot } from '../../clocks/dot.js';
+import { regionOf, sameRegion, type Actor, type Dot } from '../../clocks/dot.js';
 import { includes, type VersionVector } from '../../clocks/version-vector.js';
 import { assert } from '../../encoding/assert.js';
 import type { Json, JsonObject } from '../../encoding/json.js';
+import { comparePrecedence } from '../attempts.js';
 import { addExactly, toNearestNumber } from '../exact-sum.js';
-import { needsRebuild, type MergePolicy, type NeedsRebuild, type StampedChange } from '../policy.js';
+import type { Attempt, MergePolicy } from '../policy.js';
 import {
   readCounterChange,
   writeCounterChange,
   type BoundedCounterChange,
+  type CounterAction,
   type EscrowSide,
 } from './counter-change.js';
 import { decideCounterOperation } from './counter-decide.js';
@@ -23,33 +25,21 @@ import {
   takeReservation,
   totalOf,
   usableBalanceOf,
+  withoutUnstableCredit,
   type CounterBounds,
   type Escrow,
   type InitialEscrow,
+  type Posting,
 } from './escrow.js';
-import { addDiscarded, applyRevocationAction, findDiscarded, isDiscarded } from './revocation.js';
 
 /** A bounded counter with its options, which the engine needs to move escrow between regions. */
 export interface BoundedCounterPolicy extends MergePolicy<Escrow, BoundedCounterChange> {
   readonly bounds: CounterBounds;
   readonly initialEscrow: InitialEscrow;
-  /**
-   * With a lease, a region uses its escrow only while it knows events of a majority that are younger than this. So other
-   * regions can revoke the escrow of a silent region. Without a lease, only an operator can have it revoked.
-   */
-  readonly leaseMillis?: number;
 }
 
-/** `claim`, `expire`: a region for itself. `grant`: at the request of another region. The others: steps of a revocation. */
-export const internalOperations: ReadonlySet<string> = new Set([
-  'claim',
-  'expire',
-  'grant',
-  'propose',
-  'vote',
-  'revoke',
-  'withdraw',
-]);
+/** `claim`, `expire`: a region for itself. `grant`: at the request of another region. `revoke`: at that of an operator. */
+export const internalOperations: ReadonlySet<string> = new Set(['claim', 'expire', 'grant', 'revoke']);
 
 /**
  * A counter that stays within its bounds in every region at any time (INV-12).
@@ -65,13 +55,10 @@ export const internalOperations: ReadonlySet<string> = new Set([
  * Source: Balegas et al., "Extending Eventually Consistent Cloud Databases for Enforcing Numeric Invariants", 2015,
  * arXiv:1503.09052; after O'Neil, "The Escrow Transactional Method", 1986.
  */
-export function boundedCounter(
-  bounds: CounterBounds,
-  { leaseMillis }: { readonly leaseMillis?: number } = {},
-): BoundedCounterPolicy {
+export function boundedCounter(bounds: CounterBounds): BoundedCounterPolicy {
   const { min, max } = bounds;
   assert(max === undefined || max > min, 'the maximum of a bounded counter must be above its minimum');
-  const options: Options = { hasMaximum: max !== undefined, hasLease: leaseMillis !== undefined };
+  const hasMaximum = max !== undefined;
   const firstValue = Math.min(Math.max(0, min), max ?? Infinity);
   const initial: InitialEscrow = {
     spend: firstValue - min,
@@ -86,35 +73,25 @@ export function boundedCounter(
 
   return {
     name: 'bounded-counter',
-    code: `bounded(${min},${max ?? ''}${leaseMillis === undefined ? '' : `,${leaseMillis}`})`,
-    description: {
-      name: 'bounded-counter',
-      min,
-      max: max ?? null,
-      ...(leaseMillis !== undefined && { leaseMillis }),
-    },
-    appliesDuplicates: false,
+    code: `bounded(${min},${max ?? ''})`,
+    description: { name: 'bounded-counter', min, max: max ?? null },
     replacesObserved: false,
-    resetsOnDelete: true,
+    alwaysLosesToDeletes: true,
     internalOperations,
-    discarding: {
-      isDiscarding: ({ action }) => action.kind === 'revoke',
-      eventsIn: ({ revocations }) => revocations.completed.map(({ dot }) => dot),
-    },
     bounds,
     initialEscrow: initial,
-    ...(leaseMillis !== undefined && { leaseMillis }),
 
     initial: () => emptyEscrow,
     decide: (escrow, operation, stamp) =>
-      decideCounterOperation({ escrow, initial, bounds, leaseMillis }, operation, stamp),
+      decideCounterOperation({ escrow, initial, bounds }, operation, stamp),
     readChange: readCounterChange,
     writeChange: writeCounterChange,
 
-    apply: (escrow, stamped) => (stamped.isEffective ? apply(escrow, stamped, options) : escrow),
-    removeWhere: () => emptyEscrow,
-    rebuild: (log, start) => rebuild(log, options, start),
-    scopeOf: ({ action }) => ({ path: [], removes: action.kind === 'revoke' ? 'unaware' : 'nothing' }),
+    evolve: (escrow, { change, event }) => applyChange(escrow, change, event.dot, hasMaximum),
+    link: (escrow, attempts) => takeBackDuplicate(escrow, attempts, hasMaximum),
+    remove: () => emptyEscrow,
+    showsWrite: () => false,
+    scopeOf: () => ({ path: [], removes: 'nothing' }),
     onlyRemoves: (change) => endsSale(change) || isBookkeeping(change),
     isBookkeeping,
 
@@ -153,40 +130,87 @@ function isBookkeeping({ action }: BoundedCounterChange): boolean {
   return action.kind === 'transfer' || internalOperations.has(action.kind);
 }
 
-interface Options {
-  readonly hasMaximum: boolean;
-  readonly hasLease: boolean;
-}
-
-type Change = StampedChange<BoundedCounterChange>;
-
-function apply(escrow: Escrow, stamped: Change, options: Options): Escrow | NeedsRebuild {
-  // A revocation discards earlier changes of the holder, which the balances do not distinguish.
-  if (stamped.change.action.kind === 'revoke') return needsRebuild;
-  if (isDiscarded(escrow.revocations.completed, stamped.event)) return discard(escrow, stamped.dot);
-  return applyChange(escrow, stamped, options);
-}
-
-function rebuild(log: readonly Change[], options: Options, start = emptyEscrow): Escrow {
-  const isDiscardedAtStart = ({ event }: Change): boolean => isDiscarded(start.revocations.completed, event);
-  const discarded = findDiscarded(log.filter((one) => !isDiscardedAtStart(one)));
-  let escrow = start;
-  for (const stamped of log) {
-    if (!stamped.isEffective) continue;
-    const isWithout = discarded.has(stamped) || isDiscardedAtStart(stamped);
-    escrow = isWithout ? discard(escrow, stamped.dot) : applyChange(escrow, stamped, options);
+function applyChange(escrow: Escrow, change: BoundedCounterChange, dot: Dot, hasMaximum: boolean): Escrow {
+  const { action, mayBeDuplicate, stableCredits } = change;
+  let after = stableCredits === undefined ? escrow : settleCredits(escrow, dot, stableCredits);
+  if (action.kind === 'claim') return addClaim(after, dot);
+  if (action.kind === 'reserve')
+    after = addReservation(after, { dot, by: action.by, untilMillis: action.untilMillis, mayBeDuplicate });
+  let postings = postingsOf(action, dot.actor);
+  if (action.kind === 'confirm' || action.kind === 'cancel') {
+    const taken = takeReservation(after, action.reservation);
+    if (taken === undefined) return after;
+    after = taken.escrow;
+    postings = [
+      { actor: dot.actor, side: action.kind === 'confirm' ? 'increment' : 'spend', by: taken.reservation.by },
+    ];
   }
-  return escrow;
+  for (const posting of limitedBy(hasMaximum, postings)) {
+    const { actor: to, side, by } = posting;
+    after = credit(after, posting);
+    if (mayBeDuplicate && by > 0) after = addUnstableCredit(after, { dot, to, side, by });
+  }
+  return after;
 }
 
-function discard(escrow: Escrow, dot: Dot): Escrow {
-  return { ...escrow, revocations: addDiscarded(escrow.revocations, dot) };
+/**
+ * Only the canonical attempt counts, because its region knows from the start that its units are final. The added attempt competes with
+ * the attempt that has counted so far, and the loser is taken back. That is safe: its credits and its reservation were not usable yet (PROTOCOL §5).
+ */
+function takeBackDuplicate(
+  escrow: Escrow,
+  attempts: readonly Attempt<BoundedCounterChange>[],
+  hasMaximum: boolean,
+): Escrow {
+  const [first, second] = attempts.toSorted((a, b) => comparePrecedence(a.event, b.event));
+  const duplicate = first?.isAdded ? second : attempts.find(({ isAdded }) => isAdded);
+  assert(duplicate !== undefined, 'INV-4: one of several attempts is added');
+  const { dot } = duplicate.event;
+  let after = escrow;
+  for (const { action } of duplicate.changes) {
+    if (action.kind === 'reserve') {
+      const taken = takeReservation(after, dot);
+      // Only a lost event that returns after an unnoticed restore finds it settled. Its units must not return twice.
+      if (taken === undefined) continue;
+      after = taken.escrow;
+    }
+    for (const { actor, side, by } of limitedBy(hasMaximum, postingsOf(action, dot.actor)))
+      after = withoutUnstableCredit(credit(after, { actor, side, by: -by }), { dot, to: actor, side, by });
+  }
+  return after;
 }
 
-function applyChange(escrow: Escrow, stamped: Change, options: Options): Escrow {
-  const { stableCredits } = stamped.change;
-  const settled = stableCredits === undefined ? escrow : settleCredits(escrow, stamped.dot, stableCredits);
-  return applyAction(settled, stamped, options);
+/** What an action adds to accounts and takes from them. The end of a reservation depends on the state, and is never taken back. */
+function postingsOf(action: CounterAction, own: Actor): readonly Posting[] {
+  const move = (by: number, [from, fromSide]: Account, [to, toSide]: Account): readonly Posting[] => [
+    { actor: from, side: fromSide, by: -by },
+    { actor: to, side: toSide, by },
+  ];
+  switch (action.kind) {
+    case 'increment':
+      return move(action.by, [own, 'increment'], [own, 'spend']);
+    case 'spend':
+      return move(action.by, [own, 'spend'], [own, 'increment']);
+    case 'transfer':
+      return move(action.by, [own, action.side], [action.to, action.side]);
+    case 'revoke':
+      return (['spend', 'increment'] as const).flatMap((side) =>
+        move(action[side], [action.holder, side], [own, side]),
+      );
+    case 'reserve':
+      return [{ actor: own, side: 'spend', by: -action.by }];
+    case 'claim':
+    case 'confirm':
+    case 'cancel':
+      return [];
+  }
+}
+
+type Account = readonly [Actor, EscrowSide];
+
+/** Without a maximum, increments need no escrow. */
+function limitedBy(hasMaximum: boolean, postings: readonly Posting[]): readonly Posting[] {
+  return postings.filter(({ side, by }) => by !== 0 && (hasMaximum || side === 'spend'));
 }
 
 /** Turns the region's stable credits into normal balance. */
@@ -201,51 +225,4 @@ function settleCredits(escrow: Escrow, { actor }: Dot, stable: VersionVector): E
       escrow.isClaimFinal ||
       (claim !== undefined && sameRegion(claim.actor, actor) && includes(stable, claim)),
   };
-}
-
-function applyAction(escrow: Escrow, { change, dot }: Change, { hasMaximum, hasLease }: Options): Escrow {
-  const { action, mayBeDuplicate } = change;
-  // With a lease, a revocation may still discard a transfer.
-  const isUnstable = mayBeDuplicate || (hasLease && action.kind === 'transfer');
-  const debitOwn = (from: Escrow, side: EscrowSide, by: number): Escrow =>
-    side === 'increment' && !hasMaximum ? from : credit(from, { actor: dot.actor, side, by: -by });
-  const creditTo = (from: Escrow, to: string, side: EscrowSide, by: number): Escrow => {
-    if (side === 'increment' && !hasMaximum) return from;
-    const credited = credit(from, { actor: to, side, by });
-    return isUnstable ? addUnstableCredit(credited, { dot, to, side, by }) : credited;
-  };
-  switch (action.kind) {
-    case 'claim':
-      return addClaim(escrow, dot);
-    case 'increment':
-      return creditTo(debitOwn(escrow, 'increment', action.by), dot.actor, 'spend', action.by);
-    case 'spend':
-      return creditTo(debitOwn(escrow, 'spend', action.by), dot.actor, 'increment', action.by);
-    case 'transfer':
-      return creditTo(debitOwn(escrow, action.side, action.by), action.to, action.side, action.by);
-    case 'reserve': {
-      const { by, untilMillis } = action;
-      return addReservation(debitOwn(escrow, 'spend', by), { dot, by, untilMillis, mayBeDuplicate });
-    }
-    case 'confirm':
-    case 'cancel': {
-      const taken = takeReservation(escrow, action.reservation);
-      if (taken === undefined) return escrow;
-      const side = action.kind === 'confirm' ? 'increment' : 'spend';
-      return creditTo(taken.escrow, dot.actor, side, taken.reservation.by);
-    }
-    case 'revoke': {
-      let after = { ...escrow, revocations: applyRevocationAction(escrow.revocations, action, dot) };
-      for (const side of ['spend', 'increment'] as const) {
-        if (action[side] === 0) continue;
-        after = credit(after, { actor: action.holder, side, by: -action[side] });
-        after = credit(after, { actor: dot.actor, side, by: action[side] });
-      }
-      return after;
-    }
-    case 'propose':
-    case 'vote':
-    case 'withdraw':
-      return { ...escrow, revocations: applyRevocationAction(escrow.revocations, action, dot) };
-  }
 }

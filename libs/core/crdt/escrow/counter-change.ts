@@ -14,6 +14,7 @@ export type EscrowSide = 'spend' | 'increment';
  * - `increment` with `isRefund`: returns units that were spent.
  * - `transfer`: moves escrow of the event's actor to another actor.
  * - `reserve`: sets units aside. `confirm` spends them, `cancel` returns them; both name the event that reserved.
+ * - `revoke`: moves escrow of a removed region, the holder, to the event's actor (ADR 0012).
  */
 export type CounterAction =
   | { readonly kind: 'claim' }
@@ -23,29 +24,7 @@ export type CounterAction =
   | { readonly kind: 'reserve'; readonly by: number; readonly untilMillis: number }
   | { readonly kind: 'confirm'; readonly reservation: Dot }
   | { readonly kind: 'cancel'; readonly reservation: Dot; readonly isExpired: boolean }
-  | RevocationAction;
-
-/**
- * A step of a revocation, by which a successor takes over the escrow of an actor that cannot transfer it itself (PROTOCOL
- * §8). See `revocation.ts`.
- *
- * - `propose`: starts a revocation. Its event names it in the other steps.
- * - `vote`: agrees to it.
- * - `revoke`: moves the holder's balances to the successor and completes the revocation.
- * - `withdraw`: ends the revocation without effect.
- */
-export type RevocationAction =
-  /** `isHolderLost`: an operator has asked for the revocation; otherwise the holder's lease has lapsed. */
-  | { readonly kind: 'propose'; readonly holder: Actor; readonly isHolderLost: boolean }
-  | { readonly kind: 'vote'; readonly proposal: Dot }
-  | { readonly kind: 'withdraw'; readonly proposal: Dot }
-  | {
-      readonly kind: 'revoke';
-      readonly proposal: Dot;
-      readonly holder: Actor;
-      readonly spend: number;
-      readonly increment: number;
-    };
+  | { readonly kind: 'revoke'; readonly holder: Actor; readonly spend: number; readonly increment: number };
 
 export interface BoundedCounterChange {
   readonly action: CounterAction;
@@ -69,7 +48,6 @@ export function writeCounterChange(change: BoundedCounterChange): JsonObject {
 
 function writeAction(action: CounterAction): JsonObject {
   if ('reservation' in action) return { ...action, reservation: writeDot(action.reservation) };
-  if ('proposal' in action) return { ...action, proposal: writeDot(action.proposal) };
   return { ...action };
 }
 
@@ -128,31 +106,13 @@ function readAction(json: JsonObject): CounterAction | undefined {
         return undefined;
       return { kind, reservation, isExpired };
     }
-    default:
-      return readRevocationAction(json);
-  }
-}
-
-function readRevocationAction({ kind, ...rest }: JsonObject): RevocationAction | undefined {
-  const names = Object.keys(rest).sort().join();
-  const proposal = readDot(rest.proposal);
-  const holder = readActor(rest.holder);
-  switch (kind) {
-    case 'propose': {
-      const { isHolderLost } = rest;
-      if (names !== 'holder,isHolderLost' || holder === undefined || typeof isHolderLost !== 'boolean')
-        return undefined;
-      return { kind, holder, isHolderLost };
-    }
-    case 'vote':
-    case 'withdraw':
-      return names === 'proposal' && proposal ? { kind, proposal } : undefined;
     case 'revoke': {
+      const holder = readActor(rest.holder);
       const spend = readAmount(rest.spend, 0);
       const increment = readAmount(rest.increment, 0);
-      if (names !== 'holder,increment,proposal,spend' || !proposal || holder === undefined) return undefined;
+      if (names !== 'holder,increment,spend' || holder === undefined) return undefined;
       if (spend === undefined || increment === undefined) return undefined;
-      return { kind, proposal, holder, spend, increment };
+      return { kind, holder, spend, increment };
     }
     default:
       return undefined;

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { scenario } from '@atoll/test/properties/scenario.js';
 import type { Actor } from '../../clocks/dot.js';
 import type { Json } from '../../encoding/json.js';
-import { needsRebuild, type ClusterView, type Operation } from '../policy.js';
+import type { ClusterView, Operation } from '../policy.js';
 import { boundedCounter } from './bounded-counter.js';
 import { readCounterChange, writeCounterChange, type BoundedCounterChange } from './counter-change.js';
 import type { CounterBounds, Escrow } from './escrow.js';
@@ -16,9 +16,7 @@ const cluster: ClusterView = {
   isStable: () => true,
   isOriginRegion: true,
   actorOf: () => undefined,
-  isRemoved: () => true,
-  allRegions: ['us', 'eu'],
-  hasRecentMajority: () => true,
+  mayRevoke: () => true,
 };
 
 /** A counter to which the actors write one after another. */
@@ -38,18 +36,7 @@ class SequentialCounter {
     if (typeof change === 'string') return change;
     const dot = { actor, seq: this.seq };
     const time = { wallMillis: 1, counter: 0, actor };
-    const known = { covers: () => true, everyAttemptCovers: () => true, observes: () => true };
-    const after = this.policy.apply(this.escrow, {
-      change,
-      dot,
-      time,
-      event: { dot, time, context: new Map() },
-      ...known,
-      canonicalDotOf: (one) => one,
-      isEffective: true,
-      role: 'canonical',
-    });
-    if (after !== needsRebuild) this.escrow = after;
+    this.escrow = this.policy.evolve(this.escrow, { change, event: { dot, time, context: new Map() } });
     return (this.policy.value(this.escrow) as { readonly value: number }).value;
   }
 
@@ -99,18 +86,16 @@ describe('an increment of a counter without a maximum', () => {
 
 describe('a revocation', () => {
   it('needs a valid name of an actor', () => {
-    const propose = (holder: Json): BoundedCounterChange | string =>
-      new SequentialCounter({ min: 0 }).decide({ op: 'propose', holder, isHolderLost: true }, eu);
-    for (const holder of ['', 'us\u0000', 'us\ud800', 7, null]) expect(propose(holder)).toBe('invalid_value');
-    expect(propose(us)).toMatchObject({ action: { kind: 'propose', holder: us } });
+    const revoke = (holder: Json): BoundedCounterChange | string =>
+      new SequentialCounter({ min: 0 }).decide({ op: 'revoke', holder }, eu);
+    for (const holder of ['', 'us\u0000', 'us\ud800', 7, null]) expect(revoke(holder)).toBe('invalid_value');
   });
 
   it('moves at most the safe range at once', () => {
     const counter = new SequentialCounter({ min: -valueMax });
     counter.write({ op: 'claim' });
     expect(counter.write(increment(9))).toBe(9);
-    counter.write({ op: 'propose', holder: us, isHolderLost: true }, eu);
-    expect(counter.decide({ op: 'revoke', proposal: 'eu~1:0:3' }, eu)).toMatchObject({
+    expect(counter.decide({ op: 'revoke', holder: us }, eu)).toMatchObject({
       action: { kind: 'revoke', holder: us, spend: valueMax, increment: 0 },
     });
   });
@@ -120,8 +105,7 @@ describe('INV-14: readCounterChange', () => {
   it.each<[string, Json]>([
     ['a transfer without a receiver', { kind: 'transfer', to: '', by: 1, side: 'spend' }],
     ['a receiver that cannot be stored', { kind: 'transfer', to: 'us\u0000', by: 1, side: 'spend' }],
-    ['a holder that cannot be stored', { kind: 'propose', holder: '\u0000', isHolderLost: true }],
-    ['a proposal that cannot be stored', { kind: 'vote', proposal: ['\u0000', 1] }],
+    ['a holder that cannot be stored', { kind: 'revoke', holder: '\u0000', spend: 1, increment: 0 }],
     ['a reservation that cannot be stored', { kind: 'confirm', reservation: ['eu\udc00', 1] }],
     ['a vector that cannot be stored', { kind: 'spend', by: 1, stableCredits: { '\u0000': 1 } }],
     ['a vector with an empty name', { kind: 'spend', by: 1, stableCredits: { '': 1 } }],

@@ -1,5 +1,4 @@
 import { parseDot, regionOf, sameDot, sameRegion, type Dot } from '../../clocks/dot.js';
-import { majorityOf } from '../../sessions/acks.js';
 import { addExactly, toNearestNumber } from '../exact-sum.js';
 import {
   noClusterView,
@@ -14,7 +13,6 @@ import {
   readActor,
   type BoundedCounterChange,
   type CounterAction,
-  type RevocationAction,
   type EscrowSide,
 } from './counter-change.js';
 import {
@@ -27,14 +25,12 @@ import {
   type InitialEscrow,
   type Reservation,
 } from './escrow.js';
-import { mayVote, votersAgainst, type PendingRevocation } from './revocation.js';
 
 /** A bounded counter in the region that decides an operation. */
 export interface CounterState {
   readonly escrow: Escrow;
   readonly initial: InitialEscrow;
   readonly bounds: CounterBounds;
-  readonly leaseMillis: number | undefined;
 }
 
 interface Context extends CounterState {
@@ -70,8 +66,6 @@ export function decideCounterOperation(
 }
 
 function decideAction(context: Context, operation: Operation): CounterAction | Rejection {
-  const suspended = whyLapsed(context, operation);
-  if (suspended) return suspended;
   switch (operation.op) {
     case 'increment':
     case 'spend':
@@ -90,12 +84,8 @@ function decideAction(context: Context, operation: Operation): CounterAction | R
       return decideClaim(context);
     case 'grant':
       return decideGrant(context, operation);
-    case 'propose':
-      return decideProposal(context, operation);
-    case 'vote':
-    case 'withdraw':
     case 'revoke':
-      return decideRevocationStep(context, operation, operation.op);
+      return decideRevoke(context, operation);
     default:
       return unknownOperation('bounded-counter', operation, clientOperations);
   }
@@ -301,114 +291,21 @@ function checkBounds({ escrow, initial }: Context, side: EscrowSide, by: number)
   };
 }
 
-const revocationOperations: ReadonlySet<string> = new Set(['propose', 'vote', 'withdraw', 'revoke']);
-
-/** Such an event may be a duplicate, and then have no effect. */
-const wrongOrigin: Rejection = {
-  kind: 'rejected',
-  code: 'mutation_id_of_other_region',
-  path: '',
-  detail: 'A counter with a lease accepts only mutation ids of the region that executes the command.',
-};
-
-/**
- * Rejects operations while the region must not use its escrow (PROTOCOL §8, ADR 0012).
- *
- * - With a lease: while it does not know the recent events of a majority. Regions that voted to revoke its escrow do not
- *   count.
- * - Without a lease: while a revocation is pending that it voted for, or that concerns its own escrow. Its changes could be
- *   discarded.
- */
-function whyLapsed(
-  { escrow, stamp, cluster, leaseMillis }: Context,
-  { op }: Operation,
-): Rejection | undefined {
-  const { revocations } = escrow;
-  const { actor } = stamp.dot;
-  const isRevocation = revocationOperations.has(op);
-  if (!cluster.isOriginRegion && (isRevocation || leaseMillis !== undefined)) return wrongOrigin;
-  if (isRevocation && op !== 'revoke') return undefined;
-  if (leaseMillis === undefined) {
-    const isOwnRevocation = ({ proposal }: PendingRevocation): boolean =>
-      op === 'revoke' && sameRegion(proposal.actor, actor);
-    const isSuspended = revocations.pending.some(
-      (one) =>
-        sameRegion(one.holder, actor) ||
-        (one.voters.some((voter) => sameRegion(voter, actor)) && !isOwnRevocation(one)),
-    );
-    return isSuspended ? lapsed('The escrow of this counter is being revoked. Retry later.') : undefined;
-  }
-  const without = votersAgainst(revocations, actor).map(regionOf);
-  if (cluster.hasRecentMajority(leaseMillis, without)) return undefined;
-  return lapsed(`This region has not received events of a majority within ${leaseMillis} ms.`);
-}
-
-function decideProposal(
-  { escrow, stamp, cluster }: Context,
-  { holder: named, isHolderLost }: Operation,
-): RevocationAction | Rejection {
-  const successor = stamp.dot.actor;
-  const holder = readActor(named);
-  if (holder === undefined) return invalidValue('/holder', 'Expected an actor.');
-  if (!mayVote(escrow.revocations, successor, { successor, holder })) return otherRevocation;
-  const proposal = { kind: 'propose', holder, isHolderLost: isHolderLost === true } as const;
-  return checkRemoval(cluster, proposal) ?? proposal;
-}
-
-/**
- * Rejects the steps of an operator's revocation while an event of the holder can still arrive. That event could be the
- * canonical attempt of a sale that another region has acknowledged, and the revocation would discard the sale (INV-9).
- */
-function checkRemoval(
-  cluster: ClusterView,
-  { holder, isHolderLost }: Pick<PendingRevocation, 'holder' | 'isHolderLost'>,
-): Rejection | undefined {
-  const region = regionOf(holder);
-  if (!isHolderLost || cluster.isRemoved(region)) return undefined;
-  return notYetStable(`Region '${region}' is not removed here, or some of its events are not applied.`);
-}
-
-function decideRevocationStep(
-  context: Context,
-  operation: Operation,
-  op: 'vote' | 'withdraw' | 'revoke',
-): RevocationAction | Rejection {
-  const { escrow, stamp, cluster } = context;
-  const { actor } = stamp.dot;
-  const id = operation.proposal;
-  const proposal = typeof id === 'string' ? parseDot(id)?.dot : undefined;
-  if (proposal === undefined) return invalidValue('/proposal', 'Expected the dot of a proposal.');
-  const revocation = escrow.revocations.pending.find((one) => sameDot(one.proposal, proposal));
-  if (revocation === undefined) {
-    return op === 'vote'
-      ? notYetStable('The proposal has not arrived here, or the revocation has ended.')
-      : precondition('There is no such revocation.');
-  }
-  if (op === 'vote') {
-    const wanted = { successor: proposal.actor, holder: revocation.holder, proposal };
-    if (!mayVote(escrow.revocations, actor, wanted)) return otherRevocation;
-    return checkRemoval(cluster, revocation) ?? { kind: 'vote', proposal };
-  }
-  if (!sameRegion(proposal.actor, actor)) return precondition('Only the successor can end a revocation.');
-  if (op === 'withdraw') return { kind: 'withdraw', proposal };
-  return checkRemoval(cluster, revocation) ?? decideRevoke(context, revocation);
-}
-
+/** Moves the usable escrow of a removed region to this region, which is the only one that can use it now (ADR 0012). */
 function decideRevoke(
-  { escrow, initial, cluster, leaseMillis }: Context,
-  revocation: PendingRevocation,
-): RevocationAction | Rejection {
-  if (!isAgreed(revocation, cluster.allRegions, leaseMillis))
-    return precondition('Not enough regions agreed.');
-  const { proposal, holder } = revocation;
+  { escrow, initial, cluster }: Context,
+  operation: Operation,
+): CounterAction | Rejection {
+  const holder = readActor(operation.holder);
+  if (holder === undefined) return invalidValue('/holder', 'Expected an actor.');
   const region = regionOf(holder);
-  const actor = cluster.actorOf(region);
-  // The new database does not know of this revocation, and may use the escrow.
-  if (actor !== undefined && actor !== 'unknown' && actor !== holder)
-    return precondition('The region has another database now.');
+  if (!cluster.mayRevoke(region))
+    return precondition(`This region cannot revoke the escrow of '${region}' now.`);
   const balance = (side: EscrowSide): number =>
     safeAmount(usableBalanceOf(escrow, initial, { region, isStable: cluster.isStable, side }));
-  return { kind: 'revoke', proposal, holder, spend: balance('spend'), increment: balance('increment') };
+  const [spend, increment] = [balance('spend'), balance('increment')];
+  if (spend === 0 && increment === 0) return precondition(`Region '${region}' has no usable escrow.`);
+  return { kind: 'revoke', holder, spend, increment };
 }
 
 /** With bounds that are far apart, a balance can exceed the safe range. The excess stays with the holder. */
@@ -416,35 +313,13 @@ function safeAmount(balance: number): number {
   return Math.min(balance, Number.MAX_SAFE_INTEGER);
 }
 
-/**
- * True if enough regions voted for a revocation. With a lease that is a majority, because the holder needs one to use its
- * escrow. Without a lease it is every region but the holder's, because none may accept the holder's transfers any more.
- */
-export function isAgreed(
-  { holder, voters }: Pick<PendingRevocation, 'holder' | 'voters'>,
-  allRegions: readonly string[],
-  leaseMillis: number | undefined,
-): boolean {
-  const agreed = new Set(voters.map(regionOf));
-  if (leaseMillis !== undefined) {
-    return allRegions.filter((region) => agreed.has(region)).length >= majorityOf(allRegions.length);
-  }
-  return allRegions.every((region) => region === regionOf(holder) || agreed.has(region));
-}
-
 function noReservation(detail: string): Rejection {
   return { kind: 'rejected', code: 'reservation_not_found', path: '/reservation', detail };
-}
-
-function lapsed(detail: string): Rejection {
-  return { kind: 'rejected', code: 'escrow_lapsed', path: '', detail };
 }
 
 function precondition(detail: string): Rejection {
   return { kind: 'rejected', code: 'precondition_failed', path: '', detail };
 }
-
-const otherRevocation = precondition('This region supports another revocation.');
 
 function notYetStable(detail: string): Rejection {
   return { kind: 'rejected', code: 'not_yet_stable', path: '', detail };

@@ -11,13 +11,6 @@ import {
   storedString,
 } from '../state-codec.js';
 import type { EscrowSide } from './counter-change.js';
-import {
-  decodeRevocations,
-  encodeRevocations,
-  isEmpty,
-  noRevocations,
-  type Revocations,
-} from './revocation.js';
 
 /** The bounds of a counter. It starts with the value within its bounds that is nearest to 0. */
 export interface CounterBounds {
@@ -63,7 +56,6 @@ export interface Escrow {
   /** True once the least claim is stable, so that no lesser one can arrive. */
   readonly isClaimFinal: boolean;
   readonly reservations: readonly Reservation[];
-  readonly revocations: Revocations;
 }
 
 export const emptyEscrow: Escrow = {
@@ -72,16 +64,18 @@ export const emptyEscrow: Escrow = {
   claims: [],
   isClaimFinal: false,
   reservations: [],
-  revocations: noRevocations,
 };
 
 const emptyAccount: Account = { spend: 0, increment: 0 };
 
-/** Adds an amount, which may be negative, to one side of an account. */
-export function credit(
-  escrow: Escrow,
-  { actor, side, by }: { readonly actor: Actor; readonly side: EscrowSide; readonly by: number },
-): Escrow {
+/** An amount for one side of an account. It may be negative. */
+export interface Posting {
+  readonly actor: Actor;
+  readonly side: EscrowSide;
+  readonly by: number;
+}
+
+export function credit(escrow: Escrow, { actor, side, by }: Posting): Escrow {
   const before = escrow.accounts.get(actor) ?? emptyAccount;
   const account = { ...before, [side]: addExactly(before[side], by) };
   const accounts = new Map(escrow.accounts);
@@ -95,6 +89,13 @@ export function addUnstableCredit(escrow: Escrow, added: UnstableCredit): Escrow
     (a, b) => compareDots(a.dot, b.dot) || (a.side < b.side ? -1 : a.side > b.side ? 1 : 0) || a.by - b.by,
   );
   return { ...escrow, unstableCredits };
+}
+
+export function withoutUnstableCredit(escrow: Escrow, { dot, to, side, by }: UnstableCredit): Escrow {
+  const at = escrow.unstableCredits.findIndex(
+    (one) => sameDot(one.dot, dot) && one.to === to && one.side === side && one.by === by,
+  );
+  return at < 0 ? escrow : { ...escrow, unstableCredits: escrow.unstableCredits.toSpliced(at, 1) };
 }
 
 export function addClaim(escrow: Escrow, dot: Dot): Escrow {
@@ -203,7 +204,7 @@ export function findStableCredits(
 }
 
 export function encodeEscrow(escrow: Escrow): JsonObject {
-  const { accounts, claims, isClaimFinal, reservations, revocations, unstableCredits } = escrow;
+  const { accounts, claims, isClaimFinal, reservations, unstableCredits } = escrow;
   const balances = [...accounts].map(([actor, { spend, increment }]): [string, Json] => [
     actor,
     [encodeSum(spend), encodeSum(increment)],
@@ -218,7 +219,6 @@ export function encodeEscrow(escrow: Escrow): JsonObject {
       untilMillis,
       mayBeDuplicate,
     ]),
-    ...(!isEmpty(revocations) && { revocations: encodeRevocations(revocations) }),
     unstableCredits: unstableCredits.map(({ dot, to, side, by }) => [encodeDot(dot), to, side, by]),
   };
 }
@@ -252,6 +252,5 @@ export function decodeEscrow(json: Json): Escrow {
         mayBeDuplicate: mayBeDuplicate === true,
       };
     }),
-    revocations: stored.revocations === undefined ? noRevocations : decodeRevocations(stored.revocations),
   };
 }

@@ -1,20 +1,28 @@
-import { compareDots, type Dot } from '../../clocks/dot.js';
+import type { Dot } from '../../clocks/dot.js';
 import { compareTimes, type HybridTimestamp } from '../../clocks/hybrid-timestamp.js';
 import { sameValue } from '../../encoding/canonical-json.js';
 import type { Json } from '../../encoding/json.js';
 import type { MergePolicy, ValueSchema } from '../policy.js';
-import { applyInOrder } from '../rebuild.js';
-import { decodeDot, decodeTime, encodeDot, encodeTime, storedArray } from '../state-codec.js';
+import { decodeTime, encodeTime } from '../state-codec.js';
+import {
+  decodeWrites,
+  encodeWrite,
+  hasShownWrite,
+  linkTwins,
+  shownWrites,
+  unseenBy,
+  withWrite,
+  type Write,
+} from '../writes.js';
 import { decideSet, readSet, type RegisterChange } from './register-change.js';
 
-interface Write {
-  readonly dot: Dot;
+interface TimedWrite extends Write {
   readonly time: HybridTimestamp;
   readonly value: Json;
 }
 
 /** The writes that no later write replaced and no delete removed, in order of dots. Usually one. */
-export type LastWriterWins = readonly Write[];
+export type LastWriterWins = readonly TimedWrite[];
 
 /**
  * A last-writer-wins register. A write replaces the writes it has seen. Of concurrent writes, the one with the greatest
@@ -34,7 +42,6 @@ export function lastWriterWins(schema?: ValueSchema): MergePolicy<LastWriterWins
     code: 'lww',
     description: { name: 'last-writer-wins', schema: schema?.description ?? null },
     valueSchema: schema,
-    appliesDuplicates: false,
     replacesObserved: false,
 
     initial: () => [],
@@ -43,22 +50,21 @@ export function lastWriterWins(schema?: ValueSchema): MergePolicy<LastWriterWins
     readChange: readSet,
     writeChange: ({ value }) => ({ value }),
 
-    apply(state, { change, dot, time, covers, isEffective }) {
-      const left = state.filter((write) => !covers(write.dot));
-      if (isEffective) left.push({ dot, time, value: change.value });
-      return left.sort((a, b) => compareDots(a.dot, b.dot));
-    },
-    removeWhere: (state, isRemoved) => state.filter(({ dot }) => !isRemoved(dot)),
-    rebuild: (log, start) => applyInOrder(policy, log, start),
+    evolve: (state, { change: { value }, event }) =>
+      withWrite(unseenBy(state, event), { dot: event.dot, time: event.time, value }),
+    link: linkTwins,
+    remove: (state, { event }) => unseenBy(state, event),
+    showsWrite: hasShownWrite,
     scopeOf: () => ({ path: [], removes: 'nothing' }),
 
     isNoop: (state, { change: { value } }) => sameValue(policy.value(state), value),
     conflictsAt(state) {
-      if (state.length < 2) return [];
+      const writes = shownWrites(state);
+      if (writes.length < 2) return [];
       const shown = policy.value(state);
       const kept: Dot[] = [];
       const lost: Dot[] = [];
-      for (const { dot, value } of state) (sameValue(value, shown) ? kept : lost).push(dot);
+      for (const { dot, value } of writes) (sameValue(value, shown) ? kept : lost).push(dot);
       return lost.length === 0 ? [] : [{ path: [], kept, lost }];
     },
 
@@ -67,19 +73,15 @@ export function lastWriterWins(schema?: ValueSchema): MergePolicy<LastWriterWins
       const latest = latestOf(state);
       return latest !== undefined && sameValue(latest.value, value);
     },
-    encode: (state) => state.map(({ dot, time, value }) => [encodeDot(dot), encodeTime(time), value]),
-    decode: (json) => storedArray(json).map(decodeWrite),
+    encode: (state) => state.map((write) => encodeWrite(write, encodeTime(write.time), write.value)),
+    decode: (json) => decodeWrites(json, 2, (time, value = null) => ({ time: decodeTime(time), value })),
   };
   return policy;
 }
 
-function latestOf(state: LastWriterWins): Write | undefined {
-  let latest = state[0];
-  for (const write of state) if (latest && compareTimes(write.time, latest.time) > 0) latest = write;
+function latestOf(state: LastWriterWins): TimedWrite | undefined {
+  let latest: TimedWrite | undefined;
+  for (const write of shownWrites(state))
+    if (!latest || compareTimes(write.time, latest.time) > 0) latest = write;
   return latest;
-}
-
-function decodeWrite(json: Json): Write {
-  const [dot, time, value] = storedArray(json);
-  return { dot: decodeDot(dot), time: decodeTime(time), value: value as Json };
 }

@@ -1,13 +1,5 @@
 import type { Json } from '../../encoding/json.js';
-import {
-  addContribution,
-  decodeTotals,
-  encodeTotals,
-  removeFromTotals,
-  type ActorTotals,
-} from '../actor-totals.js';
 import type { Decision, MergePolicy, Operation } from '../policy.js';
-import { applyInOrder } from '../rebuild.js';
 import { storedNumber } from '../state-codec.js';
 import {
   hasExactly,
@@ -17,6 +9,14 @@ import {
   unknownOperation,
   wrongArguments,
 } from '../validation.js';
+import { decodeWrites, encodeWrite, hasShownWrite, linkTwins, unseenBy } from '../writes.js';
+import {
+  carriedByValue,
+  greatestValue,
+  withValue,
+  type RankedWrite,
+  type Ranking,
+} from './greatest-value.js';
 
 /**
  * A register that keeps the greatest number written. A lower one is accepted and has no effect. `null` before the first
@@ -25,68 +25,65 @@ import {
  * Source: the max semilattice of Shapiro et al., "Conflict-free Replicated Data Types", 2011.
  */
 export function maxRegister(): MergePolicy<Extremum, ExtremumChange> {
-  return extremumRegister({ name: 'max-register', code: 'max', op: 'raise', combine: Math.max });
+  return extremumRegister({ name: 'max-register', code: 'max', op: 'raise', compare: (a, b) => a - b });
 }
 
 /** A register that keeps the smallest number written. Otherwise like `maxRegister`. */
 export function minRegister(): MergePolicy<Extremum, ExtremumChange> {
-  return extremumRegister({ name: 'min-register', code: 'min', op: 'lower', combine: Math.min });
+  return extremumRegister({ name: 'min-register', code: 'min', op: 'lower', compare: (a, b) => b - a });
 }
 
 export interface ExtremumChange {
   readonly value: number;
 }
 
-/** The greatest or smallest value of each actor, without removed writes. */
-export type Extremum = ActorTotals<number>;
+export type Extremum = readonly RankedWrite<number>[];
 
 interface ExtremumOptions {
   readonly name: string;
   readonly code: string;
   readonly op: string;
-  readonly combine: (a: number, b: number) => number;
+  readonly compare: Ranking<number>;
 }
 
 function extremumRegister({
   name,
   code,
   op,
-  combine,
+  compare,
 }: ExtremumOptions): MergePolicy<Extremum, ExtremumChange> {
   const policy: MergePolicy<Extremum, ExtremumChange> = {
     name,
     code,
     description: { name },
-    appliesDuplicates: false,
     replacesObserved: false,
 
-    initial: () => new Map(),
-    decide: (_state, operation) => decideWrite(operation, { name, op }),
+    initial: () => [],
+    decide(state, operation) {
+      const decision = decideWrite(operation, { name, op });
+      if (decision.kind === 'rejected') return decision;
+      return { ...decision, carried: carriedByValue(state, decision.change.value, compare) };
+    },
     readChange(json) {
       const value = hasExactly(json, ['value']) ? readNumber(json.value) : 'invalid';
       return typeof value === 'number' ? { value } : undefined;
     },
     writeChange: ({ value }) => ({ value }),
 
-    apply: (state, { change, dot, isEffective }) =>
-      isEffective ? addContribution(state, { dot, amount: change.value }, combine) : state,
-    removeWhere: removeFromTotals,
-    rebuild: (log, start) => applyInOrder(policy, log, start),
+    evolve: (state, stamped) => withValue(state, stamped.change.value, stamped, compare),
+    link: linkTwins,
+    remove: (state, { event }) => unseenBy(state, event),
+    showsWrite: hasShownWrite,
     scopeOf: () => ({ path: [], removes: 'nothing' }),
-
     isNoop(state, { change: { value } }) {
-      const extreme = policy.value(state) as number | null;
-      return extreme !== null && combine(extreme, value) === extreme;
+      const extreme = greatestValue(state, compare);
+      return extreme !== undefined && compare(extreme, value) >= 0;
     },
-
-    value(state) {
-      let extreme: number | null = null;
-      for (const { total } of state.values()) extreme = extreme === null ? total : combine(extreme, total);
-      return extreme;
-    },
+    value: (state) => greatestValue(state, compare) ?? null,
     isVisible: (state, { value }) => policy.value(state) === value,
-    encode: (state) => encodeTotals(state, (total) => total),
-    decode: (json) => decodeTotals(json, storedNumber),
+    encode: (state) => state.map((write) => encodeWrite(write, write.value, write.isSpare)),
+    decode: (json) =>
+      decodeWrites(json, 2, (value, isSpare) => ({ value: storedNumber(value), isSpare: isSpare === true })),
   };
   return policy;
 }

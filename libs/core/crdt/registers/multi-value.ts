@@ -1,18 +1,33 @@
-import { compareDots } from '../../clocks/dot.js';
+import type { Dot } from '../../clocks/dot.js';
 import { canonicalText, compareUtf8, sameValue } from '../../encoding/canonical-json.js';
 import { isObject, type Json } from '../../encoding/json.js';
 import { parseJson } from '../../encoding/parse-json.js';
 import { messageOf } from '../../errors.js';
 import { siblingsOf } from '../../policies/registers.js';
 import { withUndeclaredOf } from '../check-value.js';
-import type { MergePolicy, Rejection, Sibling, ValueSchema } from '../policy.js';
-import { applyInOrder } from '../rebuild.js';
-import { decodeDot, encodeDot, storedArray } from '../state-codec.js';
+import {
+  hasSeen,
+  type EventStamp,
+  type MergePolicy,
+  type Rejection,
+  type Sibling,
+  type ValueSchema,
+} from '../policy.js';
 import { invalidValue } from '../validation.js';
+import {
+  decodeWrites,
+  encodeWrite,
+  hasShownWrite,
+  linkTwins,
+  shownWrites,
+  unseenBy,
+  withWrite,
+  type Write,
+} from '../writes.js';
 import { decideSet, readSet, type RegisterChange } from './register-change.js';
 
 /** The writes that no other write had observed and no delete removed, in order of dots. */
-export type MultiValue = readonly Sibling[];
+export type MultiValue = readonly (Sibling & Write)[];
 
 /**
  * A multi-value register: it keeps concurrent values until a write replaces the values that its client had read.
@@ -32,7 +47,6 @@ export function multiValue(schema?: ValueSchema, merge?: Merge): MergePolicy<Mul
     code: 'mv',
     description: { name: 'multi-value', schema: schema?.description ?? null, ...(merge && { merged: true }) },
     valueSchema: schema,
-    appliesDuplicates: false,
     replacesObserved: true,
 
     initial: () => [],
@@ -40,7 +54,7 @@ export function multiValue(schema?: ValueSchema, merge?: Merge): MergePolicy<Mul
       const decision = decideSet('multi-value', operation, { schema, stored: isRestoring ? 'all' : state });
       if (decision.kind === 'rejected') return decision;
       if (readsAsSiblings(decision.change.value)) return siblingsReserved;
-      if (!hasObserved && differ(state)) return observedRequired;
+      if (!hasObserved && differ(shownWrites(state))) return observedRequired;
       // Otherwise a client that omits it would fail only after a network partition.
       if (!hasObserved && merge && !isCreation && !isRestoring) return mergeNeedsObserved;
       return { ...decision, steps: state.length * stepsPerSibling };
@@ -48,33 +62,34 @@ export function multiValue(schema?: ValueSchema, merge?: Merge): MergePolicy<Mul
     readChange: readSet,
     writeChange: ({ value }) => ({ value }),
 
-    apply(state, { change, dot, observes, isEffective }) {
-      const left = state.filter((sibling) => !observes(sibling.dot));
-      if (isEffective) left.push({ dot, value: change.value });
-      return left.sort((a, b) => compareDots(a.dot, b.dot));
+    evolve(state, { change: { value }, event }) {
+      const left = state.filter(({ dot }) => !wasRead(event, dot));
+      return withWrite(left, { dot: event.dot, value });
     },
-    removeWhere: (state, isRemoved) => state.filter(({ dot }) => !isRemoved(dot)),
-    rebuild: (log, start) => applyInOrder(policy, log, start),
+    link: linkTwins,
+    remove: (state, { event }) => unseenBy(state, event),
+    showsWrite: hasShownWrite,
     scopeOf: () => ({ path: [], removes: 'nothing' }),
-
-    isNoop(state, { change: { value }, observes }) {
-      if (state.length === 0) return value === null;
-      const [before, written] = [new Set(state.map(textOf)), canonicalText(value)];
-      const kept = state.filter(({ dot }) => !observes(dot));
-      return before.has(written) && new Set(kept.map(textOf)).add(written).size === before.size;
+    isNoop(state, stamped) {
+      const [before, after] = [state, policy.evolve(state, stamped)].map(
+        (one) => new Set(shownWrites(one).map(textOf)),
+      ) as [Set<string>, Set<string>];
+      if (before.size === 0) return stamped.change.value === null;
+      return before.size === after.size && [...after].every((text) => before.has(text));
     },
-    conflictsAt: (state) =>
-      differ(state) ? [{ path: [], kept: state.map(({ dot }) => dot), lost: [] }] : [],
-
+    conflictsAt(state) {
+      const shown = shownWrites(state);
+      return differ(shown) ? [{ path: [], kept: shown.map(({ dot }) => dot), lost: [] }] : [];
+    },
     value(state) {
       const values = valuesOf(state);
       return values.length > 1 ? { siblings: values } : (values[0] ?? null);
     },
-    isVisible: (state, { value }) => state.some((sibling) => sameValue(sibling.value, value)),
+    isVisible: (state, { value }) => shownWrites(state).some((sibling) => sameValue(sibling.value, value)),
     siblings: (state) => state,
     ...(merge && { mergeSiblings: (value, onFailure) => merged(value, { merge, schema, onFailure }) }),
-    encode: (state) => state.map(({ dot, value }) => [encodeDot(dot), value]),
-    decode: (json) => storedArray(json).map(decodeSibling),
+    encode: (state) => state.map((sibling) => encodeWrite(sibling, sibling.value)),
+    decode: (json) => decodeWrites(json, 1, (value = null) => ({ value })),
   };
   return policy;
 }
@@ -155,16 +170,15 @@ const cachedValues = new WeakMap<MultiValue, readonly Json[]>();
 
 /** The distinct values in canonical order. */
 function valuesOf(state: MultiValue): readonly Json[] {
-  if (state.length < 2) return state.map(({ value }) => value);
+  if (state.length < 2) return shownWrites(state).map(({ value }) => value);
   const known = cachedValues.get(state);
   if (known) return known;
-  const byText = new Map(state.map((sibling) => [textOf(sibling), sibling.value]));
+  const byText = new Map(shownWrites(state).map((sibling) => [textOf(sibling), sibling.value]));
   const values = [...byText].sort(([a], [b]) => compareUtf8(a, b)).map(([, value]) => value);
   cachedValues.set(state, values);
   return values;
 }
 
-function decodeSibling(json: Json): Sibling {
-  const [dot, value] = storedArray(json);
-  return { dot: decodeDot(dot), value: value as Json };
+function wasRead({ dot: own, context, observed = context }: EventStamp, dot: Dot): boolean {
+  return hasSeen({ dot: own, context: observed }, dot);
 }

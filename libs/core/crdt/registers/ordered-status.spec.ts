@@ -2,10 +2,10 @@ import { describe, expect, it } from 'vitest';
 import { entityTypeOf, eventOf } from '@atoll/test/properties/make-event.js';
 import { emptyReplica, receive } from '@atoll/test/properties/replica.js';
 import { scenario } from '@atoll/test/properties/scenario.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import type { Json } from '../../encoding/json.js';
 import { entityValue } from '../../entity/declared-fields.js';
 import { decideChange } from '../../entity/decide-change.js';
-import { rebuildFromLog } from '../../entity/rebuild-from-log.js';
 import type { Operation } from '../policy.js';
 import { orderedStatus } from './ordered-status.js';
 
@@ -77,7 +77,7 @@ describe('a status of another release', () => {
   });
 
   it('can be sent back by a client that has read it, without effect', () => {
-    const state = rebuildFromLog(type, [written('eu:1', 3, 'refunded')]);
+    const state = replayLog(type, [written('eu:1', 3, 'refunded')]);
     const operations = [{ field: 'it', ...advance('refunded') }];
     const stamp = eventOf('us:1', { context: 'eu:1' });
     expect(decideChange(type, state, { kind: 'update', operations, hasObserved: false }, stamp)).toEqual({

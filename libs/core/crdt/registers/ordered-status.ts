@@ -1,15 +1,7 @@
 import type { Json } from '../../encoding/json.js';
 import { compareUtf8 } from '../../encoding/canonical-json.js';
-import {
-  addContribution,
-  decodeTotals,
-  encodeTotals,
-  removeFromTotals,
-  type ActorTotals,
-} from '../actor-totals.js';
 import type { MergePolicy } from '../policy.js';
-import { applyInOrder } from '../rebuild.js';
-import { storedArray, storedNumber, storedString } from '../state-codec.js';
+import { storedNumber, storedString } from '../state-codec.js';
 import {
   hasExactly,
   invalidValue,
@@ -18,6 +10,8 @@ import {
   unknownOperation,
   wrongArguments,
 } from '../validation.js';
+import { decodeWrites, encodeWrite, hasShownWrite, linkTwins, unseenBy } from '../writes.js';
+import { carriedByValue, greatestValue, withValue, type RankedWrite } from './greatest-value.js';
 
 /** It carries the rank, so that releases with different statuses merge alike. */
 export type StatusChange = {
@@ -25,8 +19,7 @@ export type StatusChange = {
   readonly to: string;
 };
 
-/** The furthest status of each actor, without removed changes. */
-export type OrderedStatus = ActorTotals<StatusChange>;
+export type OrderedStatus = readonly RankedWrite<StatusChange>[];
 
 export const statusLengthMax = 64;
 
@@ -52,18 +45,14 @@ export function orderedStatus(
     statuses.map((to, at) => [to, { rank: ranks[at] ?? at, to }]),
   );
   const furthestOf = (state: OrderedStatus): StatusChange | undefined =>
-    state.size === 0
-      ? declared.get(statuses[0])
-      : [...state.values()].map(({ total }) => total).reduce(further);
-
+    greatestValue(state, compareStatuses) ?? declared.get(statuses[0]);
   const policy: MergePolicy<OrderedStatus, StatusChange> = {
     name: 'ordered-status',
     code: 'status',
     description: { name: 'ordered-status', statuses, ranks },
-    appliesDuplicates: false,
     replacesObserved: false,
 
-    initial: () => new Map(),
+    initial: () => [],
     decide(state, operation) {
       if (operation.op !== 'advance') return unknownOperation('ordered-status', operation, ['advance']);
       const wrong = wrongArguments(operation, ['to']);
@@ -72,7 +61,7 @@ export function orderedStatus(
       const present = furthestOf(state);
       const change = declared.get(operation.to) ?? (present?.to === operation.to ? present : undefined);
       return change
-        ? { kind: 'accepted', change }
+        ? { kind: 'accepted', change, carried: carriedByValue(state, change, compareStatuses) }
         : invalidValue('/to', `Expected one of ${statuses.join(', ')}.`);
     },
     readChange(json) {
@@ -82,32 +71,31 @@ export function orderedStatus(
     },
     writeChange: (change) => change,
 
-    apply: (state, { change, dot, isEffective }) =>
-      isEffective ? addContribution(state, { dot, amount: change }, further) : state,
-    removeWhere: removeFromTotals,
-    rebuild: (log, start) => applyInOrder(policy, log, start),
+    evolve: (state, stamped) => withValue(state, stamped.change, stamped, compareStatuses),
+    link: linkTwins,
+    remove: (state, { event }) => unseenBy(state, event),
+    showsWrite: hasShownWrite,
     scopeOf: () => ({ path: [], removes: 'nothing' }),
-
     isNoop(state, { change }) {
-      const present = furthestOf(state);
+      const written = greatestValue(state, compareStatuses);
       return (
-        present !== undefined && (state.size === 0 ? change : further(present, change)).to === present.to
+        (written !== undefined && compareStatuses(written, change) >= 0) ||
+        furthestOf(state)?.to === change.to
       );
     },
-
     value: (state) => furthestOf(state)?.to ?? null,
     isVisible: (state, { to }) => policy.value(state) === to,
-    encode: (state) => encodeTotals(state, ({ rank, to }) => [rank, to]),
-    decode: (json) => decodeTotals(json, decodeStatus),
+    encode: (state) =>
+      state.map((write) => encodeWrite(write, write.value.rank, write.value.to, write.isSpare)),
+    decode: (json) =>
+      decodeWrites(json, 3, (rank, to, isSpare) => ({
+        value: { rank: storedNumber(rank), to: storedString(to) },
+        isSpare: isSpare === true,
+      })),
   };
   return policy;
 }
 
-function further(a: StatusChange, b: StatusChange): StatusChange {
-  return (b.rank - a.rank || compareUtf8(b.to, a.to)) > 0 ? b : a;
-}
-
-function decodeStatus(json: Json | undefined): StatusChange {
-  const [rank, to] = storedArray(json);
-  return { rank: storedNumber(rank), to: storedString(to) };
+function compareStatuses(a: StatusChange, b: StatusChange): number {
+  return a.rank - b.rank || compareUtf8(a.to, b.to);
 }

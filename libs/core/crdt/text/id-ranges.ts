@@ -36,26 +36,9 @@ export function idsFrom(ranges: readonly IdRange[]): IdRanges {
 }
 
 export function unionOfIds(a: IdRanges, b: IdRanges): IdRanges {
-  return addIds(a, b, (ids) => new Map(ids));
-}
-
-/** As `unionOfIds`, for a long series of which only the last result is kept: it changes its own earlier results. */
-export function accumulatingUnion(): typeof unionOfIds {
-  const own = new Map<IdRanges, MutableIds>();
-  const copyOnce = (ids: IdRanges): MutableIds => {
-    const copy = own.get(ids) ?? new Map(ids);
-    own.set(copy, copy);
-    return copy;
-  };
-  return (a, b) => addIds(a, b, copyOnce);
-}
-
-type MutableIds = Map<number, readonly ClockRange[]>;
-
-function addIds(a: IdRanges, b: IdRanges, copy: (ids: IdRanges) => MutableIds): IdRanges {
   if (a.size === 0) return b;
   if (b.size === 0) return a;
-  const union = copy(a);
+  const union = new Map(a);
   for (const [client, ranges] of b) union.set(client, unionOfRanges(a.get(client) ?? [], ranges));
   return union;
 }
@@ -70,33 +53,8 @@ function unionOfRanges(a: readonly ClockRange[], b: readonly ClockRange[]): read
   return [...a.slice(0, -1), [last[0], Math.max(last[1], added[1])]];
 }
 
-/** The ids of `from` that are not in `less`. */
-export function withoutIds(from: IdRanges, less: IdRanges): IdRanges {
-  const left = new Map<number, readonly ClockRange[]>();
-  for (const [client, ranges] of from) {
-    const kept = cutOut(ranges, less.get(client) ?? []);
-    if (kept.length > 0) left.set(client, kept);
-  }
-  return left;
-}
-
-function cutOut(ranges: readonly ClockRange[], holes: readonly ClockRange[]): readonly ClockRange[] {
-  const left: ClockRange[] = [];
-  let at = 0;
-  for (const [from, to] of ranges) {
-    let start = from;
-    while (at < holes.length && (holes[at] as ClockRange)[1] <= start) at += 1;
-    for (let next = at; next < holes.length && (holes[next] as ClockRange)[0] < to; next += 1) {
-      const [holeFrom, holeTo] = holes[next] as ClockRange;
-      if (holeFrom > start) left.push([start, holeFrom]);
-      start = holeTo;
-    }
-    if (start < to) left.push([start, to]);
-  }
-  return left;
-}
-
-function coalesced(clocks: readonly ClockRange[]): readonly ClockRange[] {
+/** The same clocks in ascending ranges that neither overlap nor touch. */
+export function coalesced(clocks: readonly ClockRange[]): readonly ClockRange[] {
   const ranges: ClockRange[] = [];
   for (const [from, to] of clocks.toSorted(([a], [b]) => a - b)) {
     if (from >= to) continue;

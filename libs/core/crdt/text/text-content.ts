@@ -4,7 +4,6 @@ import {
   encodeStateAsUpdate,
   encodeStateVector,
   getItem,
-  getState,
   type Doc,
   type Text,
 } from 'yjs';
@@ -46,8 +45,6 @@ interface EditList {
  */
 interface CachedChecks {
   readonly bytes: Uint8Array;
-  /** The edit of a duplicate can have the same bytes, and deletes nothing. */
-  readonly deletes: boolean;
   /** True if the text is the same afterwards. Known once the update is decided. */
   isNoop?: boolean;
   result?: Integrated | Misfit;
@@ -116,11 +113,13 @@ export class TextContent {
     return encodeStateAsUpdate(this.document);
   }
 
-  /** Of all items, deleted ones included. */
-  get ids(): IdRanges {
-    const { store } = this.document;
+  /** The ids of the deleted items of one client. */
+  deletedIdsOf(client: number): IdRanges {
+    const items = this.document.store.clients.get(client) ?? [];
     return idsFrom(
-      [...store.clients.keys()].map((client) => ({ client, clocks: [0, getState(store, client)] })),
+      items.flatMap(({ deleted, id: { clock }, length }) =>
+        deleted ? { client, clocks: [clock, clock + length] as const } : [],
+      ),
     );
   }
 
@@ -143,10 +142,8 @@ export class TextContent {
   }
 
   /** The cache entry for this value and an edit. */
-  checksFor({ bytes, deleted }: TextEdit): CachedChecks {
-    const deletes = deleted.size > 0;
-    if (this.checks?.deletes !== deletes || !isSameBytes(this.checks.bytes, bytes))
-      this.checks = { bytes, deletes };
+  checksFor({ bytes }: TextEdit): CachedChecks {
+    if (!this.checks || !isSameBytes(this.checks.bytes, bytes)) this.checks = { bytes };
     return this.checks;
   }
 
@@ -311,7 +308,7 @@ function compareWithDocument(
   const document = content.orderedDocument;
   if (findMismatches(document, update).length > 0) return 'forked';
   const { clients } = document.store;
-  const newClients = [...update.carried.keys()].filter((client) => !clients.has(client)).length;
+  const newClients = [...update.itemIds.keys()].filter((client) => !clients.has(client)).length;
   if (newClients > 0 && clients.size + newClients > clientsMax) return 'clients';
   const items = newItemsOf(document, update);
   if (items === undefined) return 'missing';

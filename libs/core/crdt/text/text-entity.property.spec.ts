@@ -1,77 +1,74 @@
 import fc from 'fast-check';
-import { expect, test } from 'vitest';
-import { valueByDefinition } from '@atoll/test/properties/entity-definition.js';
-import {
-  hasDuplicates,
-  historySteps,
-  inRandomOrder,
-  playHistory,
-  randomBelow,
-} from '@atoll/test/properties/entity-histories.js';
-import { emptyReplica, rebuild, receive, restart } from '@atoll/test/properties/replica.js';
-import { insertedWords, wordsIn } from '@atoll/test/properties/text-definition.js';
-import { inFullSize } from '@atoll/test/scenario-size.js';
-import type { FieldOperation } from '../../entity/decide-change.js';
-import { entityValue } from '../../entity/declared-fields.js';
-import type { EntityType } from '../../entity/entity-type.js';
-import { text } from '../policies.js';
+import { describe, test } from 'vitest';
+import { assertWithCoverage } from '@atoll/test/properties/assert-with-coverage.js';
+import { historySteps, playHistory, type HistoryStep } from '@atoll/test/properties/entity-histories.js';
+import { entityTypeOf } from '@atoll/test/properties/make-event.js';
+import { storedBytes } from '@atoll/test/properties/replica.js';
+import { expectDefinedTexts } from '@atoll/test/properties/text-convergence.js';
+import { propertyRuns } from '@atoll/test/scenario-size.js';
+import type { Event } from '../../events/event.js';
+import { addWinsMap, text } from '../policies.js';
+import type { Operation } from '../policy.js';
 
-const typeOf = (onDelete: EntityType['onDelete']): EntityType => ({
-  name: 'law',
-  schemaVersion: 1,
-  onDelete,
-  consistency: 'eventual',
-  fields: new Map([['body', { policy: text() }]]),
-});
+const runs = propertyRuns(1_200);
 
-/** Inserts words of three characters, so that index 3 lies between two words. */
-const typing: fc.Arbitrary<FieldOperation> = fc.record({
-  field: fc.constant('body'),
+const splice = fc.record({
   op: fc.constant('splice'),
-  index: fc.constantFrom(0, 3),
-  delete: fc.constant(0),
-  insert: fc.constantFrom('[a]', '[b]', '[c]', '[d]'),
+  index: fc.constantFrom(0, 0, 0, 1, 2),
+  delete: fc.constantFrom(0, 0, 0, 1),
+  insert: fc.constantFrom('', 'ab', 'cde', 'f😀'),
 });
-const editing = typing.chain((insert) =>
-  fc.constantFrom(insert, { ...insert, delete: 1, insert: '' }, { ...insert, delete: 2 }),
+/** Each attempt inserts what the text of its region is missing. */
+const whole = fc.record({ op: fc.constant('set'), value: fc.constantFrom('', 'ab', 'abcde', 'cdeab') });
+const edit: fc.Arbitrary<Operation> = fc.oneof({ arbitrary: splice, weight: 3 }, whole);
+
+const keys = ['k', 'l'];
+const key = fc.constantFrom('k', 'k', 'k', 'l');
+const editOfMap: fc.Arbitrary<Operation> = fc.oneof(
+  { arbitrary: fc.record({ op: fc.constant('at'), key, then: edit }), weight: 4 },
+  fc.record({ op: fc.constant('remove'), key }),
 );
-const weights = { change: 7, delete: 1, retry: 3, receive: 7 };
 
-for (const onDelete of ['update-wins', 'delete-wins'] as const) {
-  const type = typeOf(onDelete);
-
-  test(`${onDelete}: each word that is inserted, retried or deleted appears once or not at all, in any order`, () => {
-    let retried = 0;
-    fc.assert(
-      fc.property(historySteps(typing, weights, 16), fc.nat(), (steps, seed) => {
-        const events = playHistory(type, steps);
-        if (hasDuplicates(events)) retried += 1;
-        const random = randomBelow(seed);
-        let replica = emptyReplica(type);
-        for (const event of inRandomOrder(events, seed)) {
-          replica = receive(replica, event);
-          if (random(6) === 0) replica = restart(replica);
-        }
-        const shown = entityValue(type, replica.state);
-        expect(entityValue(type, rebuild(replica).state)).toEqual(shown);
-        const meant = valueByDefinition(type, events, new Map([['body', insertedWords]]));
-        expect(shown && { body: wordsIn(String(shown.body)) }).toEqual(meant);
-      }),
-      { numRuns: 1_000 },
-    );
-    inFullSize(() => expect(retried, 'retries are common').toBeGreaterThan(50));
-  });
-
-  test(`${onDelete}: edits, deletes and retries converge in any order`, () => {
-    fc.assert(
-      fc.property(historySteps(editing, weights, 16), fc.nat(), (steps, seed) => {
-        let replica = emptyReplica(type);
-        for (const event of inRandomOrder(playHistory(type, steps), seed)) replica = receive(replica, event);
-        const shown = entityValue(type, replica.state);
-        expect(entityValue(type, rebuild(replica).state)).toEqual(shown);
-        expect(entityValue(type, restart(replica).state)).toEqual(shown);
-      }),
-      { numRuns: 1_000 },
-    );
-  });
+/** Some deletes erase, and some commands take the mutation id of the previous one by mistake. */
+function histories(operation: fc.Arbitrary<Operation>): fc.Arbitrary<readonly HistoryStep[]> {
+  const weights = { change: 7, delete: 2, retry: 8, receive: 5 };
+  const ofField = operation.map((one) => ({ ...one, field: 'it' }));
+  return fc.tuple(historySteps(ofField, weights, 24), fc.nat(7)).map(([steps, rare]) =>
+    steps.map((step, at) => {
+      if (at % 8 !== rare) return step;
+      if (step.kind === 'change') return { ...step, idOf: 0 };
+      return step.kind === 'delete' ? { ...step, erases: true } : step;
+    }),
+  );
 }
+
+function hasAttempts(events: readonly Event[], kind: Event['kind'], count: number): boolean {
+  const ofKind = events.filter((event) => event.kind === kind);
+  return [...Map.groupBy(ofKind, ({ mutation }) => mutation.id).values()].some(
+    ({ length }) => length >= count,
+  );
+}
+
+describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
+  test.each([
+    ['a text', text(), edit, undefined],
+    ['texts in a map', addWinsMap(text()), editOfMap, keys],
+  ])(
+    'INV-4: retried splices, whole values and removals of %s give the value of the definition in any order',
+    (_, policy, operation, places) => {
+      const type = entityTypeOf({ it: policy }, onDelete);
+      const met = { twins: 0, threeAttempts: 0, retriedDeletes: 0, erasures: 0 };
+      assertWithCoverage(
+        fc.property(histories(operation), fc.nat(), (steps, seed) => {
+          const events = playHistory(type, steps);
+          const replica = expectDefinedTexts(type, events, seed, places);
+          if (storedBytes(replica).includes('"retried"')) met.twins += 1;
+          if (hasAttempts(events, 'update', 3)) met.threeAttempts += 1;
+          if (hasAttempts(events, 'delete', 2)) met.retriedDeletes += 1;
+          if (replica.state.erased) met.erasures += 1;
+        }),
+        { numRuns: runs, met, above: runs / 20 },
+      );
+    },
+  );
+});

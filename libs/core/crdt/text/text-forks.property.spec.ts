@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { inRandomOrder } from '@atoll/test/properties/entity-histories.js';
-import { emptyReplica, rebuild, receive, restart, storedBytes } from '@atoll/test/properties/replica.js';
+import { emptyReplica, receive, replay, restart, storedBytes } from '@atoll/test/properties/replica.js';
 import { scenario } from '@atoll/test/properties/scenario.js';
 import { many, runsOf, scattered, typed, type Id } from '@atoll/test/properties/text-updates.js';
 import { inFullSize, propertyRuns } from '@atoll/test/scenario-size.js';
@@ -29,7 +29,7 @@ function idsOf({ content }: TextState): readonly Id[] {
   return ids;
 }
 
-test('INV-4: a text whose client ids write in all regions at once has one state after any order, without a rebuild', () => {
+test('INV-4: a text whose client ids write in all regions at once has one state after any order', () => {
   const runs = propertyRuns(1_000);
   let forked = 0;
   fc.assert(
@@ -59,9 +59,8 @@ test('INV-4: a text whose client ids write in all regions at once has one state 
         (last, event) => restart(receive(last, event)),
         empty,
       );
-      expect(one.rebuilds).toBe(0);
       expect(storedBytes(other)).toBe(storedBytes(one));
-      expect(storedBytes(rebuild(one))).toBe(storedBytes(one));
+      expect(storedBytes(replay(one))).toBe(storedBytes(one));
       expect((regions.valueAt('eu') as string).isWellFormed()).toBe(true);
       for (const at of ['us', 'ap'] as const) expect(regions.valueAt(at)).toBe(regions.valueAt('eu'));
       if (storedBytes(one).includes('isForked')) forked += 1;

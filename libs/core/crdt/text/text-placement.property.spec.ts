@@ -5,8 +5,8 @@ import { inRandomOrder, randomBelow } from '@atoll/test/properties/entity-histor
 import { dotOf, entityTypeOf, eventOf } from '@atoll/test/properties/make-event.js';
 import {
   emptyReplica,
-  rebuild,
   receive,
+  replay,
   restart,
   storedBytes,
   type Replica,
@@ -238,7 +238,7 @@ function bytesAfter(events: readonly Event[], seed: number): string {
     if (random(5) === 0) replica = restart(replica);
   }
   expect(entityValue(type, restart(replica).state)).toEqual(entityValue(type, replica.state));
-  expect(storedBytes(rebuild(replica))).toBe(storedBytes(replica));
+  expect(storedBytes(replay(replica))).toBe(storedBytes(replica));
   return storedBytes(replica);
 }
 
@@ -316,7 +316,6 @@ test('updates of honest yjs clients are always accepted, however stale their doc
         else typeInto(doc, step);
       }
       clients.forEach(send);
-      expect(region.rebuilds).toBe(0);
       clients.forEach((doc) => applyUpdate(doc, contentOf(region)));
       const shown = entityValue(type, region.state)?.body;
       for (const doc of clients) expect(doc.getText('text').toJSON()).toBe(shown);

@@ -1,14 +1,13 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { applyUpdate, decodeUpdate, Doc, encodeStateAsUpdate, type Item } from 'yjs';
-import { encodeIds, idsFrom, unionOfIds, withoutIds } from './id-ranges.js';
+import { encodeIds, idsFrom, unionOfIds } from './id-ranges.js';
 import {
   charactersOf,
   decodeUtf8,
   deletionOf,
   readTextUpdate,
   utf16LengthOf,
-  withoutDeletions,
   type TextUpdate,
 } from './text-update.js';
 
@@ -80,26 +79,23 @@ describe('readTextUpdate', () => {
           ranges.map(({ clock, len }) => ({ client, clocks: [clock, clock + len] as const })),
         );
         expect(encodeIds(update.deleted)).toEqual(encodeIds(idsFrom(deletions)));
-        expect(encodeIds(withoutIds(carriedAsDeleted(update), update.deleted))).toEqual([]);
+        expect(unionOfIds(carriedAsDeleted(update), update.deleted)).toEqual(update.deleted);
       }),
       { numRuns: 1000 },
     );
   });
 
-  it('separates the items of an update from its deletions', () => {
+  it('reads the deletion of some ids as it was written', () => {
     fc.assert(
       fc.property(edits, (list) => {
         const update = read(encodeStateAsUpdate(documentOf(list)));
-        const items = read(withoutDeletions(update));
-        expect(items.carried).toEqual(update.carried);
-        expect(encodeIds(items.deleted)).toEqual(encodeIds(carriedAsDeleted(update)));
         const deletion = deletionOf(update.deleted);
         expect(deletion === undefined ? [] : encodeIds(read(deletion).deleted)).toEqual(
           encodeIds(update.deleted),
         );
         if (deletion) {
           const doc = documentOf(list);
-          applyUpdate(doc, deletionOf(update.carried) as Uint8Array);
+          applyUpdate(doc, deletionOf(update.itemIds) as Uint8Array);
           expect(doc.getText('text').toString()).toBe('');
         }
       }),
@@ -119,7 +115,7 @@ describe('readTextUpdate', () => {
         const doc = documentOf([{ client: 1, at: 0, remove: 0, insert: 'some text' }]);
         applyUpdate(doc, damaged);
         doc.getText('text').insert(0, 'more');
-        expect(encodeIds(update.carried)).toEqual(
+        expect(encodeIds(update.itemIds)).toEqual(
           encodeIds(
             idsFrom(
               decodeUpdate(damaged).structs.map(({ id, length }) => ({
@@ -188,7 +184,7 @@ describe('utf16LengthOf', () => {
 });
 
 describe('id ranges', () => {
-  it('behave like sets under union and difference', () => {
+  it('behave like sets under union', () => {
     const ranges = fc.array(
       fc.record({
         client: fc.constantFrom(1, 2),
@@ -201,14 +197,11 @@ describe('id ranges', () => {
         list.flatMap(([from, to]) => Array.from({ length: to - from }, (_, at) => `${client}:${from + at}`)),
       );
     fc.assert(
-      fc.property(ranges, ranges, (some, less) => {
-        const [a, b] = [idsFrom(some), idsFrom(less)];
-        const gone = new Set(elements(b));
-        expect(new Set(elements(withoutIds(a, b)))).toEqual(
-          new Set(elements(a).filter((id) => !gone.has(id))),
-        );
+      fc.property(ranges, ranges, (some, more) => {
+        const [a, b] = [idsFrom(some), idsFrom(more)];
+        expect(new Set(elements(unionOfIds(a, b)))).toEqual(new Set([...elements(a), ...elements(b)]));
         expect(new Set(elements(a)).size).toBe(elements(a).length);
-        expect(encodeIds(unionOfIds(a, b))).toEqual(encodeIds(idsFrom([...some, ...less])));
+        expect(encodeIds(unionOfIds(a, b))).toEqual(encodeIds(idsFrom([...some, ...more])));
       }),
       { numRuns: 1000 },
     );

@@ -31,11 +31,9 @@ export interface TextUpdate {
   readonly bytes: Uint8Array;
   readonly items: readonly TextItem[];
   /** Ids of all items in the update, whether they are new to a document or not. */
-  readonly carried: IdRanges;
+  readonly itemIds: IdRanges;
   /** Everything that the update deletes: its delete set, and the items that it carries as deleted. */
   readonly deleted: IdRanges;
-  /** Offset of the delete set, the last part of an update. */
-  readonly deleteSetAt: number;
 }
 
 /** What is applied to a document: an update, or a part of one. */
@@ -54,16 +52,14 @@ export function readTextUpdate(bytes: Uint8Array, entriesMax = Infinity): TextUp
   if (bytes.length > updateBytesMax) return undefined;
   const cursor: Cursor = { bytes, at: 0, entriesLeft: entriesMax, isValid: true };
   const items = readItems(cursor);
-  const deleteSetAt = cursor.at;
   const deleteSet = readDeleteSet(cursor);
   if (!cursor.isValid || cursor.at !== bytes.length) return undefined;
   const deletedItems = items.filter(({ isDeleted }) => isDeleted).map(rangeOf);
   return {
     bytes,
     items,
-    carried: idsFrom(items.map(rangeOf)),
+    itemIds: idsFrom(items.map(rangeOf)),
     deleted: idsFrom([...deleteSet, ...deletedItems]),
-    deleteSetAt,
   };
 }
 
@@ -74,13 +70,6 @@ function rangeOf({ id, length }: TextItem): IdRange {
 /** The characters of an item, one code unit per clock. */
 export function charactersOf(update: TextEdit, { bytes, characters = '' }: TextItem): string {
   return bytes === undefined ? characters : decodeUtf8(update.bytes.subarray(...bytes));
-}
-
-/** The update with an empty delete set. Items that it carries as deleted stay deleted. */
-export function withoutDeletions({ bytes, deleteSetAt }: TextUpdate): Uint8Array {
-  const kept = new Uint8Array(deleteSetAt + 1);
-  kept.set(bytes.subarray(0, deleteSetAt));
-  return kept;
 }
 
 /** An update that only deletes these items; `undefined` if there are none. */

@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { applyUpdate, Doc, encodeStateAsUpdate } from 'yjs';
 import { scenario } from '@atoll/test/properties/scenario.js';
-import type { Dot } from '../../clocks/dot.js';
 import { encodeBase64 } from '../../encoding/base64.js';
 import { canonicalText } from '../../encoding/canonical-json.js';
 import type { Json } from '../../encoding/json.js';
@@ -50,17 +49,7 @@ function write(
   if (decided.kind === 'rejected') throw new Error(decided.detail);
   const change = policy.readChange(policy.writeChange(decided.change));
   if (change === undefined) throw new Error('a change that was written can be read');
-  const all = (): boolean => true;
-  const knowledge = {
-    covers: all,
-    everyAttemptCovers: all,
-    observes: all,
-    canonicalDotOf: (same: Dot) => same,
-  };
-  const event = { dot, time, context: new Map() };
-  const stamped = { change, dot, time, event, ...knowledge };
-  const next = policy.apply(state, { ...stamped, isEffective: true, role: 'canonical' });
-  return next as TextState;
+  return policy.evolve(state, { change, event: { dot, time, context: new Map() } });
 }
 
 describe('text', () => {
@@ -118,7 +107,7 @@ describe('text', () => {
       .thenEverywhere('a-+b');
   });
 
-  it('deletes what the latest attempt of a retried command deleted', () => {
+  it('deletes what any attempt of a retried command deleted', () => {
     scenario(text())
       .write('eu', splice(0, 0, 'ab'))
       .heal()
@@ -126,7 +115,7 @@ describe('text', () => {
       .write('eu', splice(0, 1, ''), { as: 'retried' })
       .write('us', splice(0, 1, ''), { as: 'retried' })
       .heal()
-      .thenEverywhere('xb');
+      .thenEverywhere('b');
   });
 
   it('deletes a character in all attempts of the retried command that inserted it, also in other texts', () => {

@@ -15,13 +15,15 @@ import {
 import { clientsMax, itemsMax, updateEntriesMax } from './text-bounds.js';
 import { checkUpdate, spliceToUpdate, type Excess, type Misfit, type Splice } from './text-content.js';
 import {
-  applyText,
   decodeText,
+  deletionOfText,
   emptyText,
   encodeText,
+  evolveText,
   hasUnreadChange,
-  rebuildText,
+  linkText,
   removeFromText,
+  resetText,
   textJson,
   type TextChange,
   type TextState,
@@ -50,12 +52,11 @@ export function text(): MergePolicy<TextState, TextChange> {
     name: 'text',
     code: 'text',
     description: { name: 'text', root: textRoot },
-    appliesDuplicates: true,
     replacesObserved: false,
 
     initial: () => emptyText,
-    isInitial: ({ contributions, content }) =>
-      contributions.size === 0 && content.itemCount === 0 && content.stored.pending === undefined,
+    isInitial: ({ content, ids, edits }) =>
+      ids.size + edits.size === 0 && content.stored.pending === undefined,
     decide(state, operation, stamp) {
       if (operation.op === 'splice') return decideSplice(state, operation, stamp);
       if (operation.op === 'update') return decideUpdate(state, operation);
@@ -73,9 +74,12 @@ export function text(): MergePolicy<TextState, TextChange> {
       return json;
     },
 
-    apply: applyText,
-    removeWhere: removeFromText,
-    rebuild: rebuildText,
+    evolve: evolveText,
+    link: linkText,
+    remove: removeFromText,
+    carriedByRemoval: deletionOfText,
+    reset: resetText,
+    showsWrite: ({ content }) => content.length > 0,
     scopeOf: () => ({ path: [], removes: 'nothing' }),
     onlyRemoves: ({ update: { items, deleted } }) => items.length === 0 && deleted.size > 0,
     isNoop: ({ content }, { change }) => content.checksFor(change.update).isNoop === true,

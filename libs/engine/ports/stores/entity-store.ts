@@ -7,7 +7,7 @@ import type { MutationRow } from './mutation-store.js';
 export type StateRow = Pick<EntityRow, 'entity' | 'shard' | 'state'>;
 
 /**
- * The state of an entity after its oldest events, so that it can be rebuilt without them. It can be deleted at any time:
+ * The state of an entity after its oldest events, so that a replay need not read them. It can be deleted at any time:
  * the base snapshot of the entity and the events above it remain.
  */
 export interface CheckpointRow extends StateRow {

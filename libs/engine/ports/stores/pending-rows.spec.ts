@@ -25,7 +25,7 @@ const stored: readonly (readonly [WaitCause, Partial<UnappliedRow>])[] = [
   ],
   [{ kind: 'undecided' }, { reason: 'undecided' }],
   [{ kind: 'type_moving' }, { reason: 'type_moving' }],
-  [{ kind: 'rebuilding' }, { reason: 'rebuilding' }],
+  [{ kind: 'damaged' }, { reason: 'damaged' }],
 ];
 
 it.each(stored)('stores the cause %j, and reads it as no other one', (cause, columns) => {

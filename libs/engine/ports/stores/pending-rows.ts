@@ -11,7 +11,7 @@ import { undecidedReason, type UnappliedRow } from './shard-store.js';
  *     the others                                      the name of the cause
  */
 
-const rebuilding: WaitCause = { kind: 'rebuilding' };
+const damaged: WaitCause = { kind: 'damaged' };
 const byReason = new Map<string | undefined, WaitCause>([
   [undecidedReason, { kind: 'undecided' }],
   ['type_moving', { kind: 'type_moving' }],
@@ -30,18 +30,18 @@ export function pendingRow(
       return { dot, entity, state, waitsFor: cause.dot, waitsForShard: cause.shard };
     case 'undecided':
     case 'type_moving':
-    case 'rebuilding':
+    case 'damaged':
       return { dot, entity, state, reason: cause.kind };
   }
 }
 
 /**
- * Why the event of a row waits; `undefined` if it is quarantined. A cause that this release does not know counts as `rebuilding`, so
+ * Why the event of a row waits; `undefined` if it is quarantined. A cause that this release does not know counts as `damaged`, so
  * the event is checked again.
  */
 export function causeOf({ state, waitsFor, waitsForShard, reason }: UnappliedRow): WaitCause | undefined {
   if (state !== 'pending') return undefined;
-  if (waitsFor === undefined) return byReason.get(reason) ?? rebuilding;
+  if (waitsFor === undefined) return byReason.get(reason) ?? damaged;
   if (waitsForShard !== undefined) return { kind: 'dependency', dot: waitsFor, shard: waitsForShard };
   return { kind: 'predecessor', dot: waitsFor };
 }

@@ -32,9 +32,10 @@ function assertShardRules(commit: ShardCommit): void {
   );
   assertOnce(
     commit.receivedKeys.map(
-      ({ id, caller, groupIndex, dot }) => `${dot.actor} ${groupIndex} ${id} ${caller}`,
+      ({ id, caller, groupIndex, dot, createdMillis }) =>
+        `${dot.actor} ${groupIndex} ${createdMillis} ${id} ${caller}`,
     ),
-    'a batch records a received key at most once',
+    'a batch records a use of a received key at most once',
   );
   assertOnce(
     commit.cursors.map((row) => row.actor),

@@ -63,8 +63,9 @@ export interface ShardCommit {
   readonly cursors: readonly CursorRow[];
   readonly mutations: readonly MutationRow[];
   /**
-   * Records of received events with a plain idempotency key. Their region may have accepted the key before, so each replaces the
-   * record with the same id, caller, group index and actor.
+   * Records of received events with a plain idempotency key. Their region may have accepted the key before, so records that differ
+   * only in `createdMillis` both stay: a database that joins may still receive another attempt of the earlier use. Any other replaces
+   * the record with the same id, caller, group index and actor.
    */
   readonly receivedKeys: readonly MutationRow[];
   /** Events that are stored with this batch and not applied, or whose state has changed. */

@@ -1,12 +1,11 @@
 import { expect, test } from 'vitest';
 import { dotOf, eventOf, entityTypeOf, vectorOf } from '@atoll/test/properties/make-event.js';
-import type { Dot } from '../clocks/dot.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import type { DeleteRule, Event } from '../events/event.js';
-import { applyEvent } from './apply-event.js';
+import { evolve } from './evolve.js';
 import { entityValue } from './declared-fields.js';
 import { type EntityState, emptyEntity } from './entity-state.js';
 import type { EntityType } from './entity-type.js';
-import { rebuildFromLog } from './rebuild-from-log.js';
 import { addWinsSet, counter, lastWriterWins } from '../crdt/policies.js';
 
 const cart = (onDelete: DeleteRule): EntityType =>
@@ -19,24 +18,8 @@ const like = (by: number) => ['likes:counter', { by }] as const;
 const tag = (op: 'add' | 'remove', value: string) => ['tags:awset', { [op]: value }] as const;
 
 function applied(type: EntityType, events: readonly Event[]): EntityState {
-  let state = emptyEntity;
-  for (const event of events) {
-    const result = applyEvent(type, state, event, []);
-    if (result.kind === 'rebuild') throw new Error(`rebuild at ${event.dot.actor}:${event.dot.seq}`);
-    state = result.state;
-  }
-  return state;
+  return events.reduce((state, event, at) => evolve(type, state, event, events.slice(0, at)), emptyEntity);
 }
-
-const outcome = (
-  type: EntityType,
-  before: readonly Event[],
-  event: Event,
-  attempts: readonly Dot[] = [],
-): string => {
-  const result = applyEvent(type, applied(type, before), event, attempts);
-  return result.kind === 'applied' ? 'applied' : result.reason;
-};
 
 test('an update creates the entity and is added to seen', () => {
   const state = applied(updateWins, [eventOf('us:4', { changes: [set('tea'), like(2)] })]);
@@ -55,14 +38,14 @@ test('an update without changes creates the entity', () => {
 test('an event that was applied before returns the same state object', () => {
   const event = eventOf('us:1', { changes: [like(2)] });
   const state = applied(updateWins, [event]);
-  expect(applyEvent(updateWins, state, event, [])).toEqual({ kind: 'applied', state });
+  expect(evolve(updateWins, state, event)).toBe(state);
 });
 
 test('does not mutate its inputs', () => {
   const before = applied(updateWins, [eventOf('us:1', { changes: [like(2), tag('add', 'a')] })]);
   const copy = structuredClone(before);
-  applyEvent(updateWins, before, eventOf('eu:1', { changes: [like(1)] }), []);
-  applyEvent(updateWins, before, eventOf('eu:1', { kind: 'delete', context: 'us:1' }), []);
+  evolve(updateWins, before, eventOf('eu:1', { changes: [like(1)] }));
+  evolve(updateWins, before, eventOf('eu:1', { kind: 'delete', context: 'us:1' }));
   expect(before).toEqual(copy);
 });
 
@@ -70,7 +53,7 @@ test('several changes of one event to one field are applied in order', () => {
   const event = eventOf('us:1', {
     changes: [set('tea'), set('coffee'), tag('add', 'a'), tag('remove', 'a')],
   });
-  for (const state of [applied(updateWins, [event]), rebuildFromLog(updateWins, [event])]) {
+  for (const state of [applied(updateWins, [event]), replayLog(updateWins, [event])]) {
     expect(entityValue(updateWins, state)).toEqual({ name: 'coffee', likes: 0, tags: [] });
   }
 });
@@ -111,24 +94,19 @@ test('delete-wins: an update has an effect only if it has seen every delete', ()
   expect(state.deletes).toEqual([dotOf('ap:1'), dotOf('eu:1')]);
 });
 
-test('a delete between two increments of one actor needs a rebuild', () => {
-  const first = eventOf('us:1', { changes: [like(2)] });
-  const second = eventOf('us:2', { context: 'us:1', changes: [like(3)] });
-  const between = eventOf('eu:1', { kind: 'delete', context: 'us:1' });
-  expect(outcome(updateWins, [first, second], between)).toBe('missing-detail');
-  expect(entityValue(updateWins, rebuildFromLog(updateWins, [between, second, first]))).toMatchObject({
-    likes: 3,
-  });
+test('an event before its context fails an assertion', () => {
+  expect(() => applied(updateWins, [eventOf('us:2', { context: 'us:1' })])).toThrow('INV-6');
 });
 
-test('a duplicate of a command needs a rebuild, in which only the canonical event counts', () => {
-  const mutation = 'us.01900000-0000-7000-8000-000000000001';
-  const here = eventOf('eu:1', { mutation, changes: [like(2)] });
-  const there = eventOf('us:1', { mutation, changes: [like(2)] });
-  expect(outcome(updateWins, [here], there, [here.dot])).toBe('duplicate');
-  const state = rebuildFromLog(updateWins, [here, there]);
+test('an attempt that is not applied fails an assertion', () => {
+  const [here, there] = [eventOf('eu:1', { mutation: 'm' }), eventOf('us:1', { mutation: 'm' })];
+  expect(() => evolve(updateWins, emptyEntity, here, [there])).toThrow('INV-4');
+});
+
+test('both attempts of a command are in the version, and one counts', () => {
+  const attempts = ['eu:1', 'us:1'].map((dot) => eventOf(dot, { mutation: 'm', changes: [like(2)] }));
+  const state = applied(updateWins, attempts);
   expect(entityValue(updateWins, state)).toMatchObject({ likes: 2 });
-  expect(state.liveUpdates).toEqual(vectorOf('us:1'));
   expect(state.seen).toEqual(vectorOf('us:1 eu:1'));
 });
 
@@ -143,31 +121,10 @@ test.for(['eu', 'us'])(
     for (const type of [updateWins, deleteWins]) {
       const shown = entityValue(type, applied(type, [created, deleted, retry]));
       expect(shown).toMatchObject({ likes: 0 });
-      expect(entityValue(type, rebuildFromLog(type, [created, deleted, noop, retry]))).toEqual(shown);
+      expect(entityValue(type, replayLog(type, [created, deleted, noop, retry]))).toEqual(shown);
     }
   },
 );
-
-test('a duplicate that is stored but not applied needs no rebuild', () => {
-  expect(outcome(updateWins, [], eventOf('us:1', { changes: [like(2)] }), [dotOf('eu:1')])).toBe('applied');
-});
-
-test('after a retried command, deletes and removals need a rebuild unless they have seen everything', () => {
-  const mutation = 'a retried command';
-  const attempts = [
-    eventOf('us:1', { mutation, changes: [tag('add', 'a')] }),
-    eventOf('eu:1', { mutation, changes: [tag('add', 'a')] }),
-  ];
-  const state = rebuildFromLog(updateWins, attempts);
-  const kindsWith = (context: string): readonly string[] =>
-    [
-      eventOf('us:2', { context, changes: [like(1), set('tea'), tag('add', 'a')] }),
-      eventOf('us:2', { context, changes: [tag('remove', 'a')] }),
-      eventOf('us:2', { context, kind: 'delete' }),
-    ].map((event) => applyEvent(updateWins, state, event, []).kind);
-  expect(kindsWith('us:1')).toEqual(['applied', 'rebuild', 'rebuild']);
-  expect(kindsWith('us:1 eu:1')).toEqual(['applied', 'applied', 'applied']);
-});
 
 test('two retried writes that each saw an attempt of the other are concurrent', () => {
   const x = { mutation: 'x', changes: [set('x')] };
@@ -178,5 +135,5 @@ test('two retried writes that each saw an attempt of the other are concurrent', 
     eventOf('eu:1', { ...y, wallMillis: 3 }),
     eventOf('eu:2', { ...x, wallMillis: 4, context: 'eu:1' }),
   ];
-  expect(entityValue(updateWins, rebuildFromLog(updateWins, events))).toMatchObject({ name: 'x' });
+  expect(entityValue(updateWins, replayLog(updateWins, events))).toMatchObject({ name: 'x' });
 });

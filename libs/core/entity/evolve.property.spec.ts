@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { receive, storedBytes, emptyReplica, rebuild, restart } from '@atoll/test/properties/replica.js';
+import { receive, storedBytes, emptyReplica, replay, restart } from '@atoll/test/properties/replica.js';
 import {
   randomBelow,
   historySteps,
@@ -14,8 +14,8 @@ import {
   allPoliciesType,
 } from '@atoll/test/properties/policy-definitions.js';
 import { propertyRuns } from '@atoll/test/scenario-size.js';
+import { replayLog } from '@atoll/test/properties/replay-log.js';
 import { entityValue } from './declared-fields.js';
-import { rebuildFromLog } from './rebuild-from-log.js';
 
 const runs = propertyRuns(1_500);
 const type = allPoliciesType('update-wins');
@@ -38,7 +38,7 @@ test('INV-4: in any causal order, the value matches the definition after every e
   );
 });
 
-test('INV-4: applied one by one, reloaded or rebuilt, the state has the same bytes', () => {
+test('INV-4: applied one by one, reloaded or replayed, the state has the same bytes', () => {
   fc.assert(
     fc.property(histories, fc.nat(), (events, seed) => {
       const random = randomBelow(seed);
@@ -47,11 +47,11 @@ test('INV-4: applied one by one, reloaded or rebuilt, the state has the same byt
         replica = receive(replica, event);
         const chance = random(6);
         if (chance === 0) replica = restart(replica);
-        if (chance === 1) replica = rebuild(replica);
+        if (chance === 1) replica = replay(replica);
       }
       const bytes = storedBytes(replica);
-      expect(storedBytes(rebuild(replica))).toBe(bytes);
-      expect(storedBytes({ ...replica, state: rebuildFromLog(type, events.toReversed()) })).toBe(bytes);
+      expect(storedBytes(replay(replica))).toBe(bytes);
+      expect(storedBytes({ ...replica, state: replayLog(type, events.toReversed()) })).toBe(bytes);
       expect(restart(replica).state).toEqual(replica.state);
     }),
     { numRuns: runs },
@@ -69,7 +69,7 @@ test('applying does not mutate the state or the events', () => {
         expect(replica.state).toEqual(before);
         replica = after;
       }
-      rebuildFromLog(type, events);
+      replayLog(type, events);
       expect(events).toEqual(untouched);
     }),
     { numRuns: propertyRuns(1_000) },

@@ -1,0 +1,51 @@
+import type { Json } from '../../encoding/json.js';
+import { hasSeen, type Stamp } from '../policy.js';
+import { shownWrites, withWrite, type Write } from '../writes.js';
+
+/*
+ * The state of a maximum, a minimum and an ordered status. A write replaces only values that are not greater: a concurrent removal
+ * may take the greater ones, and the lower value must then show (PROTOCOL §4).
+ */
+
+export interface RankedWrite<Value> extends Write {
+  readonly value: Value;
+  /** Any later write replaces it. */
+  readonly isSpare: boolean;
+}
+
+/** Positive if the first value is the greater one. */
+export type Ranking<Value> = (a: Value, b: Value) => number;
+
+/** A write below so many greater values is spare. Otherwise each falling value would lengthen the state. */
+const greaterValuesMax = 8;
+
+export function greatestValue<Value>(
+  writes: readonly RankedWrite<Value>[],
+  compare: Ranking<Value>,
+): Value | undefined {
+  let greatest: Value | undefined;
+  for (const { value } of shownWrites(writes))
+    if (greatest === undefined || compare(value, greatest) > 0) greatest = value;
+  return greatest;
+}
+
+/** The `carried` of a new write: whether it is spare. */
+export function carriedByValue<Value>(
+  writes: readonly RankedWrite<Value>[],
+  value: Value,
+  compare: Ranking<Value>,
+): Json | undefined {
+  const greater = shownWrites(writes).filter((write) => compare(write.value, value) > 0);
+  return greater.length >= greaterValuesMax ? 'spare' : undefined;
+}
+
+export function withValue<Value>(
+  writes: readonly RankedWrite<Value>[],
+  value: Value,
+  { event, carried }: Stamp,
+  compare: Ranking<Value>,
+): readonly RankedWrite<Value>[] {
+  const isKept = (write: RankedWrite<Value>): boolean =>
+    !hasSeen(event, write.dot) || (!write.isSpare && compare(write.value, value) > 0);
+  return withWrite(writes.filter(isKept), { dot: event.dot, value, isSpare: carried === 'spare' });
+}

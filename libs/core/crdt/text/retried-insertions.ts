@@ -1,0 +1,165 @@
+import { compareDots, sameDot, type Dot } from '../../clocks/dot.js';
+import { includes, type VersionVector } from '../../clocks/version-vector.js';
+import { getOrPut } from '../../encoding/collections.js';
+import type { Json } from '../../encoding/json.js';
+import type { Attempt, EventStamp } from '../policy.js';
+import { decodeDot, encodeDot, storedArray, storedNumber } from '../state-codec.js';
+import { coalesced, idsFrom, type ClockRange, type IdRange, type IdRanges } from './id-ranges.js';
+import type { TextContent } from './text-content.js';
+import { charactersOf, type TextUpdate } from './text-update.js';
+
+/*
+ * Each attempt of a retried splice inserts its characters with ids of its own. The text shows those of the latest attempt. The others are
+ * deleted, and keep their position, because later items may refer to them. A deletion in any attempt applies to all (PROTOCOL §5).
+ */
+
+/** The characters that one splice of a retried command has inserted. */
+export interface RetriedInsertion {
+  /** All attempts that edited the text, in order of time. */
+  readonly attempts: readonly Dot[];
+  /** Of those that inserted these characters, in the same order. The attempts of a whole text can insert different ones. */
+  readonly runs: readonly InsertedRun[];
+  /** The offsets that edits have deleted. A hidden run does not show them any more, and a further attempt needs them. */
+  readonly deleted: readonly ClockRange[];
+}
+
+interface InsertedRun extends IdRange {
+  /** The attempt that inserted the run. */
+  readonly dot: Dot;
+}
+
+/** The insertions after a step, and the ids that the text has to delete for it. */
+interface Followed {
+  readonly retried: readonly RetriedInsertion[];
+  readonly deleted: IdRanges;
+}
+
+/** @param content has the added attempt, whose characters are not hidden yet */
+export function linkInsertions(
+  before: readonly RetriedInsertion[],
+  content: TextContent,
+  attempts: readonly Attempt<TextUpdate>[],
+): Followed {
+  const dots = attempts.map(({ event }) => event.dot);
+  const isOfCommand = ({ attempts: known }: RetriedInsertion): boolean =>
+    known.some((attempt) => dots.some((dot) => sameDot(dot, attempt)));
+  const earlier = before.filter(isOfCommand);
+  const deletedOf = (run: InsertedRun): readonly ClockRange[] =>
+    earlier.find(({ runs }) => runs.some((known) => compareRuns(known, run) === 0))?.deleted ??
+    offsetsIn(run, content.deletedIdsOf(run.client));
+  const linked = equalRuns(attempts).map((runs) => ({
+    attempts: dots,
+    runs,
+    deleted: coalesced(runs.flatMap(deletedOf)),
+  }));
+  const deleted = linked.flatMap(({ runs, deleted: offsets }) =>
+    runs.flatMap((run) => (sameDot(run.dot, dots.at(-1) as Dot) ? idsAt(run, offsets) : run)),
+  );
+  const retried = [...before.filter((insertion) => !isOfCommand(insertion)), ...linked];
+  return {
+    retried: retried.sort((a, b) => compareRuns(a.runs[0] as InsertedRun, b.runs[0] as InsertedRun)),
+    deleted: idsFrom(deleted),
+  };
+}
+
+/** The runs that splices have inserted, grouped by their position in the command and their characters. */
+function equalRuns(attempts: readonly Attempt<TextUpdate>[]): readonly (readonly InsertedRun[])[] {
+  const groups = new Map<string, InsertedRun[]>();
+  const attemptsById = new Map<string, Set<Dot>>();
+  const idOf = ({ client, clocks }: IdRange): string => `${client} ${clocks[0]}`;
+  for (const { event, changes } of attempts) {
+    for (const [index, update] of changes.entries()) {
+      const run = insertedRun(update);
+      if (!run) continue;
+      const characters = update.items.map((item) => charactersOf(update, item)).join('');
+      getOrPut(groups, `${index} ${characters}`, () => []).push({ ...run, dot: event.dot });
+      getOrPut(attemptsById, idOf(run), () => new Set()).add(event.dot);
+    }
+  }
+  // The update of a Yjs client has the same ids in each attempt, so the text has its characters only once.
+  return [...groups.values()].filter((runs) => runs.every((run) => attemptsById.get(idOf(run))?.size === 1));
+}
+
+/** A splice inserts one run. */
+function insertedRun({ itemIds }: TextUpdate): IdRange | undefined {
+  const [entry, ...others] = itemIds;
+  if (entry === undefined || others.length > 0) return undefined;
+  const [client, [clocks, ...further]] = entry;
+  return clocks === undefined || further.length > 0 ? undefined : { client, clocks };
+}
+
+/** A removal that had seen one attempt deletes the characters of all, also different ones. Nothing is left to follow. */
+export function removeInsertions(before: readonly RetriedInsertion[], removed: VersionVector): Followed {
+  const isRemoved = ({ attempts }: RetriedInsertion): boolean =>
+    attempts.some((dot) => includes(removed, dot));
+  return {
+    retried: before.filter((insertion) => !isRemoved(insertion)),
+    deleted: idsFrom(before.filter(isRemoved).flatMap(({ runs }) => runs)),
+  };
+}
+
+/**
+ * Extends the deletions of an event to all attempts. Of the attempts in its context, only the one counts that its client or its region had
+ * shown: Yjs clients also send back the deletions that hid the others. An attempt outside the context, which only a faulty region
+ * refers to, counts as it does if it arrives later.
+ */
+export function followDeletions(
+  before: readonly RetriedInsertion[],
+  ids: IdRanges,
+  { context, observed = context }: EventStamp,
+): Followed {
+  const deleted: IdRange[] = [];
+  const retried = before.map((insertion) => {
+    const { attempts, runs } = insertion;
+    const shown = [observed, context].flatMap(
+      (version) => attempts.findLast((dot) => includes(version, dot)) ?? [],
+    );
+    const offsets = runs
+      .filter(({ dot }) => !includes(context, dot) || shown.some((one) => sameDot(one, dot)))
+      .flatMap((run) => offsetsIn(run, ids));
+    if (offsets.length === 0) return insertion;
+    for (const run of runs) for (const range of idsAt(run, offsets)) deleted.push(range);
+    return { attempts, runs, deleted: coalesced([...insertion.deleted, ...offsets]) };
+  });
+  return { retried, deleted: idsFrom(deleted) };
+}
+
+/** The parts of a run that are among the ids, counted from its start. */
+function offsetsIn({ client, clocks: [start, end] }: IdRange, ids: IdRanges): readonly ClockRange[] {
+  return (ids.get(client) ?? [])
+    .filter(([from, to]) => from < end && to > start)
+    .map(([from, to]) => [Math.max(from, start) - start, Math.min(to, end) - start]);
+}
+
+function idsAt(
+  { client, clocks: [start, end] }: IdRange,
+  offsets: readonly ClockRange[],
+): readonly IdRange[] {
+  return offsets.map(([from, to]) => ({ client, clocks: [start + from, Math.min(start + to, end)] }));
+}
+
+function compareRuns(a: InsertedRun, b: InsertedRun): number {
+  return compareDots(a.dot, b.dot) || a.client - b.client || a.clocks[0] - b.clocks[0];
+}
+
+export function encodeInsertion({ attempts, runs, deleted }: RetriedInsertion): Json {
+  const encodeRun = ({ dot, client, clocks }: InsertedRun): Json => [encodeDot(dot), client, clocks];
+  return [attempts.map(encodeDot), runs.map(encodeRun), deleted];
+}
+
+export function decodeInsertion(json: Json): RetriedInsertion {
+  const [attempts, runs, deleted] = storedArray(json);
+  return {
+    attempts: storedArray(attempts).map(decodeDot),
+    runs: storedArray(runs).map((run) => {
+      const [dot, client, clocks] = storedArray(run);
+      return { dot: decodeDot(dot), client: storedNumber(client), clocks: decodeRange(clocks) };
+    }),
+    deleted: storedArray(deleted).map(decodeRange),
+  };
+}
+
+function decodeRange(json: Json | undefined): ClockRange {
+  const [from, to] = storedArray(json);
+  return [storedNumber(from), storedNumber(to)];
+}
