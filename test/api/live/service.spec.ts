@@ -1,8 +1,9 @@
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import * as Y from 'yjs';
-import { NoResponse, RequestRejected, type Problem } from '@atoll/client';
+import { newMutationId, NoResponse, RequestRejected, type Problem } from '@atoll/client';
 import { eraseEntity } from '@atoll/client/admin';
 import {
+  RequestIds,
   systemClock,
   type Heartbeat,
   type ListUpdate,
@@ -54,8 +55,8 @@ function startService(rules: object = allowAll, realClock?: typeof systemClock) 
       for (const timer of [...timers])
         if (timer.atMillis <= nowMillis && timers.delete(timer)) timer.action();
     },
-    async sync(id: string, changes: readonly SyncChange[] = [], after = {}, user = 'ada') {
-      const body = { user, type: 'item', id, after, changes };
+    async sync(id: string, changes: readonly SyncChange[] = [], after = {}, user = 'ada', type = 'item') {
+      const body = { user, type, id, after, changes };
       return (await service.sync({ rules, user }, body)) as SyncResult;
     },
     /** Resolves after the first heartbeat. */
@@ -482,6 +483,42 @@ describe('a queued removal', () => {
     await items().change('reset', addTea);
     const change = { ...update({ field: 'lines', op: 'remove', key: 'tea' }, addTea), version: {} };
     expect((await startService().sync('reset', [change])).outcomes).toMatchObject([{ code: 'unseen_write' }]);
+  });
+});
+
+describe('a queued update after a delete of the same browser', () => {
+  /** Another user deletes in eu during a partition, which heals between the two changes of the browser. */
+  async function outcomesOf(id: string, isRetried: boolean) {
+    const remove: SyncChange = { ...update(), kind: 'delete' };
+    async function change() {
+      servers.heal();
+      await everywhere(({ account }) => account.read(id));
+      return true;
+    }
+    const { eu, sync } = startService({ account: { read: () => true, delete: () => true, change } });
+    const { seen: version } = await eu.change(
+      { type: 'account', id },
+      { operations: [like] },
+      { mutationId: newMutationId('eu') },
+    );
+    await everywhere(({ account }) => account.read(id));
+    servers.cut();
+    await eu.remove({ type: 'account', id }, { mutationId: newMutationId('eu') });
+    const content = ['account', id, remove.kind, remove.operations, remove.observed];
+    const mutationId = RequestIds.of({ key: remove.key, user: 'ada', content })!.idOf('live');
+    if (isRetried) await eu.remove({ type: 'account', id }, { mutationId, user: 'ada' });
+    const changes = [remove, update(like)].map((one) => ({ ...one, version }));
+    return (await sync(id, changes, {}, 'ada', 'account')).outcomes;
+  }
+
+  it('is rejected if another user has deleted the entity too', async () => {
+    expect(await outcomesOf('once', false)).toMatchObject([{ dot: {} }, { code: 'unseen_delete' }]);
+  });
+
+  it('has seen the other delete if an attempt of its own delete had seen it (seed 13162)', async () => {
+    expect(await outcomesOf('twice', true)).toMatchObject([{ dot: {} }, { dot: {} }]);
+    const values = await everywhere(async ({ account }) => (await account.read('twice'))?.value?.likes);
+    expect(values).toEqual([1, 1]);
   });
 });
 

@@ -105,11 +105,18 @@ export class QueueChecks {
       attemptsOf(earlier).some(({ dot }) => includes(later.context, dot));
     // A command has seen what any of its attempts had seen.
     const seenAttempts = past.filter((one) => seenIds.has(one.mutation.id) && !isIn(seenMax, one));
+    // That includes the browser's own earlier changes. If all attempts had seen an event, the service finds it in the history.
+    const own = past.filter((one) => this.byMutationId.get(one.mutation.id)?.user === user);
+    const isSeenByOneAttempt = (one: Event): boolean =>
+      own.some(
+        (attempt) => follows(attempt, one) && attemptsOf(attempt).some((other) => !follows(other, one)),
+      );
     const unseen = withoutErased(past).filter(
       (one) =>
         !seenIds.has(one.mutation.id) &&
-        this.byMutationId.get(one.mutation.id)?.user !== user &&
-        !seenAttempts.some((attempt) => follows(attempt, one)),
+        !own.includes(one) &&
+        !seenAttempts.some((attempt) => follows(attempt, one)) &&
+        !isSeenByOneAttempt(one),
     );
     const mayUndo = (other: Event, winner: Event, step: string): boolean => {
       if (step === '+/' || other === winner) return false;
