@@ -107,7 +107,7 @@ interface ExecutedCommand {
   readonly latest: Event;
 }
 
-/** An event that had seen another one with its mutation id is a later use of that id. */
+/** An event reuses its mutation id if it had seen an earlier event with that id. */
 function groupIntoCommands(events: readonly Event[]): readonly ExecutedCommand[] {
   const usesOf = (same: readonly Event[]): readonly Event[][] => [
     ...Map.groupBy(same, ({ context }) => same.filter(({ dot }) => includes(context, dot)).length).values(),

@@ -92,14 +92,14 @@ function outlastsItsEvent({ attempt, removedBy }: DefinedChange): boolean {
   return removedBy.every((removal) => removal.attempt !== attempt);
 }
 
-/** Whether a write takes the place of another one. */
+/** Whether `write` replaces `other`. */
 export type Replaces<Change> = (write: DefinedChange<Change>, other: DefinedChange<Change>) => boolean;
 
 /**
  * The writes at one place that are not removed, replaced or hidden.
  *
  * Attempts of one command that wrote the place are twins. A write is hidden if a twin is gone, unless it is crosswise with another
- * write: that one has lost a twin too, is not hidden, and had seen the gone twin but not the write itself.
+ * write. The other write has lost a twin too, is not hidden, and had seen the gone twin but not the first write.
  */
 export function survivingWrites<Change>(
   writes: readonly DefinedChange<Change>[],

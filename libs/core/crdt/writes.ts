@@ -115,7 +115,7 @@ export function hasWrite(writes: readonly Write[], dot: Dot): boolean {
   return writes.some((write) => sameDot(write.dot, dot));
 }
 
-/** The attempts at each key of a map, or element of a set, that the added attempt and another one have changed. */
+/** Groups attempts by map key or set element. Keeps a key only if the added attempt and a second attempt have changed it. */
 export function attemptsByKey<Change>(
   attempts: readonly Attempt<Change>[],
   keyOf: (change: Change) => string,

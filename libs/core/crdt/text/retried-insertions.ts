@@ -13,7 +13,7 @@ import { charactersOf, type TextUpdate } from './text-update.js';
  * deleted, and keep their position, because later items may refer to them. A deletion in any attempt applies to all (PROTOCOL §5).
  */
 
-/** The characters that one splice of a retried command has inserted. */
+/** The characters inserted by a single splice of a retried command. */
 export interface RetriedInsertion {
   /** All attempts that edited the text, in order of time. */
   readonly attempts: readonly Dot[];
