@@ -26,6 +26,15 @@ export function useFastClock(): void {
   afterAll(() => clock?.stop());
 }
 
+/**
+ * Waits until the wall clock has moved. The fast clock can stand still for several requests. Concurrent writes then have the same
+ * time, and the names of their regions decide which is the last.
+ */
+export async function nextMillisecond(): Promise<void> {
+  const now = Date.now();
+  await vi.waitUntil(() => Date.now() > now, { interval: 1 });
+}
+
 /** Promises and sockets get a turn after each millisecond. */
 async function advance(millis: number): Promise<void> {
   for (let passed = 0; passed < millis; passed += 1) {

@@ -22,6 +22,7 @@ import {
   text,
   type EntityValue,
 } from '@atoll/schema';
+import { nextMillisecond } from '../fast-clock.js';
 import { useTwoRegions } from './two-regions.js';
 
 const required = {
@@ -353,6 +354,7 @@ describe.each([
     const first = await created(sessionIn('us'));
     expect(await inUs('/cards', key, { title })).toEqual(ids);
     expect(await created(sessionIn('us'))).toEqual(first);
+    await nextMillisecond();
     expect(await inEu('/cards', key, { title })).toEqual(ids);
     const latest = await created(sessionIn('eu'));
     expect(latest).toMatchObject(Array(2).fill({ labels: ['new'], votes: 1, body: 'Hi' }));

@@ -9,7 +9,7 @@ import { OriginProofs } from '@atoll/engine/replication/origin-proofs.js';
 import { testAuth, testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 import { MemoryCompactionStore } from '@atoll/adapters/memory/stores/memory-compaction-store.js';
 import { MemoryOwnershipStore } from '@atoll/adapters/memory/stores/memory-ownership-store.js';
-import { useFastClock } from '@atoll/test/fast-clock.js';
+import { nextMillisecond, useFastClock } from '@atoll/test/fast-clock.js';
 import { injectRecord } from '@atoll/test/simulation/harness/cluster-faults.js';
 import { buildCli } from '../cli.js';
 import { dryRunNote } from '../terminal/output.js';
@@ -373,8 +373,10 @@ describe('atoll conflicts summary', () => {
 describe('atoll conflicts show', () => {
   it('says what was kept and what was lost, who made each change, and when', async () => {
     apiServers.cut();
-    for (const region of ['us', 'eu'])
+    for (const region of ['us', 'eu']) {
       await atoll(['change', 'cart', 'shown', '--set', `coupon=${region}`, '--region', region]);
+      await nextMillisecond();
+    }
     apiServers.heal();
     await vi.waitFor(async () => {
       const all = await json('conflicts', 'list', '--type', 'cart', '--id', 'shown');

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { useFastClock } from '../../fast-clock.js';
+import { nextMillisecond, useFastClock } from '../../fast-clock.js';
 import { MemoryApiServers, apiServerStartMillisMax } from '../memory-api-servers.js';
 
 useFastClock();
@@ -674,8 +674,7 @@ describe('a conflict over HTTP', () => {
       expect((await send('POST', '/v1/entities/cart/kept/changes', { region, body })).status).toBe(200);
     };
     await write('us', 'first');
-    // In the same millisecond, the names of the regions would decide.
-    await expect.poll(() => Date.now(), { interval: 1 }).toBeGreaterThan(Date.now());
+    await nextMillisecond();
     await write('eu', 'second');
     apiServers.heal();
     const conflict = await vi.waitFor(async () => {
