@@ -289,6 +289,7 @@ export class WorkQueue {
    * batch has the shards, or while so few items wait that they are left for the batch after it.
    */
   nextBatch(worker: Worker): readonly ShardWork[] {
+    if (this.queuedItems === 0) return [];
     const workers = this.availableTo(worker);
     const commands = this.queuedCommands.total;
     const commandBytes = this.queuedCommandBytes.total;

@@ -3,12 +3,14 @@ import type { Clock } from '../ports/clock.js';
 /** Wakes one waiting loop. A notification without a waiting loop is kept for the next `wait`. */
 export class Signal {
   private waiting: (() => void) | undefined;
+  private cancelTimer: (() => void) | undefined;
   private isPending = false;
 
   notify(): void {
     if (this.waiting) {
       const resume = this.waiting;
       this.waiting = undefined;
+      this.cancelTimer?.();
       resume();
     } else this.isPending = true;
   }
@@ -24,11 +26,8 @@ export class Signal {
       return Promise.resolve();
     }
     return new Promise((resolve) => {
-      const cancel = clock && millis !== undefined ? clock.after(millis, () => this.notify()) : undefined;
-      this.waiting = () => {
-        cancel?.();
-        resolve();
-      };
+      this.cancelTimer = clock && millis !== undefined ? clock.after(millis, () => this.notify()) : undefined;
+      this.waiting = resolve;
     });
   }
 }

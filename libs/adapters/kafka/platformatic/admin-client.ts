@@ -1,4 +1,3 @@
-import { promisify } from 'node:util';
 import './patch-compression.js';
 import {
   Base,
@@ -248,11 +247,14 @@ export class AdminClient {
     ...request: Requests[Name][0]
   ): Promise<Requests[Name][1]> {
     const api = await this.api(name);
-    const connection = await promisify<Connection | undefined>((done) =>
-      broker ? this.client[kGetConnection](broker, done) : this.client[kGetBootstrapConnection](done),
-    )();
+    const connection = await new Promise<Connection>((resolve, reject) => {
+      const done = (error: Error | null, open?: Connection): void =>
+        error ? reject(error) : resolve(open as Connection);
+      if (broker) this.client[kGetConnection](broker, done);
+      else this.client[kGetBootstrapConnection](done);
+    });
     try {
-      return await api.async(connection as Connection, ...request);
+      return await api.async(connection, ...request);
     } catch (error) {
       if (error instanceof ResponseError) return error.response as Requests[Name][1];
       throw error;

@@ -63,14 +63,16 @@ function parametersOf(
   shards: readonly ShardCommit[],
   idOf: ActorIds,
 ): readonly ParameterWriter[] {
-  const columns = write.columns.map((): Cell[] => []);
-  const push = (...row: Cell[]): void => {
-    for (let column = 0; column < columns.length; column += 1) columns[column]?.push(row[column] ?? null);
-  };
+  const rows: Cell[][] = [];
+  const push = (...row: Cell[]): void => void rows.push(row);
   for (const commit of shards) write.addRows(commit, idOf, push);
   return write.columns.map(([, type], column) => {
     const writeArray = arrayWriters[type] as ArrayWriter<Cell>;
-    return (to) => writeArray(to, columns[column] ?? []);
+    return (to) =>
+      writeArray(
+        to,
+        rows.map((row) => row[column] ?? null),
+      );
   });
 }
 

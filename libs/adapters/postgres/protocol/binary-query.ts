@@ -21,6 +21,13 @@ export type ParameterWriter = (to: ByteWriter) => void;
 /** `pg` records here which statements the backend has parsed: name to text. */
 type PreparingConnection = pg.Connection & { readonly parsedStatements: Readonly<Record<string, string>> };
 
+interface Pending {
+  readonly parameters: readonly ParameterWriter[];
+  readonly rows: Row[];
+  readonly resolve: (rows: readonly Row[]) => void;
+  readonly reject: (error: Error) => void;
+}
+
 /**
  * A prepared statement that writes its parameters directly into the message for the socket.
  *
@@ -32,32 +39,48 @@ type PreparingConnection = pg.Connection & { readonly parsedStatements: Readonly
  * Postgres documentation, "Message Formats".
  */
 export class BinaryQuery implements pg.Submittable {
-  private readonly rows: (readonly (string | null)[])[] = [];
   /** `pg` wraps it, for its timeout. */
-  callback: ((error: Error | null) => void) | undefined;
-  /** Rejects with the errors of `pg`. */
-  readonly result = new Promise<readonly Row[]>((resolve, reject) => {
-    this.callback = (error) => (error === null ? resolve(this.rows) : reject(error));
-  });
+  callback: ((error: Error | null) => void) | undefined = this.end.bind(this);
+  /**
+   * Absent after the end. V8 allocates the wrapper of `callback` in the old generation, so this object lives until the next full
+   * garbage collection. Its parameters and rows would be most of what each collection of the young generation has to copy.
+   */
+  private pending: Pending | undefined;
   /** `pg` reads `name` and `text` when the backend has parsed the statement. */
   readonly name: string;
   readonly text: string;
   private readonly binaryColumns: readonly boolean[];
-  private readonly parameters: readonly ParameterWriter[];
-  private failure: Error | undefined;
 
-  constructor({ name, text, binaryColumns = [] }: Statement, parameters: readonly ParameterWriter[]) {
+  /** @param submit passes the query to `pg` @throws the errors of `pg` */
+  static run(
+    statement: Statement,
+    parameters: readonly ParameterWriter[],
+    submit: (query: BinaryQuery) => void,
+  ): Promise<readonly Row[]> {
+    return new Promise((resolve, reject) =>
+      submit(new BinaryQuery(statement, { parameters, rows: [], resolve, reject })),
+    );
+  }
+
+  private constructor({ name, text, binaryColumns = [] }: Statement, pending: Pending) {
     this.name = name;
     this.text = text;
     this.binaryColumns = binaryColumns;
-    this.parameters = parameters;
+    this.pending = pending;
+  }
+
+  private end(error: Error | null): void {
+    const { pending } = this;
+    this.pending = undefined;
+    if (error) pending?.reject(error);
+    else pending?.resolve(pending.rows);
   }
 
   submit(connection: pg.Connection): void {
     const to = writerOf(connection.stream);
     to.clear();
     if ((connection as PreparingConnection).parsedStatements[this.name] === undefined) writeParse(to, this);
-    writeBind(to, this.name, this.parameters, this.binaryColumns);
+    writeBind(to, this.name, this.pending?.parameters ?? [], this.binaryColumns);
     writeMessage(to, messageType.execute, () => {
       writeCString(to, '');
       to.int32(0);
@@ -71,7 +94,7 @@ export class BinaryQuery implements pg.Submittable {
   handleRowDescription(): void {}
 
   handleDataRow({ fields }: { readonly fields: readonly (string | null)[] }): void {
-    this.rows.push(fields);
+    this.pending?.rows.push(fields);
   }
 
   handlePortalSuspended(): void {}
@@ -81,12 +104,11 @@ export class BinaryQuery implements pg.Submittable {
   handleCommandComplete(): void {}
 
   handleError(error: Error): void {
-    this.failure = error;
     this.callback?.(error);
   }
 
   handleReadyForQuery(): void {
-    if (this.failure === undefined) this.callback?.(null);
+    this.callback?.(null);
   }
 }
 

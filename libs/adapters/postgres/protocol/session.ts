@@ -136,7 +136,7 @@ class DirectSession implements Session {
   }
 
   runBinary(statement: Statement, parameters: readonly ParameterWriter[]): Promise<readonly Row[]> {
-    return this.client.query(new BinaryQuery(statement, parameters)).result;
+    return BinaryQuery.run(statement, parameters, (query) => this.client.query(query));
   }
 
   begin(mode: TransactionMode): Promise<unknown> {
@@ -168,8 +168,9 @@ class PooledSession implements Session {
   }
 
   runBinary(statement: Statement, parameters: readonly ParameterWriter[]): Promise<readonly Row[]> {
-    const query = new BinaryQuery({ ...statement, name: '' }, parameters);
-    return this.client.query(this.inTransaction(query)).result;
+    return BinaryQuery.run({ ...statement, name: '' }, parameters, (query) =>
+      this.client.query(this.inTransaction(query)),
+    );
   }
 
   begin(mode: TransactionMode): Promise<unknown> {
