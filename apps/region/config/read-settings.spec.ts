@@ -56,6 +56,7 @@ describe('the settings of a region process', () => {
       shards: 16,
       tokens: [],
       kafkaDriver: 'platformatic',
+      publishIntervalMillis: 20,
       mutationRetentionHours: 24,
     });
     expect(settings.kafka.get('eu')).toEqual(['127.0.0.1:7501', '127.0.0.1:7502']);
@@ -258,6 +259,7 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
     ],
     ['ATOLL_SHARDS', '0', /ATOLL_SHARDS: must be a whole number from 1 to 1024, not "0"/],
     ['ATOLL_SHARDS', 'many', /ATOLL_SHARDS: must be a whole number/],
+    ['ATOLL_PUBLISH_INTERVAL_MILLIS', '101', /ATOLL_PUBLISH_INTERVAL_MILLIS: .* from 1 to 100/],
     ['ATOLL_MUTATION_RETENTION_HOURS', '1', /ATOLL_MUTATION_RETENTION_HOURS: .* from 24 to/],
     ['ATOLL_KAFKA_DRIVER', 'librdkafka', /ATOLL_KAFKA_DRIVER: /],
     ['ATOLL_VOTERS', 'us=boss', /ATOLL_VOTERS: us /],

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { shardsDefault, shardsMax } from '@atoll/core/events/sharding.js';
 import { defaultDeployment } from '@atoll/core/lifecycle/deployment-name.js';
-import { heapBytesMin } from '@atoll/engine/ports/limits.js';
+import { heapBytesMin, publishIntervalMillisMax, timingDefault } from '@atoll/engine/ports/limits.js';
 import type { CertificateFiles } from '@atoll/adapters/grpc/tls-certificates.js';
 import { readPublicKey, readSigningKey } from '@atoll/adapters/system/record-auth.js';
 import { passwordMechanisms, type ClusterSecurity } from '@atoll/adapters/kafka/cluster.js';
@@ -370,6 +370,13 @@ export const settingDefinitions = {
     example: 'platformatic',
     schema: z.enum(['platformatic', 'kafkajs']).default('platformatic'),
     description: 'Kafka client library that reads the events: `platformatic` or `kafkajs`',
+  },
+  publishIntervalMillis: {
+    env: 'ATOLL_PUBLISH_INTERVAL_MILLIS',
+    example: '20',
+    schema: wholeNumber(1, publishIntervalMillisMax).default(timingDefault.publishIntervalMillis),
+    description:
+      'Interval at which a process under load publishes its events to Kafka. A shorter one lowers the replication lag, and costs CPU time in all regions: see [Sizing](../operating/sizing.md#lag-or-cpu-time). Strong writes and writes with `acks` do not wait for it. It may differ between processes. Above 50, the alert `AtollConvergenceSlow` can fire',
   },
   mutationRetentionHours: {
     env: 'ATOLL_MUTATION_RETENTION_HOURS',

@@ -30,6 +30,7 @@ export function engineConfigOf(
     limits: limitsOf(settings),
     timing: {
       ...timingDefault,
+      publishIntervalMillis: settings.publishIntervalMillis,
       mutationRetentionMillis: settings.mutationRetentionHours * hourMillis,
       verifyMillis: settings.verifyIntervalSeconds * 1_000,
       ...(globalThis as { [timingOfTests]?: Partial<Timing> })[timingOfTests],

@@ -1,7 +1,5 @@
 import type { Clock } from '../ports/clock.js';
 
-/** Under steady load, events are published at this interval. */
-const publishIntervalMillis = 20;
 /** After a quiet time, so many further rounds follow the first one without a pause. */
 const burstRounds = 4;
 /** Least time between two rounds with the urgency `soon`. */
@@ -17,8 +15,10 @@ export class PublishPacer {
   private allowedMillis = -Infinity;
   private next: { readonly dueMillis: number; readonly cancel?: () => void } | undefined;
 
+  /** @param intervalMillis between two rounds under steady load */
   constructor(
     private readonly clock: Clock,
+    private readonly intervalMillis: number,
     private readonly publish: () => void,
   ) {}
 
@@ -47,9 +47,9 @@ export class PublishPacer {
     const nowMillis = this.clock.monotonicMillis();
     const savedMillis = Math.min(
       Math.max(0, nowMillis - this.allowedMillis),
-      burstRounds * publishIntervalMillis,
+      burstRounds * this.intervalMillis,
     );
-    this.allowedMillis = nowMillis - savedMillis + publishIntervalMillis;
+    this.allowedMillis = nowMillis - savedMillis + this.intervalMillis;
     this.lastMillis = nowMillis;
     this.next = undefined;
     this.publish();

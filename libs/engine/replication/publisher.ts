@@ -27,6 +27,8 @@ export interface PublisherParts {
 interface Cluster {
   readonly region: string;
   readonly queue: PublishQueue;
+  /** Committed events that wait for a round, by shard. */
+  readonly held: Map<number, { readonly lastSeq: number; readonly events: number }>;
   /** One signal per producer connection. */
   readonly connections: readonly Signal[];
   /** Requests that have failed as a whole since the last success. */
@@ -49,6 +51,10 @@ const heartbeatAgeMillisMax = 1000;
  * progress counts.
  */
 const reconnectedMillisMax = 2000;
+
+/** How long a process that stops continues to send to its own cluster, and how often it checks whether it is done. */
+const drainMillisMax = 1000;
+const drainPollMillis = 10;
 
 const noProof = new Uint8Array();
 
@@ -74,9 +80,11 @@ export class Publisher {
   private readonly recent: RecentEvents<number>;
   /** The last records of each shard, because all clusters receive the same bytes. */
   private readonly packed = new Map<number, PackedRun>();
-  /** Committed events that wait for the pacer, by shard. */
-  private readonly held = new Map<number, { readonly lastSeq: number; readonly events: number }>();
   private readonly pacer: PublishPacer;
+  private readonly ownCluster: Cluster;
+  /** When the next round to the own cluster may start, in monotonic milliseconds. */
+  private ownDueMillis = -Infinity;
+  private cancelOwnRound: (() => void) | undefined;
   private readonly saved = new Map<string, number>();
   private readonly running: Promise<void>[] = [];
   private readonly saveSignal = new Signal();
@@ -86,7 +94,7 @@ export class Publisher {
     private readonly context: RegionContext,
     private readonly parts: PublisherParts,
   ) {
-    this.pacer = new PublishPacer(context.clock, () => this.releaseHeld());
+    this.pacer = new PublishPacer(context.clock, context.timing.publishIntervalMillis, () => this.runRound());
     this.recent = new RecentEvents(context.limits.publishRingBytesMax);
     const { region: own } = context.log.identity;
     // Other regions first, because their links are slower.
@@ -94,12 +102,16 @@ export class Publisher {
     this.clusters = ordered.map((region) => ({
       region,
       queue: new PublishQueue(),
+      held: new Map(),
       connections: Array.from({ length: context.limits.publishConnections }, () => new Signal()),
       failures: 0,
       failedShards: new Set(),
       wakeRetries: new Signal(),
       reconnectedAtMillis: -Infinity,
     }));
+    const ownCluster = this.clusters.at(-1);
+    assert(ownCluster?.region === own, 'the own region is one of all regions');
+    this.ownCluster = ownCluster;
   }
 
   start(): void {
@@ -112,14 +124,21 @@ export class Publisher {
   }
 
   async stop(): Promise<void> {
+    const { ownCluster } = this;
+    const { clock } = this.context;
     // Idle connections take the held events first. This may be the last process of its region.
-    this.releaseHeld();
+    for (const cluster of this.clusters) releaseHeld(cluster);
     await Promise.resolve();
+    // Those for the own cluster may need several requests.
+    const deadlineMillis = clock.monotonicMillis() + drainMillisMax;
+    while (ownCluster.queue.unsent > 0 && !isFailing(ownCluster) && clock.monotonicMillis() < deadlineMillis)
+      await sleep(clock, drainPollMillis);
     this.stopping = true;
     this.wakeAll();
     for (const { wakeRetries } of this.clusters) wakeRetries.notify();
     this.saveSignal.notify();
     this.pacer.cancel();
+    this.cancelOwnRound?.();
     await Promise.all(this.running);
   }
 
@@ -133,33 +152,60 @@ export class Publisher {
 
   lost(shard: number): void {
     this.states.delete(shard);
-    this.held.delete(shard);
     this.recent.drop(shard);
     this.packed.delete(shard);
-    for (const { queue } of this.clusters) queue.removeShard(shard);
+    for (const { queue, held } of this.clusters) {
+      held.delete(shard);
+      queue.removeShard(shard);
+    }
   }
 
   committed(state: ShardState, own: readonly StoredEvent[]): void {
     if (own.length === 0) return;
     this.recent.add(state.shard, own);
-    const events = (this.held.get(state.shard)?.events ?? 0) + own.length;
-    this.held.set(state.shard, { lastSeq: state.fence.lastSeq, events });
+    for (const { held } of this.clusters) {
+      const events = (held.get(state.shard)?.events ?? 0) + own.length;
+      held.set(state.shard, { lastSeq: state.fence.lastSeq, events });
+    }
     if (!own.some(needsAcks)) this.pacer.request('ordinary');
     else this.pacer.request(this.clusters.some(({ queue }) => queue.hasRequestInFlight) ? 'soon' : 'now');
   }
 
-  private releaseHeld(): void {
-    for (const cluster of this.clusters) {
-      for (const [shard, { lastSeq }] of this.held) cluster.queue.advance(shard, lastSeq);
-      wakeConnection(cluster);
+  private runRound(): void {
+    for (const cluster of this.clusters) if (cluster !== this.ownCluster) releaseHeld(cluster);
+    this.releaseOwnWhenDue();
+  }
+
+  /** No region reads the own cluster in normal operation, so it gets fewer rounds (PROTOCOL §9). */
+  private releaseOwnWhenDue(): void {
+    const { ownCluster } = this;
+    const { clock, timing } = this.context;
+    if (ownCluster.held.size === 0 || this.stopping) return;
+    const waitMillis = this.ownDueMillis - clock.monotonicMillis();
+    const release = (): void => {
+      this.cancelOwnRound = undefined;
+      this.ownDueMillis = clock.monotonicMillis() + timing.publishOwnMillis;
+      releaseHeld(ownCluster);
+    };
+    if (waitMillis > 0 && [...ownCluster.held.keys()].every((shard) => this.reachesOtherClusters(shard)))
+      this.cancelOwnRound ??= clock.after(waitMillis, release);
+    else {
+      this.cancelOwnRound?.();
+      release();
     }
-    this.held.clear();
+  }
+
+  /** Whether the events of a shard are sent to another cluster, and no such cluster fails. */
+  private reachesOtherClusters(shard: number): boolean {
+    const others = this.clusters.filter((one) => one !== this.ownCluster && !this.isWithheld(shard, one));
+    return others.length > 0 && !others.some(isFailing);
   }
 
   /** Committed events that a region's cluster has not acknowledged. */
   backlog(region: string): number {
-    const queue = this.clusters.find((cluster) => cluster.region === region)?.queue;
-    return queue ? [...this.held.values()].reduce((sum, { events }) => sum + events, queue.backlog) : 0;
+    const cluster = this.clusters.find((one) => one.region === region);
+    if (!cluster) return 0;
+    return [...cluster.held.values()].reduce((sum, { events }) => sum + events, cluster.queue.backlog);
   }
 
   private wakeAll(): void {
@@ -233,12 +279,15 @@ export class Publisher {
   }
 
   /** A removed region gets no events. If it joins again, it fetches them. */
+  private isWithheld(shard: number, { region }: Cluster): boolean {
+    const actors = this.states.get(shard)?.actors;
+    return actors !== undefined && withholdsEvents(actors, region);
+  }
+
   private skipWithheldEvents(cluster: Cluster): void {
-    const { region, queue } = cluster;
-    for (const range of queue.candidates(Infinity)) {
-      const actors = this.states.get(range.shard)?.actors;
-      if (actors && withholdsEvents(actors, region)) this.acknowledged(cluster, queue.start(range), range.to);
-    }
+    const { queue } = cluster;
+    for (const range of queue.candidates(Infinity))
+      if (this.isWithheld(range.shard, cluster)) this.acknowledged(cluster, queue.start(range), range.to);
   }
 
   /** Takes runs of several shards for one request, within its limits. */
@@ -298,11 +347,13 @@ export class Publisher {
       if (!error) return;
       telemetry.count('publish_failures_total', { to: cluster.region });
       cluster.wakeRetries.notify();
+      this.releaseOwnWhenDue();
     } catch (error) {
       for (const range of ranges) cluster.queue.failed(range);
       if (!isRetryable(error)) throw error;
       cluster.failures += 1;
       telemetry.count('publish_failures_total', { to: cluster.region });
+      this.releaseOwnWhenDue();
       await this.pauseAfter(cluster.failures);
     }
   }
@@ -395,6 +446,16 @@ export class Publisher {
 /** Whether a client waits until other regions store the event. */
 function needsAcks({ event }: StoredEvent): boolean {
   return event.acks === true || event.epoch !== undefined;
+}
+
+function releaseHeld(cluster: Cluster): void {
+  for (const [shard, { lastSeq }] of cluster.held) cluster.queue.advance(shard, lastSeq);
+  cluster.held.clear();
+  wakeConnection(cluster);
+}
+
+function isFailing({ failures, failedShards }: Cluster): boolean {
+  return failures > 0 || failedShards.size > 0;
 }
 
 /** Wakes an idle connection. Busy ones check for more events after each request. */

@@ -39,6 +39,9 @@ const simTiming: Timing = {
   retentionCheckMillis: 3_600_000,
 };
 
+/** Each process draws one at each start. The longest is half of the delay before a fetch, as in production. */
+const publishIntervalsMillis = [5, 20, 20, 60];
+
 /** The shortest history has 5 watermarks, which follow each other as soon as they are stable. */
 const retentionTiming: Timing = {
   ...simTiming,
@@ -310,7 +313,10 @@ export class SimWorld {
       liar: () => (this.liar?.region === region ? this.liar : undefined),
       changeResponse: (payload) => this.changeResponse?.(region, payload) ?? payload,
       telemetry: this.telemetryOf(id),
-      timing: this.shape.compactsEvents ? retentionTiming : simTiming,
+      timing: {
+        ...(this.shape.compactsEvents ? retentionTiming : simTiming),
+        publishIntervalMillis: this.random.pick(publishIntervalsMillis),
+      },
       limits: this.shape.limits,
       mutationId: (of) => this.mutationId(of),
       onAck: (ack) => this.observer.ackSent(region, ack),
