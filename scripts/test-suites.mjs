@@ -41,7 +41,7 @@ const serversInGate = [
   'libs/adapters/kafka/{kafkajs,platformatic}/*',
   'apps/region/grpc/*',
   'test/compatibility/*',
-  'test/integration/{drill.scenario,new-database.it,live/browsers.scenario}.*',
+  'test/integration/{cost-of-a-write.it,drill.scenario,new-database.it,live/browsers.scenario}.*',
   'test/packages/install.*',
   'test/containers/*',
 ];

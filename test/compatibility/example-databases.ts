@@ -76,7 +76,7 @@ export async function dumpExampleDatabases() {
 
   // A process looks for expired entities when it starts.
   const entities = await withRegions(urls, later, async (regions) => {
-    await untilRowsIn(urls.us, [`event where position('"expired"' in bytes) > 0`]);
+    await untilRowsIn(urls.us, [`event where position('"expired"' in body) > 0`]);
     await leaveWorkUnfinished(regions);
     await writeWithoutMajority(regions, update('account/undecided', like));
     await untilRowsIn(urls.us, features);

@@ -1,7 +1,8 @@
 import { parseDot, type Dot } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
-import type { Json } from '@atoll/core/encoding/json.js';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import type { DeleteRule, Event, FieldKey } from '@atoll/core/events/event.js';
 
@@ -75,4 +76,10 @@ export function entityTypeOf(
       }),
     ),
   };
+}
+
+/** The JSON of an event as it must be encoded: its head, and then the other properties as canonical JSON. */
+export function inEventOrder(text: string): string {
+  const { v, shard, actor, seq, prev, type, id, ...rest } = JSON.parse(text) as JsonObject;
+  return `${JSON.stringify({ v, shard, actor, seq, prev, type, id }).slice(0, -1)},${canonicalText(rest).slice(1)}`;
 }

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { z } from 'zod';
+import { eventHead } from '@atoll/adapters/postgres/event-columns.js';
 import { openPostgresEventLog, type PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import { connectAtoll, newMutationId, type AtollClient } from '@atoll/client';
 import {
@@ -92,7 +93,7 @@ const replaced = (column: string, pattern: string, by: string): string =>
   `convert_to(regexp_replace(convert_from(${column}, 'UTF8'), '${pattern}', '${by}'), 'UTF8')`;
 const raisedState = replaced('state', String.raw`("count:counter":\{"[^"]+":\[)1`, String.raw`\18`);
 const raised = `state = ${raisedState}, value = ${replaced('value', '"count:counter":2', '"count:counter":9')}`;
-const raisedEvent = replaced('bytes', '"by":1', '"by":7');
+const raisedEvent = replaced('body', '"by":1', '"by":7');
 const inRow = (change: string) => (id: string) => `update atoll.entity set ${change} where id = '${id}'`;
 const deleteRow = (id: string) => `delete from atoll.entity where id = '${id}'`;
 const isFirstEvent = (id: string) =>
@@ -119,9 +120,10 @@ const damages: Readonly<Record<string, readonly [string, (id: string) => string]
   'all-changed': ['row', inRow(raised)],
   'all-deleted': ['row', deleteRow],
   'event-deleted': ['log', (id) => `delete from atoll.event where ${isFirstEvent(id)}`],
-  'event-changed': ['log', inEvent(`bytes = ${raisedEvent}`)],
-  'event-unreadable': ['log', inEvent(`bytes = '\\xff' || bytes`)],
-  'event-rehashed': ['log', inEvent(`bytes = ${raisedEvent}, hash = sha256(${raisedEvent})`)],
+  'event-changed': ['log', inEvent(`body = ${raisedEvent}`)],
+  'event-unreadable': ['log', inEvent(`body = '\\xff' || body`)],
+  'event-rehashed': ['log', inEvent(`body = ${raisedEvent}, hash = sha256(${eventHead} || ${raisedEvent})`)],
+  'event-head': ['log', inEvent('prev = sha256(hash)')],
   base: ['result', (id) => `update atoll.base_snapshot set state = ${raisedState}; ${inRow(raised)(id)}`],
   busy: ['row', inRow(raised)],
 };

@@ -116,13 +116,24 @@ create table atoll.event (
   entity_type text collate "C" not null,
   entity_id text collate "C" not null,
   hash bytea not null,
-  bytes bytea not null,
+  -- The hash of the event before it in the stream. Null if body has the whole event.
+  prev bytea,
+  -- The bytes of the event after those of atoll.event_head.
+  body bytea not null,
   -- Proves the origin of the stream up to this event (PROTOCOL §3). Only the last event of a received record has it.
   proof bytea not null,
   primary key (shard, actor, seq)
 );
 create index event_entity on atoll.event (hashtextextended(entity_type || E'\\n' || entity_id, 0), actor, seq);
 create index event_met on atoll.event (entity_type, entity_id, actor, seq) where has_met;
+
+-- The first bytes of an event, which repeat columns of its row. Empty if prev is null.
+create function atoll.event_head(shard smallint, actor text, seq bigint, prev bytea, type text, id text) returns bytea
+language sql stable parallel safe
+return coalesce(convert_to(
+  '{"v":1,"shard":' || shard::text || ',"actor":"' || actor || '","seq":' || seq::text || ',"prev":"' || encode(prev, 'hex')
+    || '","type":"' || type || '","id":"' || id || '",', 'UTF8'), ''::bytea);
+grant execute on function atoll.event_head to public;
 
 -- Per stream: the last event that is stored, with its hash, and the last that is applied.
 create table atoll.cursor (
@@ -172,18 +183,20 @@ create index discarded_event_mutation on atoll.discarded_event (mutation_id);
 create table atoll.mutation (
   seq bigint not null,
   created_millis bigint not null,
-  group_index integer not null,
-  shard smallint not null,
-  actor smallint not null,
   -- Separates the uses of a received idempotency key, which its region accepts again after the retention. Otherwise 0.
   use_number integer not null default 0,
-  id text collate "C" not null,
+  group_index smallint not null,
+  shard smallint not null,
+  actor smallint not null,
+  -- A generated mutation id is origin, a dot and id. An idempotency key has an empty origin, and a hash as id.
+  id uuid not null,
+  origin text collate "C" not null,
   entity_type text collate "C" not null,
   entity_id text collate "C" not null,
   digest text not null,
   -- Name of the access token, or empty.
   caller text collate "C" not null,
-  primary key (id, group_index, actor, caller, use_number)
+  primary key (origin, id, caller, group_index, actor, use_number)
 );
 create index mutation_created on atoll.mutation (created_millis);
 
@@ -442,13 +455,16 @@ end $$;
 -- Without erased events.
 create view atoll.event_view as
   select event.shard, actor.name as actor, event.seq, event.entity_type, event.entity_id,
-         encode(event.hash, 'hex') as hash, event.stored_at, convert_from(event.bytes, 'UTF8')::json as event
+         encode(event.hash, 'hex') as hash, event.stored_at, convert_from(whole.bytes, 'UTF8')::json as event
   from atoll.event join atoll.actor on actor.id = event.actor
+  cross join lateral (
+    select atoll.event_head(event.shard, actor.name, event.seq, event.prev, event.entity_type, event.entity_id) || event.body as bytes
+  ) as whole
   where not exists (
     select from atoll.erasure
     where erasure.entity_type = event.entity_type and erasure.entity_id = event.entity_id
-      and atoll.parse_value(event.bytes) ->> 'kind' is distinct from 'erase'
-      and coalesce(atoll.parse_value(event.bytes) -> 'context' -> erasure.actor, '0') < to_jsonb(erasure.seq));
+      and atoll.parse_value(whole.bytes) ->> 'kind' is distinct from 'erase'
+      and coalesce(atoll.parse_value(whole.bytes) -> 'context' -> erasure.actor, '0') < to_jsonb(erasure.seq));
 
 create view atoll.entity_view as
   select entity.type, entity.id, entity.shard,

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { dotOf, eventOf } from '@atoll/test/properties/make-event.js';
+import { dotOf, eventOf, inEventOrder } from '@atoll/test/properties/make-event.js';
 import { replayLog } from '@atoll/test/properties/replay-log.js';
 import { scenario, type Scenario } from '@atoll/test/properties/scenario.js';
 import { dotKey } from '../clocks/dot.js';
@@ -13,7 +13,6 @@ import {
   removeWinsSet,
 } from '../crdt/policies.js';
 import type { Operation } from '../crdt/policy.js';
-import { canonicalText } from '../encoding/canonical-json.js';
 import { checkReadiness } from '../entity/readiness.js';
 import { decodeEvent, encodeEvent } from '../events/event-codec.js';
 import type { Conflict } from '../events/event.js';
@@ -315,7 +314,7 @@ describe('the limits of met', () => {
     const text = encodeEvent(named);
     expect(Buffer.byteLength(text) - encodeEvent(event).length).toBeLessThanOrEqual(bytesMax);
     expect(decodeEvent(text)).toEqual(named);
-    expect(canonicalText(JSON.parse(text))).toBe(text);
+    expect(text).toBe(inEventOrder(text));
   });
 
   it('decodes no event with more than 1,000 dots, or with a conflict without sides', () => {

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest';
-import { eventOf, vectorOf } from '@atoll/test/properties/make-event.js';
-import { canonicalText } from '../encoding/canonical-json.js';
+import { eventOf, inEventOrder, vectorOf } from '@atoll/test/properties/make-event.js';
 import type { Json } from '../encoding/json.js';
 import { advanceTo, hybridCounterMax, tick } from '../clocks/hybrid-timestamp.js';
 import {
@@ -42,7 +41,7 @@ test.each<Partial<Event>>([
   const written = { ...event, caller: 'shop', dependencies: new Map([[1, vectorOf('eu:4')]]), ...numbers };
   const text = encodeEvent(written);
   expect(decodeEvent(text)).toEqual(written);
-  expect(canonicalText(JSON.parse(text))).toBe(text);
+  expect(text).toBe(inEventOrder(text));
 });
 
 const tooDeep = '['.repeat(eventDepthMax + 1) + ']'.repeat(eventDepthMax + 1);
@@ -72,7 +71,7 @@ test.each<TypeOptions>([
 ])('decodes the options %j from canonical JSON', (options) => {
   const text = encodeEvent({ ...event, options });
   expect(decodeEvent(text)).toEqual({ ...event, options });
-  expect(canonicalText(JSON.parse(text))).toBe(text);
+  expect(text).toBe(inEventOrder(text));
 });
 
 test.each([
@@ -154,7 +153,7 @@ test('a number that JSON cannot represent is rejected', () => {
 });
 
 test('an event of a later release keeps its place and what identifies its command', () => {
-  const later = encodeEvent({ ...event, caller: 'shop' }).replace('"v":1}', '"v":2}');
+  const later = encodeEvent({ ...event, caller: 'shop' }).replace('{"v":1,', '{"v":2,');
   const { dot, entity, mutation } = event;
   expect(decodeStoredEvent(later)).toMatchObject({
     isUnreadable: true,

@@ -47,15 +47,18 @@ const signatureLengthMax = 128;
 const levelsAboveChange = 3;
 
 /**
- * Encodes an event as canonical JSON (RFC 8785). The event's hash covers exactly these bytes.
+ * Encodes an event as JSON. The event's hash covers exactly these bytes.
  *
- * The text is concatenated in canonical key order. Measured: creating an object of twenty keys first costs
- * more than the text itself.
+ * The head comes first: the version, the place in the stream, and the entity. A database has columns for these, and stores only the rest,
+ * which is canonical JSON (RFC 8785). Measured: creating an object of twenty keys first costs more than concatenating the text.
  */
 export function encodeEvent(event: Event): string {
   const { dot, entity, time, mutation, acks, caller, dependencies, epoch } = event;
   const { erasure, group, met, metOmitted, noop, note, observed, phase, trace } = event;
-  let text = `{${acks === undefined ? '' : '"acks":true,'}"actor":"${escaped(dot.actor)}"`;
+  let text =
+    `{"v":${envelopeVersion},"shard":${event.shard},"actor":"${escaped(dot.actor)}","seq":${dot.seq},` +
+    `"prev":"${escaped(event.prev)}","type":"${escaped(entity.type)}","id":"${escaped(entity.id)}"`;
+  if (acks !== undefined) text += ',"acks":true';
   if (caller !== undefined) text += `,"caller":"${escaped(caller)}"`;
   if (event.carried) text += `,"carried":${canonicalText(event.carried)}`;
   text += `,"changes":[${changesText(event.changes)}],"context":${vectorText(event.context)}`;
@@ -67,7 +70,7 @@ export function encodeEvent(event: Event): string {
   // A release without erasures quarantines this kind. It would ignore an unknown key, and only delete the entity.
   const kind = erasure === undefined ? event.kind : 'erase';
   if (group) text += `,"group":[${group.index},${group.size}]`;
-  text += `,"id":"${escaped(entity.id)}","kind":"${kind}"`;
+  text += `,"kind":"${kind}"`;
   if (met) text += `,"met":${canonicalText(met.map(encodeConflict))}`;
   if (metOmitted !== undefined) text += `,"metOmitted":${metOmitted}`;
   if (event.metadata) text += `,"metadata":${canonicalText(event.metadata)}`;
@@ -77,14 +80,10 @@ export function encodeEvent(event: Event): string {
   if (observed) text += `,"observed":${vectorText(observed)}`;
   if (event.options) text += `,"options":${canonicalText(encodeOptions(event.options))}`;
   if (phase !== undefined) text += `,"phase":${phase}`;
-  text += `,"prev":"${escaped(event.prev)}"`;
-  text +=
-    `,"schema":${event.schemaVersion},"seq":${dot.seq},"shard":${event.shard},` +
-    `"time":[${time.wallMillis},${time.counter}]`;
+  text += `,"schema":${event.schemaVersion},"time":[${time.wallMillis},${time.counter}]`;
   if (trace !== undefined) text += `,"trace":${quoted(trace)}`;
-  text += `,"type":"${escaped(entity.type)}"`;
   if (event.user !== undefined) text += `,"user":${quoted(event.user)}`;
-  return `${text},"v":${envelopeVersion}}`;
+  return `${text}}`;
 }
 
 function encodeConflict({ fieldKey, path, kept, lost }: Conflict): Json {

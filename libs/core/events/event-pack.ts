@@ -11,7 +11,7 @@ const lengthBytes = 4;
 /** Bytes that a pack needs per event, besides the event itself. */
 export const packOverheadBytes = lengthBytes;
 
-/** @param events at least one event, each in its canonical encoding */
+/** @param events at least one event, each as `encodeEvent` has written it */
 export function packEvents(events: readonly Uint8Array[]): Uint8Array {
   const [only] = events;
   if (events.length === 1 && only) return only;

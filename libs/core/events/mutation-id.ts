@@ -25,17 +25,6 @@ export function originOf(mutationId: string): MutationOrigin | undefined {
 }
 
 /**
- * Creation time of the newest id of a region, in milliseconds since 1970, given the greatest id with the
- * region's prefix.
- *
- * @returns `-Infinity` without an id. `Infinity` if the id is a plain idempotency key that happens to have
- *   the prefix: the other ids are then unknown.
- */
-export function latestCreatedMillis(lastId: string | undefined): number {
-  return lastId === undefined ? -Infinity : (originOf(lastId)?.createdMillis ?? Infinity);
-}
-
-/**
  * Parsed by character. Measured: this runs for every command and event, and a regular expression allocates
  * its groups.
  */

@@ -5,7 +5,7 @@ import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { isErased } from '@atoll/core/entity/erasure.js';
 import { entityKey, type Event } from '@atoll/core/events/event.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
-import type { MutationRow } from '../ports/stores/mutation-store.js';
+import type { MutationRow, NewMutationRow } from '../ports/stores/mutation-store.js';
 import type { ShardCommit } from '../ports/stores/shard-store.js';
 import { Missing, type BatchContext } from './batch-context.js';
 
@@ -16,7 +16,7 @@ const noRows: readonly MutationRow[] = [];
  * `ShardBatch.decideCommand` uses them to answer retries, and rejects an id that another command has used.
  */
 export class BatchMutations {
-  readonly added: MutationRow[] = [];
+  readonly added: NewMutationRow[] = [];
   /** Records of received events with idempotency keys, by unique key. */
   private readonly received = new Map<string, MutationRow>();
   /** `added` by mutation id, up to `indexedCount`. Filled only by lookups, because most batches need none. */
@@ -64,8 +64,9 @@ export class BatchMutations {
     return event.epoch === undefined ? duplicatesAmong(this.rowsOf(event.mutation.id), event) : noRows;
   }
 
-  add(event: Event): void {
-    const row: MutationRow = {
+  /** @param isFirstUse see `NewMutationRow` */
+  add(event: Event, isFirstUse = false): void {
+    const row: NewMutationRow = {
       id: event.mutation.id,
       caller: event.caller ?? '',
       digest: event.mutation.digest,
@@ -74,6 +75,7 @@ export class BatchMutations {
       dot: event.dot,
       groupIndex: event.group?.index ?? 0,
       createdMillis: originOf(event.mutation.id)?.createdMillis ?? event.time.wallMillis,
+      ...(isFirstUse && { isFirstUse }),
     };
     this.added.push(row);
     if (this.isReceivedKey(row))

@@ -71,10 +71,14 @@ export class BatchLoader {
   /**
    * Loads what the items of a batch need, for each shard.
    *
+   * @param isOptimistic whether to assume that no other shard has a record of the mutation id of a command
    * @returns `too-large` if the batch can be split, and its states would take too much memory at once (INV-15)
    * @throws LogUnavailable
    */
-  async load(work: readonly ShardWork[]): Promise<ReadonlyMap<ShardWork, BatchData> | 'too-large'> {
+  async load(
+    work: readonly ShardWork[],
+    isOptimistic: boolean,
+  ): Promise<ReadonlyMap<ShardWork, BatchData> | 'too-large'> {
     const { bufferedEvents } = this.parts;
     const loaded = new Map<ShardWork, BatchData>();
     const wanted: Wanted[] = [];
@@ -84,8 +88,9 @@ export class BatchLoader {
       loaded.set(one, data);
       for (const item of one.items) {
         if (item.kind === 'task' && item.before) await item.before();
+        const trustsFilter = item.kind === 'event' || (item.kind === 'command' && isOptimistic);
         for (const subject of subjectsOf(item))
-          wanted.push({ data, subject, isNew: isSurelyNew(state, item, subject) });
+          wanted.push({ data, subject, isNew: trustsFilter && isSurelyNew(state, subject) });
       }
       if (state.unapplied.isEmpty) continue;
       for (const event of likelyReady(one, data)) wanted.push({ data, subject: subjectOf(event) });
@@ -447,15 +452,15 @@ function keysOf(items: readonly Work[], kind: Work['kind']): ReadonlySet<string>
 }
 
 /** Whether the shard certainly has no record of the mutation id. */
-function isSurelyNew({ mutations }: ShardState, item: Work, { mutationId }: Subject): boolean {
-  return item.kind === 'event' && mutationId !== undefined && mutations.isCertainlyNew(mutationId);
+function isSurelyNew({ mutations }: ShardState, { mutationId }: Subject): boolean {
+  return mutationId !== undefined && mutations.isCertainlyNew(mutationId);
 }
 
 /** What one item of a batch needs. */
 interface Wanted {
   readonly data: BatchData;
   readonly subject: Subject;
-  /** Whether the mutation id certainly has no records. */
+  /** Whether the mutation id certainly has no records in the shard. */
   readonly isNew?: boolean;
 }
 

@@ -73,9 +73,9 @@ type Sent =
     }
   | { readonly kind: 'unknown'; readonly shards: readonly DecidedShard[]; readonly error: CommitUnknown };
 
-/** Why nothing of a batch was committed. `not-linkable`: it may succeed without the events that wait for a dependency. */
+/** Why nothing of a batch was committed. `too-optimistic`: it may succeed without the shortcuts of `runBatch`. */
 interface Failure {
-  readonly kind: 'not-linkable' | 'too-large' | 'too-slow' | 'rejected' | 'unavailable';
+  readonly kind: 'too-optimistic' | 'too-large' | 'too-slow' | 'rejected' | 'unavailable';
   readonly error?: unknown;
 }
 
@@ -124,14 +124,14 @@ export class Executor {
    * Decides a batch, commits it, and then applies it: to the state in memory, to the components that `ShardSubscribers` lists,
    * and last to the clients, who are answered (INV-2).
    *
-   * @param mayLink whether events may be applied together with their dependencies. If that fails because of one shard, each is
-   * decided for itself.
+   * @param isOptimistic whether the batch takes two shortcuts: events are applied together with their dependencies, and mutation ids that
+   * are new to their shard are not looked up. If that fails, the batch is decided again without them.
    * @returns the part that was not committed and has to be decided again
    */
-  private async runBatch(work: readonly ShardWork[], mayLink: boolean): Promise<readonly ShardWork[]> {
+  private async runBatch(work: readonly ShardWork[], isOptimistic: boolean): Promise<readonly ShardWork[]> {
     const began = this.context.clock.monotonicMillis();
-    const batch = await this.decide(work, mayLink);
-    const outcome = batch.kind === 'decided' ? await this.commit(batch) : batch;
+    const batch = await this.decide(work, isOptimistic);
+    const outcome = batch.kind === 'decided' ? await this.commit(batch, isOptimistic) : batch;
     if ('error' in outcome && isStorageError(outcome.error)) this.parts.health.failed(outcome.error, began);
     switch (outcome.kind) {
       case 'committed':
@@ -140,7 +140,7 @@ export class Executor {
         return outcome.shards.flatMap(({ decision }) =>
           outcome.fenced.has(decision.shard) ? [] : decision.deferredWork,
         );
-      case 'not-linkable':
+      case 'too-optimistic':
         return this.runBatch(work, false);
       case 'too-large':
         return this.runParts(work, middleOf);
@@ -159,13 +159,13 @@ export class Executor {
    * One command or event must not end the process, for all others, again after each restart. So a bug in its decision, even a
    * broken invariant, costs only that item: the batch works on a copy of the committed state.
    */
-  private async decide(work: readonly ShardWork[], mayLink: boolean): Promise<DecidedBatch | Failure> {
+  private async decide(work: readonly ShardWork[], isOptimistic: boolean): Promise<DecidedBatch | Failure> {
     const { loader, causal } = this.parts;
     const { clock, telemetry } = this.context;
     const { slices } = this;
     let hasDependents = false;
     try {
-      const loaded = await loader.load(work);
+      const loaded = await loader.load(work, isOptimistic);
       if (loaded === 'too-large') return { kind: 'too-large' };
       const decisions = [...loaded].map(
         ([one, data]) =>
@@ -177,11 +177,11 @@ export class Executor {
           }),
       );
       for (const decision of decisions) await decision.decide();
-      hasDependents = mayLink && decisions.some(({ batch }) => batch.hasDependents);
+      hasDependents = isOptimistic && decisions.some(({ batch }) => batch.hasDependents);
       const reliedOn = hasDependents
         ? await applyDependents(decisions, { causal, limits: this.context.limits })
         : nothing;
-      if (!isFulfilled(reliedOn)) return { kind: 'not-linkable' };
+      if (!isFulfilled(reliedOn)) return { kind: 'too-optimistic' };
       const shards: DecidedShard[] = [];
       const repeated = { length: 0 };
       for (const decision of decisions) {
@@ -196,18 +196,23 @@ export class Executor {
     }
   }
 
-  private async commit({ shards, hasDependents, isLinked }: DecidedBatch): Promise<Sent | Failure> {
+  private async commit(
+    { shards, hasDependents, isLinked }: DecidedBatch,
+    isOptimistic: boolean,
+  ): Promise<Sent | Failure> {
     const commits = shards.flatMap(({ commit }) => (commit ? [commit] : []));
     if (commits.length === 0) return { kind: 'committed', shards, fenced: new Set() };
     try {
       const { fenced } = await this.parts.health.observe(() =>
         this.context.log.shards.commit(commits, isLinked),
       );
-      if (isLinked && fenced.length > 0) return { kind: 'not-linkable' };
+      if (isLinked && fenced.length > 0) return { kind: 'too-optimistic' };
       return { kind: 'committed', shards, fenced: new Set(fenced) };
     } catch (error) {
       if (error instanceof CommitUnknown) return { kind: 'unknown', shards, error };
       if (!isStorageError(error) && !isRejection(error)) throw error;
+      const mayReuseId = commits.some(({ mutations }) => mutations.some(({ isFirstUse }) => isFirstUse));
+      if (isOptimistic && mayReuseId && isRejection(error)) return { kind: 'too-optimistic' };
       const patched = commits.flatMap(({ entities }) => entities.filter(({ patch }) => patch));
       if (!isRejection(error) || patched.length === 0) return failureOf(error, hasDependents);
       // One of these rows may have been deleted or replaced outside Atoll. The next attempt has no patches.
@@ -481,7 +486,7 @@ const nothing: ReliedOn = new Map();
 function failureOf(error: unknown, hasDependents: boolean): Failure {
   const isSlow = error instanceof CommitTimedOut;
   if (isStorageError(error) && !isSlow) return { kind: 'unavailable', error };
-  if (hasDependents) return { kind: 'not-linkable', error };
+  if (hasDependents) return { kind: 'too-optimistic', error };
   return { kind: isSlow ? 'too-slow' : 'rejected', error };
 }
 

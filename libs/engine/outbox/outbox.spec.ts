@@ -66,15 +66,11 @@ async function retryAroundAnotherWrite(): Promise<void> {
   await like(world, 'us', 'a', retried);
   await world.clock.advance(10);
   await like(world, 'eu', 'a', title('between'));
-  const resume = world.pauseReads('eu');
-  const attempt = world
-    .region('eu')
-    .commands.handle({ entity, kind: 'update', operations: [], ...retried }, { maxWaitMillis: 30_000 });
-  await world.clock.advance(100);
-  world.links.healAll();
+  world.links.heal('eu', 'us');
   await world.clock.until(() => world.storedOf('us', 'eu', 'likes', 'a') === 1, 'us has the other write');
-  resume();
-  await world.run(attempt);
+  expect(world.storedOf('eu', 'us', 'likes', 'a')).toBe(0);
+  await like(world, 'eu', 'a', retried);
+  world.links.healAll();
   await world.converged();
 }
 

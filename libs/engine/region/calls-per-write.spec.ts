@@ -64,9 +64,14 @@ async function settledWorld() {
       return calls.observe(region, ports);
     },
   });
-  const write = (acks: 'local' | 'all' = 'local') => {
+  const write = (acks: 'local' | 'all' = 'local', mutationId?: string) => {
     const operation = { field: 'count', op: 'increment', by: 1 };
-    const command = { entity: { type: 'likes', id: '1' }, kind: 'update', operations: [operation] } as const;
+    const command = {
+      entity: { type: 'likes', id: '1' },
+      kind: 'update',
+      operations: [operation],
+      ...(mutationId && { mutationId }),
+    } as const;
     return world.run(world.region('us').commands.handle(command, { maxWaitMillis: 1_000, acks }));
   };
   // The first write also reads the state of the entity.
@@ -79,6 +84,12 @@ async function settledWorld() {
 it('a single write costs its region one commit, and one message per cluster', async () => {
   const { calls, write } = await settledWorld();
   await write();
+  expect(calls.take('us')).toEqual({ 'log.commit': 1, 'transport.publish': regions.length });
+});
+
+it('a write with a mutation id, as the client library sends it, costs the same', async () => {
+  const { world, calls, write } = await settledWorld();
+  await write('local', world.newMutationId('us'));
   expect(calls.take('us')).toEqual({ 'log.commit': 1, 'transport.publish': regions.length });
 });
 
@@ -100,14 +111,14 @@ it('a write is answered before any cluster has acknowledged it', async () => {
   expect(await write()).toMatchObject({ replayed: false });
 });
 
-it('200 writes in a second share 55 messages per cluster', async () => {
+it('200 writes in a second share 55 messages per other cluster, and 5 to the own one', async () => {
   const { world, calls, write } = await settledWorld();
   const began = world.clock.monotonicMillis();
   for (let at = 1; at <= 200; at += 1) {
     await write();
     await world.clock.advance(Math.max(0, began + 5 * at - world.clock.monotonicMillis()));
   }
-  expect(calls.take('us')['transport.publish']).toBeLessThanOrEqual(55 * regions.length);
+  expect(calls.take('us')['transport.publish']).toBeLessThanOrEqual(55 * (regions.length - 1) + 5);
   await world.converged();
 });
 

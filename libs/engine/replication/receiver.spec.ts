@@ -142,7 +142,7 @@ describe('records that a client of the broker injects', () => {
     .find((id) => shardOf(id) === shardOf('a'));
 
   it.each<[string, RegExp, string]>([
-    ['a later release', /"v":1}$/, '"v":2}'],
+    ['a later release', /^{"v":1,/, '{"v":2,'],
     ['a note that is too long', /"prev"/, `"note":"${'x'.repeat(600)}","prev"`],
     ['an id that is too long', /"id":"a"/, `"id":"${longIdInShardOfA}"`],
     ['an id that no database can store', /"id":"a"/, '"id":"\\u0000"'],

@@ -15,9 +15,9 @@ interface Generation {
 }
 
 /**
- * A filter: recognises mutation ids that certainly have no record in the shard yet, without a database query. (An id that
- * was used for another command is rejected in `ShardBatch.decideCommand`.) Every received
- * event needs this check, and nearly always the id is new: the query would cost a small batch as much as its commit.
+ * A filter: recognises mutation ids that certainly have no record in the shard yet, without a database query. Every received
+ * event and every command of the client library needs this check, and nearly always the id is new: the query would cost a small
+ * batch as much as its commit. If a command reuses an id of another shard, the commit finds that (`NewMutationRow`).
  *
  * A mutation id contains the time and region of its creation (PROTOCOL §5). This table holds the ids of the latest
  * records, and per region the time since which it is complete. An id that was created after that time, and is not in

@@ -20,7 +20,7 @@ export interface RowSizes {
 export async function measureRowSizes(url: string): Promise<RowSizes> {
   const [row] = await query(
     url,
-    `select (select avg(length(bytes)) from atoll.event) as event,
+    `select (select avg(length(body)) from atoll.event) as event,
        avg(length(atoll.patched(state, whole_state))) as state, avg(length(atoll.patched(value, whole_value))) as value
      from atoll.entity`,
   );
@@ -76,15 +76,15 @@ export function peerQueries(schema: string, sizes: RowSizes) {
   );
   const digest = randomBytes(16).toString('base64url');
   const shardOf = (id: string): number => hashToShard({ type: 'document', id }, shardsDefault);
-  const columns = 'seq, arrival, shard, actor, entity_type, entity_id, hash, bytes';
+  const columns = 'seq, arrival, shard, actor, entity_type, entity_id, hash, body';
   const upsert = 'on conflict (type, id) do update set state = excluded.state, value = excluded.value';
   const one = `
     event as (insert into ${schema}.event (${columns}) values ($1, $1, $2, 1, 'document', $3, $4, $5))
     insert into ${schema}.entity (shard, type, id, state, value) values ($2, 'document', $3, $6, $7) ${upsert}`;
   const recorded = `
     with mutation as (
-      insert into ${schema}.mutation (seq, created_millis, group_index, shard, actor, id, entity_type, entity_id, digest, caller)
-      values ($1, $8, 0, $2, 1, $9, 'document', $3, $10, '')), ${one}`;
+      insert into ${schema}.mutation (seq, created_millis, group_index, shard, actor, origin, id, entity_type, entity_id, digest, caller)
+      values ($1, $8, 0, $2, 1, 'solo', $9, 'document', $3, $10, '')), ${one}`;
   const many = `
     with event as (
       insert into ${schema}.event (${columns})
@@ -112,8 +112,8 @@ export function peerQueries(schema: string, sizes: RowSizes) {
     /** Also inserts the mutation id, by which a retried command is recognized. */
     insertRecorded(row: PeerRow): pg.QueryConfig {
       const now = Date.now();
-      // As long as Atoll's mutation ids, and in the same order.
-      const mutation = `solo.${now.toString(16)}-${row.seq.toString(16).padStart(24, '0')}`;
+      // In the same order as Atoll's mutation ids.
+      const mutation = now.toString(16).padStart(12, '0') + row.seq.toString(16).padStart(20, '0');
       return { name: 'recorded', text: recorded, values: [...valuesOf(row), now, mutation, digest] };
     },
 

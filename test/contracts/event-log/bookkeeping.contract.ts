@@ -101,7 +101,7 @@ export function bookkeepingContract(opened: Opened): void {
     expect(await other.mutations.newestMutationMillis(['eu', 'us', 'ap', 'eu-b'])).toEqual(
       new Map([
         ['eu', 2],
-        ['us', Infinity],
+        ['us', -Infinity],
         ['ap', -Infinity],
         ['eu-b', 9],
       ]),

@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest';
+import { encodeEvent } from '@atoll/core/events/event-codec.js';
+import type { StoredEvent } from '@atoll/core/events/event.js';
 import { CommitRejected, type EventLog } from '@atoll/engine/ports/event-log.js';
 import type { MutationRow } from '@atoll/engine/ports/stores/mutation-store.js';
 import type { ShardCommit } from '@atoll/engine/ports/stores/shard-store.js';
@@ -233,6 +235,57 @@ export function commitContract(opened: Opened): void {
       ],
     });
     expect((await log.entities.prepare({ entities: [], mutations: ['m'] })).mutations).toHaveLength(3);
+  });
+
+  test.each(['order-17', 'eu.01a2d39d-28f5-7ff5-b4a4-a729a69ab7e7'])(
+    'rejects the first use of the id %s if its caller has a record of it, in any shard and of any actor',
+    async (id) => {
+      const { log } = opened();
+      const [first, second] = [await Writer.of(log, 0), await Writer.of(log, 1)];
+      await first.write({ mutations: [mutationRow({ actor: otherActor, seq: 1 }, { id, caller: 'shop' })] });
+      const firstUse = (caller: string, usedId = id, seq = 1) => ({
+        ...mutationRow({ actor: log.identity.actor, seq }, { id: usedId, caller, shard: 1 }),
+        isFirstUse: true as const,
+      });
+      const reuse = second.next({ mutations: [firstUse('shop')] });
+      await expect(log.shards.commit([reuse])).rejects.toBeInstanceOf(CommitRejected);
+      const similar = id.replace(/^../, 'us');
+      await second.write({ mutations: [firstUse('billing'), firstUse('shop', similar, 2)] });
+      const { mutations } = await log.entities.prepare({ entities: [], mutations: [similar, id] });
+      expect(mutations.map((row) => `${row.id} ${row.caller}`).sort()).toEqual(
+        [`${id} billing`, `${id} shop`, `${similar} shop`].sort(),
+      );
+    },
+  );
+
+  test('returns exactly the bytes of each event, whatever their form', async () => {
+    const { log } = opened();
+    const at = (seq: number, id = '1') => storedEvent({ dot: { actor: otherActor, seq }, entity: cart(id) });
+    const rewritten = (seq: number, prev: string, edit = (text: string) => text): StoredEvent => {
+      const event = { ...at(seq).event, prev };
+      return { ...at(seq), event, bytes: Buffer.from(edit(encodeEvent(event))) };
+    };
+    const events = [
+      at(1),
+      at(2, 'a "quoted"\\ id\n'),
+      at(3, 'größe 🛒'),
+      rewritten(4, 'ab'.repeat(32)),
+      rewritten(5, 'AB'.repeat(32)),
+      rewritten(6, 'no hash'),
+      rewritten(7, '', (text) => text.replace('"v":1', '"v":2')),
+      rewritten(8, '', (text) => JSON.stringify(JSON.parse(text), undefined, 1)),
+      rewritten(9, '', () => '{}'),
+    ];
+    await (await Writer.of(log)).write({ events });
+    const read = await log.events.rangeBytes({
+      shard: 0,
+      actor: otherActor,
+      from: 1,
+      limit: 100,
+      bytesMax: 1e6,
+    });
+    const textOf = ({ bytes }: { readonly bytes: Uint8Array }): string => Buffer.from(bytes).toString();
+    expect(read.map(textOf)).toEqual(events.map(textOf));
   });
 
   test('keeps the mutations of each access token apart', async () => {

@@ -1,5 +1,5 @@
 import { includes, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { latestCreatedMillis } from '@atoll/core/events/mutation-id.js';
+import { originOf } from '@atoll/core/events/mutation-id.js';
 import type { MutationStore } from '@atoll/engine/ports/stores/mutation-store.js';
 import type { MemoryDatabase } from '../memory-database.js';
 
@@ -28,13 +28,12 @@ export class MemoryMutationStore implements MutationStore {
   }
 
   async newestMutationMillis(regions: readonly string[]): Promise<ReadonlyMap<string, number>> {
-    const latest = new Map<string, string>();
+    const newest = new Map(regions.map((region) => [region, -Infinity]));
     for (const id of this.database.mutations.keys()) {
-      const region = regions.find((one) => id >= `${one}.` && id < `${one}.g`);
-      if (region === undefined) continue;
-      const before = latest.get(region);
-      if (before === undefined || id > before) latest.set(region, id);
+      const origin = originOf(id);
+      if (origin && origin.createdMillis > (newest.get(origin.region) ?? Infinity))
+        newest.set(origin.region, origin.createdMillis);
     }
-    return new Map(regions.map((region) => [region, latestCreatedMillis(latest.get(region))]));
+    return newest;
   }
 }

@@ -184,11 +184,11 @@ async function readEvents(
     Pick<EventRows, 'count' | 'bytes'> & Record<'rows' | 'hash' | 'previous', string | null> & { seq: number }
   >(
     `select array_agg(event order by seq)::text as rows, count(*)::float8 as count, max(seq)::float8 as seq,
-       coalesce(sum(octet_length(bytes)), 0)::float8 as bytes, encode((array_agg(hash order by seq desc))[1], 'hex') as hash,
+       coalesce(sum(octet_length(body)), 0)::float8 as bytes, encode((array_agg(hash order by seq desc))[1], 'hex') as hash,
        (select encode(hash, 'hex') from atoll.event where ${inStream} and seq = $3::int8 - 1) as previous
      from atoll.event where ${inStream} and seq >= $3::int8 and seq <= coalesce((
        select seq from (
-         select seq, count(*) over run as events, sum(octet_length(bytes)) over run as bytes
+         select seq, count(*) over run as events, sum(octet_length(body)) over run as bytes
          from atoll.event where ${inStream} and seq between $3::int8 and $4::int8
          window run as (order by seq rows unbounded preceding)
        ) as running where events >= $5::int8 or bytes >= $6::int8 limit 1), $4::int8)`,

@@ -10,7 +10,7 @@ import { ByteWriter } from './byte-writer.js';
  */
 export type ArrayWriter<T> = (to: ByteWriter, values: readonly (T | null)[]) => void;
 
-const oid = { bytea: 17, int8: 20, int2: 21, int4: 23, text: 25 } as const;
+const oid = { bytea: 17, int8: 20, int2: 21, int4: 23, text: 25, uuid: 2950 } as const;
 const nullLength = -1;
 
 export const writeInt2Array = arrayOf<number>(oid.int2, (to, value) => {
@@ -40,10 +40,10 @@ export const writeByteaArray = arrayOf<Uint8Array>(oid.bytea, (to, value) => {
 });
 
 /** Writes hexadecimal strings, such as hashes, as `bytea[]`. */
-export const writeHexArray = arrayOf<string>(oid.bytea, (to, value) => {
-  to.int32(value.length / 2);
-  to.text(value, 'hex');
-});
+export const writeHexArray = arrayOf<string>(oid.bytea, writeHex);
+
+/** Writes strings of 32 hexadecimal digits as `uuid[]`. */
+export const writeUuidArray = arrayOf<string>(oid.uuid, writeHex);
 
 export const int2Array = toBuffer(writeInt2Array);
 export const int4Array = toBuffer(writeInt4Array);
@@ -51,6 +51,11 @@ export const int8Array = toBuffer(writeInt8Array);
 export const textArray = toBuffer(writeTextArray);
 export const byteaArray = toBuffer(writeByteaArray);
 export const hexArray = toBuffer(writeHexArray);
+
+function writeHex(to: ByteWriter, value: string): void {
+  to.int32(value.length / 2);
+  to.text(value, 'hex');
+}
 
 function writeText(to: ByteWriter, value: string): void {
   const length = to.reserveInt32();

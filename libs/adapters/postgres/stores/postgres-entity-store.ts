@@ -13,7 +13,8 @@ import type { MutationRow } from '@atoll/engine/ports/stores/mutation-store.js';
 import { readDot } from '../actors.js';
 import { presentState, presentValue, stateBytes } from '../entity-columns.js';
 import { readError } from '../failures.js';
-import { writeTextArray } from '../protocol/binary-array.js';
+import { mutationIdCells } from '../mutation-columns.js';
+import { writeTextArray, writeUuidArray } from '../protocol/binary-array.js';
 import type { Statement, Row, ParameterWriter } from '../protocol/binary-query.js';
 import { isServerChecked } from '../requirements/server-check.js';
 import { loggedVersionRows } from './postgres-event-store.js';
@@ -24,16 +25,16 @@ const prepareBatch: Statement = {
   name: 'atoll_prepare',
   text: `
     select entity.type, entity.id, entity.shard,
-           case when sum(${stateBytes}) over () <= $4::int4 then ${presentState} end,
-           null as mutation_id, null as digest, null as actor, null::int8 as seq, null::int4 as group_index,
+           case when sum(${stateBytes}) over () <= $5::int4 then ${presentState} end,
+           null::int8 as mutation_at, null as digest, null as actor, null::int8 as seq, null::int4 as group_index,
            null::int8 as created_millis, null as caller
     from unnest($1::text[], $2::text[]) as wanted (type, id)
     cross join lateral (select * from atoll.entity where type = wanted.type and id = wanted.id offset 0) as entity
     union all
-    select mutation.entity_type, mutation.entity_id, mutation.shard, null, mutation.id, mutation.digest, actor.name,
+    select mutation.entity_type, mutation.entity_id, mutation.shard, null, wanted.at, mutation.digest, actor.name,
            mutation.seq, mutation.group_index, mutation.created_millis, mutation.caller
-    from unnest($3::text[]) as wanted (id)
-    cross join lateral (select * from atoll.mutation where id = wanted.id offset 0) as mutation
+    from unnest($3::text[], $4::uuid[]) with ordinality as wanted (origin, id, at)
+    cross join lateral (select * from atoll.mutation where origin = wanted.origin and id = wanted.id offset 0) as mutation
     cross join lateral (select name from atoll.actor where id = mutation.actor offset 0) as actor
     union all
     select wanted.type, wanted.id, null, null, null, null, logged.actor, logged.seq, null, null, null
@@ -61,10 +62,10 @@ function addLogged(logged: Map<string, LoggedVersion>, [type, id, , , , , actor,
 }
 
 /** Reads the second kind of row of `prepare`: the first three columns are those of a state. */
-function readMutation(row: Row): MutationRow {
-  const [type, entityId, shard, , id, digest, actor, seq, groupIndex, createdMillis, caller] = row;
+function readMutation(row: Row, ids: readonly string[]): MutationRow {
+  const [type, entityId, shard, , at, digest, actor, seq, groupIndex, createdMillis, caller] = row;
   return {
-    id: id as string,
+    id: ids[Number(at) - 1] as string,
     caller: caller as string,
     digest: digest as string,
     entity: { type: type as string, id: entityId as string },
@@ -173,7 +174,9 @@ export class PostgresEntityStore implements EntityStore {
 
   async prepare(wanted: BatchRead): Promise<BatchRows> {
     const refs = [...new Map(wanted.entities.map((ref) => [`${ref.type}\n${ref.id}`, ref])).values()];
-    const texts = [refs.map(({ type }) => type), refs.map(({ id }) => id), [...new Set(wanted.mutations)]];
+    const ids = [...new Set(wanted.mutations)];
+    const cells = ids.map(mutationIdCells);
+    const texts = [refs.map(({ type }) => type), refs.map(({ id }) => id), cells.map(([origin]) => origin)];
     const { brief, serverCheck } = this.context;
     const read = brief.runBinary(prepareBatch, [
       ...texts.map(
@@ -181,6 +184,11 @@ export class PostgresEntityStore implements EntityStore {
           (to) =>
             writeTextArray(to, values),
       ),
+      (to) =>
+        writeUuidArray(
+          to,
+          cells.map(([, id]) => id),
+        ),
       (to) => to.int32(Math.min(wanted.bytesMax ?? int4Max, int4Max)),
     ]);
     const rows = await serverCheck.trusted(read);
@@ -190,7 +198,7 @@ export class PostgresEntityStore implements EntityStore {
     let isTooLarge = false;
     for (const row of rows) {
       if (row[shardAt] === null) addLogged(logged, row);
-      else if (row[mutationIdAt] !== null) mutations.push(readMutation(row));
+      else if (row[mutationIdAt] !== null) mutations.push(readMutation(row, ids));
       else if (row[stateAt] === null) isTooLarge = true;
       else entities.push(readState(row));
     }

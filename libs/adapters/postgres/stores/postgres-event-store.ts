@@ -13,12 +13,17 @@ import {
 } from '@atoll/engine/ports/stores/event-store.js';
 import { undecidedReason } from '@atoll/engine/ports/stores/shard-store.js';
 import { readDot } from '../actors.js';
+import { eventHead } from '../event-columns.js';
 import { writeTextArray, writeInt8Array } from '../protocol/binary-array.js';
 import type { Statement, Row, ParameterWriter } from '../protocol/binary-query.js';
 import type { StoreContext } from './store-context.js';
 
-/** The bytes of an event are canonical JSON in UTF-8. As a binary column they arrive as text. */
-const eventColumns = `event.bytes, encode(event.hash, 'hex')`;
+/** What a page of events selects from the table. Their bytes are joined later, so that no large event beyond the page is read. */
+const storedColumns = `${eventHead} as head, event.body, event.hash`;
+const byteLength = '(octet_length(head) + octet_length(body))';
+
+/** The bytes of an event are JSON in UTF-8. As a binary column they arrive as text. */
+const eventColumns = `event.head || event.body, encode(event.hash, 'hex')`;
 const eventBinaryColumns = [true, false];
 
 /** For events that are passed on without decoding. */
@@ -90,13 +95,13 @@ const readEntityEventRows: Statement = {
   text: `
     select ${eventColumns}, event.seq, event.at
     from (
-      select page.*, sum(octet_length(bytes)) over (rows unbounded preceding) - octet_length(bytes) as before
+      select page.*, sum${byteLength} over (rows unbounded preceding) - ${byteLength} as before
       from (
         select event.*, wanted.at
         from unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::int8[], $6::int8[], $7::int8[])
           with ordinality as wanted (type, id, shard, actor, first_seq, last_seq, events_max, at)
         cross join lateral (
-          select event.seq, event.bytes, event.hash from atoll.event
+          select event.seq, ${storedColumns} from atoll.event
           where ${hasWantedHash}
             and event.entity_type = wanted.type and event.entity_id = wanted.id and event.shard + 0 = wanted.shard
             and event.actor = (select actor.id from atoll.actor where actor.name = wanted.actor)
@@ -117,9 +122,9 @@ const readEntityHistory: Statement = {
     select ${eventColumns}, event.seq, event.arrival, (select name from atoll.actor where actor.id = event.actor)
     from (
       select page.*,
-        sum(octet_length(bytes)) over (order by arrival desc rows unbounded preceding) - octet_length(bytes) as bytes_before
+        sum${byteLength} over (order by arrival desc rows unbounded preceding) - ${byteLength} as bytes_before
       from (
-        select event.arrival, event.actor, event.seq, event.bytes, event.hash from atoll.event
+        select event.arrival, event.actor, event.seq, ${storedColumns} from atoll.event
         where ${isOfEntity} and event.arrival < $5::int8
           and not exists (
             select from unnest($7::text[], $8::int8[]) as above (name, seq) join atoll.actor using (name)
@@ -144,9 +149,9 @@ function rangeStatement(name: string, columns: string, binaryColumns: readonly b
   const text = `
     select ${columns}
     from (
-      select page.*, sum(octet_length(bytes)) over (order by seq rows unbounded preceding) - octet_length(bytes) as before
+      select page.*, sum${byteLength} over (order by seq rows unbounded preceding) - ${byteLength} as before
       from (
-        select event.seq, event.bytes, event.hash, event.proof, event.entity_type, event.entity_id, event.has_met from atoll.event
+        select event.seq, ${storedColumns}, event.proof, event.entity_type, event.entity_id, event.has_met from atoll.event
         where event.shard = $1::int2 and event.seq >= $3::int8
           and event.actor = (select actor.id from atoll.actor where actor.name = $2)
         order by event.seq limit $4::int8
@@ -171,7 +176,7 @@ function parametersOfRange({ shard, actor, from, limit, bytesMax }: EventRange):
 
 const readEventRows = rangeStatement(
   'atoll_event_rows',
-  `event.bytes, encode(event.hash, 'hex'), event.seq, event.entity_type, event.entity_id, event.has_met::int4`,
+  `${eventColumns}, event.seq, event.entity_type, event.entity_id, event.has_met::int4`,
   [true, false, false, false, false, false],
 );
 

@@ -8,7 +8,7 @@ const checkedBytes = 64 * 1024;
 
 /** No shard has this number, so the row clashes with no other. */
 const storeAndForget = `
-  insert into atoll.event (seq, arrival, shard, actor, entity_type, entity_id, hash, bytes, proof)
+  insert into atoll.event (seq, arrival, shard, actor, entity_type, entity_id, hash, body, proof)
   values (extract(epoch from clock_timestamp()) * 1000000, 0, -1, 0, '', '', '', $1, '')`;
 
 const readClock: Statement = {

@@ -1,5 +1,5 @@
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
-import { latestCreatedMillis } from '@atoll/core/events/mutation-id.js';
+import { originOf } from '@atoll/core/events/mutation-id.js';
 import type { MutationStore } from '@atoll/engine/ports/stores/mutation-store.js';
 import { int2Array, int8Array, textArray } from '../protocol/binary-array.js';
 import type { Statement } from '../protocol/binary-query.js';
@@ -43,17 +43,12 @@ const readHorizon: Statement = {
   text: `select value from atoll.setting where name = '${horizonName}'`,
 };
 
-/**
- * A generated id is the region, a dot and a UUID of version 7. So the ids of a region are adjacent in the index and
- * ordered by time. An id that a client chose is in this range only if it looks similar.
- */
+/** A generated id has a UUID of version 7, so the ids of a region are ordered by time. */
 const readNewestMutations: Statement = {
   name: 'atoll_newest_mutations',
   text: `
     select given.region, (
-      select mutation.id from atoll.mutation
-      where mutation.id >= given.region || '.' and mutation.id < given.region || '.g'
-      order by mutation.id desc limit 1)
+      select mutation.id from atoll.mutation where mutation.origin = given.region order by mutation.id desc limit 1)
     from unnest($1::text[]) as given (region)`,
 };
 
@@ -94,7 +89,10 @@ export class PostgresMutationStore implements MutationStore {
   async newestMutationMillis(regions: readonly string[]): Promise<ReadonlyMap<string, number>> {
     const rows = await this.context.brief.run(readNewestMutations, [textArray([...regions])]);
     return new Map(
-      rows.map(([region, id]) => [region as string, latestCreatedMillis((id as string | null) ?? undefined)]),
+      rows.map(([region, id]) => [
+        region as string,
+        originOf(`${region as string}.${String(id)}`)?.createdMillis ?? -Infinity,
+      ]),
     );
   }
 }

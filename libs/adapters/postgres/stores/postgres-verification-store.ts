@@ -4,6 +4,7 @@ import type { EntityRow } from '@atoll/engine/ports/entity-row.js';
 import type { PageSize } from '@atoll/engine/ports/stores/event-store.js';
 import type { EntityReplacement, VerificationStore } from '@atoll/engine/ports/stores/verification-store.js';
 import { presentState, presentValue, stateBytes } from '../entity-columns.js';
+import { bodyCells } from '../event-columns.js';
 import { sqlStateOf } from '../failures.js';
 import { writeTextArray } from '../protocol/binary-array.js';
 import type { Statement, ParameterWriter } from '../protocol/binary-query.js';
@@ -73,17 +74,17 @@ const upsertRecord: Statement = {
 const upsertEvent: Statement = {
   name: 'atoll_restore_event',
   text: `
-    insert into atoll.event (seq, arrival, shard, actor, entity_type, entity_id, hash, bytes, proof, has_met)
+    insert into atoll.event (seq, arrival, shard, actor, entity_type, entity_id, hash, prev, body, proof, has_met)
     select $3::int8,
       coalesce((
         select earlier.arrival + 1 from atoll.event as earlier
         where earlier.shard = $1::int2 and earlier.actor = actor.id and earlier.seq < $3::int8 order by earlier.seq desc limit 1
       ), 0),
-      $1::int2, actor.id, $4::text, $5::text, decode($6::text, 'hex'), $7::bytea, ''::bytea, $8::int2 = 1
+      $1::int2, actor.id, $4::text, $5::text, decode($6::text, 'hex'), decode($7::text, 'hex'), $8::bytea, ''::bytea, $9::int2 = 1
     from atoll.actor where actor.name = $2::text
     on conflict (shard, actor, seq) do update
-    set entity_type = excluded.entity_type, entity_id = excluded.entity_id, hash = excluded.hash, bytes = excluded.bytes,
-        has_met = excluded.has_met`,
+    set entity_type = excluded.entity_type, entity_id = excluded.entity_id, hash = excluded.hash, prev = excluded.prev,
+        body = excluded.body, has_met = excluded.has_met`,
 };
 
 /** The class of SQL states for data that has not the expected form. */
@@ -134,7 +135,9 @@ export class PostgresVerificationStore implements VerificationStore {
     return entities.map((_entity, at) => found.has(at));
   }
 
-  async restoreEvent({ event, hash, bytes }: StoredEvent): Promise<void> {
+  async restoreEvent(stored: StoredEvent): Promise<void> {
+    const { event, hash } = stored;
+    const [prev, body] = bodyCells(stored);
     const { shard, dot, entity } = event;
     await this.context.reads.run(upsertEvent, [
       shard,
@@ -143,7 +146,8 @@ export class PostgresVerificationStore implements VerificationStore {
       entity.type,
       entity.id,
       hash,
-      Buffer.from(bytes),
+      prev,
+      Buffer.from(body),
       event.met ? 1 : 0,
     ]);
   }

@@ -22,6 +22,11 @@ export interface MutationRow {
   readonly createdMillis: number;
 }
 
+export interface NewMutationRow extends MutationRow {
+  /** The commit is rejected if the caller has a record of this id already, of any actor and in any shard. */
+  readonly isFirstUse?: true;
+}
+
 /** The age and the deletion of mutation records (PROTOCOL §5). */
 export interface MutationStore {
   /**
@@ -33,7 +38,7 @@ export interface MutationStore {
   mutationHorizonMillis(): Promise<number>;
   /**
    * Per region, the latest creation time of a mutation record whose id names the region: `-Infinity` if there
-   * is none, `Infinity` if unknown. Includes everything committed before the call.
+   * is none. Includes everything committed before the call.
    */
   newestMutationMillis(regions: readonly string[]): Promise<ReadonlyMap<string, number>>;
 }

@@ -3,7 +3,7 @@ import type { EntityRef, Event, StoredEvent } from '@atoll/core/events/event.js'
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { SessionCursors } from '@atoll/core/sessions/session-token.js';
 import type { WrittenRow } from '../entity-row.js';
-import type { MutationRow } from './mutation-store.js';
+import type { MutationRow, NewMutationRow } from './mutation-store.js';
 import type { OutboxRecord } from './outbox-store.js';
 import type { Fence } from './ownership-store.js';
 
@@ -61,7 +61,7 @@ export interface ShardCommit {
   readonly events: readonly StoredEvent[];
   readonly entities: readonly WrittenRow[];
   readonly cursors: readonly CursorRow[];
-  readonly mutations: readonly MutationRow[];
+  readonly mutations: readonly NewMutationRow[];
   /**
    * Records of received events with a plain idempotency key. Their region may have accepted the key before, so records that differ
    * only in `createdMillis` both stay: a database that joins may still receive another attempt of the earlier use. Any other replaces
