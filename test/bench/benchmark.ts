@@ -17,8 +17,12 @@ export interface BenchmarkContext {
   readonly progress: (step: string, share?: number) => void;
   /** For CPU profiles of the regions' processes. */
   readonly profileDirectory?: string | undefined;
-  /** Further contenders of `single-writes`. `baseline` is the root of another checkout, which is built. */
-  readonly singleWrites: { readonly hasCassandra: boolean; readonly baseline: string | undefined };
+  /** Whether Cassandra is a contender of `single-writes`. */
+  readonly hasCassandra: boolean;
+  /** The root of another checkout, which is built. It is a contender of `single-writes` and `ordinary-load`. */
+  readonly baseline: string | undefined;
+  /** Replaces parts of the plan of `ordinary-load`. */
+  readonly ordinaryLoad: { readonly regions?: number; readonly rates?: number[]; readonly rounds?: number };
   /** Replaces the length of the phases of `overload`. */
   readonly overload: { readonly seconds?: number };
   /** Replaces the size of `soak`. */

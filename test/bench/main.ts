@@ -16,8 +16,10 @@ import { indexesBenchmark } from './benchmarks/indexes.js';
 import { lagBenchmark } from './benchmarks/lag.js';
 import { latencyBenchmark } from './benchmarks/latency.js';
 import { neighboursBenchmark } from './benchmarks/neighbours.js';
+import { ordinaryLoadBenchmark } from './benchmarks/ordinary-load.js';
 import { overloadBatchesBenchmark } from './benchmarks/overload-batches.js';
 import { overloadBenchmark } from './benchmarks/overload.js';
+import { publishIntervalBenchmark } from './benchmarks/publish-interval.js';
 import { publishBenchmark } from './benchmarks/publish.js';
 import { requestsBenchmark } from './benchmarks/requests.js';
 import { singleWritesBenchmark } from './benchmarks/single-writes.js';
@@ -36,6 +38,7 @@ import { openServers, type BenchServers } from './servers.js';
 const benchmarks: readonly Benchmark[] = [
   writeBenchmark,
   singleWritesBenchmark,
+  ordinaryLoadBenchmark,
   requestsBenchmark,
   tokensBenchmark,
   indexesBenchmark,
@@ -44,6 +47,7 @@ const benchmarks: readonly Benchmark[] = [
   neighboursBenchmark,
   capacityBenchmark,
   lagBenchmark,
+  publishIntervalBenchmark,
   catchUpBenchmark,
   sizingBenchmark,
   overloadBenchmark,
@@ -63,14 +67,15 @@ const usage = `usage: npm run bench -- [options]
   --profile DIR    write CPU profiles of the regions' processes to DIR
   --stack FILE     use the running development stack that FILE (its stack.json) describes
   --cassandra      for single-writes: compare with Cassandra. It needs Java 17, and Maven to download it
-  --baseline DIR   for single-writes: compare with the built checkout of Atoll in DIR
+  --baseline DIR   for single-writes and ordinary-load: compare with the built checkout of Atoll in DIR
   --seconds N      for overload: length of each phase (default 30)
   --changes N      for soak: acknowledged changes (default 2000000)
   --entities N     for soak: entities that they go to (default 50000); for catch-up: keys per type (default 10000)
   --partition N    for catch-up: seconds of the network partition (default 60)
-  --regions N      for catch-up: 2 (default) or 3
-  --rate N         for catch-up: writes per second in each region (default 250)
-  --rounds N       for catch-up: partitions with each load (default 1)
+  --regions N      for catch-up and ordinary-load: 2 (default) or 3
+  --rate N         for catch-up: writes per second in each region (default 250);
+                   for ordinary-load: in one region (default 50, 250 and 1000)
+  --rounds N       for catch-up: partitions with each load (default 1); for ordinary-load: rounds (default 3)
   --compare NAME   for catch-up: only this comparison (may be repeated). disjoint: shared and disjoint keys;
                    zipf: with and without retries; one-key: the same with one key per type
   --mix LIST       for catch-up: percentages of the commands; the others overwrite a register
@@ -133,9 +138,13 @@ function readArguments() {
     ...(mix !== undefined && { mix: readMix(mix) }),
     ...(compare !== undefined && { comparisons: compare }),
   };
-  const singleWrites = { hasCassandra: values.cassandra, baseline: values.baseline };
+  const ordinaryLoad = {
+    ...(catchUp.regions !== undefined && { regions: catchUp.regions }),
+    ...(catchUp.perSecond !== undefined && { rates: [catchUp.perSecond] }),
+    ...(catchUp.rounds !== undefined && { rounds: catchUp.rounds }),
+  };
   const overload = values.seconds === undefined ? {} : { seconds: readCount('--seconds', values.seconds) };
-  return { ...values, driver, stack: descriptor, soak, catchUp, singleWrites, overload } as const;
+  return { ...values, driver, stack: descriptor, soak, catchUp, ordinaryLoad, overload } as const;
 }
 
 /** Percentages that the text leaves out keep their default. */
@@ -178,7 +187,7 @@ async function main(options: ReturnType<typeof readArguments>): Promise<number> 
   try {
     const scale: Scale = options.smoke ? 'smoke' : 'full';
     const postgres = await servers.postgresSettings();
-    const { driver, profile: profileDirectory, soak, catchUp, singleWrites, overload } = options;
+    const { driver, profile: profileDirectory, soak, catchUp, ordinaryLoad, overload } = options;
     for (const { name, run, allowsOtherWork = false } of benchmarks.filter(
       (one) => options.only.length === 0 || options.only.includes(one.name),
     )) {
@@ -189,7 +198,9 @@ async function main(options: ReturnType<typeof readArguments>): Promise<number> 
         profileDirectory,
         soak,
         catchUp,
-        singleWrites,
+        hasCassandra: options.cassandra,
+        baseline: options.baseline,
+        ordinaryLoad,
         overload,
         progress: (step: string, share?: number) => progress(`${name}: ${step}`, share),
       } as const;

@@ -23,6 +23,7 @@ interface BenchReport {
 const allNames = [
   'write',
   'single-writes',
+  'ordinary-load',
   'requests',
   'tokens',
   'indexes',
@@ -31,6 +32,7 @@ const allNames = [
   'neighbours',
   'capacity',
   'lag',
+  'publish-interval',
   'catch-up',
   'sizing',
   'overload',

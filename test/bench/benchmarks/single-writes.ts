@@ -1,13 +1,11 @@
-import { relative, resolve } from 'node:path';
-import { regionProgram } from '@atoll/cli/dev/programs.js';
-import { compiledModule, repositoryRoot } from '../../paths.js';
+import { repositoryRoot } from '../../paths.js';
 import { alternate, atLeast, atMost, none, type Benchmark, type BenchmarkContext } from '../benchmark.js';
 import { startContender } from '../contender.js';
 import { errorCount } from '../load/generator.js';
 import { singleWritesText, type SingleWrites } from '../load/single-writes.js';
 import { startProxy } from '../load/start-load.js';
 import type { openCassandra } from '../peers/cassandra.js';
-import { regionSettings, startService } from '../region/regions.js';
+import { regionSettings, startCheckout } from '../region/regions.js';
 import { medianOf, pairedRatios, spreadOf, spreadText, type Percentiles } from '../statistics.js';
 
 const plans = {
@@ -18,14 +16,13 @@ type Plan = (typeof plans)['full'];
 
 const targets = { timesP50: 2, shareOfRate: 0.5 };
 const inFlight = 128;
-const heapMebibytes = 1_024;
 
 /** The ordinary write: one durable write per request, while a second region receives it. */
 export const singleWritesBenchmark: Benchmark = {
   name: 'single-writes',
   async run(context) {
     const plan = plans[context.scale];
-    const { baseline, hasCassandra } = context.singleWrites;
+    const { baseline, hasCassandra } = context;
     context.progress('starting the contenders');
     const cassandra = new URL('../peers/cassandra.js', import.meta.url);
     const contenders = Object.entries<SingleWrites>({
@@ -47,7 +44,7 @@ export const singleWritesBenchmark: Benchmark = {
     const { Atoll: own = [], Cassandra: peer = [] } = rounds;
     const toPeer = (figure: (round: Round) => number) => pairedRatios(own.map(figure), peer.map(figure));
     return {
-      title: `${singleWritesText}; medians of ${plan.rounds} rounds`,
+      title: `${singleWritesText}, two regions; medians of ${plan.rounds} rounds`,
       rows: Object.entries(rounds).flatMap(([name, all]) => [
         ...(['low', 'high'] as const).map((rate) => ({
           contender: `${name}, fixed rate`,
@@ -96,14 +93,8 @@ export const singleWritesBenchmark: Benchmark = {
 
 /** Runs the bundle of the checkout at `root` in two regions. */
 async function startAtoll(context: BenchmarkContext, root: string): Promise<SingleWrites> {
-  const inCheckout = (file: string): string => resolve(root, relative(repositoryRoot, file));
-  const environment = { ATOLL_CONFIG: inCheckout(compiledModule('bench/region/entity-types.js')) };
   const settings = await regionSettings(context, [context.servers.near, context.servers.far]);
-  await Promise.all(
-    settings.map((region) =>
-      startService(context, region, heapMebibytes, environment, inCheckout(regionProgram)),
-    ),
-  );
+  await Promise.all(settings.map((region) => startCheckout(context, root, region)));
   return startProxy(context, settings, inFlight);
 }
 

@@ -14,7 +14,7 @@ export interface ReplicatedStore {
 
 const documents = 10_000;
 const bodyBytes = 100;
-export const singleWritesText = `single writes of ${bodyBytes} bytes to ${documents} documents, two regions`;
+export const singleWritesText = `single writes of ${bodyBytes} bytes to ${documents} documents`;
 
 const lagProbesPerSecond = 13;
 const lagPollMillis = 4;

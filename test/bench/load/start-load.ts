@@ -37,7 +37,7 @@ export function startProxy(
   [near, far]: readonly [RegionSettings, RegionSettings],
   connectionsMax: number,
 ): Promise<ContenderOf<typeof openProxyProcess>> {
-  const settings = { near: near.http, far: far.http, connectionsMax };
+  const settings = { region: near.region, near: near.http, far: far.http, connectionsMax };
   return startContender<typeof openProxyProcess>(
     context,
     new URL('./proxy-process.js', import.meta.url),

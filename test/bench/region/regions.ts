@@ -1,7 +1,9 @@
 import { randomBytes } from 'node:crypto';
+import { relative, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import type { StackRegion } from '@atoll/devstack/stack.js';
+import { compiledModule, repositoryRoot } from '../../paths.js';
 import type { BenchmarkContext } from '../benchmark.js';
 import { startContender, type ContenderOf } from '../contender.js';
 import { freeAddress, query } from '../servers.js';
@@ -120,6 +122,19 @@ export async function startService(
       await exited;
     },
   };
+}
+
+const checkoutHeapMebibytes = 1_024;
+
+/** Starts the bundle of the built checkout at `root`. */
+export function startCheckout(
+  context: BenchmarkContext,
+  root: string,
+  region: RegionSettings,
+): Promise<Service> {
+  const inCheckout = (file: string): string => resolve(root, relative(repositoryRoot, file));
+  const environment = { ATOLL_CONFIG: inCheckout(compiledModule('bench/region/entity-types.js')) };
+  return startService(context, region, checkoutHeapMebibytes, environment, inCheckout(regionProgram));
 }
 
 /** Longer than a returning region needs for the events that it has missed in any benchmark. */
