@@ -255,9 +255,9 @@ export const mutants = [
   {
     rule: '§5',
     name: 'a commit does not check that a mutation id is new',
-    file: 'libs/engine/batch/shard-batch.ts',
-    find: 'this.storeOwn(stored, !command.isFirstTry)',
-    replace: 'this.storeOwn(stored, false)',
+    file: 'libs/engine/batch/batch-mutations.ts',
+    find: '...(mustBeNew && { mustBeNew }),',
+    replace: '',
     spec: 'libs/engine/executor/reused-ids.spec.ts',
     test: 'is rejected, and fails no other write',
   },

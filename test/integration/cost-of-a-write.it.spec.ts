@@ -6,7 +6,7 @@ import { openPostgresEventLog, type PostgresEventLog } from '@atoll/adapters/pos
 import { connectAtoll, type AtollClient } from '@atoll/client';
 import { defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { apiServerStartMillisMax, MemoryApiServers } from '../api/memory-api-servers.js';
-import { query } from '../bench/servers.js';
+import { execute } from './own-database.js';
 import { ScratchDatabase } from './scratch-database.js';
 
 const schema = defineAtoll({
@@ -54,11 +54,12 @@ it('a write of the client library to an entity in memory takes one statement', a
 
 it('a write of 100 bytes stores at most 470 bytes of event, and 115 of mutation record, without indexes', async () => {
   await write();
-  const [sizes] = await query(
+  const rows = await execute(
     database.url,
     `select (select max(pg_column_size(event)) from atoll.event where entity_type = 'profile') as event,
        (select max(pg_column_size(mutation)) from atoll.mutation where entity_type = 'profile') as mutation`,
   );
+  const [sizes] = rows as readonly Readonly<Record<string, number>>[];
   expect(sizes?.['event']).toBeLessThanOrEqual(470);
   expect(sizes?.['mutation']).toBeLessThanOrEqual(115);
 });

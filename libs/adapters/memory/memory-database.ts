@@ -283,7 +283,7 @@ export class MemoryDatabase {
       const taken = seen.has(key) || this.mutations.get(row.id)?.has(mutationKey(row)) === true;
       if (taken) throw new CommitRejected(`mutation ${row.id} is recorded already for ${row.dot.actor}`);
       seen.add(key);
-      const records = row.isFirstUse ? [...(this.mutations.get(row.id)?.values() ?? [])] : [];
+      const records = row.mustBeNew ? [...(this.mutations.get(row.id)?.values() ?? [])] : [];
       if (records.some(({ caller }) => caller === row.caller))
         throw new CommitRejected(`mutation ${row.id} was used before`);
       rejectUnstorable(row.digest, row.entity.type, row.entity.id);
@@ -322,7 +322,7 @@ export class MemoryDatabase {
     for (const row of part.cursors) table.cursors.set(row.actor, row);
     for (const row of part.unapplied) table.unapplied.set(dotKey(row.dot), row);
     for (const dot of part.newlyApplied) table.unapplied.delete(dotKey(dot));
-    const records = part.mutations.map(({ isFirstUse: _isFirstUse, ...row }) => row);
+    const records = part.mutations.map(({ mustBeNew: _mustBeNew, ...row }) => row);
     for (const row of [...records, ...part.receivedKeys]) {
       const attempts = this.mutations.get(row.id) ?? new Map<string, MutationRow>();
       const use = part.receivedKeys.includes(row) ? row.createdMillis : 0;

@@ -126,7 +126,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: [],
   },
   batches_repeated_total: {
-    help: 'Times that a batch was decided again in one shard, because data was missing or a history was too long',
+    help: 'Times that a batch, or its part of one shard, was decided again, for example because data was missing or a mutation id was reused',
     labels: [],
   },
   batches_split_total: {

@@ -127,7 +127,8 @@ create table atoll.event (
 create index event_entity on atoll.event (hashtextextended(entity_type || E'\\n' || entity_id, 0), actor, seq);
 create index event_met on atoll.event (entity_type, entity_id, actor, seq) where has_met;
 
--- The first bytes of an event, which repeat columns of its row. Empty if prev is null.
+-- The first bytes of an event, which repeat columns of its row. Empty if prev is null. Stored events
+-- depend on it, so it can never change.
 create function atoll.event_head(shard smallint, actor text, seq bigint, prev bytea, type text, id text) returns bytea
 language sql stable parallel safe
 return coalesce(convert_to(

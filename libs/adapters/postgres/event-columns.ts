@@ -1,8 +1,8 @@
 import type { StoredEvent } from '@atoll/core/events/event.js';
 
 /**
- * An event begins with its head: its place in the stream, and its entity. Other columns of `atoll.event` have the same values, so `body`
- * has only the bytes after the head. This expression restores the head, for a row that is called `event`.
+ * An event begins with its head: its place in the stream, and its entity. `atoll.event` has columns for these, so `body`
+ * has only the bytes after the head. This expression restores the head, for the table alias `event`.
  */
 export const eventHead = `atoll.event_head(event.shard, (select name from atoll.actor where actor.id = event.actor), event.seq,
   event.prev, event.entity_type, event.entity_id)`;

@@ -37,7 +37,7 @@ test.each<Partial<Event>>([
   { changes: [{ fieldKey: 'likes:counter', change: { by: 1 }, carried: [1, 2] }] },
   { changes: [{ fieldKey: 'best:max', change: { value: 1 }, carried: 'spare' }] },
   { changes: [0, null].map((carried) => ({ fieldKey: 'tags:rwset', change: { add: 1 }, carried })) },
-])('decodes the carried numbers %j from canonical JSON', (numbers) => {
+])('decodes the carried numbers %j, which it encodes in a fixed order', (numbers) => {
   const written = { ...event, caller: 'shop', dependencies: new Map([[1, vectorOf('eu:4')]]), ...numbers };
   const text = encodeEvent(written);
   expect(decodeEvent(text)).toEqual(written);
@@ -68,7 +68,7 @@ test.each<TypeOptions>([
   { onDelete: 'delete-wins', consistency: 'eventual' },
   { onDelete: 'update-wins', consistency: 'strong' },
   { onDelete: 'delete-wins', consistency: 'strong', partitionBy: { idBefore: '"/' } },
-])('decodes the options %j from canonical JSON', (options) => {
+])('decodes the options %j, which it encodes in a fixed order', (options) => {
   const text = encodeEvent({ ...event, options });
   expect(decodeEvent(text)).toEqual({ ...event, options });
   expect(text).toBe(inEventOrder(text));

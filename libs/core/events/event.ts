@@ -162,7 +162,7 @@ export interface MutationRef {
   readonly digest: string;
 }
 
-/** What other regions need of an event: its canonical bytes, and its entity for the record key. */
+/** What other regions need of an event: its bytes, and its entity for the record key. */
 export interface EventBytes {
   readonly event: Pick<Event, 'entity'>;
   readonly bytes: Uint8Array;

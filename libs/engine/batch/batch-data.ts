@@ -14,6 +14,8 @@ export type Obstacle = 'damaged' | 'merge_failed';
 export class BatchData {
   /** The received and unapplied events whose mutation records are loaded. The batch may apply them. */
   readonly expected = new Set<Event>();
+  /** Mutation ids of commands that were not looked up. They have no record in this shard, but may have one in another shard. */
+  readonly assumedNew = new Set<string>();
   private readonly entities = new Map<string, CachedEntity | undefined>();
   private readonly mutationRows = new Map<string, readonly MutationRow[]>();
   private readonly events = new Map<string, Event>();

@@ -64,8 +64,9 @@ export class BatchMutations {
     return event.epoch === undefined ? duplicatesAmong(this.rowsOf(event.mutation.id), event) : noRows;
   }
 
-  /** @param isFirstUse see `NewMutationRow` */
-  add(event: Event, isFirstUse = false): void {
+  add(event: Event): void {
+    const { data, ownActor } = this.context;
+    const mustBeNew = event.dot.actor === ownActor && data.assumedNew.has(event.mutation.id);
     const row: NewMutationRow = {
       id: event.mutation.id,
       caller: event.caller ?? '',
@@ -75,7 +76,7 @@ export class BatchMutations {
       dot: event.dot,
       groupIndex: event.group?.index ?? 0,
       createdMillis: originOf(event.mutation.id)?.createdMillis ?? event.time.wallMillis,
-      ...(isFirstUse && { isFirstUse }),
+      ...(mustBeNew && { mustBeNew }),
     };
     this.added.push(row);
     if (this.isReceivedKey(row))

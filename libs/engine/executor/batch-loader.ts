@@ -89,8 +89,12 @@ export class BatchLoader {
       for (const item of one.items) {
         if (item.kind === 'task' && item.before) await item.before();
         const trustsFilter = item.kind === 'event' || (item.kind === 'command' && isOptimistic);
-        for (const subject of subjectsOf(item))
-          wanted.push({ data, subject, isNew: trustsFilter && isSurelyNew(state, subject) });
+        for (const subject of subjectsOf(item)) {
+          const { mutationId: id } = subject;
+          const isNew = trustsFilter && id !== undefined && state.mutations.isCertainlyNew(id);
+          if (isNew && item.kind === 'command') data.assumedNew.add(id);
+          wanted.push({ data, subject, isNew });
+        }
       }
       if (state.unapplied.isEmpty) continue;
       for (const event of likelyReady(one, data)) wanted.push({ data, subject: subjectOf(event) });
@@ -101,6 +105,12 @@ export class BatchLoader {
     if ((await this.loadSubjects(wanted, bytesMax)) === 'too-large') return 'too-large';
     await this.readAttempts([...loaded].flatMap(([one, data]) => unreadAttempts(one, data)));
     return loaded;
+  }
+
+  /** Whether any shard has a record of one of these mutation ids. @throws LogUnavailable */
+  async hasRecords(ids: readonly string[]): Promise<boolean> {
+    const { mutations } = await this.context.log.entities.prepare({ entities: [], mutations: ids });
+    return mutations.length > 0;
   }
 
   contextFor(shard: ShardState, data: BatchData): BatchContext {
@@ -449,11 +459,6 @@ function nextOfEntity(
 
 function keysOf(items: readonly Work[], kind: Work['kind']): ReadonlySet<string> {
   return new Set(items.flatMap((item) => (item.kind === kind ? subjectsOf(item) : [])).map(({ key }) => key));
-}
-
-/** Whether the shard certainly has no record of the mutation id. */
-function isSurelyNew({ mutations }: ShardState, { mutationId }: Subject): boolean {
-  return mutationId !== undefined && mutations.isCertainlyNew(mutationId);
 }
 
 /** What one item of a batch needs. */

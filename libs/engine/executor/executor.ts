@@ -131,7 +131,7 @@ export class Executor {
   private async runBatch(work: readonly ShardWork[], isOptimistic: boolean): Promise<readonly ShardWork[]> {
     const began = this.context.clock.monotonicMillis();
     const batch = await this.decide(work, isOptimistic);
-    const outcome = batch.kind === 'decided' ? await this.commit(batch, isOptimistic) : batch;
+    const outcome = batch.kind === 'decided' ? await this.commit(batch) : batch;
     if ('error' in outcome && isStorageError(outcome.error)) this.parts.health.failed(outcome.error, began);
     switch (outcome.kind) {
       case 'committed':
@@ -141,6 +141,7 @@ export class Executor {
           outcome.fenced.has(decision.shard) ? [] : decision.deferredWork,
         );
       case 'too-optimistic':
+        this.context.telemetry.count('batches_repeated_total');
         return this.runBatch(work, false);
       case 'too-large':
         return this.runParts(work, middleOf);
@@ -177,6 +178,9 @@ export class Executor {
           }),
       );
       for (const decision of decisions) await decision.decide();
+      // `mutation_reused` goes before any other error of a command.
+      const unchecked = decisions.flatMap(({ uncheckedIds }) => uncheckedIds);
+      if (unchecked.length > 0 && (await loader.hasRecords(unchecked))) return { kind: 'too-optimistic' };
       hasDependents = isOptimistic && decisions.some(({ batch }) => batch.hasDependents);
       const reliedOn = hasDependents
         ? await applyDependents(decisions, { causal, limits: this.context.limits })
@@ -196,10 +200,7 @@ export class Executor {
     }
   }
 
-  private async commit(
-    { shards, hasDependents, isLinked }: DecidedBatch,
-    isOptimistic: boolean,
-  ): Promise<Sent | Failure> {
+  private async commit({ shards, hasDependents, isLinked }: DecidedBatch): Promise<Sent | Failure> {
     const commits = shards.flatMap(({ commit }) => (commit ? [commit] : []));
     if (commits.length === 0) return { kind: 'committed', shards, fenced: new Set() };
     try {
@@ -211,8 +212,8 @@ export class Executor {
     } catch (error) {
       if (error instanceof CommitUnknown) return { kind: 'unknown', shards, error };
       if (!isStorageError(error) && !isRejection(error)) throw error;
-      const mayReuseId = commits.some(({ mutations }) => mutations.some(({ isFirstUse }) => isFirstUse));
-      if (isOptimistic && mayReuseId && isRejection(error)) return { kind: 'too-optimistic' };
+      const checksIds = commits.some(({ mutations }) => mutations.some(({ mustBeNew }) => mustBeNew));
+      if (checksIds && isRejection(error)) return { kind: 'too-optimistic' };
       const patched = commits.flatMap(({ entities }) => entities.filter(({ patch }) => patch));
       if (!isRejection(error) || patched.length === 0) return failureOf(error, hasDependents);
       // One of these rows may have been deleted or replaced outside Atoll. The next attempt has no patches.

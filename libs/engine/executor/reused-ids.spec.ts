@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import type { Command } from '../ports/commands.js';
 
 const wait = { maxWaitMillis: 5_000 };
 const ids = Array.from({ length: 40 }, (_, index) => `e${index}`);
@@ -37,4 +38,17 @@ describe.each([
       expect(await world.run(write('eu', inShard(0), reused))).toMatchObject({ replayed: true });
     },
   );
+});
+
+it('a reused mutation id is rejected as such, also if its command has another error', async () => {
+  const world = await MemoryWorld.started({ regions: ['eu', 'us'] });
+  const write = (command: Command) => world.run(world.region('eu').commands.handle(command, wait));
+  const other = ids.find((id) => world.shardOf('likes', id) !== world.shardOf('likes', 'a')) ?? '';
+  const mutationId = world.newMutationId('eu');
+  await write({ ...world.incrementCommand('likes', 'a', 1), mutationId });
+  const outdated = { ...world.incrementCommand('likes', other, 1), ifMatch: [new Map([['us~1', 7]])] };
+  await expect(write({ ...outdated, mutationId })).rejects.toMatchObject({ code: 'mutation_reused' });
+  await expect(write({ ...outdated, mutationId: world.newMutationId('eu') })).rejects.toMatchObject({
+    code: 'precondition_failed',
+  });
 });

@@ -52,6 +52,15 @@ export class ShardDecision {
     return [{ queues, items: items.filter((item) => this.deferred.has(item)), isDeferred: true }];
   }
 
+  /** The mutation ids of rejected commands that were assumed to be new. No commit checks them. */
+  get uncheckedIds(): readonly string[] {
+    const ids: string[] = [];
+    for (const [{ command }, { kind }] of this.decisions)
+      if (kind === 'rejected' && this.context.data.assumedNew.has(command.mutationId))
+        ids.push(command.mutationId);
+    return ids;
+  }
+
   /**
    * Checks a pending event again.
    *

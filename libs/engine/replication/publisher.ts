@@ -78,7 +78,7 @@ export class Publisher {
   private readonly states = new Map<number, ShardState>();
   /** This region's latest events, per shard. */
   private readonly recent: RecentEvents<number>;
-  /** The last records of each shard, because all clusters receive the same bytes. */
+  /** The last records of each shard, because the clusters of one round receive the same bytes. */
   private readonly packed = new Map<number, PackedRun>();
   private readonly pacer: PublishPacer;
   private readonly ownCluster: Cluster;
@@ -129,10 +129,16 @@ export class Publisher {
     // Idle connections take the held events first. This may be the last process of its region.
     for (const cluster of this.clusters) releaseHeld(cluster);
     await Promise.resolve();
-    // Those for the own cluster may need several requests.
+    // The own cluster may need several requests.
     const deadlineMillis = clock.monotonicMillis() + drainMillisMax;
-    while (ownCluster.queue.unsent > 0 && !isFailing(ownCluster) && clock.monotonicMillis() < deadlineMillis)
+    while (
+      this.backlog(ownCluster.region) > 0 &&
+      !isFailing(ownCluster) &&
+      clock.monotonicMillis() < deadlineMillis
+    ) {
       await sleep(clock, drainPollMillis);
+      releaseHeld(ownCluster);
+    }
     this.stopping = true;
     this.wakeAll();
     for (const { wakeRetries } of this.clusters) wakeRetries.notify();
@@ -184,7 +190,7 @@ export class Publisher {
     const waitMillis = this.ownDueMillis - clock.monotonicMillis();
     const release = (): void => {
       this.cancelOwnRound = undefined;
-      this.ownDueMillis = clock.monotonicMillis() + timing.publishOwnMillis;
+      this.ownDueMillis = clock.monotonicMillis() + timing.publishOwnIntervalMillis;
       releaseHeld(ownCluster);
     };
     if (waitMillis > 0 && [...ownCluster.held.keys()].every((shard) => this.reachesOtherClusters(shard)))

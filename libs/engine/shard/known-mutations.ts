@@ -52,7 +52,7 @@ export class KnownMutations {
     if (ids.size >= this.generation) this.startGeneration();
   }
 
-  /** Whether the id has no record. If false, it may or may not have one. */
+  /** Whether the id has no record in the shard. If false, it may or may not have one. */
   isCertainlyNew(id: string): boolean {
     const origin = originOf(id);
     if (!origin || origin.createdMillis <= (this.completeSince.get(origin.region) ?? Infinity)) return false;

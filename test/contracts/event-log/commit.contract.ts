@@ -245,7 +245,7 @@ export function commitContract(opened: Opened): void {
       await first.write({ mutations: [mutationRow({ actor: otherActor, seq: 1 }, { id, caller: 'shop' })] });
       const firstUse = (caller: string, usedId = id, seq = 1) => ({
         ...mutationRow({ actor: log.identity.actor, seq }, { id: usedId, caller, shard: 1 }),
-        isFirstUse: true as const,
+        mustBeNew: true as const,
       });
       const reuse = second.next({ mutations: [firstUse('shop')] });
       await expect(log.shards.commit([reuse])).rejects.toBeInstanceOf(CommitRejected);

@@ -247,6 +247,7 @@ export class AdminClient {
     ...request: Requests[Name][0]
   ): Promise<Requests[Name][1]> {
     const api = await this.api(name);
+    // `promisify` would create and change a function for each request.
     const connection = await new Promise<Connection>((resolve, reject) => {
       const done = (error: Error | null, open?: Connection): void =>
         error ? reject(error) : resolve(open as Connection);

@@ -31,8 +31,8 @@ export class MemoryMutationStore implements MutationStore {
     const newest = new Map(regions.map((region) => [region, -Infinity]));
     for (const id of this.database.mutations.keys()) {
       const origin = originOf(id);
-      if (origin && origin.createdMillis > (newest.get(origin.region) ?? Infinity))
-        newest.set(origin.region, origin.createdMillis);
+      const known = origin && newest.get(origin.region);
+      if (origin && known !== undefined) newest.set(origin.region, Math.max(known, origin.createdMillis));
     }
     return newest;
   }

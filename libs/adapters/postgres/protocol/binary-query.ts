@@ -1,3 +1,4 @@
+import { assert } from '@atoll/core/encoding/assert.js';
 import type { Duplex } from 'node:stream';
 import type pg from 'pg';
 import { ByteWriter } from './byte-writer.js';
@@ -42,7 +43,7 @@ export class BinaryQuery implements pg.Submittable {
   /** `pg` wraps it, for its timeout. */
   callback: ((error: Error | null) => void) | undefined = this.end.bind(this);
   /**
-   * Absent after the end. V8 allocates the wrapper of `callback` in the old generation, so this object lives until the next full
+   * Absent after the end. Measured: V8 allocates that wrapper of `pg` in the old generation, so this object lives until the next full
    * garbage collection. Its parameters and rows would be most of what each collection of the young generation has to copy.
    */
   private pending: Pending | undefined;
@@ -77,10 +78,11 @@ export class BinaryQuery implements pg.Submittable {
   }
 
   submit(connection: pg.Connection): void {
+    assert(this.pending !== undefined, '`pg` submits no query that has ended');
     const to = writerOf(connection.stream);
     to.clear();
     if ((connection as PreparingConnection).parsedStatements[this.name] === undefined) writeParse(to, this);
-    writeBind(to, this.name, this.pending?.parameters ?? [], this.binaryColumns);
+    writeBind(to, this.name, this.pending.parameters, this.binaryColumns);
     writeMessage(to, messageType.execute, () => {
       writeCString(to, '');
       to.int32(0);

@@ -26,7 +26,7 @@ const prepareBatch: Statement = {
   text: `
     select entity.type, entity.id, entity.shard,
            case when sum(${stateBytes}) over () <= $5::int4 then ${presentState} end,
-           null::int8 as mutation_at, null as digest, null as actor, null::int8 as seq, null::int4 as group_index,
+           null::int8 as mutation_place, null as digest, null as actor, null::int8 as seq, null::int4 as group_index,
            null::int8 as created_millis, null as caller
     from unnest($1::text[], $2::text[]) as wanted (type, id)
     cross join lateral (select * from atoll.entity where type = wanted.type and id = wanted.id offset 0) as entity
@@ -45,7 +45,7 @@ const prepareBatch: Statement = {
 
 const shardAt = 2;
 const stateAt = 3;
-const mutationIdAt = 4;
+const mutationPlaceAt = 4;
 const int4Max = 2 ** 31 - 1;
 
 /** `state` is a binary column: it arrives as text. */
@@ -198,7 +198,7 @@ export class PostgresEntityStore implements EntityStore {
     let isTooLarge = false;
     for (const row of rows) {
       if (row[shardAt] === null) addLogged(logged, row);
-      else if (row[mutationIdAt] !== null) mutations.push(readMutation(row, ids));
+      else if (row[mutationPlaceAt] !== null) mutations.push(readMutation(row, ids));
       else if (row[stateAt] === null) isTooLarge = true;
       else entities.push(readState(row));
     }

@@ -95,7 +95,7 @@ const readEntityEventRows: Statement = {
   text: `
     select ${eventColumns}, event.seq, event.at
     from (
-      select page.*, sum${byteLength} over (rows unbounded preceding) - ${byteLength} as before
+      select page.*, sum(${byteLength}) over (rows unbounded preceding) - ${byteLength} as before
       from (
         select event.*, wanted.at
         from unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::int8[], $6::int8[], $7::int8[])
@@ -122,7 +122,7 @@ const readEntityHistory: Statement = {
     select ${eventColumns}, event.seq, event.arrival, (select name from atoll.actor where actor.id = event.actor)
     from (
       select page.*,
-        sum${byteLength} over (order by arrival desc rows unbounded preceding) - ${byteLength} as bytes_before
+        sum(${byteLength}) over (order by arrival desc rows unbounded preceding) - ${byteLength} as bytes_before
       from (
         select event.arrival, event.actor, event.seq, ${storedColumns} from atoll.event
         where ${isOfEntity} and event.arrival < $5::int8
@@ -149,7 +149,7 @@ function rangeStatement(name: string, columns: string, binaryColumns: readonly b
   const text = `
     select ${columns}
     from (
-      select page.*, sum${byteLength} over (order by seq rows unbounded preceding) - ${byteLength} as before
+      select page.*, sum(${byteLength}) over (order by seq rows unbounded preceding) - ${byteLength} as before
       from (
         select event.seq, ${storedColumns}, event.proof, event.entity_type, event.entity_id, event.has_met from atoll.event
         where event.shard = $1::int2 and event.seq >= $3::int8

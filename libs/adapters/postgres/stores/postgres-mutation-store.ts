@@ -89,10 +89,10 @@ export class PostgresMutationStore implements MutationStore {
   async newestMutationMillis(regions: readonly string[]): Promise<ReadonlyMap<string, number>> {
     const rows = await this.context.brief.run(readNewestMutations, [textArray([...regions])]);
     return new Map(
-      rows.map(([region, id]) => [
-        region as string,
-        originOf(`${region as string}.${String(id)}`)?.createdMillis ?? -Infinity,
-      ]),
+      rows.map(([region, id]) => {
+        const origin = id === null ? undefined : originOf(`${region as string}.${id as string}`);
+        return [region as string, origin?.createdMillis ?? -Infinity];
+      }),
     );
   }
 }

@@ -24,7 +24,7 @@ export interface MutationRow {
 
 export interface NewMutationRow extends MutationRow {
   /** The commit is rejected if the caller has a record of this id already, of any actor and in any shard. */
-  readonly isFirstUse?: true;
+  readonly mustBeNew?: true;
 }
 
 /** The age and the deletion of mutation records (PROTOCOL §5). */
