@@ -21,7 +21,7 @@ export interface BenchmarkContext {
   readonly hasCassandra: boolean;
   /** The root of another checkout, which is built. It is a contender of `single-writes` and `ordinary-load`. */
   readonly baseline: string | undefined;
-  /** Replaces parts of the plan of `ordinary-load`. */
+  /** Replaces parts of the plan of `ordinary-load`. `rounds` also applies to `publish-interval`. */
   readonly ordinaryLoad: { readonly regions?: number; readonly rates?: number[]; readonly rounds?: number };
   /** Replaces the length of the phases of `overload`. */
   readonly overload: { readonly seconds?: number };

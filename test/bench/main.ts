@@ -75,7 +75,8 @@ const usage = `usage: npm run bench -- [options]
   --regions N      for catch-up and ordinary-load: 2 (default) or 3
   --rate N         for catch-up: writes per second in each region (default 250);
                    for ordinary-load: in one region (default 50, 250 and 1000)
-  --rounds N       for catch-up: partitions with each load (default 1); for ordinary-load: rounds (default 3)
+  --rounds N       for catch-up: partitions with each load (default 1); for ordinary-load and
+                   publish-interval: rounds (default 3 and 2)
   --compare NAME   for catch-up: only this comparison (may be repeated). disjoint: shared and disjoint keys;
                    zipf: with and without retries; one-key: the same with one key per type
   --mix LIST       for catch-up: percentages of the commands; the others overwrite a register

@@ -62,7 +62,7 @@ export const ordinaryLoadBenchmark: Benchmark = {
       const ratios = pairedRatios(own.map(figure), earlier.map(figure));
       return atMost(`${name} at ${middleRate}/s / the baseline's`, ratios, shareOfBaseline);
     };
-    const failed = Object.values(rounds).flatMap((all) => all.flatMap((round) => Object.values(round)));
+    const loads = Object.values(rounds).flatMap((all) => all.flatMap((round) => Object.values(round)));
     return {
       title: `${singleWritesText}, in one of ${regions} regions; medians of ${plan.rounds} rounds, each with new processes`,
       rows: Object.keys(own[0] ?? {}).flatMap((load) =>
@@ -71,7 +71,7 @@ export const ordinaryLoadBenchmark: Benchmark = {
       targets: [
         none(
           'writes that failed',
-          failed.reduce((sum, figures) => sum + (figures['failed'] ?? 0), 0),
+          loads.reduce((sum, figures) => sum + (figures['failed'] ?? 0), 0),
         ),
         ...(baseline !== undefined && plan.rates.includes(middleRate)
           ? ['all us', 'stored B'].map(toBaseline)

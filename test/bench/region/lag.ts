@@ -22,7 +22,6 @@ export interface LagSlice extends Pick<LoadResult, 'lateMillis'> {
  */
 export interface ReplicatingPair {
   readonly near: Region;
-  readonly far: Region;
   readonly load: LoadProcess;
   readonly reader: ContenderOf<typeof openFeedReader>;
 }
@@ -35,7 +34,7 @@ export async function startReplicatingPair(
   settings: readonly [near: RegionSettings, far: RegionSettings, third?: RegionSettings],
 ): Promise<ReplicatingPair> {
   const [nearSettings, farSettings, third] = settings;
-  const [near, far] = await Promise.all([
+  const [near] = await Promise.all([
     startRegion(context, nearSettings, { recordsCommits: true }),
     startRegion(context, farSettings),
     third && startRegion(context, third),
@@ -45,16 +44,15 @@ export async function startReplicatingPair(
     startLoad(context, nearSettings, { hasPriority: true }),
     startContender<typeof openFeedReader>(context, module, { http: farSettings.http }),
   ]);
-  return { near, far, load, reader };
+  return { near, load, reader };
 }
 
 export async function lagSlice(
   context: BenchmarkContext,
   { near, load, reader }: ReplicatingPair,
   { perSecond, seconds }: OpenLoop,
-  requestsOf = writesAtRate,
 ): Promise<LagSlice> {
-  const slice = await measure(context, [near], () => load.run(requestsOf({ perSecond, seconds })));
+  const slice = await measure(context, [near], () => load.run(writesAtRate({ perSecond, seconds })));
   const { dots, millis } = await near.takeCommits();
   const received = await reader.receive({ dots, withinMillis: arrivalMillisMax });
   const lags = received.map((time, at) => time - (millis[at] ?? NaN)).filter((lag) => !Number.isNaN(lag));
