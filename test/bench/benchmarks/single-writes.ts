@@ -14,7 +14,7 @@ const plans = {
 };
 type Plan = (typeof plans)['full'];
 
-const targets = { timesP50: 2, shareOfRate: 0.5 };
+const targets = { timesP50: 2, timesP99: 3, shareOfRate: 0.5 };
 const inFlight = 128;
 
 /** The ordinary write: one durable write per request, while a second region receives it. */
@@ -76,6 +76,11 @@ export const singleWritesBenchmark: Benchmark = {
                 `p50 at ${plan.low}/s / Cassandra's`,
                 toPeer(({ low }) => low.latencyMillis.p50),
                 targets.timesP50,
+              ),
+              atMost(
+                `p99 at ${plan.low}/s / Cassandra's`,
+                toPeer(({ low }) => low.latencyMillis.p99),
+                targets.timesP99,
               ),
               atLeast(
                 "highest rate / Cassandra's",
