@@ -91,7 +91,7 @@ const converged = async (): Promise<void> =>
 const sql = (region: Region, statement: string) => execute(databases[region].url, statement);
 const replaced = (column: string, pattern: string, by: string): string =>
   `convert_to(regexp_replace(convert_from(${column}, 'UTF8'), '${pattern}', '${by}'), 'UTF8')`;
-const raisedState = replaced('state', String.raw`("count:counter":\{"[^"]+":\[)1`, String.raw`\18`);
+const raisedState = replaced('state', String.raw`("count:counter":\{"[^"]+":\[\d+,)1`, String.raw`\18`);
 const raised = `state = ${raisedState}, value = ${replaced('value', '"count:counter":2', '"count:counter":9')}`;
 const raisedEvent = replaced('body', '"by":1', '"by":7');
 const inRow = (change: string) => (id: string) => `update atoll.entity set ${change} where id = '${id}'`;
