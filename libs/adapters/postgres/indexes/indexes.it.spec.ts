@@ -19,7 +19,7 @@ import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { sharedStack } from '@atoll/test/integration/shared-stack.js';
 import { sized } from '@atoll/test/scenario-size.js';
 import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
-import type { ParameterWriter } from '../protocol/binary-query.js';
+import { BinaryQuery } from '../protocol/binary-query.js';
 import { ByteWriter } from '../protocol/byte-writer.js';
 
 // What only Postgres has. The answers of queries are in `test/contracts/event-log/indexes.contract.ts`.
@@ -283,13 +283,11 @@ test('with many entities, a page reads at most 160 pages of Postgres, and writes
   /** Runs the prepared statement of a query again, in the same connection. */
   async function pagesRead(wanted: PartialQuery, lastId: string): Promise<number> {
     const sent = vi.spyOn(pg.Client.prototype, 'query');
+    const run = vi.spyOn(BinaryQuery, 'run');
     const { rows } = await pageOf(log, { where: ['a'], limit: 20, ...wanted });
     const client = sent.mock.contexts.at(-1) as pg.Client;
-    const { name, parameters } = sent.mock.lastCall?.[0] as unknown as {
-      name: string;
-      parameters: ParameterWriter[];
-    };
-    sent.mockRestore();
+    const [{ name }, parameters] = run.mock.lastCall as Parameters<typeof BinaryQuery.run>;
+    for (const spy of [sent, run]) spy.mockRestore();
     expect([rows.length, rows.at(-1)?.entity.id]).toEqual([20, lastId]);
     const literals = parameters.map((write) => {
       const to = new ByteWriter(1_024);
