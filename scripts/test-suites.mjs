@@ -26,7 +26,7 @@ const slowInMemory = [
   'libs/engine/{lifecycle/forks,region/rolling-deploy,verification/verification}.*',
   'libs/client/restore/restore.*',
   'apps/cli/{commands/commands.*,init/*,transfer/*}',
-  'test/api/{access/jwt,connect-atoll,drill,follow,live-lists,queries,session}.*',
+  'test/api/{access/jwt,connect-atoll,drill,follow,lists,live-lists,queries,relations,session}.*',
   'test/api/{grpc/strangers.*,http/fairness.*,http/large-responses.*,live/*}',
   'test/simulation/{malformed-messages,services/sign-ups}.*',
   'test/{conventions/planted.*,docs/recipes.*,docs/snippets.*,memory/*}',

@@ -37,6 +37,8 @@ export const pageBytesMax = 4 * 1024 * 1024;
 export const countedEntitiesMax = 10_000;
 /** Values in `in` of a query. Each reads as many index entries as the page has. */
 export const inValuesMax = 100;
+/** A query with a `filter` reads so many entities per entity of its `limit`, within the bounds of a page and its default. */
+export const scannedPerMatch = 4;
 /** The counts of all values of `in` together. Each value gets an equal part. */
 export const countedEntriesMax = 20 * countedEntitiesMax;
 /** Entities of one type that the summary of conflicts counts, which takes some tenths of a second. */
@@ -92,3 +94,8 @@ export const feedStallMillisMax = 30_000;
 
 /** Events that one request for a repair names. */
 export const repairEventsMax = 64;
+
+/** URLs drop these segments (RFC 3986 §5.2.4), also percent-encoded, so nothing could address such an id over HTTP. */
+export function isDotSegment(text: string): boolean {
+  return text === '.' || text === '..';
+}

@@ -15,12 +15,14 @@ export type { BatchOutcome } from './session/batch.js';
 export type { Written } from './session/changes.js';
 export type { Changed, EntityApi, Restored } from './session/entities.js';
 export type { ListSnapshot, LiveList } from './session/followed-query.js';
+export type { StrongInput } from './session/guard.js';
 export { serverTime } from './session/operations-of.js';
 export type { QueryPage, ValueCount } from './session/queries.js';
 export type {
   Conflict,
   ConflictPage,
   EntityPage,
+  Found,
   HistoryEntry,
   HistoryPage,
   Read,

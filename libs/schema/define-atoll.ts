@@ -44,6 +44,7 @@ export function defineAtoll<const E extends Entities>(options: { readonly entiti
   }
   const entityTypes = new Map<string, EntityType>();
   for (const [name, schema] of declared) entityTypes.set(name, entityType(name, schema));
+  checkReferences(entityTypes);
   return Object.freeze({ [brand]: true, entities: options.entities, entityTypes });
 }
 
@@ -87,7 +88,11 @@ function entityType(name: string, schema: EntitySchema): EntityType {
   };
 }
 
-function fieldOf(type: string, field: string, { policy, fallback, isRequired }: FieldSchema): Field {
+function fieldOf(
+  type: string,
+  field: string,
+  { policy, fallback, isRequired, references }: FieldSchema,
+): Field {
   checkName(field, 'field', fieldPath(type, field));
   if (fieldKeyOf(field, policy).length > fieldKeyLengthMax)
     throw new SchemaError('invalid_options', 'its maps are nested too deeply', fieldPath(type, field));
@@ -95,7 +100,18 @@ function fieldOf(type: string, field: string, { policy, fallback, isRequired }: 
     policy,
     ...(fallback !== undefined && { fallback }),
     ...(isRequired && { isRequired }),
+    ...(references !== undefined && { references }),
   };
+}
+
+/** @throws SchemaError */
+function checkReferences(types: EntityTypes): void {
+  for (const { name, fields } of types.values())
+    for (const [field, { references }] of fields) {
+      if (references === undefined || types.has(references)) continue;
+      const detail = `references is ${JSON.stringify(references)}, but the types are ${[...types.keys()].join(', ')}`;
+      throw new SchemaError('invalid_options', detail, fieldPath(name, field));
+    }
 }
 
 function fieldPath(type: string, field: string): string {

@@ -9,7 +9,15 @@ export {
 } from './entity.js';
 export type { EntityEvent, EventInput } from './events.js';
 export type { FieldSchema, Fields, OperationOf, ValueOf } from './field.js';
-export type { IndexSchema, IndexFields, IndexName, IndexRange, IndexWhere } from './indexes.js';
+export type {
+  EntityFilter,
+  EntityReferences,
+  IndexSchema,
+  IndexFields,
+  IndexName,
+  IndexRange,
+  IndexWhere,
+} from './indexes.js';
 export * from './policies.js';
 export { SchemaError, type SchemaErrorCode } from './schema-error.js';
 export type { StandardSchema } from './standard-schema.js';

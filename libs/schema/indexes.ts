@@ -3,7 +3,7 @@ import { isObject } from '@atoll/core/encoding/json.js';
 import type { IndexDefinition, IndexedField } from '@atoll/core/entity/index-definition.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { SchemaError } from './schema-error.js';
-import type { Fields, KeysOf } from './field.js';
+import type { Fields, KeysOf, ValueOf } from './field.js';
 
 /** Finds the entities with given values in the fields `by`, in the order of the field `orderBy` and then of their ids. */
 export interface IndexSchema<By extends string = string, OrderBy extends string = string> {
@@ -51,7 +51,7 @@ export type IndexWhere<E, Name> = [IndexFields<E, Name>] extends [never]
 
 /** Distributes over the JSON types, because the bounds of a range have one type. Any text can bound an enum. */
 type RangeOf<Key> = Key extends string
-  ? Bounds<string>
+  ? Bounds<string> | (Prefix & Bounds<never>)
   : Key extends number
     ? Bounds<number>
     : Key extends boolean
@@ -60,9 +60,50 @@ type RangeOf<Key> = Key extends string
 
 type Bounds<Bound> = { readonly [Side in 'gt' | 'gte' | 'lt' | 'lte']?: Bound | undefined };
 
-/** `range` of a query: bounds for the field `orderBy`; `never` if the index has none. */
+interface Prefix {
+  /** The strings that begin with this one. The value schema does not change it. */
+  readonly prefix: string;
+}
+
+/** `range` of a query: bounds or a prefix for the field `orderBy`; `never` if the index has none. */
 export type IndexRange<E, Name> =
   IndexOf<E, Name> extends { readonly orderBy: infer Field } ? RangeOf<KeyOf<E, Field, 'orderBy'>> : never;
+
+/** A string, number, boolean or null is short for `{ eq: … }`. */
+type Comparison<Key> =
+  | Extract<Key, string | number | boolean | null>
+  | ({ readonly eq?: Key | undefined; readonly ne?: Key | undefined } & Bounds<BoundOf<Key>>);
+
+type BoundOf<Key> = Key extends string
+  ? string
+  : Key extends number
+    ? number
+    : Key extends boolean
+      ? boolean
+      : never;
+
+type Condition<Field> =
+  KeysOf<Field> extends Record<'orderBy', infer Key>
+    ? Comparison<Key>
+    : KeysOf<Field> extends Record<'by', infer Key>
+      ? ValueOf<Field> extends readonly unknown[]
+        ? { readonly contains: Key }
+        : Comparison<Key>
+      : never;
+
+/** `filter` of a query: a condition for some of the fields that an index could have. */
+export type EntityFilter<E> = E extends { readonly fields: infer F extends Fields }
+  ? { readonly [Name in FieldsFor<F, 'by'> | FieldsFor<F, 'orderBy'>]?: Condition<F[Name]> | undefined }
+  : never;
+
+/** By the name of each field that has `references`: the name of that type. */
+export type EntityReferences<E> = E extends { readonly fields: infer F }
+  ? {
+      readonly [
+        Name in keyof F as KeysOf<F[Name]> extends { readonly references: string } ? Name : never
+      ]: KeysOf<F[Name]>['references' & keyof KeysOf<F[Name]>];
+    }
+  : never;
 
 /** Each index adds to every commit of its type. */
 const indexesMax = 8;

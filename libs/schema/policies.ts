@@ -39,6 +39,18 @@ export interface SortedKeys<Key> {
   readonly orderBy: Key;
 }
 
+interface LastWriterWinsOptions<Value> extends RegisterOptions<Value> {
+  /**
+   * The value is the id of an entity of this type, as a string or a whole number. A read can `include` that entity. No write checks
+   * that it exists (`docs/guides/queries.md`).
+   */
+  readonly references?: string;
+}
+
+type Reference<Options> = Options extends { readonly references: infer Type }
+  ? { readonly references: Type }
+  : unknown;
+
 /** With a default, reads never return null. */
 type OrNull<Options> = Options extends { readonly default: NonNullable<unknown> } ? never : null;
 
@@ -46,25 +58,26 @@ type OrNull<Options> = Options extends { readonly default: NonNullable<unknown> 
  * A register. A later write replaces those that it had seen. Of concurrent writes, the one with the later
  * hybrid timestamp wins, and a conflict names the other. Without a value schema, it accepts any JSON.
  *
- * @param options `RegisterOptions`: `default` and `required`
+ * @param options `LastWriterWinsOptions`: `default`, `required` and `references`
  */
 export function lastWriterWins<
   Schema extends StandardSchema = StandardSchema<Json>,
-  const Options extends RegisterOptions<OutputOf<Schema>> = object,
+  const Options extends LastWriterWinsOptions<OutputOf<Schema>> = object,
 >(
   valueSchema?: Schema,
   options?: Options,
 ): FieldSchema<
   OutputOf<Schema> | OrNull<Options>,
   SetValue<InputOf<Schema>> | SetTime,
-  SortedKeys<OutputOf<Schema> | null>,
+  SortedKeys<OutputOf<Schema> | null> & Reference<Options>,
   RegisterWrites<InputOf<Schema>, Options>
 > {
   checkArguments('lastWriterWins', arguments.length, 2);
-  checkOptions('lastWriterWins', options, ['default', 'required']);
+  checkOptions('lastWriterWins', options, ['default', 'required', 'references']);
   const checked = valueSchema === undefined ? undefined : toValueSchema(valueSchema);
   return {
     policy: core.lastWriterWins(checked),
+    ...(options?.references !== undefined && { references: options.references }),
     ...registerOptions(options, checked),
   };
 }

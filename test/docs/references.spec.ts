@@ -15,7 +15,7 @@ const schema: Reference = {
       names: {
         'libs/schema/define-atoll.ts': ['defineAtoll'],
         'libs/schema/entity.ts': ['entity', 'EntityOptions'],
-        'libs/schema/indexes.ts': ['IndexSchema'],
+        'libs/schema/indexes.ts': ['IndexSchema', 'EntityFilter'],
       },
     },
     {
@@ -32,7 +32,14 @@ const schema: Reference = {
       names: {
         'libs/schema/policies.ts': [
           ...['SetValue', 'Increment', 'SetOperation', 'TextOperation', 'MapOperation'],
-          ...['SetTime', 'BoundedOperation', 'BoundedValue', 'RegisterOptions', 'MultiValueOptions'],
+          ...[
+            'SetTime',
+            'BoundedOperation',
+            'BoundedValue',
+            'RegisterOptions',
+            'LastWriterWinsOptions',
+            'MultiValueOptions',
+          ],
           ...['SetUpdate', 'TextUpdate', 'BoundedUpdate'],
         ],
         'libs/schema/writes.ts': ['FieldWrites', 'NewValue', 'RegisterWrites', 'MapWrites', 'ServerTime'],
@@ -86,7 +93,7 @@ const client: Reference = {
       names: {
         'libs/client/session/reads.ts': [
           ...['ReadOptions', 'Consistency', 'LocalReadOptions', 'PointInTimeOptions', 'PageOptions'],
-          ...['Read', 'StrongRead', 'Source', 'Page', 'EntityPage', 'HistoryPage'],
+          ...['Read', 'Found', 'StrongRead', 'Source', 'Page', 'EntityPage', 'HistoryPage'],
           ...['ConflictFilter', 'ConflictPage'],
         ],
         'libs/api/types.ts': ['HistoryEntry', 'Conflict', 'ConflictPlace', 'ConflictSide'],
@@ -98,6 +105,7 @@ const client: Reference = {
           'Selection',
           'AnyOf',
         ],
+        'libs/client/session/include.ts': ['Include', 'Included'],
         'libs/client/session/queries.ts': ['QueryOptions', 'QueryPage', 'ValueCount'],
         'libs/client/session/followed-query.ts': ['LiveList', 'ListSnapshot'],
         'libs/client/session/entities.ts': ['FollowOptions', 'Changed'],
@@ -197,15 +205,23 @@ describe.each([
     // The compiler infers these.
     leftOut: [
       ...['Atoll', 'Entities', 'EntitySchema', 'FieldSchema', 'Fields', 'OperationOf', 'ValueOf'],
-      ...['IndexFields', 'IndexName', 'IndexRange', 'IndexWhere', 'SortedKeys', 'StandardSchema'],
+      ...[
+        'EntityReferences',
+        'IndexFields',
+        'IndexName',
+        'IndexRange',
+        'IndexWhere',
+        'SortedKeys',
+        'StandardSchema',
+      ],
     ],
   },
   {
     path: 'docs/reference/client.md',
     reference: client,
     modules: ['libs/client/index.ts', 'libs/client/live/index.ts', 'libs/client/live/text.ts'],
-    // OpenAPI describes the first two. The last is `Subscribable<TextSnapshot>`, and would have the anchor of `liveText`.
-    leftOut: ['IncompleteWrite', 'Problem', 'LiveText'],
+    // OpenAPI describes the first two. `StrongInput` has nothing to read. The last is `Subscribable<TextSnapshot>`, and would have the anchor of `liveText`.
+    leftOut: ['IncompleteWrite', 'Problem', 'StrongInput', 'LiveText'],
   },
 ])('$path', ({ path, reference, modules, leftOut }) => {
   it('is generated from the docstrings', async () => {

@@ -118,6 +118,9 @@ it('every snippet of TypeScript in the documents compiles, and the error of a wr
     ['status', "order.update('1', { status: 'lost' })"],
     ['coupon', "batch([{ type: 'cart', id: '1', update: { coupon: 3 } }])"],
     ['customer', "transact([{ type: 'order', id: '1', create: { customer: 3 } }])"],
+    ['stauts', "order.query('byCustomer', { where: { customer: 'c' }, filter: { stauts: 'paid' } })"],
+    ['custmer', "order.query('byCustomer', { where: { customer: 'c' }, include: { custmer: true } })"],
+    ['status', 'order.list({ include: { status: true } })'],
   ];
   const wrong = ['```ts', ...mistakes.map(([, call]) => `await shopper.${call};`), '```'].join('\n');
   expect(errorsIn([...snippets, ...snippetsOf('wrong.md', wrong)])).toEqual(

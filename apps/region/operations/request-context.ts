@@ -14,9 +14,9 @@ import {
   parseTraceparent,
 } from '@atoll/api/header-values.js';
 import type { Caller } from '../access/caller.js';
-import { isDotSegment } from '@atoll/api/operations/common.js';
 import type { OperationDefinition } from '@atoll/api/operations/definition.js';
 import {
+  isDotSegment,
   maxWaitMillisDefault,
   maxWaitMillisMax,
   responseReserveMillis,

@@ -3,7 +3,7 @@ import { isWellFormed } from '@atoll/core/encoding/text-limits.js';
 import { entityIdLengthMax, typeNameLengthMax } from '@atoll/core/events/event-codec.js';
 import { noteLengthMax } from '@atoll/core/events/event.js';
 import { errorCatalogue } from '../error-catalogue.js';
-import { pageSizeDefault, pageSizeMax } from '../limits.js';
+import { isDotSegment, pageSizeDefault, pageSizeMax } from '../limits.js';
 
 /** Parts of requests, and then of responses, that the operations of several subjects share. */
 
@@ -26,11 +26,6 @@ export const typeName = text(typeNameLengthMax)
   .min(1)
   .refine(isWellFormed, badText)
   .meta({ example: 'cart' });
-
-/** URLs drop these segments (RFC 3986 §5.2.4), also percent-encoded, so nothing could address such an id over HTTP. */
-export function isDotSegment(text: string): boolean {
-  return text === '.' || text === '..';
-}
 
 export const entityId = text(entityIdLengthMax)
   .min(1)

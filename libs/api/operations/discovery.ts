@@ -60,6 +60,10 @@ const entityTypes = z
               .boolean()
               .optional()
               .meta({ description: 'A write that creates the entity must set it, and none can clear it' }),
+            references: z
+              .string()
+              .optional()
+              .meta({ description: 'The value is the id of an entity of this type' }),
           }),
         ),
         indexes: z

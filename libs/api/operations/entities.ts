@@ -80,9 +80,29 @@ const listQuery = z.strictObject({
 const bound = z
   .union([z.string(), z.number(), z.boolean()], { error: 'It must be a string, a number or a boolean.' })
   .optional();
+const bounds = { gt: bound, gte: bound, lt: bound, lte: bound };
 const keyRange = z.strictObject(
-  { gt: bound, gte: bound, lt: bound, lte: bound },
-  { error: 'A range has gt, gte, lt or lte.' },
+  { ...bounds, prefix: z.string().optional() },
+  { error: 'A range has gt, gte, lt or lte, or a prefix.' },
+);
+
+const condition = z.union(
+  [
+    z.string(),
+    z.number(),
+    z.boolean(),
+    z.null(),
+    z.strictObject({
+      eq: z.unknown().optional(),
+      ne: z.unknown().optional(),
+      contains: z.unknown().optional(),
+      ...bounds,
+    }),
+  ],
+  {
+    error:
+      'It must be a string, a number, a boolean, null, or an object with eq, ne, gt, gte, lt, lte or contains.',
+  },
 );
 
 const queryRequest = z
@@ -104,8 +124,14 @@ const queryRequest = z
       }),
     range: keyRange.optional().meta({
       description:
-        'Bounds for the field `orderBy` of the index. They have one JSON type, and match only values of it',
+        'Bounds for the field `orderBy` of the index. They have one JSON type, and match only values of it. Or only a `prefix`, for strings',
     }),
+    filter: z
+      .record(text(fieldNameLengthMax), condition)
+      .optional()
+      .meta({
+        description: `A condition per field; a scalar is short for \`eq\`. One request reads at most ${pageSizeMax} entities, so a page can be short or empty and still have a \`next\`. Not with \`count\``,
+      }),
     order: z.enum(['asc', 'desc']).default('asc'),
     after: text(4_096)
       .min(1)
@@ -123,6 +149,7 @@ const queryRequest = z
       .boolean()
       .default(false)
       .meta({ description: `Also count the entities of all pages, up to ${countedEntitiesMax}` }),
+    withPositions: z.boolean().default(false).meta({ description: 'Also return `positions`' }),
   })
   .meta({ id: 'QueryRequest' });
 
@@ -274,6 +301,13 @@ const queryPage = entities
       .meta({
         description: 'Only with `in` and `count`: the entities of each value, in the order of the request',
       }),
+    positions: z.array(z.string()).optional().meta({
+      description:
+        'Only on request: for each entity, the `after` that continues behind it. Positions and `next` compare as strings in the ascending order of the index, whatever the values of `in` are',
+    }),
+    scanned: z.number().int().optional().meta({
+      description: 'Only with `filter`: the entities that the page has passed, whether they matched or not',
+    }),
     normalized: z
       .strictObject({
         where: z.record(z.string(), json),

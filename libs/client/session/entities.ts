@@ -1,7 +1,8 @@
 import { commonVersion } from '@atoll/api/etag.js';
 import type { Conflict as AnyConflict, ConflictSide, JsonObject, Moment } from '@atoll/api/types.js';
 import type { EntityValue, IndexName, EntityEvent, EventInput, EntityUpdate, NewEntity } from '@atoll/schema';
-import { AtollError } from '../errors.js';
+import { AtollError, invalidRequest } from '../errors.js';
+import { pagesOf } from '../pages.js';
 import { selectParameter } from '../region-calls.js';
 import { conditionOfRestore, fieldsOfPastRestore, restoreSide } from '../restore/restore-side.js';
 import { unchangedFields } from '../restore/unchanged-fields.js';
@@ -25,15 +26,18 @@ import {
 import { followChanges } from '../feeds/follow-changes.js';
 import { FollowedQuery, type LiveList } from './followed-query.js';
 import { checkedOptions, checkText, checkConditions, markAsStrong, type Inputs } from './guard.js';
+import { readIncluding, type AnyInclude, type Include, type Included, type Includes } from './include.js';
 import {
   queryIndex,
   selectionNames,
+  type AnyQuery,
   type AnySelection,
   type QueryOptions,
   type QueryPage,
 } from './queries.js';
 import {
   checkedPageOptions,
+  readEntities,
   readInSession,
   readOf,
   readOptionNames,
@@ -42,7 +46,10 @@ import {
   type ConflictFilter,
   type ConflictPage,
   type EntityPage,
+  type Found,
   type HistoryPage,
+  type LocalReadOptions,
+  type Page,
   type PageOptions,
   type PointInTimeOptions,
   type Read,
@@ -99,26 +106,33 @@ export interface Changed<E> {
   readonly position: string;
 }
 
-/** All entities of one type. `E` is its schema. */
-export interface EntityApi<E> {
-  read<const Names extends FieldList<E> = undefined>(
+type NoIncludes = Record<never, never>;
+
+interface PageSize {
+  /** Entities per request: 1 to 1,000; default 100. */
+  readonly pageSize?: number;
+}
+
+/** All entities of one type. `E` is its schema, and `All` has all types of the schema by name. */
+export interface EntityApi<E, All = unknown> {
+  read<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
     id: string,
-    options: StrongReadOptions & Select<Names>,
-  ): Promise<StrongRead<Selected<E, Names>>>;
+    options: StrongReadOptions & Select<Names> & Include<E, With>,
+  ): Promise<StrongRead<Selected<E, Names>> & Included<E, All, With>>;
   /** The entity now. Its `value` is `null` if it does not exist. At the level `strong`, the result is a `StrongRead`. */
-  read<const Names extends FieldList<E> = undefined>(
+  read<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
     id: string,
-    options?: ReadOptions & Select<Names>,
-  ): Promise<Read<Selected<E, Names>>>;
-  readMany<const Names extends FieldList<E> = undefined>(
+    options?: ReadOptions & Select<Names> & Include<E, With>,
+  ): Promise<Read<Selected<E, Names>> & Included<E, All, With>>;
+  readMany<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
     ids: readonly string[],
-    options: StrongReadOptions & Select<Names>,
-  ): Promise<readonly StrongRead<Selected<E, Names>>[]>;
-  /** At most 500 entities, in the order of the ids. */
-  readMany<const Names extends FieldList<E> = undefined>(
+    options: StrongReadOptions & Select<Names> & Include<E, With>,
+  ): Promise<readonly (StrongRead<Selected<E, Names>> & Included<E, All, With>)[]>;
+  /** Any number of entities, in the order of the ids. It takes one request per 500. */
+  readMany<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
     ids: readonly string[],
-    options?: ReadOptions & Select<Names>,
-  ): Promise<readonly Read<Selected<E, Names>>[]>;
+    options?: ReadOptions & Select<Names> & Include<E, With>,
+  ): Promise<readonly (Read<Selected<E, Names>> & Included<E, All, With>)[]>;
   /**
    * The entity as it was at a time, or before an event of its `history`. `value` is `null` if it did not exist then.
    *
@@ -129,18 +143,49 @@ export interface EntityApi<E> {
     options: PointInTimeOptions & Select<Names>,
   ): Promise<Read<Selected<E, Names>>>;
   /** A page of the entities that exist, in the order of their ids. The next page can come from any region. */
-  list<const Names extends FieldList<E> = undefined>(
-    options?: PageOptions & Select<Names>,
-  ): Promise<EntityPage<Selected<E, Names>>>;
+  list<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
+    options?: PageOptions & Select<Names> & Include<E, With>,
+  ): Promise<EntityPage<Selected<E, Names>, Included<E, All, With>>>;
+  /** All entities that exist, in the order of their ids, for `for await`. It reads the next page when the loop needs it. */
+  listAll<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
+    options?: LocalReadOptions & PageSize & Select<Names> & Include<E, With>,
+  ): AsyncIterableIterator<Found<Selected<E, Names>> & Included<E, All, With>>;
   /**
-   * A page of the entities that an index finds. The next page can come from any region.
+   * A page of the entities that an index finds. The next page can come from any region. With a `filter`, an `offset`, or more than
+   * 100 values in `in`, the call may take several requests, and its page is no snapshot.
    *
-   * @throws AtollError `unknown_index`; `index_not_ready` if no region in reach has built the index in time
+   * @throws AtollError `unknown_index`; `index_not_ready` if no region in reach has built the index in time; `too_large`
    */
-  query<I extends IndexName<E>, Counts extends boolean = false, const Names extends FieldList<E> = undefined>(
+  query<
+    I extends IndexName<E>,
+    Counts extends boolean = false,
+    const Names extends FieldList<E> = undefined,
+    const With extends Includes<E, All> = NoIncludes,
+    Lists = undefined,
+  >(
     index: I,
-    ...query: QueryArguments<E, I, QueryOptions<Counts> & Select<Names>>
-  ): Promise<QueryPage<Selected<E, Names>, Counts>>;
+    ...query: QueryArguments<
+      E,
+      I,
+      QueryOptions<E, Counts> & Select<Names> & Include<E, With> & { readonly in?: Lists }
+    >
+  ): Promise<QueryPage<Selected<E, Names>, Counts, Included<E, All, With>, Lists>>;
+  /** All entities that an index finds, as `listAll`. An entity whose indexed fields change meanwhile can come twice, or not at all. */
+  queryAll<
+    I extends IndexName<E>,
+    const Names extends FieldList<E> = undefined,
+    const With extends Includes<E, All> = NoIncludes,
+  >(
+    index: I,
+    ...query: QueryArguments<
+      E,
+      I,
+      Pick<QueryOptions<E>, 'filter' | 'consistency' | 'maxWaitMillis'> &
+        PageSize &
+        Select<Names> &
+        Include<E, With> & { readonly limit?: never }
+    >
+  ): AsyncIterableIterator<Found<Selected<E, Names>> & Included<E, All, With>>;
   /**
    * The first page of a query, and the whole page again whenever it differs, at most five times a second. It waits while no region
    * serves, and throws errors that are not `retryable`. All lists of a type share one feed.
@@ -187,7 +232,10 @@ export interface EntityApi<E> {
 }
 
 /** A strong type in a guarded session: each change lists its `inputs`. */
-export interface GuardedEntityApi<E> extends Omit<EntityApi<E>, 'create' | 'update' | 'change' | 'delete'> {
+export interface GuardedEntityApi<E, All = unknown> extends Omit<
+  EntityApi<E, All>,
+  'create' | 'update' | 'change' | 'delete'
+> {
   create(id: string, fields: NewEntity<E>, options: CreateOptions<E> & Inputs): Promise<Written>;
   update(id: string, fields: EntityUpdate<E, Basis>, options: ChangeOptions<E> & Inputs): Promise<Written>;
   change(id: string, operations: Operations<E>, options: ChangeOptions<E> & Inputs): Promise<Written>;
@@ -196,6 +244,21 @@ export interface GuardedEntityApi<E> extends Omit<EntityApi<E>, 'create' | 'upda
 
 const filterNames = ['id', 'state', 'field', 'decision'] satisfies (keyof ConflictFilter<unknown>)[];
 const readNames = [...readOptionNames, 'select'];
+
+/** The entities of all pages. @throws AtollError `invalid_request` for an option of a single page */
+async function* allEntities<Entity>(
+  given: unknown,
+  readPage: (options: object) => Promise<Pick<Page, 'next'> & { readonly entities: readonly Entity[] }>,
+): AsyncGenerator<Entity> {
+  const { pageSize: limit, ...options } = checkedOptions(given as PageSize);
+  const wrong = ['limit', 'after', 'offset', 'count'].find((name) => name in options);
+  if (wrong)
+    throw invalidRequest(
+      `${wrong}: a loop over all entities has no such option; \`pageSize\` sets the size of its pages`,
+    );
+  for await (const { entities } of pagesOf((after) => readPage({ ...options, limit, after })))
+    yield* entities;
+}
 
 export class Entities<E> implements EntityApi<E> {
   constructor(
@@ -206,49 +269,25 @@ export class Entities<E> implements EntityApi<E> {
     checkText('type', type);
   }
 
-  read<const Names extends FieldList<E> = undefined>(
-    id: string,
-    options: StrongReadOptions & Select<Names>,
-  ): Promise<StrongRead<Selected<E, Names>>>;
-  read<const Names extends FieldList<E> = undefined>(
-    id: string,
-    options?: ReadOptions & Select<Names>,
-  ): Promise<Read<Selected<E, Names>>>;
-  async read(id: string, given: ReadOptions & Select<FieldList<E>> = {}): Promise<Read<E>> {
-    const { select, ...options } = checkedOptions(given, readNames);
+  read<Result>(id: string, options: unknown = {}): Promise<Result> {
     const { context, type } = this;
-    const { result, syncing } = await context.send(type, options, (region, call) =>
-      region.read({ type, id }, { ...call, select }),
-    );
-    context.seenOf(type).noteRead(result, select);
-    const read = readOf<E>(result, { region: result.region, syncing });
-    if (options.consistency === 'strong') markAsStrong(read);
-    return read;
+    const readOne = async (given: AnyInclude): Promise<Read<E>> => {
+      const { select, ...options } = checkedOptions(given, readNames);
+      const { result, syncing } = await context.send(type, options, (region, call) =>
+        region.read({ type, id }, { ...call, select }),
+      );
+      context.seenOf(type).noteRead(result, select);
+      const read = readOf<E>(result, { region: result.region, syncing });
+      if (options.consistency === 'strong') markAsStrong(read);
+      return read;
+    };
+    return readIncluding(context, type, options as AnyInclude, readOne, (read) => [read]) as Promise<Result>;
   }
 
-  readMany<const Names extends FieldList<E> = undefined>(
-    ids: readonly string[],
-    options: StrongReadOptions & Select<Names>,
-  ): Promise<readonly StrongRead<Selected<E, Names>>[]>;
-  readMany<const Names extends FieldList<E> = undefined>(
-    ids: readonly string[],
-    options?: ReadOptions & Select<Names>,
-  ): Promise<readonly Read<Selected<E, Names>>[]>;
-  async readMany(
-    ids: readonly string[],
-    given: ReadOptions & Select<FieldList<E>> = {},
-  ): Promise<readonly Read<E>[]> {
-    const { select, ...options } = checkedOptions(given, readNames);
-    if (ids.length === 0) return [];
+  readMany<Result>(ids: readonly string[], options: unknown = {}): Promise<Result> {
     const { context, type } = this;
-    const { result, syncing } = await context.send(type, options, async (region, call) => ({
-      ...(await region.readMany(type, ids, { ...call, select })),
-      region: region.region,
-    }));
-    for (const entity of result.entities) context.seenOf(type).noteRead(entity, select);
-    const reads = result.entities.map((entity) => readOf<E>(entity, { region: result.region, syncing }));
-    if (options.consistency === 'strong') reads.forEach(markAsStrong);
-    return reads;
+    const readAll = (given: AnyInclude) => readEntities(context, type, ids, checkedOptions(given, readNames));
+    return readIncluding(context, type, options as AnyInclude, readAll, (reads) => reads) as Promise<Result>;
   }
 
   async readAt<Names extends FieldList<E>>(
@@ -265,9 +304,23 @@ export class Entities<E> implements EntityApi<E> {
     return readOf(result, { region: result.region, syncing });
   }
 
-  async list<Names extends FieldList<E>>(
-    given: PageOptions & Select<Names> = {},
-  ): Promise<EntityPage<Selected<E, Names>>> {
+  list<Result>(options: unknown = {}): Promise<Result> {
+    const given = options as PageOptions & AnyInclude;
+    const page = readIncluding(
+      this.context,
+      this.type,
+      given,
+      (rest) => this.readList(rest),
+      ({ entities }) => entities,
+    );
+    return page as Promise<Result>;
+  }
+
+  listAll<Entity>(options: unknown = {}): AsyncIterableIterator<Entity> {
+    return allEntities(options, (page) => this.list(page));
+  }
+
+  private async readList(given: PageOptions & Select<readonly string[] | undefined>): Promise<EntityPage<E>> {
     const { after, limit, select, ...options } = checkedPageOptions(given, ['select']);
     const { context, type } = this;
     const { result, source } = await readInSession(
@@ -279,16 +332,25 @@ export class Entities<E> implements EntityApi<E> {
       ({ entities }) => entities.map(({ id }) => id),
     );
     context.seenOf(type).noteList(after ?? undefined, result, select);
-    const entities = result.entities.map((entity) => readOf<Selected<E, Names>>(entity, source));
-    return { entities: entities as EntityPage<Selected<E, Names>>['entities'], next: result.next, ...source };
+    const entities = result.entities.map((entity) => readOf<E>(entity, source) as Found<E>);
+    return { entities, next: result.next, ...source };
   }
 
-  query<Shown, Counts extends boolean>(
-    index: string,
-    query: unknown = {},
-  ): Promise<QueryPage<Shown, Counts>> {
-    const page = queryIndex<Shown>(this.context, { type: this.type, index }, query as AnySelection);
-    return page as Promise<QueryPage<Shown, Counts>>;
+  query<Result>(index: string, query: unknown = {}): Promise<Result> {
+    const { context, type } = this;
+    const given = query as AnyQuery & AnyInclude;
+    const page = readIncluding(
+      context,
+      type,
+      given,
+      (rest) => queryIndex(context, { type, index }, rest),
+      ({ entities }) => entities,
+    );
+    return page as Promise<Result>;
+  }
+
+  queryAll<Entity>(index: string, query: unknown = {}): AsyncIterableIterator<Entity> {
+    return allEntities(query, (page) => this.query(index, page));
   }
 
   followQuery<Shown>(index: string, query: unknown = {}): LiveList<Shown> {

@@ -1,7 +1,12 @@
+import { pageSizeDefault, pageSizeMax } from '@atoll/api/limits.js';
 import type * as api from '@atoll/api/types.js';
-import { AtollError } from '../errors.js';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import type { EntityFilter } from '@atoll/schema';
+import { AtollError, invalidRequest } from '../errors.js';
 import type { CallOptions } from '../api-call.js';
 import type { RegionClient } from '../region-client.js';
+import { keysInAnyShape } from './may-match.js';
+import { partsOf, readMergedPage, scanBudget, type Response } from './merged-pages.js';
 import {
   checkedPageOptions,
   readOf,
@@ -12,9 +17,16 @@ import {
 } from './reads.js';
 import type { SessionContext } from './session-context.js';
 
-export interface QueryOptions<Counts extends boolean = boolean>
+export interface QueryOptions<E, Counts extends boolean = boolean>
   extends ReadOptions<Exclude<Consistency, 'strong'>>, Pick<PageOptions, 'after'> {
-  /** Also count the entities of all pages, and of each value of `in`. */
+  /**
+   * Conditions on any fields: `{ paid: true, cents: { gte: 100 }, tags: { contains: 'gift' } }`. The call reads up to 10,000 entities
+   * to fill its page. After that, the page is short or empty, and still has a `next`.
+   */
+  readonly filter?: EntityFilter<E> | undefined;
+  /** Skips so many entities. It fails with `too_large` if that needs more than 10,000 reads: use `after` then. */
+  readonly offset?: number | undefined;
+  /** Also count the entities of all pages, and of each value of `in`. With a `filter`, it fails as `offset` does. */
   readonly count?: Counts;
 }
 
@@ -37,28 +49,137 @@ export interface ValueCount {
   readonly isCapped: boolean;
 }
 
-export interface QueryPage<E, Counts extends boolean = boolean> extends EntityPage<E> {
-  /** With `count: true`: the entities of all pages. 10,000 means at least that many. */
-  readonly count: Counts extends true ? number : undefined;
+export interface QueryPage<
+  E,
+  Counts extends boolean = boolean,
+  More = unknown,
+  Lists = undefined,
+> extends EntityPage<E, More> {
+  /** With `count: true`: the entities of all pages. 10,000 means at least that many. `undefined` if `in` has more than 100 values. */
+  readonly count: Counts extends true
+    ? [Lists] extends [undefined]
+      ? number
+      : number | undefined
+    : undefined;
   /** With `count: true`: the entities of each value of `in`, in that order. */
   readonly counts: Counts extends true ? readonly ValueCount[] : undefined;
 }
 
+/** The options of `EntityApi.query` for any index, without `include`. */
+export type AnyQuery = AnySelection & Omit<QueryOptions<never>, 'filter'> & Pick<api.EntityQuery, 'filter'>;
+
 export async function queryIndex<E>(
   context: SessionContext,
   { type, index }: { readonly type: string; readonly index: string },
-  given: AnySelection & QueryOptions,
+  given: AnyQuery,
 ): Promise<QueryPage<E>> {
-  const { consistency, maxWaitMillis, after, ...query } = checkedPageOptions(given, [
-    ...selectionNames,
-    'count',
-  ]);
-  const { result, syncing } = await context.send(type, { consistency, maxWaitMillis }, (region, call) =>
-    sendQuery(region, type, { ...query, index, after: after ?? undefined }, call),
-  );
+  const known = [...selectionNames, 'filter', 'offset', 'count'];
+  const { consistency, maxWaitMillis, after, offset = 0, ...options } = checkedPageOptions(given, known);
+  const query = { ...options, index, after: after ?? undefined };
+  const send = (request: api.EntityQuery): Promise<Response> =>
+    context.send(type, { consistency, maxWaitMillis }, (region, call) =>
+      sendQuery(region, type, request, call),
+    );
+  if (offset !== 0 || query.filter !== undefined || partsOf(query).length > 1)
+    return queryInParts(context, type, send, { ...query, offset });
+  const { result, syncing } = await send(query);
   context.seenOf(type).notePage(result, query.select);
   const { next, count, counts = query.count ? [] : undefined, region } = result;
   return { entities: entitiesOf<E>(result, syncing), next, count, counts, region, syncing };
+}
+
+type Send = (query: api.EntityQuery) => Promise<Response>;
+
+/** A query that may need several requests. */
+async function queryInParts<E>(
+  context: SessionContext,
+  type: string,
+  sendOne: Send,
+  {
+    offset,
+    count: isCounted = false,
+    limit = pageSizeDefault,
+    ...query
+  }: api.EntityQuery & { readonly offset: number },
+): Promise<QueryPage<E>> {
+  if (offset > scanBudget) throw overBudget('offset', 'use `after`');
+  checkWholeNumber('offset', offset, 0, scanBudget);
+  checkWholeNumber('limit', limit, isCounted ? 0 : 1, pageSizeMax);
+  const source = { region: '', syncing: false };
+  const send: Send = async (request) => {
+    const response = await sendOne(request);
+    context.seenOf(type).notePage({ ...response.result, entities: [] }, query.select);
+    source.region = response.result.region;
+    source.syncing ||= response.syncing;
+    return response;
+  };
+  const counted = isCounted ? await countEntities(send, query) : { count: undefined, counts: undefined };
+  const after = offset === 0 || limit === 0 ? query.after : await positionAfter(send, query, offset);
+  if (after === null || limit === 0) return { entities: [], next: null, ...counted, ...source };
+  const isFilled = query.filter !== undefined;
+  const { rows, next } = await readMergedPage(send, { ...query, after }, { rowsMax: limit, isFilled });
+  // Only these were shown. `follow` must not leave out the changes of the others.
+  for (const { result, entity } of rows)
+    context.seenOf(type).notePage({ ...result, entities: [entity] }, query.select);
+  const entities = rows.flatMap(({ result, entity, syncing }) =>
+    entitiesOf<E>({ ...result, entities: [entity] }, syncing),
+  );
+  return { entities, next, ...counted, ...source };
+}
+
+/** The `after` that skips `offset` entities; `null` if no entity follows them. @throws AtollError `too_large` */
+async function positionAfter(send: Send, query: api.EntityQuery, offset: number): Promise<string | null> {
+  const { rows, next } = await readMergedPage(
+    send,
+    { ...query, select: [] },
+    { rowsMax: offset, isFilled: true },
+  );
+  if (rows.length < offset && next !== null) throw overBudget('offset', 'use `after`');
+  return next;
+}
+
+/** @throws AtollError `too_large` */
+async function countEntities(
+  send: Send,
+  given: api.EntityQuery,
+): Promise<Pick<QueryPage<unknown>, 'count' | 'counts'>> {
+  const [field = '', values = []] = Object.entries(given.in ?? {})[0] ?? [];
+  const query = { ...given, after: undefined, select: given.in ? [field] : [] };
+  const parts = partsOf(query);
+  const totals: (number | undefined)[] = [];
+  const counts: ValueCount[] = [];
+  for (const part of parts) {
+    if (query.filter === undefined) {
+      const { result } = await send({ ...part, count: true, limit: 0 });
+      totals.push(result.count);
+      counts.push(...(result.counts ?? []));
+      continue;
+    }
+    const { rows, next } = await readMergedPage(send, part, { rowsMax: Infinity, isFilled: true });
+    if (next !== null)
+      throw overBudget('count with a filter', 'declare an index with the fields of the filter');
+    totals.push(rows.length);
+    const keysOfRows = rows.map(
+      ({ entity }) => new Set(keysInAnyShape(entity.value?.[field]).map(canonicalText)),
+    );
+    const { in: lists } = rows[0]?.result.normalized ?? part;
+    for (const key of (lists?.[field] ?? []).map((one) => canonicalText(one as api.Json))) {
+      const count = keysOfRows.filter((keys) => keys.has(key)).length;
+      counts.push({ value: values[counts.length] as api.Json, count, isCapped: false });
+    }
+  }
+  // An entity can be in several parts.
+  return { count: parts.length === 1 ? totals[0] : undefined, counts };
+}
+
+function overBudget(what: string, advice: string): AtollError {
+  const detail = `${what}: the query would have to read more than ${scanBudget} entities; ${advice}`;
+  return new AtollError('too_large', detail, { retryable: false });
+}
+
+function checkWholeNumber(name: string, given: number, min: number, max: number): void {
+  if (Number.isInteger(given) && given >= min && given <= max) return;
+  throw invalidRequest(`${name}: expected a whole number from ${min} to ${max}, got ${given}`);
 }
 
 /**

@@ -1,10 +1,11 @@
 import { getManyIdsMax } from '@atoll/api/limits.js';
 import type * as api from '@atoll/api/types.js';
+import { chunksOf } from '@atoll/core/encoding/collections.js';
 import type { EntitySchema, EntityValue, EntityEvent } from '@atoll/schema';
 import type { CallOptions } from '../api-call.js';
 import { AtollError } from '../errors.js';
 import type { RegionClient } from '../region-client.js';
-import { checkedOptions, checkText, type StrongInput } from './guard.js';
+import { checkedOptions, checkText, markAsStrong, type StrongInput } from './guard.js';
 import type { SessionContext } from './session-context.js';
 
 /** `Atoll-Consistency`: docs/reference/consistency.md explains the levels. */
@@ -75,8 +76,12 @@ export interface Page extends Source {
   readonly next: string | null;
 }
 
-export interface EntityPage<E> extends Page {
-  readonly entities: readonly (Read<E> & { readonly value: EntityValue<E> })[];
+/** A read of an entity that exists. */
+export type Found<E> = Read<E> & { readonly value: EntityValue<E> };
+
+/** `More` is what `include` adds to each entity. */
+export interface EntityPage<E, More = unknown> extends Page {
+  readonly entities: readonly (Found<E> & More)[];
 }
 
 type FieldOf<E> = E extends EntitySchema<infer F> ? keyof F & string : never;
@@ -122,6 +127,27 @@ export function readOf<E>(
 ): Read<E> {
   const read = { type, id, value: value as EntityValue<E> | null, version, conflicts, ...source };
   return erasureVersion === undefined ? read : { ...read, erasureVersion };
+}
+
+/** Reads any number of entities, in the order of the ids. The requests follow each other, so each contains what the earlier ones have seen. */
+export async function readEntities<E>(
+  context: SessionContext,
+  type: string,
+  ids: readonly string[],
+  { select, ...options }: ReadOptions & { readonly select?: readonly string[] | undefined },
+): Promise<readonly Read<E>[]> {
+  const reads: Read<E>[] = [];
+  // The region explains what is wrong with another value than an array.
+  for (const some of Array.isArray(ids) ? chunksOf(ids, getManyIdsMax) : [ids]) {
+    const { result, syncing } = await context.send(type, options, async (region, call) => ({
+      ...(await region.readMany(type, some, { ...call, select })),
+      region: region.region,
+    }));
+    for (const entity of result.entities) context.seenOf(type).noteRead(entity, select);
+    reads.push(...result.entities.map((entity) => readOf<E>(entity, { region: result.region, syncing })));
+  }
+  if (options.consistency === 'strong') reads.forEach(markAsStrong);
+  return reads;
 }
 
 /**

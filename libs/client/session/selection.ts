@@ -14,7 +14,7 @@ export type Selected<E, Names> = Names extends readonly (infer Name)[]
   ? { readonly [P in keyof E]: P extends 'fields' ? Pick<E[P], Name & keyof E[P]> : E[P] }
   : E;
 
-/** `in` has up to 100 values for one field in `by` of the index, and `where` has the other fields. */
+/** `in` has values for one field in `by` of the index, and `where` has the other fields. A live list takes up to 100 values. */
 export type AnyOf<Where> = {
   [Field in keyof Where]: {
     readonly in: { readonly [F in Field]: readonly Where[F][] };
@@ -30,7 +30,7 @@ export type Selection<E, I> = ([IndexFields<E, I>] extends [never]
         readonly where: IndexWhere<E, I>;
         readonly in?: undefined;
       }) & {
-  /** Bounds for the field `orderBy` of the index. */
+  /** Bounds for the field `orderBy` of the index, or a `prefix` if it is a string. */
   readonly range?: IndexRange<E, I> | undefined;
   /** By the field `orderBy`, and then by id. Default: `asc`. */
   readonly order?: 'asc' | 'desc' | undefined;

@@ -28,8 +28,8 @@ type StrongNamesOf<S> = {
 
 /** `Guarded`, here and below: the types whose changes must list their `inputs`. */
 type ApiOf<S, T extends NamesOf<S>, Guarded> = [T] extends [Exclude<T, Guarded>]
-  ? EntityApi<EntitiesOf<S>[T]>
-  : GuardedEntityApi<EntitiesOf<S>[T]>;
+  ? EntityApi<EntitiesOf<S>[T], EntitiesOf<S>>
+  : GuardedEntityApi<EntitiesOf<S>[T], EntitiesOf<S>>;
 
 type ChangeOf<S, Names, Guarded> = unknown extends S
   ? AnyChange

@@ -14,7 +14,7 @@ import {
   type Note,
   type WaitOptions,
 } from './changes.js';
-import { Entities } from './entities.js';
+import { Entities, type EntityApi } from './entities.js';
 import { readOptionNames, waitForSession, type Read, type ReadOptions } from './reads.js';
 import type { SessionContext } from './session-context.js';
 
@@ -72,8 +72,8 @@ type OwnerChange = AnyChange & UniqueWriteOptions<EntitySchema>;
 
 /** See `UniqueApi`. */
 export class UniqueValues {
-  private readonly owners: Entities<EntitySchema>;
-  private readonly claims: Entities<EntitySchema>;
+  private readonly owners: EntityApi<EntitySchema>;
+  private readonly claims: EntityApi<EntitySchema>;
 
   constructor(
     private readonly context: SessionContext,

@@ -4,8 +4,16 @@ import type { EntityType } from './entity-type.js';
 export function describeType(type: EntityType) {
   const { name, schemaVersion, onDelete, consistency, partitionBy } = type;
   const fields = [...type.fields].map(
-    ([field, { policy, fallback = null, isRequired }]) =>
-      [field, { policy: policy.description, fallback, ...(isRequired && { required: true }) }] as const,
+    ([field, { policy, fallback = null, isRequired, references }]) =>
+      [
+        field,
+        {
+          policy: policy.description,
+          fallback,
+          ...(isRequired && { required: true }),
+          ...(references !== undefined && { references }),
+        },
+      ] as const,
   );
   const indexes = [...(type.indexes ?? [])].map(
     ([index, { by, orderBy }]) =>

@@ -11,6 +11,8 @@ export interface Field {
   readonly fallback?: Json;
   /** Registers only: a write that creates the entity must set it, and none can clear it. */
   readonly isRequired?: true;
+  /** Registers only: the value is the id of an entity of this type. Only clients use it. */
+  readonly references?: string;
 }
 
 /** An entity type as the release of this process declares it (PROTOCOL §12). Regions exchange none of this. */

@@ -1,4 +1,4 @@
-import { canonicalText } from '../encoding/canonical-json.js';
+import { canonicalText, compareUtf8 } from '../encoding/canonical-json.js';
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
 import type { FieldKey } from '../events/event.js';
 import type { KeyShape } from '../policies/policy-definition.js';
@@ -35,6 +35,24 @@ export interface KeyRange {
   readonly gte?: Bound | undefined;
   readonly lt?: Bound | undefined;
   readonly lte?: Bound | undefined;
+}
+
+/** The `range` of a query: bounds, or the beginning of a string. */
+export interface QueryRange extends KeyRange {
+  readonly prefix?: string | undefined;
+}
+
+/** Whether a key is within all bounds. It compares whole strings. */
+export function isInRange(key: Json, { gt, gte, lt, lte, prefix }: QueryRange): boolean {
+  const holds = (bound: Bound | undefined, ...signs: readonly number[]): boolean =>
+    bound === undefined || (typeof key === typeof bound && signs.includes(compare(key as Bound, bound)));
+  if (prefix !== undefined && (typeof key !== 'string' || !key.startsWith(prefix))) return false;
+  return holds(gt, 1) && holds(gte, 0, 1) && holds(lt, -1) && holds(lte, -1, 0);
+}
+
+/** -1, 0 or 1, for two values of one type. */
+function compare(a: Bound, b: Bound): number {
+  return Math.sign(typeof a === 'string' ? compareUtf8(a, String(b)) : Number(a) - Number(b));
 }
 
 /** Strings are ordered by this many bytes of their UTF-8. An entry of a B-tree has a limited size, and no commit may fail for that. */

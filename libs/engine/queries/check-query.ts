@@ -11,11 +11,21 @@ import {
   type IndexDefinition,
   type IndexedField,
   type KeyRange,
+  type QueryRange,
 } from '@atoll/core/entity/index-definition.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import type { Hashing } from '../ports/record-auth.js';
 import type { IndexQuery } from '../ports/stores/index-store.js';
+
+/** By field. A scalar is short for `eq`. */
+export type Filter = Readonly<Record<string, Bound | null | FieldCondition>>;
+
+export interface FieldCondition extends KeyRange {
+  readonly eq?: Json | undefined;
+  readonly ne?: Json | undefined;
+  readonly contains?: Json | undefined;
+}
 
 type KeyLists = Readonly<Record<string, readonly Json[]>>;
 
@@ -26,7 +36,10 @@ export interface EntityQuery {
   readonly where?: JsonObject | undefined;
   /** Has one field. */
   readonly in?: KeyLists | undefined;
-  readonly range?: KeyRange | undefined;
+  readonly range?: QueryRange | undefined;
+  readonly filter?: Filter | undefined;
+  /** With a filter, so many entities are read at most. Default: `limit`. */
+  readonly scannedMax?: number | undefined;
   /** Default: `asc`. */
   readonly order?: 'asc' | 'desc' | undefined;
   /** `next` of the previous page, from any region. */
@@ -45,7 +58,7 @@ export interface EntityQuery {
 export interface QueryKeys {
   readonly where: JsonObject;
   readonly in?: KeyLists;
-  readonly range: KeyRange;
+  readonly range: QueryRange;
 }
 
 /** The entities that a query selects, and their order. */
@@ -53,7 +66,7 @@ export type Selection = Pick<IndexQuery, 'index' | 'where' | 'in' | 'range' | 'o
 
 /**
  * The keys of a query as a write would store them, for example in lower case. Only bounds that are strings change: a rounded
- * number would select another range.
+ * number would select another range. A prefix stays, because it is no whole value.
  *
  * @returns `undefined` if no value schema changes a key
  */
@@ -68,7 +81,7 @@ export function normalizeQuery(type: EntityType, query: EntityQuery): QueryKeys 
   };
   const keys = Object.entries(where).map(([field, key]) => [field, normalize(field, key)] as const);
   const bounds = (Object.entries(range) as [string, Bound][]).map(([side, bound]) => {
-    const stored = typeof bound === 'string' ? normalize(orderBy, bound) : bound;
+    const stored = typeof bound === 'string' && side !== 'prefix' ? normalize(orderBy, bound) : bound;
     return [side, typeof stored === 'string' ? stored : bound] as const;
   });
   const lists = Object.entries(query.in ?? {}).map(
@@ -83,7 +96,7 @@ export function normalizeQuery(type: EntityType, query: EntityQuery): QueryKeys 
 }
 
 /** An invalid key stays as it is: it can be a prefix, or a value of an earlier release. */
-function storedKey(schema: ValueSchema | undefined, key: Json): Json {
+export function storedKey(schema: ValueSchema | undefined, key: Json): Json {
   const stored = outputOf(schema, key);
   if (stored === undefined || sameValue(stored, key)) return key;
   // A value schema can replace all invalid values by one fallback, as `catch` of zod does.
@@ -152,12 +165,14 @@ function checkWhere(type: EntityType, by: readonly IndexedField[], where: JsonOb
 function checkRange(
   type: EntityType,
   { orderBy }: IndexDefinition,
-  range: KeyRange,
+  range: QueryRange,
   hashing: Pick<Hashing, 'utf8'>,
 ): KeyRange | undefined {
   const bounds = Object.entries(range).filter((entry): entry is [string, Bound] => entry[1] !== undefined);
   if (bounds.length === 0) return undefined;
   if (!orderBy) throw invalid('invalid_request', '/range', 'This index has no orderBy, so it has no ranges.');
+  if (range.prefix !== undefined && bounds.length > 1)
+    throw invalid('invalid_request', '/range', 'A range has a prefix or bounds, but not both.');
   if (new Set(bounds.map(([side]) => side.startsWith('gt'))).size < bounds.length)
     throw invalid(
       'invalid_request',
@@ -175,15 +190,35 @@ function checkRange(
   }
   if (new Set(bounds.map(([, bound]) => typeof bound)).size > 1)
     throw invalid('invalid_value', '/range', 'Both bounds of a range must have the same type.');
-  return range;
+  return range.prefix === undefined ? range : { gte: range.prefix, lt: afterPrefix(range.prefix) };
+}
+
+const codePointMax = 0x10ffff;
+const [lastBeforeSurrogates, firstAfterSurrogates] = [0xd7ff, 0xe000];
+
+/** The least string that is greater than all strings with this prefix; `undefined` if there is none. UTF-8 sorts by code point. */
+function afterPrefix(prefix: string): string | undefined {
+  const points = Array.from(prefix, (character) => character.codePointAt(0) ?? 0);
+  const at = points.findLastIndex((point) => point < codePointMax);
+  const last = points[at];
+  if (last === undefined) return undefined;
+  return String.fromCodePoint(
+    ...points.slice(0, at),
+    last === lastBeforeSurrogates ? firstAfterSurrogates : last + 1,
+  );
 }
 
 /** A value of the wrong type would match nothing, and the empty page would hide the mistake. */
-function checkKey(type: EntityType, field: IndexedField, key: Json, path: string): Json {
+export function checkKey(
+  type: EntityType,
+  field: Pick<IndexedField, 'name' | 'shape'>,
+  key: Json,
+  path: string,
+): Json {
   if (!isStorable(key))
     throw invalid('invalid_value', path, 'The string contains U+0000 or a lone surrogate.');
   const advice =
-    isObject(key) && 'in' in key
+    isObject(key) && 'in' in key && !path.startsWith('/filter')
       ? ` For several values, write \`in: { ${field.name}: […] }\` beside \`where\`.`
       : '';
   if (field.shape === 'elements' && typeof key === 'object' && key !== null)
@@ -194,7 +229,7 @@ function checkKey(type: EntityType, field: IndexedField, key: Json, path: string
 }
 
 /** The `typeof` of all keys of a field, besides null; `undefined` if they can have several types. */
-function keyTypeOf(type: EntityType, { name }: IndexedField): string | undefined {
+function keyTypeOf(type: EntityType, { name }: Pick<IndexedField, 'name'>): string | undefined {
   const { valueSchema } = definitionOf(type.fields.get(name)?.policy.description);
   return scalarTypeOf(valueSchema)?.type.replace('integer', 'number');
 }

@@ -14,14 +14,19 @@ import { levelOf, type Reader, type ReadOptions } from '../reads/reader.js';
 import type { Sessions } from '../reads/sessions.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed } from '../shard/committed-entities.js';
+import { checkFilter, type Matches } from './check-filter.js';
 import { checkQuery, normalizeQuery, type EntityQuery, type QueryKeys } from './check-query.js';
 import type { IndexBuilder } from './index-builder.js';
-import { formatPageToken, parsePageToken } from './page-token.js';
+import { pageTokenFormat, parsePageToken } from './page-token.js';
 
 export interface QueryOutcome {
   readonly outcomes: readonly ReadOutcome[];
   /** `undefined` after the last page. */
   readonly next: string | undefined;
+  /** For each outcome, the `after` that continues behind it. */
+  readonly positions: () => readonly string[];
+  /** The entities that the page has passed. With a filter, they can be more than the outcomes. */
+  readonly scanned: number;
   /** `undefined` without `countMax`. */
   readonly count: number | undefined;
   /** For each value of `in`; `undefined` without `in` or `countMax`. */
@@ -71,27 +76,47 @@ export class EntityQueries {
   /**
    * One page of an index, from one snapshot of the region's database.
    *
-   * @throws OperatingError unknown_index, invalid_request, invalid_value, index_not_ready, level_not_available, and as `Reader.read`
+   * @throws OperatingError unknown_index, unknown_field, invalid_request, invalid_value, index_not_ready, level_not_available, and as `Reader.read`
    */
   async query(typeName: string, asked: EntityQuery, options: ReadOptions): Promise<QueryOutcome> {
     this.parts.lifecycle.requireServing();
     const { clock, hashing, userTypes } = this.context;
     const { sessions } = this.parts;
-    const { limit, bytesMax, countMax, countMaxPerKey, select } = asked;
+    const { limit, bytesMax, countMax, countMaxPerKey, scannedMax = limit } = asked;
     const type = typeNamed(typeName, userTypes);
     const normalized = normalizeQuery(type, asked);
     const selection = checkQuery(type, { ...asked, ...normalized }, hashing);
+    const matches = checkFilter(type, asked);
+    const select = asked.select && [...new Set([...asked.select, ...Object.keys(asked.filter ?? {})])];
     const after = asked.after === undefined ? undefined : parsePageToken(selection, asked.after, hashing);
     const level = levelOf(options);
     const session = sessions.read(options.session);
     const deadlineMillis = clock.monotonicMillis() + options.maxWaitMillis;
-    const query = { ...selection, after, limit, bytesMax, countMax, countMaxPerKey };
-    const { page, ...result } = await this.readAtLevel({ query, select, level, session, deadlineMillis });
+    const query = {
+      ...selection,
+      after,
+      limit: matches ? scannedMax : limit,
+      bytesMax,
+      countMax,
+      countMaxPerKey,
+    };
+    const {
+      page,
+      outcomes: all,
+      stalenessMillis,
+    } = await this.readAtLevel({ query, select, level, session, deadlineMillis });
+    const { places, scanned } = matchingPlaces(all, matches, limit);
+    const outcomes = places.flatMap((place) => all[place] ?? []);
+    const next = scanned < all.length ? page.positions[scanned - 1] : page.next;
+    const tokenOf = pageTokenFormat(selection, hashing);
     // No entity of the page names the event that has removed another entity from it.
-    const seen = [page.lastApplied, ...(isCausal(level) ? result.outcomes.map((one) => one.after) : [])];
+    const seen = [page.lastApplied, ...(isCausal(level) ? outcomes.map((one) => one.after) : [])];
     return {
-      ...result,
-      next: page.next && formatPageToken(selection, page.next, hashing),
+      outcomes,
+      stalenessMillis,
+      next: next && tokenOf(next),
+      positions: () => places.flatMap((place) => page.positions[place] ?? []).map(tokenOf),
+      scanned,
       count: page.count,
       counts: page.counts,
       normalized,
@@ -239,4 +264,10 @@ export class EntityQueries {
     const known = since.filter((millis) => millis !== undefined);
     return known.length < since.length ? null : this.parts.staleness.age(Math.min(...known));
   }
+}
+
+/** The places of the first `limit` entities that match, and the number of entities before the next one that does. */
+function matchingPlaces(outcomes: readonly ReadOutcome[], matches: Matches | undefined, limit: number) {
+  const all = outcomes.flatMap(({ value = {} }, place) => (matches?.(value) === false ? [] : place));
+  return { places: all.slice(0, limit), scanned: all[limit] ?? outcomes.length };
 }

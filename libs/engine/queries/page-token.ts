@@ -7,20 +7,25 @@ import { invalid, type Selection } from './check-query.js';
 /** 96 bits. The hash finds mistakes. It protects nothing: a caller may read every position. */
 const hashLength = 16;
 
-/** `next` of a page: base64url of `<hash of the query> <sort key> <id>`. It has nothing of the region, so each region can continue it. */
-export function formatPageToken(
-  selection: Selection,
-  { sortKey, id }: IndexPosition,
-  hashing: Hashing,
-): string {
-  return hashing.base64Url(hashing.utf8(`${hashOf(selection, hashing)} ${hashing.base64Url(sortKey)} ${id}`));
+const hexOfByte = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'));
+
+/**
+ * Formats `next` of a page, and the position of an entity: `<hash of the query>.<sort key>.<id>`, the last two in hex. A token has
+ * nothing of the region, so each region can continue it. The tokens of a query compare as strings in the order of their positions,
+ * so a client can merge pages.
+ */
+export function pageTokenFormat(selection: Selection, hashing: Hashing): (position: IndexPosition) => string {
+  const hexOf = (bytes: Uint8Array): string => bytes.reduce((hex, byte) => hex + hexOfByte[byte], '');
+  let hash: string | undefined;
+  return ({ sortKey, id }) =>
+    `${(hash ??= hashOf(selection, hashing))}.${hexOf(sortKey)}.${hexOf(hashing.utf8(id))}`;
 }
 
 /** @throws OperatingError invalid_request */
 export function parsePageToken(selection: Selection, token: string, hashing: Hashing): IndexPosition {
-  const bytes = hashing.fromBase64Url(token);
-  const [, hash, key, id] = /^(\S+) (\S*) (.+)$/s.exec((bytes && hashing.fromUtf8(bytes)) ?? '') ?? [];
-  const sortKey = key === undefined ? undefined : hashing.fromBase64Url(key);
+  const [, hash, ...digits] = /^([\w-]+)\.((?:[\da-f]{2})*)\.((?:[\da-f]{2})+)$/.exec(token) ?? [];
+  const [sortKey, idBytes] = digits.map((hex) => hashing.fromHex(hex));
+  const id = idBytes && hashing.fromUtf8(idBytes);
   if (!sortKey || sortKey.length > sortKeyBytesMax || id === undefined || !isWellFormed(id))
     throw invalid('invalid_request', '/after', '`after` must be the `next` of a page of this query.');
   if (hash !== hashOf(selection, hashing))

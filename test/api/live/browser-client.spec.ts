@@ -244,6 +244,8 @@ describe('a change', () => {
       () => live.item(undefined as never),
       () => live.item.list('byList', { where: { list: 'a' }, limit: Infinity }),
       () => live.item.list('byList', { where: { list: 'a' }, selct: ['list'] } as never),
+      // @ts-expect-error browsers have no filter
+      () => live.item.list('byList', { where: { list: 'a' }, filter: { likes: 1 } }),
       () => liveText({ ...item } as typeof item, 'body'),
       () => connectLive({ url: '/live', user: '' }),
     ];

@@ -364,6 +364,13 @@ describe.each(['express', 'fastify'] as const)('a LiveController on %s', (platfo
         { ...byList, where: 'closed' },
         { ...byList, limit: 1_001 },
         { ...byList, after: 'x' },
+        // These would show something of entities that the rules hide.
+        ...[
+          { filter: { likes: 1 } },
+          { offset: 1 },
+          { include: { list: true } },
+          { withPositions: true },
+        ].map((more) => ({ ...byList, where: { list: 'open' }, ...more })),
         ...['none', ...prototypeKeys].map((index) => ({ ...byList, index })),
         ...['secret', 'none', ...prototypeKeys].map((type) => ({
           type,

@@ -320,6 +320,8 @@ export class Client {
       select: random.chance(0.3) ? [...Object.keys(where), visitsField] : undefined,
       order: random.pick(['asc', 'desc'] as const),
       limit: random.pick([1, 1, 2, 20]),
+      // Each entity passes this filter. The region reads more or fewer than the limit.
+      ...(random.chance(0.3) && { filter: {}, scannedMax: random.pick([1, 3, 20]) }),
     };
     const pages: (ObservedPage & {
       readonly region: string;

@@ -14,7 +14,14 @@ import type { ChangeStamp } from '@atoll/core/entity/period-changes.js';
 import { isDeclared, type EntityType } from '@atoll/core/entity/entity-type.js';
 import type { FieldChange } from '@atoll/core/events/event.js';
 import type { ChangedEntity } from '@atoll/engine/ports/point-in-time.js';
-import { countedEntitiesMax, countedEntriesMax, pageBytesMax } from '@atoll/api/limits.js';
+import {
+  countedEntitiesMax,
+  countedEntriesMax,
+  pageBytesMax,
+  pageSizeDefault,
+  pageSizeMax,
+  scannedPerMatch,
+} from '@atoll/api/limits.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import type { HistoryEntry } from '@atoll/engine/reads/event-history.js';
 import { TooStale } from '@atoll/engine/reads/fresh-reads.js';
@@ -122,7 +129,7 @@ async function query(
   { request, path: { type }, body }: Call<'QueryEntities'>,
 ): Promise<Result<QueryPage>> {
   const { level, session: before, maxWaitMillis } = request;
-  const { count: isCounted, ...page } = body;
+  const { count: isCounted, withPositions, ...page } = body;
   const select = readSelect(assertType(context, type), body.select);
   const [values = []] = Object.values(body.in ?? {});
   const countMaxPerKey = Math.min(countedEntitiesMax, Math.floor(countedEntriesMax / values.length));
@@ -130,6 +137,7 @@ async function query(
     bytesMax: pageBytesMax,
     countMax: isCounted ? countedEntitiesMax : undefined,
     countMaxPerKey,
+    scannedMax: Math.min(pageSizeMax, Math.max(pageSizeDefault, scannedPerMatch * body.limit)),
   };
   const options = { level, maxWaitMillis, ...(before !== undefined && { session: before }) };
   const position = await context.service.barriers.positionBeforeRead();
@@ -139,6 +147,8 @@ async function query(
     count,
     counts,
     normalized,
+    positions,
+    scanned,
     session,
     stalenessMillis,
   } = await context.service.queries.query(type, { ...page, ...limits }, options).catch(throwTooStale);
@@ -157,6 +167,8 @@ async function query(
           isCapped: count === countMaxPerKey,
         })),
       }),
+      ...(withPositions && { positions: positions() }),
+      ...(body.filter && { scanned }),
       ...(normalized && { normalized }),
       region: context.region,
       session,

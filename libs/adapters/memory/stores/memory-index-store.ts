@@ -70,6 +70,7 @@ export class MemoryIndexStore implements IndexStore {
     return {
       kind: 'page',
       rows,
+      positions: rest.slice(0, rows.length).map(({ position }) => position),
       next: rest.length > rows.length ? rest[rows.length - 1]?.position : undefined,
       count: countMax === undefined ? undefined : Math.min(matches.length, countMax),
       counts: query.in && countMax !== undefined ? keyGroupsOf(query).map(countOf) : undefined,

@@ -332,12 +332,17 @@ export class PostgresIndexStore implements IndexStore {
     if (!summary || !progress.isReady) return { kind: 'not-ready', progress };
     const [, , , cursors, counts, count = counts?.[0]] = summary;
     const listed = entries.filter(([, , , , state]) => state !== null);
-    const [place, sortKey, id] = listed.at(-1) ?? [entries.length];
+    const positions = listed.map(([, key, id]) => ({
+      sortKey: Buffer.from(key as string, 'hex'),
+      id: id as string,
+    }));
+    const [place] = listed.at(-1) ?? [entries.length];
     const isLast = Number(place) === entries.length;
     return {
       kind: 'page',
       rows: listed.map((row) => readListed(index.type, row.slice(2))),
-      next: isLast ? undefined : { sortKey: Buffer.from(sortKey as string, 'hex'), id: id as string },
+      positions,
+      next: isLast ? undefined : positions.at(-1),
       count,
       counts: hasIn && isCounted ? (counts ?? []) : undefined,
       lastApplied: readLastApplied(cursors),

@@ -58,6 +58,8 @@ export function keyGroupsOf({
 export interface IndexPage {
   readonly kind: 'page';
   readonly rows: readonly ListedRow[];
+  /** Of each row. */
+  readonly positions: readonly IndexPosition[];
   /** Position of the last row if more entities match; otherwise `undefined`. */
   readonly next: IndexPosition | undefined;
   /** `undefined` without `countMax`. */

@@ -1,0 +1,25 @@
+import { afterAll, describe } from 'vitest';
+import { MemoryApiServers } from '@atoll/test/api/memory-api-servers.js';
+import { listsContract, listsSchema } from '@atoll/test/contracts/lists.contract.js';
+import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
+import { openPostgresEventLog, type PostgresEventLog } from '../postgres-event-log.js';
+
+const databases: ScratchDatabase[] = [];
+const logs: PostgresEventLog[] = [];
+
+afterAll(async () => {
+  for (const log of logs) await log.close();
+  for (const database of databases) await database.drop();
+});
+
+describe('lists in Postgres', { timeout: 60_000 }, () => {
+  listsContract(() =>
+    MemoryApiServers.onPostgres({ us: listsSchema, eu: listsSchema }, async (options) => {
+      const database = await ScratchDatabase.create();
+      databases.push(database);
+      const log = await openPostgresEventLog({ ...options, url: database.url });
+      logs.push(log);
+      return log;
+    }),
+  );
+});

@@ -1,0 +1,160 @@
+import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
+import { isDotSegment } from '@atoll/api/limits.js';
+import { isEntityRef } from '@atoll/core/events/event-codec.js';
+import type { EntityReferences } from '@atoll/schema';
+import { invalidRequest } from '../errors.js';
+import { checkedOptions } from './guard.js';
+import { readEntities, type Found, type Read, type ReadOptions } from './reads.js';
+import type { FieldList, Select, Selected } from './selection.js';
+import type { ClientContext, SessionContext } from './session-context.js';
+
+/** The type that a field of `E` refers to. `All` has the types of the schema by name. */
+type Target<E, All, Field> = All[EntityReferences<E>[Field & keyof EntityReferences<E>] & keyof All];
+
+/** What `include` can be for the type `E`. */
+export type Includes<E, All> = {
+  readonly [Field in keyof EntityReferences<E>]?: true | Select<FieldList<Target<E, All, Field>>>;
+};
+
+/** No value has this type. Its name explains the type error. */
+interface NoFieldWithReferences<Field> {
+  readonly wrong: Field;
+}
+
+export interface Include<E, Given> {
+  /**
+   * Fields with `references`, each with `true` or a `select`. Their entities are read with one request per type, after the others.
+   * A failure of that request fails the call.
+   */
+  readonly include?: Given & {
+    readonly [
+      Field in Exclude<keyof Given, keyof EntityReferences<E>> & string
+    ]: NoFieldWithReferences<Field>;
+  };
+}
+
+/** What `include` adds to a read. */
+export type Included<E, All, Given> = [keyof Given] extends [never]
+  ? unknown
+  : {
+      /** By field: the entity that it refers to. `null` if that does not exist, or the field has no value. */
+      readonly included: {
+        readonly [Field in keyof Given]: Found<
+          Selected<
+            Target<E, All, Field>,
+            Given[Field] extends { readonly select: infer Names } ? Names : undefined
+          >
+        > | null;
+      };
+    };
+
+type Names = readonly string[] | undefined;
+
+/** The options of a read of any type. */
+export interface AnyInclude extends ReadOptions, Select<Names> {
+  readonly include?: Readonly<Record<string, true | Select<Names> | undefined>> | undefined;
+}
+
+type AnyRead = Omit<Read<never>, 'value' | 'syncing'> & {
+  value: Record<string, Json> | null;
+  syncing: boolean;
+};
+
+/**
+ * Runs a read without its option `include`, and adds `included` to each entity of its result.
+ *
+ * @throws AtollError `invalid_request` for a field without `references`; the errors of all reads
+ */
+export async function readIncluding<Options extends AnyInclude, Result extends object>(
+  context: SessionContext,
+  type: string,
+  given: Options,
+  read: (options: Omit<Options, 'include'>) => Promise<Result>,
+  entitiesOf: (result: Result) => readonly object[],
+): Promise<Result> {
+  const { include, ...options } = checkedOptions(given);
+  if (include === undefined) return read(options);
+  const references = await referencesOf(context.client, type, include);
+  const { select, consistency, maxWaitMillis } = options;
+  const added = select ? references.map(({ field }) => field).filter((field) => !select.includes(field)) : [];
+  const result = await read(select ? { ...options, select: [...select, ...added] } : options);
+  // They change in place, because a copy of a strong read is none.
+  const reads = (entitiesOf(result) as AnyRead[]).map((one) =>
+    Object.assign(one, { included: {} as Record<string, unknown> }),
+  );
+  // The other type may not be strong.
+  const level = {
+    ...(consistency && consistency !== 'strong' && { consistency }),
+    ...(maxWaitMillis !== undefined && { maxWaitMillis }),
+  };
+
+  for (const [target, fields] of Map.groupBy(references, (one) => one.type)) {
+    const idOf = ({ value }: AnyRead, field: string) => referencedId(target, value?.[field]);
+    const ids = new Set(reads.flatMap((one) => fields.flatMap(({ field }) => idOf(one, field) ?? [])));
+    const names = fields.every((one) => one.select) ? fields.flatMap((one) => one.select ?? []) : undefined;
+    const found = await readEntities<never>(context, target, [...ids], {
+      ...level,
+      select: names && [...new Set(names)],
+    });
+    const byId = new Map<string | undefined, AnyRead>(found.map((one) => [one.id, one]));
+    for (const one of reads)
+      for (const { field, select } of fields) {
+        const other = byId.get(idOf(one, field));
+        one.included[field] = other?.value ? { ...other, value: picked(other.value, select) } : null;
+        // The entity may only be missing in this region.
+        if (other?.syncing)
+          for (const source of [one, result]) if ('syncing' in source) source.syncing = true;
+      }
+  }
+  for (const { value } of reads) for (const field of added) delete value?.[field];
+  return result;
+}
+
+function picked(value: Readonly<Record<string, Json>>, select: Names): object {
+  return select
+    ? Object.fromEntries(Object.entries(value).filter(([field]) => select.includes(field)))
+    : value;
+}
+
+/** `undefined` for a value that no entity can have as its id. */
+function referencedId(type: string, value: Json | undefined): string | undefined {
+  const id = Number.isSafeInteger(value) ? (value as number).toString() : value;
+  return typeof id === 'string' && id !== '' && !isDotSegment(id) && isEntityRef({ type, id })
+    ? id
+    : undefined;
+}
+
+/** The schema as a region has described it last. A deploy can change it, so it is read again after `refreshMillis`. */
+const described = new WeakMap<
+  ClientContext,
+  { readonly types: readonly EntityTypeDescription[]; readonly untilMillis: number }
+>();
+
+async function referencesOf(
+  client: ClientContext,
+  type: string,
+  include: NonNullable<AnyInclude['include']>,
+) {
+  const { failover, refreshMillis } = client;
+  const wanted = Object.entries(checkedOptions(include)).filter(([, how]) => how !== undefined);
+  const targetIn = (types: readonly EntityTypeDescription[], field: string): string | undefined =>
+    types.find(({ name }) => name === type)?.fields[field]?.references;
+  const known = described.get(client);
+  let types = known && failover.clock.monotonicMillis() < known.untilMillis ? known.types : [];
+  if (wanted.some(([field]) => targetIn(types, field) === undefined)) {
+    types = await failover.call((region, signal) => region.types({ signal }));
+    described.set(client, { types, untilMillis: failover.clock.monotonicMillis() + refreshMillis });
+  }
+  // The read then fails, and says whether the type is unknown or forbidden.
+  if (!types.some(({ name }) => name === type)) return [];
+  return wanted.map(([field, how]) => {
+    const target = targetIn(types, field);
+    if (target === undefined)
+      throw invalidRequest(`include: ${type}.${field} is not a field with \`references\``);
+    return {
+      field,
+      type: target,
+      select: how === true ? undefined : checkedOptions(how ?? {}, ['select']).select,
+    };
+  });
+}

@@ -1,0 +1,77 @@
+import { pointer } from '@atoll/core/crdt/validation.js';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
+import { unknownField } from '@atoll/core/entity/declared-fields.js';
+import type { EntityType } from '@atoll/core/entity/entity-type.js';
+import { isInRange, keysOf, type KeyRange } from '@atoll/core/entity/index-definition.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { checkKey, invalid, storedKey, type EntityQuery, type Filter } from './check-query.js';
+
+/** @param value of an entity, as reads show it */
+export type Matches = (value: JsonObject) => boolean;
+
+/**
+ * Checks the filter of a query against the schema. A condition compares the keys that an index of its field would have, so one
+ * sibling is enough for `eq` and the bounds. `ne` is the opposite of `eq`.
+ *
+ * @returns `undefined` without a filter
+ * @throws OperatingError unknown_field, invalid_request, invalid_value
+ */
+export function checkFilter(type: EntityType, { filter, countMax }: EntityQuery): Matches | undefined {
+  if (!filter) return undefined;
+  if (countMax !== undefined)
+    throw invalid(
+      'invalid_request',
+      '/count',
+      'A request with a filter has no count. Count the entities of its pages.',
+    );
+  const conditions = Object.entries(filter).map(([name, condition]) => checkCondition(type, name, condition));
+  return (value) => conditions.every((matches) => matches(value));
+}
+
+function checkCondition(type: EntityType, name: string, given: Filter[string]): Matches {
+  const path = `/filter${pointer(name)}`;
+  const policy = type.fields.get(name)?.policy;
+  if (!policy) throw invalid('unknown_field', path, unknownField(type, name));
+  const { index } = definitionOf(policy.description);
+  const shape = index.by ?? index.orderBy;
+  if (!shape || policy.mergeSiblings)
+    throw invalid(
+      'invalid_request',
+      path,
+      `The field '${name}' has no filter: it is a text or a map, or has \`merge\`.`,
+    );
+  const isSet = shape === 'elements';
+  const isShort = typeof given !== 'object' || given === null;
+  const operands = (Object.entries(isShort ? { eq: given } : given) as [string, Json | undefined][]).flatMap(
+    ([operator, key]) => {
+      if (key === undefined) return [];
+      if (isSet !== (operator === 'contains')) {
+        const operators = isSet ? 'only `contains`, because it is a set' : 'eq, ne, gt, gte, lt and lte';
+        throw invalid('invalid_request', path, `The field '${name}' has ${operators}.`);
+      }
+      // As in `normalizeQuery`, a bound changes only from a string to a string.
+      const stored = storedKey(policy.valueSchema, key);
+      const isKept = /^[gl]t/.test(operator) && (typeof key !== 'string' || typeof stored !== 'string');
+      return [
+        [
+          operator,
+          checkKey(type, { name, shape }, isKept ? key : stored, isShort ? path : `${path}/${operator}`),
+        ] as const,
+      ];
+    },
+  );
+  const { eq, ne, contains, ...range } = Object.fromEntries(operands);
+  const [wanted, unwanted] = [isSet ? contains : eq, ne].map((key) =>
+    key === undefined ? undefined : canonicalText(key),
+  );
+  return (value) => {
+    const keys = keysOf({ shape, missing: null }, value[name]);
+    const isFound = (key: Json): boolean =>
+      (wanted === undefined || canonicalText(key) === wanted) && isInRange(key, range as KeyRange);
+    return (
+      (operands.length === 0 || keys.some(isFound)) &&
+      (unwanted === undefined || !keys.some((key) => canonicalText(key) === unwanted))
+    );
+  };
+}
