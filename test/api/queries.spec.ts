@@ -167,7 +167,7 @@ describe('a query of a session', { timeout: 60_000 }, () => {
     const query = near('us')
       .session()
       .order.query('largest', { range: { from: 5 } as never });
-    await expect(query).rejects.toThrow("Unknown key 'from'. A range has gt, gte, lt or lte.");
+    await expect(query).rejects.toThrow("Unknown key 'from'. A range has gt, gte, lt or lte, or a prefix.");
   });
 
   it('is rejected by the compiler, and by the region, if it does not fit the schema', async () => {
@@ -380,7 +380,7 @@ describe('a list screen', { timeout: 60_000 }, () => {
       '/where/title': () => article.query('byBoth', { in: { author: ['a'] } }),
       // @ts-expect-error two fields
       '/in': () => article.query('byBoth', { in: { author: ['a'], title: ['a'] } }),
-      '/in/author': () => article.query('byAuthor', { in: { author: times(101, authorOf) } }),
+      '/in/author': () => article.followQuery('byAuthor', { in: { author: times(101, authorOf) } }).next(),
       '/limit': () => article.query('byAuthor', { in: { author: [] }, limit: 0 }),
     };
     for (const [path, call] of Object.entries(calls))
