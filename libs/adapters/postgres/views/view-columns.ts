@@ -1,5 +1,5 @@
 import { scalarTypeOf, type ScalarType } from '@atoll/core/policies/scalar-type.js';
-import type { Json } from '@atoll/core/encoding/json.js';
+import { isObject, type Json } from '@atoll/core/encoding/json.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import type { ColumnType } from '@atoll/core/policies/policy-definition.js';
 
@@ -8,6 +8,24 @@ const scalarColumns: Readonly<Record<ScalarType, ColumnType>> = {
   integer: 'bigint',
   number: 'numeric',
   boolean: 'boolean',
+};
+
+type TimeColumn = 'date' | 'timestamptz';
+
+const monthAndDay =
+  '(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31';
+const multipleOfFour = '(?:0[48]|[2468][048]|[13579][26])';
+const day = `(?:[0-9]{4}-(?:${monthAndDay})|(?:[0-9]{2}${multipleOfFour}|${multipleOfFour}00)-02-29)`;
+const time = '(?:[01][0-9]|2[0-3]):[0-5][0-9](?::[0-5][0-9](?:[.][0-9]{1,30})?)?';
+const zone = '(?:Z|[+-](?:0[0-9]|1[0-5]):[0-5][0-9])';
+
+/**
+ * The ISO 8601 strings that Postgres casts without an error, and with the same result for each `DateStyle` and `TimeZone`. The
+ * year 0000 is the only exception. Postgres 15 has no `pg_input_is_valid`.
+ */
+const timePatterns: Readonly<Record<TimeColumn, string>> = {
+  date: `^${day}$`,
+  timestamptz: `^${day}T${time}${zone}$`,
 };
 
 /**
@@ -23,7 +41,8 @@ const scalarColumns: Readonly<Record<ScalarType, ColumnType>> = {
 export function columnExpression(value: string, name: string, policy: Json): string {
   const isBounded = definitionOf(policy).kind === 'units';
   const text = isBounded ? `(${value} -> ${name} ->> 'value')` : `(${value} ->> ${name})`;
-  switch (columnTypeOf(policy)) {
+  const type = columnTypeOf(policy);
+  switch (type) {
     case 'text':
       return text;
     case 'boolean':
@@ -32,14 +51,29 @@ export function columnExpression(value: string, name: string, policy: Json): str
       return `case when ${text} ~ '^-?[0-9]{1,18}$' then ${text}::bigint end`;
     case 'numeric':
       return `case jsonb_typeof(${value} -> ${name}) when 'number' then ${text}::numeric end`;
+    case 'date':
+    case 'timestamptz':
+      return `case when ${text} ~ '${timePatterns[type]}' and ${text} not like '0000%' then ${text}::${type} end`;
     case 'jsonb':
       return `nullif(${value} -> ${name}, 'null')`;
   }
 }
 
-function columnTypeOf(policy: Json): ColumnType {
+function columnTypeOf(policy: Json): ColumnType | TimeColumn {
   const { column, valueSchema } = definitionOf(policy);
   if (column !== 'from-value-schema') return column;
   const accepted = scalarTypeOf(valueSchema);
-  return accepted === undefined ? 'jsonb' : scalarColumns[accepted.type];
+  if (accepted === undefined) return 'jsonb';
+  const formats = accepted.type === 'string' ? formatsOf(valueSchema) : [];
+  if (formats.length === 1 && formats[0] === 'date') return 'date';
+  if (formats.length === 1 && formats[0] === 'date-time') return 'timestamptz';
+  return scalarColumns[accepted.type];
+}
+
+/** The distinct `format`s of the alternatives of a JSON Schema, besides null. */
+function formatsOf(schema: Json | undefined): readonly (Json | undefined)[] {
+  if (!isObject(schema) || schema.type === 'null') return [];
+  const alternatives = schema.anyOf ?? schema.oneOf;
+  if (!Array.isArray(alternatives)) return [schema.format];
+  return [...new Set((alternatives as readonly Json[]).flatMap(formatsOf))];
 }
