@@ -14,6 +14,7 @@ import { isRegister } from '@atoll/core/policies/policy-definition.js';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import { describeLeft } from './difference.js';
 import { needsMark } from './export-entities.js';
+import { holdsTimes, toIsoTime } from './zoned-times.js';
 
 /** A line of the input. A row of CSV with quoted line breaks counts as one, and has the number of its first line. */
 export interface RawLine {
@@ -28,6 +29,8 @@ interface EntityContent {
   readonly id: string;
   readonly value: JsonObject;
 }
+
+type Fields = readonly (readonly [string, Json])[];
 
 export type InputLine = RawLine &
   (EntityContent | { readonly kind: 'bad'; readonly reason: string } | { readonly kind: 'header' });
@@ -72,6 +75,7 @@ export async function* readJsonLines(
   input: AsyncIterable<Buffer>,
   { type, ignored }: InputFormat,
 ): AsyncGenerator<InputLine> {
+  const timeFields = timeFieldsOf(type);
   let isFirst = true;
   for await (const line of splitLines(input)) {
     if (isBlank(line)) continue;
@@ -90,7 +94,11 @@ export async function* readJsonLines(
       );
       const lossy = [...lossyNumbers(text)].map(([key, inner]) => (isExported && key !== 'id' ? inner : key));
       for (const [field, value] of fields) checkNumbers(field, value, lossy.includes(field));
-      return entityOf(Number.isSafeInteger(id) && !lossy.includes('id') ? String(id) : id, fields);
+      return entityOf(
+        Number.isSafeInteger(id) && !lossy.includes('id') ? String(id) : id,
+        // An export has the stored form, which need not be that of `toISOString()`.
+        isExported ? fields : withIsoTimes(fields, timeFields),
+      );
     });
   }
 }
@@ -126,6 +134,7 @@ export async function* readCsvLines(
   input: AsyncIterable<Buffer>,
   format: InputFormat,
 ): AsyncGenerator<InputLine> {
+  const timeFields = timeFieldsOf(format.type);
   let columns: readonly string[] | undefined;
   for await (const { cells, lastNumber, ...line } of splitRows(input)) {
     if (isBlank(line)) continue;
@@ -149,10 +158,9 @@ export async function* readCsvLines(
         throw new BadLine('the row repeats the header');
       const fields = names.flatMap((name, index): [string, Json][] => {
         if (name === 'id' || format.ignored.includes(name)) return [];
-        const value = readCell(name, format.type.fields[name]?.policy as JsonObject, cells[index] ?? null);
-        return value === undefined ? [] : [[name, value]];
+        return [[name, readCell(name, format.type.fields[name]?.policy as JsonObject, cells[index] ?? null)]];
       });
-      return entityOf(cells[names.indexOf('id')], fields);
+      return entityOf(cells[names.indexOf('id')], withIsoTimes(fields, timeFields));
     });
   }
 }
@@ -228,10 +236,10 @@ function readHeader(cells: Cells, { type, ignored }: InputFormat): readonly stri
   return names;
 }
 
-/** The value of a cell, by the type of its field; `undefined` if it is empty. Text that is not JSON is a string. */
-function readCell(field: string, policy: JsonObject, text: string | null): Json | undefined {
+/** The value of a cell, by the type of its field; `null` if it is empty. Text that is not JSON is a string. */
+function readCell(field: string, policy: JsonObject, text: string | null): Json {
   const type = cellTypeOf(policy);
-  if (text === null || (text === '' && type !== 'string' && type !== 'any')) return undefined;
+  if (text === null || (text === '' && type !== 'string' && type !== 'any')) return null;
   if (type === 'string') return text;
   if (type === 'boolean' && (text === 't' || text === 'f')) return text === 't';
   const json = tryJson(text);
@@ -245,6 +253,20 @@ function cellTypeOf(policy: JsonObject): ScalarType | 'any' | 'json' {
   const definition = definitionOf(policy);
   if (definition.kind === 'set') return 'json';
   return scalarTypeOf(definition.valueSchema)?.type ?? (isRegister(definition) ? 'any' : 'json');
+}
+
+function timeFieldsOf({ fields }: EntityTypeDescription): readonly string[] {
+  return Object.entries(fields).flatMap(([name, { policy }]) => (holdsTimes(policy) ? [name] : []));
+}
+
+function withIsoTimes(fields: Fields, timeFields: readonly string[]): Fields {
+  return fields.map(([field, value]) => {
+    if (typeof value !== 'string' || !timeFields.includes(field)) return [field, value];
+    const time = toIsoTime(value);
+    if (time !== undefined) return [field, time];
+    const reason = `expected a valid time with a zone, such as 2022-05-24 21:53:30+01 or 2022-05-24T20:53:30Z, got ${excerpt(value)}`;
+    throw new BadLine(describeLeft({ field, reason }));
+  });
 }
 
 function readLine(line: RawLine, read: (text: string) => EntityContent): InputLine {
@@ -283,7 +305,7 @@ function countKeys(text: string): number {
   return count;
 }
 
-function entityOf(id: Json | undefined, fields: readonly (readonly [string, Json])[]): EntityContent {
+function entityOf(id: Json | undefined, fields: Fields): EntityContent {
   if (id === undefined || id === null) throw new BadLine('there is no id');
   if (typeof id !== 'string')
     throw new BadLine('the id must be a string, or a whole number within ±(2^53−1)');

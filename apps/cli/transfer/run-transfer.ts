@@ -11,8 +11,10 @@ import { withProgress } from '../terminal/progress.js';
 import { checkedLines } from './checked-lines.js';
 import { clearRemoved, requireRemovedEverywhere } from './clear-removed.js';
 import { describeLeft } from './difference.js';
+import { ErrorGroups } from './error-groups.js';
 import { exportEntities, needsMark } from './export-entities.js';
 import { importEntities, type ImportCounts } from './import-entities.js';
+import { Mirror } from './mirror.js';
 import { describeStamp, undoChanges, type UndoneEntity } from './undo-changes.js';
 import { ValueWriter } from './value-writer.js';
 
@@ -20,6 +22,9 @@ export interface ImportFlags extends EndpointFlags {
   readonly csv?: boolean;
   readonly update?: boolean;
   readonly existing?: boolean;
+  readonly mirror?: boolean;
+  readonly expectRows?: number;
+  readonly apply?: boolean;
   readonly restoring?: boolean;
   readonly ignore?: readonly string[];
   readonly rejected?: string;
@@ -45,6 +50,7 @@ export async function runImport(
   flags: ImportFlags,
   output: Output,
 ): Promise<ExitCode> {
+  checkMirrorFlags(flags);
   const region = await connectRegion(flags);
   const type = await requireType(region, typeName);
   const file = path === undefined || path === '-' ? undefined : await openFile(path, 'r');
@@ -54,34 +60,66 @@ export async function runImport(
     const input = checkedLines(file, { type, ignored: flags.ignore ?? [], isCsv: flags.csv === true });
     const isAlone = flags.alone === true;
     const isRestoring = flags.restoring === true;
-    const writer = new ValueWriter({ region, type, isAlone, isRestoring, maxWaitMillis: flags.maxWait });
+    const isDryRun = flags.mirror === true && flags.apply !== true;
+    const maxWaitMillis = flags.maxWait;
+    const writer = new ValueWriter({ region, type, isAlone, isRestoring, isDryRun, maxWaitMillis });
+    const errors = new ErrorGroups((line) => output.warn(line));
+    const mirror = flags.mirror
+      ? new Mirror({
+          region,
+          writer,
+          type,
+          expectedRows: flags.expectRows,
+          onRejected: (id, reason) => errors.add(`cannot delete ${excerpt(id)}`, reason),
+        })
+      : undefined;
     const counts = { created: 0, changed: 0, unchanged: 0, rejected: 0 };
+    const summary = (): string =>
+      describeCounts(counts) + (mirror === undefined ? '' : `; ${mirror.counts.deleted} deleted`);
     const progress = (): string =>
-      describeCounts(counts) + (writer.waitingFor === undefined ? '' : `; waiting: ${writer.waitingFor}`);
-    await withProgress(output, progress, () =>
-      importEntities(input, {
+      summary() + (writer.waitingFor === undefined ? '' : `; waiting: ${writer.waitingFor}`);
+    if (isDryRun) output.say('with --apply, the result would be:');
+    const objection = await withProgress(output, progress, async () => {
+      await importEntities(mirror?.record(input) ?? input, {
         region,
         writer,
-        updates: flags.update === true,
+        updates: flags.update === true || mirror !== undefined,
         creates: flags.existing !== true,
         counts,
         onHeader: async ({ bytes }) => rejectedFile?.appendFile(bytes),
         async onRejected(lines) {
-          for (const { number, reason } of lines) output.warn(`line ${number}: ${reason}`);
+          for (const { number, reason } of lines) errors.add(`line ${number}`, reason);
           await rejectedFile?.appendFile(Buffer.concat(lines.map(({ bytes }) => bytes)));
           await output.flush();
         },
-      }),
-    ).catch((error: unknown) => {
-      const advice = exitCodeOf(error) === exitCodes.usage ? '' : '. It is safe to retry the import';
-      output.warn(`stopped after ${describeCounts(counts)}${advice}`);
-      throw error;
-    });
-    output.answer(counts, () => output.say(describeCounts(counts)));
-    return counts.rejected === 0 ? exitCodes.ok : exitCodes.failedCheck;
+      });
+      const found = mirror?.findObjection(counts.rejected);
+      if (found === undefined) await mirror?.deleteOthers();
+      return found;
+    })
+      .finally(() => errors.printCounts())
+      .catch((error: unknown) => {
+        const advice = exitCodeOf(error) === exitCodes.usage ? '' : '. It is safe to retry the import';
+        output.warn(`stopped after ${summary()}${advice}`);
+        throw error;
+      });
+    if (objection !== undefined) output.warn(`no entity is deleted: ${objection}`);
+    const mirrored = mirror && { ...mirror.counts, applied: !isDryRun, objection: objection ?? null };
+    output.answer({ ...counts, ...mirrored }, () => output.say(summary()));
+    if (isDryRun) output.say(dryRunNote);
+    const isComplete = counts.rejected === 0 && objection === undefined && !mirror?.counts.notDeleted;
+    return isComplete ? exitCodes.ok : exitCodes.failedCheck;
   } finally {
     await Promise.all([file?.close(), rejectedFile?.close()]);
   }
+}
+
+function checkMirrorFlags({ mirror, apply, expectRows, existing }: ImportFlags): void {
+  if (!mirror && (apply || expectRows !== undefined))
+    throw usage('--apply and --expect-rows need --mirror; other imports always write, and delete nothing');
+  if (mirror && existing) throw usage('--mirror creates the missing entities; leave out --existing');
+  if (apply && expectRows === undefined)
+    throw usage('--apply needs --expect-rows with the number of rows in the source');
 }
 
 /** `atoll export`. It ends without an error when its output is no longer read. */

@@ -16,6 +16,12 @@ export function addTransferCommands(cli: Command, invocation: Invocation): void 
     .option('--update', 'change entities that exist with other values, instead of rejecting their lines')
     .option('--existing', 'create no entities: skip the lines of those that are deleted or do not exist')
     .option(
+      '--mirror',
+      'make the type equal to the input: update, and delete the entities that it does not have',
+    )
+    .option('--expect-rows <count>', 'with --mirror: delete only if the input has this many rows', readCount)
+    .option('--apply', 'with --mirror: make the changes; without it, they are only counted')
+    .option(
       '--restoring',
       'the lines are an export: required fields may be missing, and undeclared properties are kept',
     )

@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
 import type { FieldOperation, Json, JsonObject } from '@atoll/api/types.js';
 import { newMutationId, NoResponse } from '@atoll/client';
@@ -65,6 +65,15 @@ const types = schema.defineAtoll({
     setting: entity({ fields: { value: lastWriterWins() } }),
     old: entity({ fields: { votes: counter(), units: boundedCounter({ min: 0 }) }, historyDays: 7 }),
     task: entity({ fields: { title: lastWriterWins(z.string(), { required: true }), votes: counter() } }),
+    visit: entity({
+      fields: {
+        at: lastWriterWins(z.iso.datetime({ offset: true })),
+        until: lastWriterWins(z.iso.datetime().nullable()),
+        second: lastWriterWins(z.iso.datetime({ precision: 0 })),
+        remark: lastWriterWins(z.string()),
+      },
+    }),
+    row: entity({ fields: { name: lastWriterWins(z.string()), own: lastWriterWins(), sold: counter() } }),
     hit: entity({ fields: { count: counter() } }),
   },
 });
@@ -543,6 +552,141 @@ describe('atoll import --csv', () => {
   ])('rejects the header %s', async (header, message) => {
     const result = await importInto('card', `${header}\nh,1\n`, '--csv');
     expect(result).toMatchObject({ code: 2, err: expect.stringContaining(`error: ${message}`) });
+  });
+});
+
+describe('times in an import', () => {
+  it.each([
+    ['2022-05-24 21:53:30+01', '2022-05-24T20:53:30.000Z'],
+    ['2022-05-24 21:53:30.5+05:30', '2022-05-24T16:23:30.500Z'],
+    ['1900-01-01 00:00:00+00:19:32', '1899-12-31T23:40:28.000Z'],
+    ['2024-02-29T23:59:59.999999-03:30', '2024-03-01T03:29:59.999Z'],
+    ['0001-01-01T00:00:00Z', '0001-01-01T00:00:00.000Z'],
+  ])('stores %s as %s, and finds it unchanged in CSV and JSON', async (id, stored) => {
+    const csv = `id,at,until,remark\n${id},${id},${id},${id}\n`;
+    expect(await importInto('visit', csv, '--csv')).toMatchObject({ bad: [], out: summary(1, 0, 0, 0) });
+    expect(await valueOf('visit', id)).toMatchObject({ at: stored, until: stored, remark: id });
+    expect((await importInto('visit', csv, '--csv --update')).out).toEqual(summary(0, 0, 1, 0));
+    expect((await importInto('visit', [{ id, at: id, until: id }])).out).toEqual(summary(0, 0, 1, 0));
+  });
+
+  it.each([
+    '2022-05-24 21:53:30',
+    '2022-05-24',
+    'infinity',
+    '0044-03-15 12:00:00+00 BC',
+    '2023-02-29 12:00:00+00',
+    '2022-05-24 25:00:00+00',
+    '2022-05-24 12:00:00+01:60',
+    '9999-12-31 23:00:00-02',
+  ])('rejects %s, and shows the expected form', async (until) => {
+    expect((await importInto('visit', [{ id: 'bad', until }])).bad).toEqual([
+      `line 1: field "until": expected a valid time with a zone, such as 2022-05-24 21:53:30+01 or 2022-05-24T20:53:30Z, got "${until}"`,
+    ]);
+  });
+
+  it('keeps the form of a time in an export, and for a value schema that demands another form', async () => {
+    const value = { at: '2022-05-24T21:53:30.123456+01:00', until: '2022-05-24T21:53:30Z' };
+    const second = '2022-05-24T21:53:30Z';
+    await importInto('visit', [
+      { id: 'exported', value },
+      { id: 'second', second },
+    ]);
+    expect(await valueOf('visit', 'exported')).toMatchObject(value);
+    expect(await valueOf('visit', 'second')).toMatchObject({ second });
+  });
+});
+
+describe('the errors of an import', () => {
+  it('are grouped although their values differ, and the rejected file has every line', async () => {
+    const lines = numbers(600).map((at): Json => {
+      const text = `${'long'.repeat(6 + at)} "${at}"`;
+      return at % 2 === 0 ? { id: `e${at}`, title: text } : { id: `e${at}`, votes: [text] };
+    });
+    const { bad, err } = await importInto('card', lines);
+    expect(bad.map((line) => line.split(':')[0])).toEqual(numbers(6).map((at) => `line ${at + 1}`));
+    expect(bad[0]).toMatch(/^line 1: field "title": Too big.*, got "(long){6} \\"0\\""$/);
+    expect(err).toContain(`297 more like ${bad[0]}\n297 more like ${bad[1]}\n`);
+    expect(readFileSync(rejectedPath, 'utf8')).toBe(jsonLines(lines));
+  });
+
+  it('are only counted after 100 groups', async () => {
+    const lines = numbers(130).map((at) => ({ id: 'e', [`key${at}`]: 1 }));
+    const { bad, err } = await importInto('card', lines);
+    expect([bad.length, err]).toEqual([100, expect.stringContaining('30 more with other errors')]);
+  });
+});
+
+describe('atoll import --mirror', () => {
+  const header = 'id,name,sold\n';
+  const mirror = (rows: string, flags: string) => importInto('row', rows, `--csv --mirror ${flags}`);
+  const exported = async () => (await atoll(['export', 'row'])).out;
+  let before: string;
+  beforeEach(async () => {
+    const lines = ['a', 'b', 'c'].map((id) => ({ id, name: id, own: id, sold: 1 }));
+    expect(await importInto('row', lines, '--mirror --apply --expect-rows 3')).toMatchObject({ code: 0 });
+    before = await exported();
+  });
+
+  it('clears empty cells, keeps other columns, and deletes the entities that the input does not have', async () => {
+    const run = (flags: string) =>
+      mirror('id,name,sold,own\na,,,x\nb,b,1,x\nd,d,4,x\n', `--ignore own ${flags}`);
+    const result = {
+      code: 0,
+      out: expect.stringContaining('1 created, 1 changed, 1 unchanged, 0 rejected; 1 deleted'),
+    };
+    expect(await run('')).toMatchObject(result);
+    expect(await exported()).toBe(before);
+    expect(await run('--apply --expect-rows 3')).toMatchObject(result);
+    expect(await Promise.all(['a', 'c', 'd'].map((id) => valueOf('row', id)))).toEqual([
+      { name: null, own: 'a', sold: 0 },
+      null,
+      { name: 'd', own: null, sold: 4 },
+    ]);
+    expect((await run('--apply --expect-rows 3')).out).toContain('3 unchanged, 0 rejected; 0 deleted');
+  });
+
+  it('is not needed to clear a field: --update also does so', async () => {
+    expect((await importInto('row', `${header}a,,1\n`, '--csv --update')).out).toEqual(summary(0, 1, 0, 0));
+    expect(await valueOf('row', 'a')).toMatchObject({ name: null });
+  });
+
+  it.each([
+    ['too few rows', `${header}a,a,1\n`, '--expect-rows 2', 1, '--expect-rows is 2, but the input has 1'],
+    ['too many rows', `${header}a,a,1\n`, '--expect-rows 0', 1, '--expect-rows is 0, but the input has 1'],
+    ['a rejected line', `${header}a,a,1\nb,b,many\n`, '--expect-rows 2', 1, 'a line was rejected'],
+    ['a repeated id', `${header}a,a,1\na,b,1\n`, '--expect-rows 2', 1, 'line 3: an earlier line also has'],
+    ['a broken row', `${header}a,a,1\nb,b`, '--expect-rows 1', 1, 'expected 3 cells'],
+    ['an empty input', '', '--expect-rows 0', 1, 'the input is empty'],
+    ['no expected number', header, '', 2, '--apply needs --expect-rows'],
+    ['--existing', header, '--expect-rows 0 --existing', 2, 'leave out --existing'],
+  ])('deletes nothing with %s', async (_, rows, flags, code, message) => {
+    expect(await mirror(rows, `--apply ${flags}`)).toMatchObject({
+      code,
+      err: expect.stringContaining(message),
+    });
+    expect(await exported()).toBe(before);
+  });
+
+  it('rejects --expect-rows without --mirror, which would check nothing', async () => {
+    expect(await importInto('row', header, '--csv --expect-rows 5')).toMatchObject({ code: 2 });
+  });
+
+  it('deletes more than a page, also the entities of another region, and waits for them', async () => {
+    const { servers, eu } = deployment;
+    await converge();
+    servers.cut();
+    await importInto(
+      'row',
+      numbers(1_100).map((id) => ({ id })),
+      '--alone',
+      eu,
+    );
+    expect((await mirror(header, '--apply --expect-rows 0 --max-wait 100')).code).toBe(5);
+    expect(await exported()).toBe(before);
+    servers.heal();
+    expect((await mirror(header, '--apply --expect-rows 0')).out).toContain('; 1103 deleted');
+    expect(await exported()).toBe('');
   });
 });
 

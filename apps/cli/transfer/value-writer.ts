@@ -13,8 +13,10 @@ import { newMutationId, RequestRejected } from '@atoll/client';
 import type { CallOptions, RegionClient } from '@atoll/client/admin';
 import { backoffMillis, isAboutBody, retryCall } from '@atoll/client/internal';
 import { chunksOf } from '@atoll/core/encoding/collections.js';
+import { isObject, type Json } from '@atoll/core/encoding/json.js';
 import { groupSizeMax } from '@atoll/core/events/event.js';
 import type { LeftField } from '@atoll/core/policies/steps-between.js';
+import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { describeLeft, difference, hasSplice, type Difference } from './difference.js';
 
 /** An entity and the value that it should get. */
@@ -326,12 +328,23 @@ function reject(job: Job, reason: string): void {
   };
 }
 
-/** Names the field of the operation that the problem is about. */
-function reasonOf({ detail, errors: [error] }: Problem, { changes }: Job): string {
+/** Names the field and the value of the operation that the problem is about. */
+function reasonOf({ code, detail, errors: [error] }: Problem, { changes }: Job): string {
   // Only a dry run sends several changes of a job.
   const [, position = 0] = /^\/entities\/\d+\/changes\/(\d+)/.exec(error?.path ?? '') ?? [];
   const [, index] = /\/operations\/(\d+)/.exec(error?.path ?? '') ?? [];
-  const field = changes[Number(position)]?.operations?.[Number(index)]?.field;
-  if (error === undefined || field === undefined) return detail;
-  return describeLeft({ field, reason: error.detail.replace(`Field '${field}': `, '') });
+  const operation = changes[Number(position)]?.operations?.[Number(index)];
+  if (error === undefined || operation === undefined) return detail;
+  const { field } = operation;
+  const reason = error.detail.replace(`Field '${field}': `, '');
+  const value = code === 'invalid_value' ? argumentOf(operation as JsonObject) : null;
+  return describeLeft({
+    field,
+    reason: value === null ? reason : `${reason.replace(/\.$/, '')}, got ${excerpt(value)}`,
+  });
+}
+
+/** The value that a value schema checks; `null` if the operation has none. */
+function argumentOf({ value, element, then }: JsonObject): Json {
+  return isObject(then) ? argumentOf(then) : (value ?? element ?? null);
 }
