@@ -85,8 +85,8 @@ export const feedClientsMax = 256;
 export const feedHeartbeatMillis = 1_000;
 /** The client ends a feed that has sent nothing for this time. */
 export const feedSilenceMillisMax = 5 * feedHeartbeatMillis;
-/** Larger values are left out of gRPC notifications. Clients receive messages of up to 4 MiB by default. */
-export const feedValueBytesMax = 3 * 1024 * 1024;
+/** Larger values are left out of gRPC notifications, and of responses to writes. gRPC clients receive messages of up to 4 MiB by default. */
+export const sentValueBytesMax = 3 * 1024 * 1024;
 /** Unsent bytes of one gRPC feed. A single larger notification may exceed it. */
 export const feedBufferBytesMax = 256 * 1024;
 /** A feed is closed if its client reads nothing for this long. The client resumes from its last position. */

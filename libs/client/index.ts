@@ -12,7 +12,7 @@ export { newMutationId } from './mutation-id.js';
 export { topicOf, type PublishedEvent } from './published-event.js';
 export type { RetryableRequest } from './request-ids.js';
 export type { BatchOutcome } from './session/batch.js';
-export type { Written } from './session/changes.js';
+export type { Written, WrittenValue } from './session/changes.js';
 export type { Changed, EntityApi, Restored } from './session/entities.js';
 export type { ListSnapshot, LiveList } from './session/followed-query.js';
 export type { StrongInput } from './session/guard.js';

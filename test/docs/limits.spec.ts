@@ -50,7 +50,7 @@ const constants: Readonly<Record<string, string>> = {
   'Conflicts shown in a read': 'engine/ports/conflicts placesPerReadMax',
   'Feeds of a process': 'api/limits feedClientsMax',
   'Pause of the reader of a feed': 'api/limits feedStallMillisMax',
-  'Value in a gRPC feed': 'api/limits feedValueBytesMax',
+  'Value in a gRPC feed': 'api/limits sentValueBytesMax',
   'Value in a published record': 'schema/events valueBytesDefault',
   'Highest `valueBytesMax`': 'schema/events valueBytesLimit',
   'Pending changes of an entity': 'client/live/entity/entity pendingMax',

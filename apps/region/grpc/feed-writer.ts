@@ -1,5 +1,5 @@
 import type { ServerWritableStream } from '@grpc/grpc-js';
-import { feedBufferBytesMax, feedValueBytesMax } from '@atoll/api/limits.js';
+import { feedBufferBytesMax, sentValueBytesMax } from '@atoll/api/limits.js';
 
 export interface NotificationMessage {
   readonly valueJson: string;
@@ -27,7 +27,7 @@ export class FeedWriter {
     const { call } = this;
     if (call.cancelled || call.destroyed) return Promise.resolve();
     // A client with default limits cannot receive such a value, and would fail at the same notification for ever.
-    const valueOmitted = Buffer.byteLength(notification.valueJson) > feedValueBytesMax;
+    const valueOmitted = Buffer.byteLength(notification.valueJson) > sentValueBytesMax;
     const message = valueOmitted ? { ...notification, valueJson: '', valueOmitted } : notification;
     const bytes = notificationBytes + message.valueJson.length + (message.event?.dataJson.length ?? 0);
     this.pendingBytes += bytes;

@@ -35,11 +35,9 @@ import type { RequestHeaderName } from './request-headers.js';
 /** As many as a type can declare. */
 const selectedFieldsMax = 256;
 
-const select = z
-  .array(text(fieldNameLengthMax))
-  .max(selectedFieldsMax)
-  .optional()
-  .meta({ description: 'The fields that each value has. Default: all' });
+export const fieldNames = z.array(text(fieldNameLengthMax)).max(selectedFieldsMax);
+
+const select = fieldNames.optional().meta({ description: 'The fields that each value has. Default: all' });
 
 const selectParameter = text(selectedFieldsMax * (fieldNameLengthMax + 1))
   .refine(isWellFormed, badText)
@@ -232,7 +230,7 @@ const entity = z
   })
   .meta({ id: 'Entity' });
 
-const listed = entity
+export const listed = entity
   .omit({ region: true, session: true })
   .extend({
     value: z

@@ -29,6 +29,7 @@ import {
   version,
 } from './common.js';
 import type { OperationTable } from './definition.js';
+import { fieldNames, listed } from './entities.js';
 import type { RequestHeaderName } from './request-headers.js';
 
 const writeId = text(mutationIdLengthMax).min(1).refine(isWellFormed, badText);
@@ -79,6 +80,12 @@ const changeRequest = z
     observed: sentVersion.optional(),
     restoring,
     note: sentNote.optional(),
+    returning: z
+      .union([z.boolean(), fieldNames], { error: 'It must be true, false or an array of field names.' })
+      .optional()
+      .meta({
+        description: 'The response has `entity`, with all fields or with these. A retry can ask for others',
+      }),
     ...annotations,
   })
   .meta({
@@ -176,6 +183,10 @@ const write = z
     confirmed: z.array(z.string()).meta({
       description:
         'Other regions that have confirmed the write; complete only up to what `Atoll-Acks` asked for',
+    }),
+    entity: listed.optional().meta({
+      description:
+        'Only with `returning`: a read after the write, which can show later writes too. Absent if that read failed, or if the value is too large',
     }),
     epoch,
     region,

@@ -5,10 +5,11 @@ import { isObject, propertyOf, type Json, type JsonObject } from '@atoll/core/en
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { needsResolution } from '@atoll/core/policies/resolve-operation.js';
 import { pathOfExistence } from '@atoll/core/sessions/conditions.js';
-import type { EntityOperation, EntityUpdate, EventInput, NewEntity } from '@atoll/schema';
+import type { EntityOperation, EntityUpdate, EntityValue, EventInput, NewEntity } from '@atoll/schema';
 import { AtollError, invalidRequest, RequestRejected } from '../errors.js';
 import { checkedOptions, checkConditions, requiredVersion, type Inputs } from './guard.js';
 import { operationsOf } from './operations-of.js';
+import type { FieldList, Selected } from './selection.js';
 import type { SessionContext } from './session-context.js';
 
 export type Operations<E> = EntityOperation<E> | readonly EntityOperation<E>[];
@@ -98,6 +99,29 @@ export interface Written {
   readonly replayed: boolean;
   readonly region: string;
 }
+
+/** The result of a write with `returning`. It can be the `basedOn` or `ifUnchanged` of the next write, like a read. */
+export interface WrittenValue<E> extends Written {
+  /**
+   * The entity after the change, and after any later changes. `null` if it does not exist. `undefined` if the region made the change,
+   * but could not return the value: read it then.
+   */
+  readonly value: EntityValue<E> | null | undefined;
+  /** Version of `value`. If that is `undefined`, the version after the change. */
+  readonly version: string;
+  /** True if the region does not have everything yet that this session has seen. */
+  readonly syncing: boolean;
+}
+
+export type ReturnedFields<E> = boolean | FieldList<E>;
+
+export interface Returning<R> {
+  /** The result has the `value` of the entity: `true` for all fields, or their names. */
+  readonly returning?: R;
+}
+
+/** The result of a write whose option `returning` has the type `R`. */
+export type WrittenWith<E, R> = R extends false | undefined ? Written : WrittenValue<Selected<E, R>>;
 
 export interface EncodedChange extends TransactionChange {
   readonly kind: 'update' | 'delete';

@@ -20,8 +20,12 @@ import {
   type Note,
   type Operations,
   type Restoring,
+  type ReturnedFields,
+  type Returning,
   type WaitOptions,
   type Written,
+  type WrittenValue,
+  type WrittenWith,
 } from './changes.js';
 import { followChanges } from '../feeds/follow-changes.js';
 import { FollowedQuery, type LiveList } from './followed-query.js';
@@ -198,15 +202,23 @@ export interface EntityApi<E, All = unknown> {
    * Creates the entity, or fails with `precondition_failed` if it exists. Two regions can both create an entity of an eventual
    * type, which is then merged; of a strong type, only one creates it.
    */
-  create(id: string, fields: NewEntity<E>, options?: CreateOptions<E>): Promise<Written>;
+  create<const R extends ReturnedFields<E> = undefined>(
+    id: string,
+    fields: NewEntity<E>,
+    options?: CreateOptions<E> & Returning<R>,
+  ): Promise<WrittenWith<E, R>>;
   /** Changes all these fields, or none (`docs/guides/writing.md`). Creates the entity if it does not exist, unless there is no field to write. */
-  update<B extends Basis | undefined = undefined>(
+  update<B extends Basis | undefined = undefined, const R extends ReturnedFields<E> = undefined>(
     id: string,
     fields: EntityUpdate<E, NoInfer<B>>,
-    options?: ChangeOptions<E, B>,
-  ): Promise<Written>;
+    options?: ChangeOptions<E, B> & Returning<R>,
+  ): Promise<WrittenWith<E, R>>;
   /** As `update`, with the operations of the API: for tools, and for several operations on one field in an order of your own. */
-  change(id: string, operations: Operations<E>, options?: ChangeOptions<E>): Promise<Written>;
+  change<const R extends ReturnedFields<E> = undefined>(
+    id: string,
+    operations: Operations<E>,
+    options?: ChangeOptions<E> & Returning<R>,
+  ): Promise<WrittenWith<E, R>>;
   /** Deletes the entity. Its history stays. `onDelete` of the type decides the effect of concurrent changes. */
   delete(id: string, options?: DeleteOptions<E>): Promise<Written>;
   /**
@@ -236,9 +248,21 @@ export interface GuardedEntityApi<E, All = unknown> extends Omit<
   EntityApi<E, All>,
   'create' | 'update' | 'change' | 'delete'
 > {
-  create(id: string, fields: NewEntity<E>, options: CreateOptions<E> & Inputs): Promise<Written>;
-  update(id: string, fields: EntityUpdate<E, Basis>, options: ChangeOptions<E> & Inputs): Promise<Written>;
-  change(id: string, operations: Operations<E>, options: ChangeOptions<E> & Inputs): Promise<Written>;
+  create<const R extends ReturnedFields<E> = undefined>(
+    id: string,
+    fields: NewEntity<E>,
+    options: CreateOptions<E> & Inputs & Returning<R>,
+  ): Promise<WrittenWith<E, R>>;
+  update<const R extends ReturnedFields<E> = undefined>(
+    id: string,
+    fields: EntityUpdate<E, Basis>,
+    options: ChangeOptions<E> & Inputs & Returning<R>,
+  ): Promise<WrittenWith<E, R>>;
+  change<const R extends ReturnedFields<E> = undefined>(
+    id: string,
+    operations: Operations<E>,
+    options: ChangeOptions<E> & Inputs & Returning<R>,
+  ): Promise<WrittenWith<E, R>>;
   delete(id: string, options: DeleteOptions<E> & Inputs): Promise<Written>;
 }
 
@@ -373,20 +397,28 @@ export class Entities<E> implements EntityApi<E> {
     });
   }
 
-  async create(id: string, fields: NewEntity<E>, options: CreateOptions<E> = {}): Promise<Written> {
-    return this.write({ ...checkedOptions(options), type: this.type, id, create: fields });
+  async create<R extends ReturnedFields<E>>(
+    id: string,
+    fields: NewEntity<E>,
+    options: CreateOptions<E> & Returning<R> = {},
+  ): Promise<WrittenWith<E, R>> {
+    return this.writeReturning({ ...checkedOptions(options), type: this.type, id, create: fields });
   }
 
-  async update(
+  async update<R extends ReturnedFields<E>>(
     id: string,
     fields: unknown,
-    options: ChangeOptions<E, Basis | undefined> = {},
-  ): Promise<Written> {
-    return this.write({ ...checkedOptions(options), type: this.type, id, update: fields });
+    options: ChangeOptions<E, Basis | undefined> & Returning<R> = {},
+  ): Promise<WrittenWith<E, R>> {
+    return this.writeReturning({ ...checkedOptions(options), type: this.type, id, update: fields });
   }
 
-  async change(id: string, operations: Operations<E>, options: ChangeOptions<E> = {}): Promise<Written> {
-    return this.write({ ...checkedOptions(options), type: this.type, id, change: operations });
+  async change<R extends ReturnedFields<E>>(
+    id: string,
+    operations: Operations<E>,
+    options: ChangeOptions<E> & Returning<R> = {},
+  ): Promise<WrittenWith<E, R>> {
+    return this.writeReturning({ ...checkedOptions(options), type: this.type, id, change: operations });
   }
 
   async delete(id: string, options: DeleteOptions<E> = {}): Promise<Written> {
@@ -502,19 +534,27 @@ export class Entities<E> implements EntityApi<E> {
     return { ...written, left: plan.left };
   }
 
+  private writeReturning<R extends ReturnedFields<E>>({
+    returning,
+    ...change
+  }: AnyChange & WaitOptions & Returning<R>): Promise<WrittenWith<E, R>> {
+    return this.write(change, { returning }) as Promise<WrittenWith<E, R>>;
+  }
+
   private async write(
     { consistency, acks, maxWaitMillis, ...change }: AnyChange & WaitOptions,
     given: {
       readonly mutationId?: string | undefined;
       readonly region?: string | undefined;
       readonly conditions?: JsonObject | undefined;
+      readonly returning?: ReturnedFields<E>;
     } = {},
-  ): Promise<Written> {
+  ): Promise<Written | WrittenValue<E>> {
     const { context } = this;
     const { note } = change;
     const encoded = encodeChange(change);
     const { type, id, ifMatch, ifNoneMatch, ...body } = encoded;
-    const onlyRegion = given.region;
+    const { region: onlyRegion, returning } = given;
     const reservedIn = regionOfReservation(body.operations);
     let { mutationId } = given;
     let step: WriteStep | undefined;
@@ -530,11 +570,15 @@ export class Entities<E> implements EntityApi<E> {
         { consistency, acks, maxWaitMillis, onlyRegion, reservedIn },
         (region, call) => {
           const options = { ...call, mutationId, ifMatch, ifNoneMatch, conditions: given.conditions };
-          return region.change({ type, id }, { ...body, note }, options);
+          return region.change({ type, id }, { ...body, note, returning }, options);
         },
       );
-      context.seenOf(type).noteWrite({ id, version: result.version });
-      return writtenOf(result);
+      const { entity, syncing } = result;
+      if (entity) context.seenOf(type).noteRead(entity, Array.isArray(returning) ? returning : undefined);
+      else context.seenOf(type).noteWrite({ id, version: result.version });
+      if (!returning) return writtenOf(result);
+      const value = entity?.value as WrittenValue<E>['value'];
+      return { ...writtenOf(result), value, version: (entity ?? result).version, syncing };
     } catch (error) {
       step?.failed(error);
       throw explainRejection([change], error);

@@ -177,16 +177,16 @@ export class SessionContext {
     type: string,
     options: SendOptions,
     request: Attempt<T>,
-  ): Promise<T> {
+  ): Promise<T & { readonly syncing: boolean }> {
     const attempts = new WriteAttempts(this.canBeRetried);
     try {
-      const { result } = await this.send(type, options, (region, call) =>
+      const { result, syncing } = await this.send(type, options, (region, call) =>
         request(region, call).catch((error: unknown) => {
           attempts.failed(region.region, error);
           throw error;
         }),
       );
-      return result;
+      return { ...result, syncing };
     } catch (error) {
       throw error instanceof AtollError ? attempts.errorFor(error) : error;
     }

@@ -169,7 +169,12 @@ const requests: Partial<Record<OperationName, () => ApiRequest[] | Promise<ApiRe
   },
   ListChangedEntities: () => [{ path: type, body: { since: '2000-01-01T00:00:00Z' } }],
   GetHistory: () => [{ path: cart('met') }, { path: cart('met'), query: { limit: 1 } }],
-  ChangeEntity: () => [{ path: cart('changed'), body: { ...view, note: 'seen' }, headers: once('change') }],
+  ChangeEntity: () =>
+    [undefined, true, ['coupon']].map((returning) => ({
+      path: cart('changed'),
+      body: { ...view, note: 'seen', returning },
+      headers: once('change'),
+    })),
   PatchEntity: () => [{ path: cart('patched'), body: { coupon: { a: [1, null] } }, headers: once('patch') }],
   DeleteEntity: () => [{ path: account('deleted'), headers: once('delete') }],
   Batch: () => {

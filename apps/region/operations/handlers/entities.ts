@@ -183,14 +183,14 @@ async function query(
 type Select = readonly string[] | undefined;
 
 /** @param given in a URL, a string with commas @throws OperatingError unknown_field */
-function readSelect(type: EntityType, given: Select | string): Select {
+export function readSelect(type: EntityType, given: Select | string, path = '/select'): Select {
   const isInUrl = typeof given === 'string';
   const names = isInUrl ? given.split(',').filter((name) => name !== '') : given;
   const unknown = names?.find((name) => !type.fields.has(name));
   if (unknown === undefined) return names && [...new Set(names)].sort();
   const [code, detail] = ['unknown_field', unknownField(type, unknown)] as const;
   throw new OperatingError(code, detail, {
-    fields: [{ path: isInUrl ? '/query/select' : '/select', code, detail }],
+    fields: [{ path: isInUrl ? '/query/select' : path, code, detail }],
   });
 }
 
@@ -304,7 +304,7 @@ function textDifferences(
   return Object.fromEntries(differences);
 }
 
-function listedEntity(context: ApiContext, outcome: ReadOutcome, select: Select): ListedEntity {
+export function listedEntity(context: ApiContext, outcome: ReadOutcome, select: Select): ListedEntity {
   const { entity, value, seen, conflicts, quarantined, stalenessMillis: stalenessMs } = outcome;
   const selected =
     value && select ? Object.fromEntries(select.map((name) => [name, value[name] ?? null])) : value;

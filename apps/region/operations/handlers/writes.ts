@@ -1,4 +1,4 @@
-import { batchTokensMax } from '@atoll/api/limits.js';
+import { batchTokensMax, sentValueBytesMax } from '@atoll/api/limits.js';
 import type { writeOperations } from '@atoll/api/operations/writes.js';
 import type { BatchOutcome, Change, DryRunResult, TransactionResult, WriteResult } from '@atoll/api/types.js';
 import { problemOf, type Problem } from '@atoll/api/problem.js';
@@ -21,7 +21,7 @@ import { hasPermission } from '../../access/permissions.js';
 import type { ApiContext } from '../api-context.js';
 import type { Call, Handlers } from '../call.js';
 import { requirePermission } from '../check-permissions.js';
-import { assertKnownType, assertType } from './entities.js';
+import { assertKnownType, assertType, listedEntity, readSelect } from './entities.js';
 import { handleCommand } from './merged-value.js';
 import { escapePointer } from '../parse-json-body.js';
 import { readConditions, readMutationId, readPrecondition, type RequestContext } from '../request-context.js';
@@ -50,7 +50,16 @@ export function writeHandlers(context: ApiContext): Handlers<keyof typeof writeO
 
   return {
     async ChangeEntity({ request, path: entity, body }) {
-      return submitOne(request, { entity, ...readChange(body, request) });
+      const command = { entity, ...readChange(body, request) };
+      const { returning } = body;
+      if (!returning) return submitOne(request, command);
+      // The permission `write` includes `read`.
+      const type = assertType(context, entity.type);
+      const select = returning === true ? undefined : readSelect(type, returning, '/returning');
+      const deadline = performance.now() + request.maxWaitMillis;
+      const written = await submitOne(request, command);
+      const maxWaitMillis = Math.max(0, deadline - performance.now());
+      return withEntity(context, { ...request, maxWaitMillis }, written, select);
     },
 
     async PatchEntity({ request, path: entity, body: fields }) {
@@ -234,6 +243,29 @@ function writeResult(context: ApiContext, entity: EntityRef, outcome: WriteOutco
   const { session } = outcome;
   const body = writeResponse(context, entity, outcome, session);
   return { body, version: body.version, session };
+}
+
+/** Adds a read in the session of the write. The write is stored, so a failure only leaves `entity` out. */
+async function withEntity(
+  context: ApiContext,
+  request: RequestContext,
+  written: Result<WriteResult>,
+  select: readonly string[] | undefined,
+): Promise<Result<WriteResult>> {
+  const { type, id, session: sessionOfWrite } = written.body;
+  const level = { kind: request.level.kind === 'causal' ? 'causal' : 'session' } as const;
+  const options = { level, session: sessionOfWrite, maxWaitMillis: request.maxWaitMillis };
+  try {
+    const outcome = await context.service.reader.read({ type, id }, options);
+    const entity = listedEntity(context, outcome, select);
+    if (Buffer.byteLength(JSON.stringify(entity.value)) > sentValueBytesMax) return written;
+    const { session } = outcome;
+    return { ...written, body: { ...written.body, entity, session }, session };
+  } catch (error) {
+    // Reports an unexpected error.
+    toAtollError(error, context.report);
+    return written;
+  }
 }
 
 function writeResponse(
