@@ -6,9 +6,10 @@ import { runInThisContext } from 'node:vm';
 import ts from 'typescript';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import * as zod from 'zod';
+import { pageSizeDefault } from '@atoll/api/limits.js';
 import type { Json } from '@atoll/api/types.js';
 import { buildCli } from '@atoll/cli/cli.js';
-import { newMutationId, type Session } from '@atoll/client';
+import { newMutationId, type AtollClient, type Session } from '@atoll/client';
 import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { combineRegions } from '@atoll/client/internal';
 import * as atollSchema from '@atoll/schema';
@@ -243,6 +244,80 @@ it('the recipe "Remove a field" lets clients create entities while a required fi
   expect(entities.map(({ value, removed }) => ({ ...value, ...removed }))).toEqual(
     Array(8).fill({ name: 'x' }),
   );
+});
+
+describe('the recipe "Delete the children of a deleted entity"', () => {
+  type Handler = (local: AtollClient<Atoll>, record: unknown) => Promise<void>;
+  const { schema, onPost, onComment } = exportsOf<{ schema: Atoll; onPost: Handler; onComment: Handler }>(
+    blocksOf('docs/guides/events.md', 'Delete the children of a deleted entity', 'ts')[0]!,
+  );
+  const recordsOf = (region: Region, type: string) =>
+    servers.clusters.cluster(region).published.get(type) ?? [];
+
+  function write(region: Region, type: string, id: string, fields: Record<string, string>) {
+    const operations = Object.entries(fields).map(([field, value]) => ({ field, op: 'set', value }));
+    return at[region].change({ type, id }, { operations }, { mutationId: newMutationId(region) });
+  }
+
+  const deletePost = (id: string) => at.us.remove({ type: 'post', id }, { mutationId: newMutationId('us') });
+
+  /** Handles a topic from its beginning, once it has a record that matches. */
+  async function consume(region: Region, type: 'post' | 'comment', last: object): Promise<void> {
+    await expect.poll(() => recordsOf(region, type)).toContainEqual(expect.objectContaining(last));
+    const local = combineRegions<Atoll>([at[region]], { nearest: region });
+    for (const record of recordsOf(region, type))
+      await { post: onPost, comment: onComment }[type](local, record);
+  }
+
+  const commentsIn = async (region: Region) =>
+    (await at[region].list('comment', {})).entities.map(({ id }) => id);
+
+  beforeEach(async () => {
+    await start(schema);
+    await write('us', 'post', '1', { title: 'Plan' });
+  });
+
+  it('deletes all comments, also one that another region wrote during a partition', async () => {
+    for (let n = 0; n <= pageSizeDefault; n++) await write('us', 'comment', `old ${n}`, { post: '1' });
+    await write('us', 'post', '2', { title: 'Ship' });
+    await write('us', 'comment', 'other', { post: '2' });
+    await converged();
+
+    servers.cut();
+    await deletePost('1');
+    await consume('us', 'post', { type: 'deleted' });
+    expect(await commentsIn('us')).toEqual(['other']);
+    await write('eu', 'post', '1', { title: 'Edited' });
+    await write('eu', 'comment', 'old 0', { text: 'Edited' });
+    await write('eu', 'comment', 'late', { post: '1' });
+    servers.heal();
+    await converged();
+    expect(await commentsIn('us')).toEqual(['late', 'other']);
+
+    await consume('us', 'comment', { subject: 'late' });
+    await converged();
+    for (const region of regions) expect(await commentsIn(region)).toEqual(['other']);
+  });
+
+  it('keeps a comment whose post has not arrived yet', async () => {
+    servers.cut();
+    await write('us', 'post', '2', { title: 'Ship' });
+    await write('eu', 'comment', 'early', { post: '2' });
+    await consume('eu', 'comment', { subject: 'early' });
+    expect(await commentsIn('eu')).toEqual(['early']);
+  });
+
+  it('keeps the comments of a post that was created again, when a restart repeats the records', async () => {
+    await write('us', 'comment', 'old', { post: '1' });
+    await deletePost('1');
+    await consume('us', 'post', { type: 'deleted' });
+    await write('us', 'post', '1', { title: 'Again' });
+    await write('us', 'comment', 'new', { post: '1' });
+
+    await consume('us', 'post', { type: 'deleted' });
+    await consume('us', 'comment', { subject: 'new' });
+    expect(await commentsIn('us')).toEqual(['new']);
+  });
 });
 
 it('the cart of Dynamo keeps the items of concurrent carts, also a removed one', async () => {
