@@ -29,7 +29,11 @@ const schema = defineAtoll({
         topic: multiValue(z.string()),
         seats: boundedCounter({ min: 0 }),
       },
-      indexes: { byAuthor: { by: ['author'], orderBy: 'createdAt' }, byTitle: { orderBy: 'title' } },
+      indexes: {
+        byAuthor: { by: ['author'], orderBy: 'createdAt' },
+        byTitle: { orderBy: 'title' },
+        byTopic: { by: ['topic'] },
+      },
     }),
     payment: entity({
       fields: { payer: lastWriterWins(z.string(), { references: 'user' }) },
@@ -186,6 +190,9 @@ describe('a filter', { timeout: 120_000 }, () => {
       ),
     );
     expect(found).toEqual([1, 1, 0, 1, 0]);
+    const query = { in: { topic: ['tea', null] }, filter: { title: 'split' }, count: true } as const;
+    const { counts } = await session().article.query('byTopic', query);
+    expect(counts.map(({ count }) => count)).toEqual([1, 0]);
   });
 
   it.each([
@@ -220,6 +227,8 @@ describe('a filter', { timeout: 120_000 }, () => {
       entities: [{ id: 'r11099' }],
       next: null,
     });
+    const unused = { filter: { isRare: undefined }, count: true, limit: 0 } as const;
+    expect((await writer.row.query('byRank', unused)).count).toBe(10_000);
     await expect(writer.row.query('byRank', { ...rare, count: true })).rejects.toMatchObject({
       code: 'too_large',
     });
@@ -228,6 +237,25 @@ describe('a filter', { timeout: 120_000 }, () => {
     });
   });
 });
+
+it(
+  'a loop over 250 values keeps the rows of their requests for the next pages',
+  { timeout: 60_000 },
+  async () => {
+    const requests = recordRequests();
+    const all = await collect(
+      session().article.queryAll('byAuthor', {
+        in: { author: authors },
+        range: { gte: 2 },
+        select: ['createdAt'],
+      }),
+    );
+    expect(all.map(({ value }) => value.createdAt)).toEqual(
+      articles.slice(2).map(({ createdAt }) => createdAt),
+    );
+    expect(requests).toHaveLength(10);
+  },
+);
 
 it('a live list with a prefix shows a new entity', { timeout: 60_000 }, async () => {
   const { article } = client('us', { ...options, refreshMillis: 3_600_000 }).session();

@@ -36,6 +36,7 @@ import {
   selectionNames,
   type AnyQuery,
   type AnySelection,
+  type QueryLoop,
   type QueryOptions,
   type QueryPage,
 } from './queries.js';
@@ -266,7 +267,7 @@ export interface GuardedEntityApi<E, All = unknown> extends Omit<
   delete(id: string, options: DeleteOptions<E> & Inputs): Promise<Written>;
 }
 
-const filterNames = ['id', 'state', 'field', 'decision'] satisfies (keyof ConflictFilter<unknown>)[];
+const conflictFilterNames = ['id', 'state', 'field', 'decision'] satisfies (keyof ConflictFilter<unknown>)[];
 const readNames = [...readOptionNames, 'select'];
 
 /** The entities of all pages. @throws AtollError `invalid_request` for an option of a single page */
@@ -275,7 +276,9 @@ async function* allEntities<Entity>(
   readPage: (options: object) => Promise<Pick<Page, 'next'> & { readonly entities: readonly Entity[] }>,
 ): AsyncGenerator<Entity> {
   const { pageSize: limit, ...options } = checkedOptions(given as PageSize);
-  const wrong = ['limit', 'after', 'offset', 'count'].find((name) => name in options);
+  const wrong = ['limit', 'after', 'offset', 'count'].find(
+    (name) => Reflect.get(options, name) !== undefined,
+  );
   if (wrong)
     throw invalidRequest(
       `${wrong}: a loop over all entities has no such option; \`pageSize\` sets the size of its pages`,
@@ -361,20 +364,18 @@ export class Entities<E> implements EntityApi<E> {
   }
 
   query<Result>(index: string, query: unknown = {}): Promise<Result> {
-    const { context, type } = this;
-    const given = query as AnyQuery & AnyInclude;
-    const page = readIncluding(
-      context,
-      type,
-      given,
-      (rest) => queryIndex(context, { type, index }, rest),
-      ({ entities }) => entities,
-    );
-    return page as Promise<Result>;
+    return this.readPage(index, query) as Promise<Result>;
   }
 
   queryAll<Entity>(index: string, query: unknown = {}): AsyncIterableIterator<Entity> {
-    return allEntities(query, (page) => this.query(index, page));
+    const loop: QueryLoop = {};
+    return allEntities(query, (page) => this.readPage(index, page, loop)) as AsyncIterableIterator<Entity>;
+  }
+
+  private readPage(index: string, query: unknown, loop?: QueryLoop): Promise<QueryPage<E>> {
+    const { context, type } = this;
+    const read = (given: AnyQuery) => queryIndex<E>(context, { type, index }, given, loop);
+    return readIncluding(context, type, query as AnyQuery & AnyInclude, read, ({ entities }) => entities);
   }
 
   followQuery<Shown>(index: string, query: unknown = {}): LiveList<Shown> {
@@ -481,7 +482,10 @@ export class Entities<E> implements EntityApi<E> {
 
   async conflicts(query: ConflictFilter<E> & PageOptions = {}): Promise<ConflictPage<E>> {
     const { context, type } = this;
-    const { id, state, field, decision, after, limit, ...options } = checkedPageOptions(query, filterNames);
+    const { id, state, field, decision, after, limit, ...options } = checkedPageOptions(
+      query,
+      conflictFilterNames,
+    );
     if (id !== undefined) checkText('id', id);
     const page = { type, id, state, field, decision, after: after ?? undefined, limit };
     const { result, source } = await readInSession(

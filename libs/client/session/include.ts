@@ -1,9 +1,11 @@
 import type { EntityTypeDescription, Json } from '@atoll/api/types.js';
 import { isDotSegment } from '@atoll/api/limits.js';
+import { groupBy } from '@atoll/core/encoding/collections.js';
 import { isEntityRef } from '@atoll/core/events/event-codec.js';
 import type { EntityReferences } from '@atoll/schema';
-import { invalidRequest } from '../errors.js';
+import { AtollError, invalidRequest } from '../errors.js';
 import { checkedOptions } from './guard.js';
+import { isPlainObject } from './operations-of.js';
 import { readEntities, type Found, type Read, type ReadOptions } from './reads.js';
 import type { FieldList, Select, Selected } from './selection.js';
 import type { ClientContext, SessionContext } from './session-context.js';
@@ -70,16 +72,24 @@ export async function readIncluding<Options extends AnyInclude, Result extends o
   type: string,
   given: Options,
   read: (options: Omit<Options, 'include'>) => Promise<Result>,
-  entitiesOf: (result: Result) => readonly object[],
+  readsIn: (result: Result) => readonly object[],
 ): Promise<Result> {
   const { include, ...options } = checkedOptions(given);
   if (include === undefined) return read(options);
   const references = await referencesOf(context.client, type, include);
   const { select, consistency, maxWaitMillis } = options;
-  const added = select ? references.map(({ field }) => field).filter((field) => !select.includes(field)) : [];
+  if (select !== undefined && !Array.isArray(select))
+    throw invalidRequest('select: expected an array of fields');
+  const added = select
+    ? (references ?? []).map(({ field }) => field).filter((field) => !select.includes(field))
+    : [];
   const result = await read(select ? { ...options, select: [...select, ...added] } : options);
+  if (references === undefined)
+    throw new AtollError('unknown_type', `include: the region has not described the type ${type}`, {
+      retryable: true,
+    });
   // They change in place, because a copy of a strong read is none.
-  const reads = (entitiesOf(result) as AnyRead[]).map((one) =>
+  const reads = (readsIn(result) as AnyRead[]).map((one) =>
     Object.assign(one, { included: {} as Record<string, unknown> }),
   );
   // The other type may not be strong.
@@ -88,14 +98,21 @@ export async function readIncluding<Options extends AnyInclude, Result extends o
     ...(maxWaitMillis !== undefined && { maxWaitMillis }),
   };
 
-  for (const [target, fields] of Map.groupBy(references, (one) => one.type)) {
-    const idOf = ({ value }: AnyRead, field: string) => referencedId(target, value?.[field]);
+  for (const [target, fields] of groupBy(references, (one) => one.type)) {
+    const idOf = ({ value }: AnyRead, field: string) => referencedId(target, field, value?.[field]);
     const ids = new Set(reads.flatMap((one) => fields.flatMap(({ field }) => idOf(one, field) ?? [])));
     const names = fields.every((one) => one.select) ? fields.flatMap((one) => one.select ?? []) : undefined;
-    const found = await readEntities<never>(context, target, [...ids], {
-      ...level,
-      select: names && [...new Set(names)],
-    });
+    // As with a `select`, this read replaces no earlier one for `follow`: the row itself may be older.
+    const found = await readEntities<never>(
+      context,
+      target,
+      [...ids],
+      {
+        ...level,
+        select: names && [...new Set(names)],
+      },
+      [],
+    );
     const byId = new Map<string | undefined, AnyRead>(found.map((one) => [one.id, one]));
     for (const one of reads)
       for (const { field, select } of fields) {
@@ -116,8 +133,10 @@ function picked(value: Readonly<Record<string, Json>>, select: Names): object {
     : value;
 }
 
-/** `undefined` for a value that no entity can have as its id. */
-function referencedId(type: string, value: Json | undefined): string | undefined {
+/** `undefined` for a value that no entity can have as its id. @throws AtollError `invalid_request` for an array or an object */
+function referencedId(type: string, field: string, value: Json | undefined): string | undefined {
+  if (typeof value === 'object' && value !== null)
+    throw invalidRequest(`include: the field ${field} must hold one id, not an array or an object`);
   const id = Number.isSafeInteger(value) ? (value as number).toString() : value;
   return typeof id === 'string' && id !== '' && !isDotSegment(id) && isEntityRef({ type, id })
     ? id
@@ -146,15 +165,17 @@ async function referencesOf(
     described.set(client, { types, untilMillis: failover.clock.monotonicMillis() + refreshMillis });
   }
   // The read then fails, and says whether the type is unknown or forbidden.
-  if (!types.some(({ name }) => name === type)) return [];
+  if (!types.some(({ name }) => name === type)) return undefined;
   return wanted.map(([field, how]) => {
     const target = targetIn(types, field);
     if (target === undefined)
       throw invalidRequest(`include: ${type}.${field} is not a field with \`references\``);
+    if (how !== true && !isPlainObject(how))
+      throw invalidRequest(`include: ${field} must be true, or have a select`);
     return {
       field,
       type: target,
-      select: how === true ? undefined : checkedOptions(how ?? {}, ['select']).select,
+      select: how === true ? undefined : checkedOptions(how as Select<Names>, ['select']).select,
     };
   });
 }

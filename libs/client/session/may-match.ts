@@ -3,7 +3,10 @@ import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { isInRange, keysOf } from '@atoll/core/entity/index-definition.js';
 import type { KeyShape } from '@atoll/core/policies/policy-definition.js';
 
-const shapes: readonly KeyShape[] = ['value', 'siblings', 'elements', 'bounded'];
+const shapes: Readonly<Record<'by' | 'orderBy', readonly KeyShape[]>> = {
+  by: ['value', 'siblings', 'elements'],
+  orderBy: ['value', 'bounded'],
+};
 
 /**
  * False only if a query cannot return an entity with this value.
@@ -16,16 +19,16 @@ export function mayMatch(
   orderBy?: string,
 ): boolean {
   const hasKey = (name: string, isWanted: (key: Json) => boolean): boolean =>
-    keysInAnyShape(value[name]).some(isWanted);
+    keysInAnyShape(value[name], 'by').some(isWanted);
   for (const [name, wanted] of Object.entries(where ?? {}))
     if (!hasKey(name, (key) => sameValue(key, wanted))) return false;
   for (const [name, list] of Object.entries(lists ?? {}))
     if (!hasKey(name, (key) => list.some((wanted) => sameValue(key, wanted)))) return false;
   if (!range || orderBy === undefined) return true;
-  return keysInAnyShape(value[orderBy]).some((key) => isInRange(key, range));
+  return keysInAnyShape(value[orderBy], 'orderBy').some((key) => isInRange(key, range));
 }
 
 /** The client does not know the policies of the fields, so it looks for the keys of a value in every shape. */
-export function keysInAnyShape(value: Json | undefined): readonly Json[] {
-  return shapes.flatMap((shape) => keysOf({ shape, missing: null }, value));
+export function keysInAnyShape(value: Json | undefined, use: keyof typeof shapes): readonly Json[] {
+  return shapes[use].flatMap((shape) => keysOf({ shape, missing: null }, value));
 }

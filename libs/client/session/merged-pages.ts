@@ -1,5 +1,6 @@
-import { inValuesMax, pageSizeMax, scannedPerMatch } from '@atoll/api/limits.js';
+import { inValuesMax, pageSizeMax } from '@atoll/api/limits.js';
 import type * as api from '@atoll/api/types.js';
+import { assert } from '@atoll/core/encoding/assert.js';
 import { chunksOf } from '@atoll/core/encoding/collections.js';
 
 /** The entities that one call reads to fill a page, to skip or to count, for each part of its query. */
@@ -8,19 +9,24 @@ export const scanBudget = 10_000;
 /** Requests of one call that are in flight at a time. */
 const concurrentPartsMax = 8;
 
-/** The response to one request. */
-export interface Response {
-  readonly result: api.QueryPage;
-  readonly syncing: boolean;
-}
+/** Each further request of a part with a filter has so many times the limit. */
+const limitGrowth = 4;
 
-export interface Row extends Response {
+/** Sends one request. */
+export type Send = (
+  query: api.EntityQuery,
+) => Promise<{ readonly result: api.QueryPage; readonly syncing: boolean }>;
+
+interface Row {
   readonly entity: api.ListedEntity;
+  /** The rest of the response that had it. */
+  readonly page: Omit<api.QueryPage, 'entities'>;
+  readonly syncing: boolean;
   /** The `after` that continues behind it. */
   readonly position: string;
 }
 
-export interface MergedPage {
+interface MergedPage {
   readonly rows: readonly Row[];
   readonly next: string | null;
 }
@@ -43,60 +49,80 @@ export function partsOf(query: api.EntityQuery): readonly api.EntityQuery[] {
 }
 
 /**
- * Reads the first `rowsMax` entities of a query, from the pages of its parts.
- *
- * Nothing is known about a part behind its `next`, so the page ends at the least `next` of all parts:
+ * The pages of a query, from those of its parts. Nothing is known about a part behind its `next`, so a page ends at the least `next`
+ * of all parts. The rows behind it are kept for the next page:
  *
  * ```
- * part 1:  a     d     next: e
- * part 2:    b c    f  g  next: g        page: a b c d, next: e
+ * part 1:  a     d       next: e
+ * part 2:    b c    f g  next: g        page: a b c d, next: e
  * ```
- *
- * @param isFilled whether parts are continued until the page is full, or one of them has used up `scanBudget`
  */
-export async function readMergedPage(
-  send: (query: api.EntityQuery) => Promise<Response>,
-  query: api.EntityQuery,
-  { rowsMax, isFilled }: { readonly rowsMax: number; readonly isFilled: boolean },
-): Promise<MergedPage> {
-  const sign = query.order === 'desc' ? -1 : 1;
-  const compare = (a: string, b: string): number => (a === b ? 0 : a < b ? -sign : sign);
-  const parts = partsOf(query).map((one): Part => ({
-    query: one,
-    requests: 0,
-    scanned: 0,
-    next: query.after,
-  }));
-  const found: Row[] = [];
+export class MergedPages {
+  private readonly parts: readonly Part[];
+  private rows: Row[] = [];
 
-  async function continuePart(part: Part): Promise<void> {
-    // A filter that needs a further request is selective. The region reads more for a higher limit.
-    const growth = query.filter ? scannedPerMatch ** part.requests : 1;
-    const limit = Math.min(pageSizeMax, rowsMax * growth);
-    const response = await send({ ...part.query, limit, after: part.next ?? undefined, withPositions: true });
-    const { entities, positions = [], next, scanned = entities.length } = response.result;
-    found.push(...entities.map((entity, at) => ({ ...response, entity, position: positions[at] ?? '' })));
-    part.requests += 1;
-    part.scanned += scanned;
-    part.next = next;
+  constructor(private readonly query: api.EntityQuery) {
+    this.parts = partsOf(query).map((one) => ({ query: one, requests: 0, scanned: 0, next: query.after }));
   }
 
-  // `follow` starts at the feed position of the first response, so no other request may read before it.
-  for (const part of parts.slice(0, 1)) await continuePart(part);
-  for (let due = parts.slice(1); ;) {
-    for (const some of chunksOf(due, concurrentPartsMax)) await Promise.all(some.map(continuePart));
-    const ids = new Set<string>();
-    const sorted = found
-      .sort((a, b) => compare(a.position, b.position))
-      .filter(({ entity }) => !ids.has(entity.id) && ids.add(entity.id));
-    const last = sorted[rowsMax - 1]?.position;
-    due = parts.filter(({ next }) => next !== null && (last === undefined || compare(next ?? '', last) < 0));
-    if (isFilled && due.length > 0 && due.every(({ scanned }) => scanned < scanBudget)) continue;
-    const [end = null] = parts.flatMap(({ next }) => next ?? []).sort(compare);
-    const complete = sorted.filter(({ position }) => end === null || compare(position, end) <= 0);
-    return {
-      rows: complete.slice(0, rowsMax),
-      next: complete.length > rowsMax ? (last ?? null) : end,
-    };
+  /**
+   * The next page, with at most `rowsMax` entities.
+   *
+   * @param fillsPage whether parts are continued until the page is full, or one of them has read `scanBudget` entities
+   */
+  async read(send: Send, rowsMax: number, fillsPage: boolean): Promise<MergedPage> {
+    const { parts } = this;
+    for (const part of parts) part.scanned = 0;
+    for (let isFirstRound = true; ; isFirstRound = false) {
+      const ids = new Set<string>();
+      const sorted = this.rows
+        .sort((a, b) => this.compare(a.position, b.position))
+        .filter(({ entity }) => !ids.has(entity.id) && ids.add(entity.id));
+      const last = sorted[rowsMax - 1]?.position;
+      const behind = parts.filter(
+        ({ next }) => next !== null && (last === undefined || this.compare(next ?? '', last) < 0),
+      );
+      const mayContinue = isFirstRound || (fillsPage && behind.every(({ scanned }) => scanned < scanBudget));
+      if (behind.length === 0 || !mayContinue) return this.takePage(sorted, rowsMax);
+      // `follow` starts at the feed position of the first response, so no other request may read before it.
+      const alone = behind[0]?.requests === 0 ? behind.splice(0, 1) : [];
+      for (const group of [alone, ...chunksOf(behind, concurrentPartsMax)])
+        await Promise.all(group.map((part) => this.continuePart(send, part, rowsMax)));
+    }
+  }
+
+  private async continuePart(send: Send, part: Part, rowsMax: number): Promise<void> {
+    // A filter that needs a further request is selective. The region reads more for a higher limit.
+    const growth = this.query.filter ? limitGrowth ** part.requests : 1;
+    const limit = Math.min(pageSizeMax, rowsMax * growth);
+    const { result, syncing } = await send({
+      ...part.query,
+      limit,
+      after: part.next ?? undefined,
+      withPositions: true,
+    });
+    const { entities, positions = [], ...page } = result;
+    for (const [at, entity] of entities.entries()) {
+      const position = positions[at];
+      assert(position !== undefined, 'a page has the position of each entity');
+      this.rows.push({ entity, position, page, syncing });
+    }
+    part.requests += 1;
+    part.scanned += page.scanned ?? entities.length;
+    part.next = page.next;
+  }
+
+  private takePage(sorted: readonly Row[], rowsMax: number): MergedPage {
+    const [end = null] = this.parts.flatMap(({ next }) => next ?? []).sort((a, b) => this.compare(a, b));
+    const complete = sorted.filter(({ position }) => end === null || this.compare(position, end) <= 0);
+    const rows = complete.slice(0, rowsMax);
+    const next = complete.length > rowsMax ? (rows.at(-1)?.position ?? null) : end;
+    this.rows = sorted.slice(rows.length);
+    return { rows, next };
+  }
+
+  private compare(a: string, b: string): number {
+    const sign = this.query.order === 'desc' ? -1 : 1;
+    return a === b ? 0 : a < b ? -sign : sign;
   }
 }

@@ -5,13 +5,15 @@ import type { EntityFilter } from '@atoll/schema';
 import { AtollError, invalidRequest } from '../errors.js';
 import type { CallOptions } from '../api-call.js';
 import type { RegionClient } from '../region-client.js';
+import { checkedOptions } from './guard.js';
 import { keysInAnyShape } from './may-match.js';
-import { partsOf, readMergedPage, scanBudget, type Response } from './merged-pages.js';
+import { MergedPages, partsOf, scanBudget, type Send } from './merged-pages.js';
 import {
   checkedPageOptions,
   readOf,
   type Consistency,
   type EntityPage,
+  type Found,
   type PageOptions,
   type ReadOptions,
 } from './reads.js';
@@ -68,32 +70,45 @@ export interface QueryPage<
 /** The options of `EntityApi.query` for any index, without `include`. */
 export type AnyQuery = AnySelection & Omit<QueryOptions<never>, 'filter'> & Pick<api.EntityQuery, 'filter'>;
 
+/** What a loop over all entities keeps from one page to the next. */
+export interface QueryLoop {
+  pages?: MergedPages;
+}
+
 export async function queryIndex<E>(
   context: SessionContext,
   { type, index }: { readonly type: string; readonly index: string },
   given: AnyQuery,
+  loop: QueryLoop = {},
 ): Promise<QueryPage<E>> {
   const known = [...selectionNames, 'filter', 'offset', 'count'];
-  const { consistency, maxWaitMillis, after, offset = 0, ...options } = checkedPageOptions(given, known);
-  const query = { ...options, index, after: after ?? undefined };
-  const send = (request: api.EntityQuery): Promise<Response> =>
+  const {
+    consistency,
+    maxWaitMillis,
+    after,
+    offset = 0,
+    filter = {},
+    ...options
+  } = checkedPageOptions(given, known);
+  // A form often sends all its fields, and leaves the unused ones undefined.
+  const isFiltered = Object.values(checkedOptions(filter)).some((condition) => condition !== undefined);
+  const query = { ...options, index, after: after ?? undefined, ...(isFiltered && { filter }) };
+  const send: Send = (request) =>
     context.send(type, { consistency, maxWaitMillis }, (region, call) =>
       sendQuery(region, type, request, call),
     );
-  if (offset !== 0 || query.filter !== undefined || partsOf(query).length > 1)
-    return queryInParts(context, type, send, { ...query, offset });
+  if (offset !== 0 || isFiltered || partsOf(query).length > 1)
+    return queryInSteps(context, { type, loop }, send, { ...query, offset });
   const { result, syncing } = await send(query);
   context.seenOf(type).notePage(result, query.select);
   const { next, count, counts = query.count ? [] : undefined, region } = result;
   return { entities: entitiesOf<E>(result, syncing), next, count, counts, region, syncing };
 }
 
-type Send = (query: api.EntityQuery) => Promise<Response>;
-
 /** A query that may need several requests. */
-async function queryInParts<E>(
+async function queryInSteps<E>(
   context: SessionContext,
-  type: string,
+  { type, loop }: { readonly type: string; readonly loop: QueryLoop },
   sendOne: Send,
   {
     offset,
@@ -102,7 +117,10 @@ async function queryInParts<E>(
     ...query
   }: api.EntityQuery & { readonly offset: number },
 ): Promise<QueryPage<E>> {
-  if (offset > scanBudget) throw overBudget('offset', 'use `after`');
+  if (offset > scanBudget)
+    throw new AtollError('too_large', `offset: the maximum is ${scanBudget}; use \`after\``, {
+      retryable: false,
+    });
   checkWholeNumber('offset', offset, 0, scanBudget);
   checkWholeNumber('limit', limit, isCounted ? 0 : 1, pageSizeMax);
   const source = { region: '', syncing: false };
@@ -116,24 +134,19 @@ async function queryInParts<E>(
   const counted = isCounted ? await countEntities(send, query) : { count: undefined, counts: undefined };
   const after = offset === 0 || limit === 0 ? query.after : await positionAfter(send, query, offset);
   if (after === null || limit === 0) return { entities: [], next: null, ...counted, ...source };
-  const isFilled = query.filter !== undefined;
-  const { rows, next } = await readMergedPage(send, { ...query, after }, { rowsMax: limit, isFilled });
-  // Only these were shown. `follow` must not leave out the changes of the others.
-  for (const { result, entity } of rows)
-    context.seenOf(type).notePage({ ...result, entities: [entity] }, query.select);
-  const entities = rows.flatMap(({ result, entity, syncing }) =>
-    entitiesOf<E>({ ...result, entities: [entity] }, syncing),
-  );
+  loop.pages ??= new MergedPages({ ...query, after });
+  const { rows, next } = await loop.pages.read(send, limit, query.filter !== undefined);
+  const entities = rows.map(({ entity, page, syncing }) => {
+    // Only these are shown. `follow` must not leave out the changes of the others.
+    context.seenOf(type).notePage({ ...page, entities: [entity] }, query.select);
+    return readOf<E>(entity, { region: page.region, syncing }) as Found<E>;
+  });
   return { entities, next, ...counted, ...source };
 }
 
 /** The `after` that skips `offset` entities; `null` if no entity follows them. @throws AtollError `too_large` */
 async function positionAfter(send: Send, query: api.EntityQuery, offset: number): Promise<string | null> {
-  const { rows, next } = await readMergedPage(
-    send,
-    { ...query, select: [] },
-    { rowsMax: offset, isFilled: true },
-  );
+  const { rows, next } = await new MergedPages({ ...query, select: [] }).read(send, offset, true);
   if (rows.length < offset && next !== null) throw overBudget('offset', 'use `after`');
   return next;
 }
@@ -155,14 +168,14 @@ async function countEntities(
       counts.push(...(result.counts ?? []));
       continue;
     }
-    const { rows, next } = await readMergedPage(send, part, { rowsMax: Infinity, isFilled: true });
+    const { rows, next } = await new MergedPages(part).read(send, Infinity, true);
     if (next !== null)
       throw overBudget('count with a filter', 'declare an index with the fields of the filter');
     totals.push(rows.length);
     const keysOfRows = rows.map(
-      ({ entity }) => new Set(keysInAnyShape(entity.value?.[field]).map(canonicalText)),
+      ({ entity }) => new Set(keysInAnyShape(entity.value?.[field], 'by').map(canonicalText)),
     );
-    const { in: lists } = rows[0]?.result.normalized ?? part;
+    const { in: lists } = rows[0]?.page.normalized ?? part;
     for (const key of (lists?.[field] ?? []).map((one) => canonicalText(one as api.Json))) {
       const count = keysOfRows.filter((keys) => keys.has(key)).length;
       counts.push({ value: values[counts.length] as api.Json, count, isCapped: false });

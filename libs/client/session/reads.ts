@@ -129,12 +129,17 @@ export function readOf<E>(
   return erasureVersion === undefined ? read : { ...read, erasureVersion };
 }
 
-/** Reads any number of entities, in the order of the ids. The requests follow each other, so each contains what the earlier ones have seen. */
+/**
+ * Reads any number of entities, in the order of the ids. The requests follow each other, so each contains what the earlier ones have seen.
+ *
+ * @param noted the `select` that `SeenEntities` gets
+ */
 export async function readEntities<E>(
   context: SessionContext,
   type: string,
   ids: readonly string[],
   { select, ...options }: ReadOptions & { readonly select?: readonly string[] | undefined },
+  noted = select,
 ): Promise<readonly Read<E>[]> {
   const reads: Read<E>[] = [];
   // The region explains what is wrong with another value than an array.
@@ -143,7 +148,7 @@ export async function readEntities<E>(
       ...(await region.readMany(type, some, { ...call, select })),
       region: region.region,
     }));
-    for (const entity of result.entities) context.seenOf(type).noteRead(entity, select);
+    for (const entity of result.entities) context.seenOf(type).noteRead(entity, noted);
     reads.push(...result.entities.map((entity) => readOf<E>(entity, { region: result.region, syncing })));
   }
   if (options.consistency === 'strong') reads.forEach(markAsStrong);

@@ -268,6 +268,6 @@ export class EntityQueries {
 
 /** The places of the first `limit` entities that match, and the number of entities before the next one that does. */
 function matchingPlaces(outcomes: readonly ReadOutcome[], matches: Matches | undefined, limit: number) {
-  const all = outcomes.flatMap(({ value = {} }, place) => (matches?.(value) === false ? [] : place));
-  return { places: all.slice(0, limit), scanned: all[limit] ?? outcomes.length };
+  const places = outcomes.flatMap(({ value = {} }, place) => (matches?.(value) === false ? [] : place));
+  return { places: places.slice(0, limit), scanned: places[limit] ?? outcomes.length };
 }
