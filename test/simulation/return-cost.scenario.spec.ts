@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { timingDefault } from '@atoll/engine/ports/limits.js';
 import type { CounterName } from '@atoll/engine/ports/telemetry.js';
 import { MemoryWorld, type MemoryWorldOptions } from './harness/memory-world.js';
 import { returnTo, snapshotOf } from './harness/world-steps.js';
@@ -33,6 +34,8 @@ const countIn = (world: MemoryWorld, process: string, name: CounterName): number
 
 it('a restored region receives what it is missing, and the number of missing events that it shows only falls', async () => {
   const world = await withLog(logged - missed);
+  // Otherwise one record of the own topic has events from before and after the snapshot.
+  await world.clock.advance(timingDefault.publishOwnIntervalMillis);
   const snapshot = snapshotOf(world, 'eu');
   await write(world, missed);
   await world.converged();
