@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import {
   Inject,
   Module,
@@ -6,17 +7,27 @@ import {
   type ModuleMetadata,
   type OnApplicationShutdown,
 } from '@nestjs/common';
-import { APP_FILTER, APP_INTERCEPTOR, DiscoveryModule } from '@nestjs/core';
+import { APP_FILTER, APP_INTERCEPTOR, DiscoveryModule, ModulesContainer } from '@nestjs/core';
 import { connectAtoll, type AtollClient, type AtollOptions } from '@atoll/client';
 import { checkedOptions, invalidRequest } from '@atoll/client/internal';
+import { AtollDeployments } from './atoll-deployments.js';
 import { AtollExceptionFilter } from './atoll-exception.filter.js';
 import { AtollHealthIndicator } from './atoll.health.js';
 import { ChangeHandlers } from './change-handlers.js';
 import { ATOLL_CLIENT, ATOLL_OPTIONS } from './inject-atoll.js';
 import { LiveRoutes } from './live/live-routes.js';
 import { SessionInterceptor, type RequestOptions } from './request-session.js';
+import { deploymentNamePattern } from './session-header.js';
 
-export interface AtollModuleOptions extends AtollOptions, RequestOptions {}
+interface SeveralDeployments extends Required<RequestOptions> {
+  /**
+   * The options of each deployment's client. The key is `ATOLL_DEPLOYMENT` of its regions, unless the option `deployment` gives that
+   * name. The regions of any other deployment reject the requests.
+   */
+  readonly deployments: Readonly<Record<string, AtollOptions>>;
+}
+
+export type AtollModuleOptions = (AtollOptions & Pick<RequestOptions, 'user'>) | SeveralDeployments;
 
 /** As for other dynamic modules: `useFactory` returns the options and gets what `inject` names. */
 export interface AtollModuleAsyncOptions extends Pick<ModuleMetadata, 'imports'> {
@@ -27,48 +38,71 @@ export interface AtollModuleAsyncOptions extends Pick<ModuleMetadata, 'imports'>
 }
 
 /**
- * Provides the client for all modules. It also gives each request its session, turns errors of Atoll into responses, and runs
+ * Provides the clients for all modules. It also gives each request its session, turns errors of Atoll into responses, and runs
  * the handlers of changes.
  */
 @Module({})
 export class AtollModule implements OnApplicationShutdown {
-  constructor(@Inject(ATOLL_CLIENT) private readonly atoll: AtollClient) {}
+  constructor(@Inject(AtollDeployments) private readonly deployments: AtollDeployments) {}
 
   static forRoot(options: AtollModuleOptions): DynamicModule {
     return AtollModule.forRootAsync({ useFactory: () => options });
   }
 
   static forRootAsync({ imports = [], inject = [], useFactory }: AtollModuleAsyncOptions): DynamicModule {
-    const client: FactoryProvider<AtollClient> = {
-      provide: ATOLL_CLIENT,
-      inject: [ATOLL_OPTIONS],
-      useFactory: createClient,
-    };
     return {
       module: AtollModule,
       global: true,
       imports: [DiscoveryModule, ...imports],
       providers: [
         { provide: ATOLL_OPTIONS, inject, useFactory },
-        client,
+        { provide: ATOLL_CLIENT, inject: [ATOLL_OPTIONS, ModulesContainer], useFactory: createClient },
+        { provide: AtollDeployments, inject: [ATOLL_OPTIONS, ATOLL_CLIENT], useFactory: createDeployments },
+        // With `deep-hash`, Nest would take a second module for the first one, and ignore its options.
+        { provide: 'atoll:module-id', useValue: randomUUID() },
         ChangeHandlers,
         AtollHealthIndicator,
         LiveRoutes,
         { provide: APP_INTERCEPTOR, useClass: SessionInterceptor },
         { provide: APP_FILTER, useClass: AtollExceptionFilter },
       ],
-      exports: [ATOLL_CLIENT, AtollHealthIndicator, LiveRoutes],
+      exports: [ATOLL_CLIENT, AtollDeployments, AtollHealthIndicator, LiveRoutes],
     };
   }
 
   onApplicationShutdown(): void {
-    this.atoll.close();
+    this.deployments.close();
   }
 }
 
-function createClient(given: AtollModuleOptions): AtollClient {
-  const { user: _user, ...options } = checkedOptions(given);
-  if (typeof given.user !== 'function')
+function createClient(given: AtollModuleOptions, modules: ModulesContainer): AtollClient {
+  // The providers are global. With two modules, all requests would get the clients of one of them.
+  if ([...modules.values()].filter(({ metatype }) => metatype === AtollModule).length > 1)
+    throw invalidRequest(
+      'AtollModule.forRoot or forRootAsync is imported twice; import it once, with the option deployments if you have several',
+    );
+  const { user, ...options } = checkedOptions(given);
+  if (typeof user !== 'function')
     throw invalidRequest('AtollModule needs the option user, such as (request) => request.user.id');
-  return connectAtoll(options);
+  if (!('deployments' in options)) return connectAtoll(options);
+  const reject = (): never => {
+    throw new Error('@InjectAtoll() names no deployment; inject AtollDeployments, and call client(name)');
+  };
+  return { session: reject, barrier: reject, isReady: reject, close: reject };
+}
+
+function createDeployments(given: AtollModuleOptions, onlyClient: AtollClient): AtollDeployments {
+  const options = checkedOptions(given);
+  if (!('deployments' in options)) return new AtollDeployments(new Map([[undefined, onlyClient]]));
+  const { deployments, deploymentOf } = checkedOptions(options, ['deployments', 'deploymentOf', 'user']);
+  if (typeof deploymentOf !== 'function')
+    throw invalidRequest('AtollModule needs the option deploymentOf, such as (request) => request.user.home');
+  const clients = new Map<string, AtollClient>();
+  for (const [name, ofClient] of Object.entries(checkedOptions(deployments))) {
+    if (!deploymentNamePattern.test(name))
+      throw invalidRequest(`deployments: a name has 1 to 64 letters, digits, - or _, got "${name}"`);
+    clients.set(name, connectAtoll({ ...checkedOptions(ofClient), deployment: ofClient.deployment ?? name }));
+  }
+  if (clients.size === 0) throw invalidRequest('deployments: expected at least one deployment');
+  return new AtollDeployments(clients);
 }

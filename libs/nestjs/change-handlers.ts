@@ -10,15 +10,18 @@ import {
 import { DiscoveryService, MetadataScanner, Reflector } from '@nestjs/core';
 import type { AtollClient, Changed } from '@atoll/client';
 import { backoffMillis, checkedOptions, checkText, invalidRequest } from '@atoll/client/internal';
-import { ATOLL_CLIENT } from './inject-atoll.js';
+import { AtollDeployments } from './atoll-deployments.js';
 
 export interface OnChangeOptions {
   /** Where the handler starts, in each process: `now` (default), or with the first change that was ever made. */
   readonly from?: 'now' | 'beginning';
+  /** Required with several deployments. Each name gets its own feed, and is the second argument of the method. */
+  readonly deployment?: string | readonly string[];
 }
 
-interface Subscription extends OnChangeOptions {
+interface Subscription extends Pick<OnChangeOptions, 'from'> {
   readonly type: string;
+  readonly deployments: readonly (string | undefined)[];
 }
 
 const subscriptionKey = 'atoll:changes-of';
@@ -30,17 +33,21 @@ const subscriptionKey = 'atoll:changes-of';
  */
 export const OnChange = (type: string, options: OnChangeOptions = {}): MethodDecorator => {
   checkText('the type of @OnChange', type);
-  const { from = 'now' } = checkedOptions(options, ['from']);
+  const { from = 'now', deployment } = checkedOptions(options, ['from', 'deployment']);
   if (from !== 'now' && from !== 'beginning')
     throw invalidRequest(`@OnChange('${type}'): from is 'now' or 'beginning', got ${JSON.stringify(from)}`);
-  return SetMetadata<string, Subscription>(subscriptionKey, { from, type });
+  const deployments = [deployment].flat();
+  if (deployments.length === 0)
+    throw invalidRequest(`@OnChange('${type}'): the list of deployments is empty`);
+  return SetMetadata<string, Subscription>(subscriptionKey, { from, type, deployments });
 };
 
-type Method = (change: Changed<unknown>) => unknown;
+type Method = (change: Changed<unknown>, deployment?: string) => unknown;
 
 interface Handler extends Subscription {
   /** `Class.method`, for messages. */
   readonly label: string;
+  readonly atoll: AtollClient;
   readonly call: Method;
 }
 
@@ -57,7 +64,7 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
   private readonly stopping = new AbortController();
 
   constructor(
-    @Inject(ATOLL_CLIENT) private readonly atoll: AtollClient,
+    @Inject(AtollDeployments) private readonly deployments: AtollDeployments,
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
     @Inject(MetadataScanner) private readonly scanner: MetadataScanner,
     @Inject(Reflector) private readonly reflector: Reflector,
@@ -88,20 +95,31 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
         const method = (instance as Readonly<Record<string, Method>>)[property];
         const subscription = method && this.reflector.get<Subscription | undefined>(subscriptionKey, method);
         if (method === undefined || subscription === undefined) continue;
-        const label = `${instance.constructor.name}.${property}`;
-        handlers.push({ ...subscription, label, call: method.bind(instance) });
+        for (const deployment of new Set(subscription.deployments)) {
+          const label = `${instance.constructor.name}.${property}${deployment ? ` in ${deployment}` : ''}`;
+          const call: Method = (change) => method.call(instance, change, deployment);
+          handlers.push({ ...subscription, label, atoll: this.clientOf(label, deployment), call });
+        }
       }
     }
     return handlers;
   }
 
-  private run({ type, from, label, call }: Handler, onStart: () => void): Promise<unknown> {
+  private clientOf(label: string, deployment: string | undefined): AtollClient {
+    try {
+      return this.deployments.client(deployment);
+    } catch (error) {
+      throw invalidRequest(`the option deployment of @OnChange at ${label}: ${(error as Error).message}`);
+    }
+  }
+
+  private run({ type, from, label, atoll, call }: Handler, onStart: () => void): Promise<unknown> {
     let after: string | undefined;
     return this.retry(`${label} cannot follow the changes of ${type}`, async () => {
-      after ??= from === 'beginning' ? from : await this.atoll.barrier();
+      after ??= from === 'beginning' ? from : await atoll.barrier();
       onStart();
       if (this.stopping.signal.aborted) return;
-      const feed = this.atoll
+      const feed = atoll
         .session()
         .entities(type as never)
         .follow(undefined, { after });

@@ -1,4 +1,5 @@
 export { AtollModule, type AtollModuleAsyncOptions, type AtollModuleOptions } from './atoll.module.js';
+export { AtollDeployments, UnknownDeployment } from './atoll-deployments.js';
 export { AtollExceptionFilter } from './atoll-exception.filter.js';
 export { AtollHealthIndicator } from './atoll.health.js';
 export { OnChange, type OnChangeOptions } from './change-handlers.js';

@@ -10,8 +10,10 @@ import {
 import { HttpAdapterHost } from '@nestjs/core';
 import { isObservable, tap, type Observable } from 'rxjs';
 import { joinHeader } from '@atoll/api/header-values.js';
-import type { AtollClient, Session } from '@atoll/client';
-import { ATOLL_CLIENT, ATOLL_OPTIONS } from './inject-atoll.js';
+import type { Session } from '@atoll/client';
+import { AtollDeployments } from './atoll-deployments.js';
+import { ATOLL_OPTIONS } from './inject-atoll.js';
+import { formatSessionHeader, parseSessionHeader, type SessionParts } from './session-header.js';
 import { currentResponse } from './sse.js';
 
 export interface RequestOptions {
@@ -25,7 +27,19 @@ export interface RequestOptions {
   // Only the application knows the type of its requests.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any
   readonly user: (request: any) => string | number | null;
+  /**
+   * Returns the key in `deployments` that has the data of a request, for example `(request) => request.user.home`. Any other result
+   * fails the request. It runs after the guards, at most once per request, and only for `@AtollSession()` or a `LiveController`
+   * without a name.
+   */
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any
+  readonly deploymentOf?: (
+    request: any,
+    deployments: AtollDeployments,
+  ) => DeploymentName | Promise<DeploymentName>;
 }
+
+type DeploymentName = string | undefined;
 
 const sessionName = 'atoll-session';
 const keyName = 'idempotency-key';
@@ -59,27 +73,29 @@ interface HttpRequest {
   readonly headers: Readonly<Record<string, string | readonly string[] | undefined>>;
 }
 
-const sessions = new WeakMap<object, () => Session<unknown>>();
+const sessions = new WeakMap<object, (deployment: DeploymentName) => Promise<Session<unknown>>>();
 
 /**
  * The session of the request. It continues the session whose token the request carries in `Atoll-Session`. The response carries
  * the new token. A request that the same user retries with the same `Idempotency-Key`, path and body counts once. Over gRPC, both
  * names are metadata.
+ *
+ * With several deployments, `@AtollSession('global')` names one. Without a name, `deploymentOf` chooses it.
  */
-export const AtollSession = createParamDecorator((_data: unknown, context: ExecutionContext) => {
+export const AtollSession = createParamDecorator((deployment: DeploymentName, context: ExecutionContext) => {
   const session = sessions.get(requestOf(context) ?? {});
   if (session === undefined)
     throw new Error(
       '@AtollSession() needs an HTTP request or a gRPC call, and AtollModule.forRoot() in the application',
     );
-  return session();
+  return session(deployment);
 });
 
-/** Creates the session of a request when its handler first asks for it, and adds its token to the response. */
+/** Creates each session of a request when its handler first asks for it, and adds their tokens to the response. */
 @Injectable()
 export class SessionInterceptor implements NestInterceptor {
   constructor(
-    @Inject(ATOLL_CLIENT) private readonly atoll: AtollClient,
+    @Inject(AtollDeployments) private readonly deployments: AtollDeployments,
     @Inject(ATOLL_OPTIONS) private readonly options: RequestOptions,
     @Inject(HttpAdapterHost) private readonly host: HttpAdapterHost,
   ) {}
@@ -87,29 +103,54 @@ export class SessionInterceptor implements NestInterceptor {
   intercept(context: ExecutionContext, next: CallHandler): Observable<unknown> {
     const request = requestOf(context);
     if (request === undefined) return next.handle();
-    let session: Session<unknown> | undefined;
-    const names = namesOf(request);
-    sessions.set(request, () => {
-      if (session !== undefined) return session;
-      const key = names.read(keyName);
-      session = this.atoll.session({
-        token: names.read(sessionName),
-        traceparent: names.read('traceparent'),
-        user: this.userOf(request),
-        ...(key !== undefined && {
-          request: { key, user: this.options.user(request), content: contentOf(context) },
-        }),
-      });
+    const opened = new Map<DeploymentName, Session<unknown>>();
+    let parts: SessionParts | undefined;
+    let chosen: Promise<DeploymentName> | undefined;
+    const choose = async () => this.options.deploymentOf?.(request, this.deployments);
+    sessions.set(request, async (named) => {
+      const deployment = named ?? (await (chosen ??= choose()));
+      parts ??= this.partsOf(request);
+      const session =
+        opened.get(deployment) ?? this.open(deployment, parts.get(deployment), request, context);
+      opened.set(deployment, session);
       return session;
     });
     const addToken = (): void => {
-      if (session?.token !== undefined) this.addToken(context, session.token);
+      if (parts === undefined) return;
+      for (const [deployment, { token }] of opened) parts.set(deployment, token);
+      const header = formatSessionHeader(parts);
+      if (header !== '') this.addToken(context, header);
     };
     const handle = () => next.handle().pipe(tap({ next: addToken, error: addToken }));
     if (context.getType() !== 'http') return handle();
     const response = context.switchToHttp().getResponse<ServerResponse & { readonly raw?: ServerResponse }>();
     // Fastify wraps the response.
     return currentResponse.run(response.raw ?? response, handle);
+  }
+
+  private partsOf(request: HttpRequest | GrpcMetadata): SessionParts {
+    const header = namesOf(request).read(sessionName);
+    return this.deployments.names.length === 0 ? new Map([[undefined, header]]) : parseSessionHeader(header);
+  }
+
+  private open(
+    deployment: DeploymentName,
+    token: string | undefined,
+    request: HttpRequest | GrpcMetadata,
+    context: ExecutionContext,
+  ): Session<unknown> {
+    const names = namesOf(request);
+    const key = names.read(keyName);
+    // Without the name, `newId` would return the same ids in two sessions of one request.
+    const scope = deployment === undefined ? [] : [deployment];
+    return this.deployments.client(deployment).session({
+      token,
+      traceparent: names.read('traceparent'),
+      user: this.userOf(request),
+      ...(key !== undefined && {
+        request: { key, user: this.options.user(request), content: [...contentOf(context), ...scope] },
+      }),
+    });
   }
 
   private userOf(request: object): string | number | undefined {

@@ -1,10 +1,11 @@
 import type { IncomingHttpHeaders, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { Inject, Injectable, Logger, type BeforeApplicationShutdown } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
-import type { AtollClient } from '@atoll/client';
 import { systemClock } from '@atoll/client/internal';
-import { ATOLL_CLIENT, ATOLL_OPTIONS } from '../inject-atoll.js';
+import { AtollDeployments } from '../atoll-deployments.js';
+import { ATOLL_OPTIONS } from '../inject-atoll.js';
 import type { RequestOptions } from '../request-session.js';
+import { formatSessionHeader } from '../session-header.js';
 import { LiveError } from './live-error.js';
 import type { Caller } from './live-rules.js';
 import { LiveService } from './live-service.js';
@@ -23,6 +24,12 @@ export interface LiveResponse {
   hijack?(): unknown;
 }
 
+/** What a `LiveController` declares. */
+interface Route {
+  readonly rules: object;
+  readonly deployment?: string | undefined;
+}
+
 const streamHeaders = {
   'content-type': 'text/event-stream',
   // Neither compression nor nginx may hold events back.
@@ -35,33 +42,44 @@ const stalledMillisMax = 30_000;
 const stopMillisMax = 1_000;
 
 /**
- * Connects the `LiveService` of the process to HTTP. It writes the responses itself: interceptors of the application must not
+ * Connects the `LiveService` of each deployment to HTTP. It writes the responses itself: interceptors of the application must not
  * change them, and `@Sse` can neither end a request with a status in every version of Nest, nor drop a reader that has stalled.
  */
 @Injectable()
 export class LiveRoutes implements BeforeApplicationShutdown {
   private readonly logger = new Logger('Atoll');
   private readonly sending = new Map<ServerResponse, Promise<void>>();
-  private started: LiveService | undefined;
+  /** Lists, caches and budgets belong to a service, so deployments share none of them. */
+  private readonly services = new Map<string | undefined, LiveService>();
+  private isStopping = false;
 
   constructor(
-    @Inject(ATOLL_CLIENT) private readonly atoll: AtollClient,
+    @Inject(AtollDeployments) private readonly deployments: AtollDeployments,
     @Inject(ATOLL_OPTIONS) private readonly options: RequestOptions,
     @Inject(HttpAdapterHost) private readonly host: HttpAdapterHost,
   ) {}
 
-  async sync(rules: object, request: LiveRequest, response: LiveResponse): Promise<void> {
+  async sync(route: Route, request: LiveRequest, response: LiveResponse): Promise<void> {
     try {
-      const body = await this.service.sync(this.callerOf(rules, request), request.body);
+      const caller = this.callerOf(route.rules, request);
+      const { deployment, service } = await this.serviceOf(route, request);
+      const result = await service.sync(caller, request.body);
+      // The browser sends `session` to other routes as `Atoll-Session`.
+      const body =
+        'session' in result
+          ? { ...result, session: formatSessionHeader([[deployment, result.session]]) }
+          : result;
       this.host.httpAdapter.reply(response, body, 200);
     } catch (error) {
       this.replyWithError(response, error);
     }
   }
 
-  async watch(rules: object, request: LiveRequest, response: LiveResponse): Promise<void> {
+  async watch(route: Route, request: LiveRequest, response: LiveResponse): Promise<void> {
     try {
-      const sent = send(await this.service.watch(this.callerOf(rules, request), request.body), response);
+      const caller = this.callerOf(route.rules, request);
+      const { service } = await this.serviceOf(route, request);
+      const sent = send(await service.watch(caller, request.body), response);
       this.sending.set(rawOf(response), sent);
       await sent.finally(() => this.sending.delete(rawOf(response)));
     } catch (error) {
@@ -71,7 +89,8 @@ export class LiveRoutes implements BeforeApplicationShutdown {
 
   /** The server would wait for the streams. */
   async beforeApplicationShutdown(): Promise<void> {
-    this.started?.close();
+    this.isStopping = true;
+    for (const service of this.services.values()) service.close();
     const cancel = systemClock.after(stopMillisMax, () =>
       this.sending.forEach((_, response) => response.destroy()),
     );
@@ -80,9 +99,24 @@ export class LiveRoutes implements BeforeApplicationShutdown {
   }
 
   /** Created on demand: the tests of an application without live objects may replace the client with any object. */
-  private get service(): LiveService {
-    const report = (error: unknown): void => this.report(error);
-    return (this.started ??= new LiveService({ atoll: this.atoll, report }));
+  private async serviceOf(route: Route, request: LiveRequest) {
+    try {
+      const deployment = route.deployment ?? (await this.options.deploymentOf?.(request, this.deployments));
+      const service =
+        this.services.get(deployment) ??
+        new LiveService({
+          atoll: this.deployments.client(deployment),
+          report: (error) => this.report(error),
+        });
+      this.services.set(deployment, service);
+      if (this.isStopping) service.close();
+      return { deployment, service };
+    } catch (cause) {
+      // As after a rule that throws, the browser keeps its changes.
+      throw new LiveError('unavailable', 'The service has not found the data. Send the request again.', {
+        cause,
+      });
+    }
   }
 
   private callerOf(rules: object, request: LiveRequest): Caller {

@@ -8,17 +8,19 @@ import type { LiveRules } from './live-rules.js';
  */
 export abstract class LiveController<S = unknown> {
   abstract readonly rules: LiveRules<S>;
+  /** With several deployments: the one that has all types of `rules`. Without it, `deploymentOf` chooses one for each request. */
+  readonly deployment?: string;
 
   /** A property, so that a subclass can have a constructor of its own. */
   @Inject(LiveRoutes) private readonly liveRoutes!: LiveRoutes;
 
   @Post('sync')
   sync(@Req() request: LiveRequest, @Res() response: LiveResponse): Promise<void> {
-    return this.liveRoutes.sync(this.rules, request, response);
+    return this.liveRoutes.sync(this, request, response);
   }
 
   @Post('watch')
   watch(@Req() request: LiveRequest, @Res() response: LiveResponse): Promise<void> {
-    return this.liveRoutes.watch(this.rules, request, response);
+    return this.liveRoutes.watch(this, request, response);
   }
 }
