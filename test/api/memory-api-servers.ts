@@ -66,6 +66,7 @@ export const apiServerStartMillisMax = 60_000;
 type OpenLog = (options: Omit<PostgresEventLogOptions, 'url'>) => Promise<PostgresEventLog>;
 
 interface Overrides {
+  readonly deployment?: string;
   readonly timing?: Partial<Timing>;
   readonly authOf?: (region: string) => Pick<GuardedPorts, 'auth' | 'tokenAuth'>;
 }
@@ -136,6 +137,12 @@ export class MemoryApiServers {
   ): Promise<MemoryApiServers> {
     const all = [...new Set([...regions, ...Object.keys(schemas)])];
     return new MemoryApiServers(all, limits, certificates).start(tokens, schemas);
+  }
+
+  /** Regions with one schema, of a deployment that has a name. */
+  static ofDeployment(deployment: string, schema: Atoll, names = regions): Promise<MemoryApiServers> {
+    const schemas = Object.fromEntries(names.map((region) => [region, schema]));
+    return new MemoryApiServers(names, {}, undefined, undefined, { deployment }).start([], schemas);
   }
 
   /** Regions whose databases are in Postgres. The caller closes the logs. */
@@ -222,7 +229,11 @@ export class MemoryApiServers {
       providers: [
         {
           provide: SETTINGS,
-          useValue: { deployment: 'default', region, tokens: [...tokens] } satisfies Partial<Settings>,
+          useValue: {
+            deployment: this.overrides.deployment ?? 'default',
+            region,
+            tokens: [...tokens],
+          } satisfies Partial<Settings>,
         },
         { provide: HOST, useValue: host },
         { provide: DECLARED_TYPES, useValue: types },

@@ -405,7 +405,7 @@ export const settingDefinitions = {
     yaml: true,
     schema: perRegion(z.enum(['replica', 'witness'])).optional(),
     description:
-      'Initial voters of strong shards: a `replica` can lead a shard, a `witness` only votes. `atoll region` changes them later. Default: all regions as replicas',
+      'Initial voters of strong shards: a `replica` can lead a shard. A `witness` votes and never leads; it stores all data, as every region does. `atoll region` changes them later. Default: all regions as replicas',
   },
   preferredLeader: {
     env: 'ATOLL_PREFERRED_LEADER',
