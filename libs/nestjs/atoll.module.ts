@@ -19,7 +19,10 @@ import { LiveRoutes } from './live/live-routes.js';
 import { SessionInterceptor, type RequestOptions } from './request-session.js';
 import { deploymentNamePattern } from './session-header.js';
 
-interface SeveralDeployments extends Required<RequestOptions> {
+export interface AtollModuleOptions extends AtollOptions, Pick<RequestOptions, 'user'> {}
+
+/** The options of a service with several deployments. */
+export interface AtollDeploymentsOptions extends Required<RequestOptions> {
   /**
    * The options of each deployment's client. The key is `ATOLL_DEPLOYMENT` of its regions, unless the option `deployment` gives that
    * name. The regions of any other deployment reject the requests.
@@ -27,14 +30,14 @@ interface SeveralDeployments extends Required<RequestOptions> {
   readonly deployments: Readonly<Record<string, AtollOptions>>;
 }
 
-export type AtollModuleOptions = (AtollOptions & Pick<RequestOptions, 'user'>) | SeveralDeployments;
+type Options = AtollModuleOptions | AtollDeploymentsOptions;
 
 /** As for other dynamic modules: `useFactory` returns the options and gets what `inject` names. */
 export interface AtollModuleAsyncOptions extends Pick<ModuleMetadata, 'imports'> {
   readonly inject?: FactoryProvider['inject'];
   // Nest passes what `inject` names, whose types it does not know either.
   // eslint-disable-next-line @typescript-eslint/no-explicit-any
-  readonly useFactory: (...injected: any[]) => AtollModuleOptions | Promise<AtollModuleOptions>;
+  readonly useFactory: (...injected: any[]) => Options | Promise<Options>;
 }
 
 /**
@@ -45,7 +48,7 @@ export interface AtollModuleAsyncOptions extends Pick<ModuleMetadata, 'imports'>
 export class AtollModule implements OnApplicationShutdown {
   constructor(@Inject(AtollDeployments) private readonly deployments: AtollDeployments) {}
 
-  static forRoot(options: AtollModuleOptions): DynamicModule {
+  static forRoot(options: Options): DynamicModule {
     return AtollModule.forRootAsync({ useFactory: () => options });
   }
 
@@ -75,7 +78,7 @@ export class AtollModule implements OnApplicationShutdown {
   }
 }
 
-function createClient(given: AtollModuleOptions, modules: ModulesContainer): AtollClient {
+function createClient(given: Options, modules: ModulesContainer): AtollClient {
   // The providers are global. With two modules, all requests would get the clients of one of them.
   if ([...modules.values()].filter(({ metatype }) => metatype === AtollModule).length > 1)
     throw invalidRequest(
@@ -91,7 +94,7 @@ function createClient(given: AtollModuleOptions, modules: ModulesContainer): Ato
   return { session: reject, barrier: reject, isReady: reject, close: reject };
 }
 
-function createDeployments(given: AtollModuleOptions, onlyClient: AtollClient): AtollDeployments {
+function createDeployments(given: Options, onlyClient: AtollClient): AtollDeployments {
   const options = checkedOptions(given);
   if (!('deployments' in options)) return new AtollDeployments(new Map([[undefined, onlyClient]]));
   const { deployments, deploymentOf } = checkedOptions(options, ['deployments', 'deploymentOf', 'user']);

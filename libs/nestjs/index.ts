@@ -1,4 +1,9 @@
-export { AtollModule, type AtollModuleAsyncOptions, type AtollModuleOptions } from './atoll.module.js';
+export {
+  AtollModule,
+  type AtollDeploymentsOptions,
+  type AtollModuleAsyncOptions,
+  type AtollModuleOptions,
+} from './atoll.module.js';
 export { AtollDeployments, UnknownDeployment } from './atoll-deployments.js';
 export { AtollExceptionFilter } from './atoll-exception.filter.js';
 export { AtollHealthIndicator } from './atoll.health.js';

@@ -26,7 +26,7 @@ import {
   LiveController,
   OnChange,
   sse,
-  type AtollModuleOptions,
+  type AtollDeploymentsOptions,
   type LiveRules,
 } from '@atoll/nestjs';
 import { sendRequest } from './http-client.js';
@@ -85,7 +85,7 @@ class GlobalLive extends HomeLive {
   override readonly deployment = 'global';
 }
 
-function optionsOf(changed: Partial<Record<Name, AtollOptions>> = {}): AtollModuleOptions {
+function optionsOf(changed: Partial<Record<Name, AtollOptions>> = {}): AtollDeploymentsOptions {
   return {
     deployments: { ...deployments, ...changed },
     user: () => 'ada',
@@ -109,7 +109,7 @@ async function create(metadata: ModuleMetadata, options = {}): Promise<INestAppl
   });
 }
 
-async function serve(options: AtollModuleOptions): Promise<INestApplication> {
+async function serve(options: AtollDeploymentsOptions): Promise<INestApplication> {
   const imports = [AtollModule.forRootAsync({ useFactory: async () => options })];
   const served = await create({ imports, controllers: [ItemsController, HomeLive, GlobalLive] });
   await served.listen(0, '127.0.0.1');
