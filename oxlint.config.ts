@@ -88,6 +88,7 @@ export default defineConfig<OxlintConfig>({
       files: [
         'apps/region/exit-when-written.ts',
         'libs/devstack/servers/read-topic-process.ts',
+        'libs/devstack/stack-process.ts',
         // After an error, a deadline or a signal, a slow reader must not delay the exit.
         'apps/region/main.ts',
         'apps/cli/run-cli.ts',

@@ -64,17 +64,19 @@ interface Standby {
 
 export async function postgresServer(
   context: ServerContext &
-    Pick<PostgresServerOptions, 'port' | 'template' | 'password' | 'settings'> & {
+    Pick<PostgresServerOptions, 'port' | 'template' | 'password' | 'databases' | 'settings'> & {
       readonly standby: Standby | undefined;
     },
 ): Promise<Server> {
-  const { region, directory, logDirectory, resources, port, template, password, settings } = context;
+  const { region, directory, logDirectory, resources, port, template, password, databases, settings } =
+    context;
   const options = {
     region,
     port,
     template,
     resources,
     password,
+    databases,
     settings,
     dataDirectory: join(directory, 'postgres'),
     logFile: join(logDirectory, `${region}-postgres.log`),

@@ -1,3 +1,4 @@
+import type { StackRegion } from './dev-stack.js';
 import { DevStackError } from './errors.js';
 import { loadDelayMatrix, type DelayMatrix, type Latency } from './delay-matrix.js';
 import { portBaseDefault, portBlockSize, regionsMax } from './ports.js';
@@ -9,6 +10,8 @@ export interface ExternalServers {
   readonly postgresUrl?: string;
   /** `host:port` of at least one broker. */
   readonly kafkaBrokers?: readonly string[];
+  /** By other region: the brokers for clients there. Default: `kafkaBrokers`. */
+  readonly kafkaBrokersFrom?: Readonly<Record<string, readonly string[] | undefined>>;
 }
 
 /** `asynchronous`: a standby that is promoted may be missing the last commits. */
@@ -25,11 +28,13 @@ export interface StackOptions {
   readonly persist?: string;
   /** Postgres settings by name. They override those of the stack. */
   readonly postgresSettings?: Readonly<Record<string, string>>;
+  /** Further databases of each Postgres. Not with `persist`. */
+  readonly databases?: readonly string[];
   /** Settings of the Kafka brokers by name. They override those of the stack. */
   readonly kafkaSettings?: Readonly<Record<string, string>>;
   /** Gives each Postgres a standby, for `failOver`. Default: none. */
   readonly standbys?: Standbys;
-  /** By region. Or by the environment variables ATOLL_DEV_POSTGRES_<REGION> and ATOLL_DEV_KAFKA_<REGION>. */
+  /** By region. Or by the environment variables of `externalEnvironment`. */
   readonly external?: Readonly<Record<string, ExternalServers>>;
   readonly onProgress?: OnProgress;
   /** Stops the stack on SIGINT, SIGTERM and SIGHUP, and then ends the process by that signal. Default: false. */
@@ -42,6 +47,7 @@ export interface ResolvedStackOptions {
   readonly delays: DelayMatrix;
   readonly persist?: string;
   readonly postgresSettings: Readonly<Record<string, string>>;
+  readonly databases: readonly string[];
   readonly kafkaSettings: Readonly<Record<string, string>>;
   readonly standbys: Standbys;
   readonly external: Readonly<Record<string, ExternalServers>>;
@@ -53,7 +59,9 @@ export interface ResolvedStackOptions {
 export function resolveStackOptions(options: StackOptions): ResolvedStackOptions {
   const regions = options.regions ?? ['us', 'eu', 'ap'];
   checkRegions(regions);
-  const external = Object.fromEntries(regions.map((region) => [region, externalServers(region, options)]));
+  const external = Object.fromEntries(
+    regions.map((region) => [region, externalServers(region, regions, options)]),
+  );
   const { standbys = 'none' } = options;
   if (standbys !== 'none' && Object.values(external).some(({ postgresUrl }) => postgresUrl !== undefined))
     throw new DevStackError('bad_option', 'a Postgres outside the stack cannot get a standby');
@@ -68,6 +76,7 @@ export function resolveStackOptions(options: StackOptions): ResolvedStackOptions
     delays: loadDelayMatrix(options.latency ?? 'global'),
     persist: options.persist,
     postgresSettings: options.postgresSettings ?? {},
+    databases: options.databases ?? [],
     kafkaSettings: options.kafkaSettings ?? {},
     standbys,
     external,
@@ -92,12 +101,36 @@ function checkRegions(regions: readonly string[]): void {
   }
 }
 
-function externalServers(region: string, options: StackOptions): ExternalServers {
+const suffixOf = (region: string): string => region.toUpperCase().replaceAll('-', '_');
+const postgresVariable = (region: string): string => `ATOLL_DEV_POSTGRES_${suffixOf(region)}`;
+const kafkaVariable = (region: string, from = region): string =>
+  `ATOLL_DEV_KAFKA_${suffixOf(region)}${from === region ? '' : `_FROM_${suffixOf(from)}`}`;
+
+function externalServers(region: string, regions: readonly string[], options: StackOptions): ExternalServers {
   const given = options.external?.[region] ?? {};
-  const suffix = region.toUpperCase().replaceAll('-', '_');
-  const brokers = process.env[`ATOLL_DEV_KAFKA_${suffix}`];
-  return {
-    postgresUrl: given.postgresUrl ?? (process.env[`ATOLL_DEV_POSTGRES_${suffix}`] || undefined),
-    kafkaBrokers: given.kafkaBrokers ?? (brokers ? brokers.split(',').map((one) => one.trim()) : undefined),
+  const brokersFrom = (from: string): readonly string[] | undefined => {
+    const brokers = process.env[kafkaVariable(region, from)];
+    return brokers ? brokers.split(',').map((one) => one.trim()) : undefined;
   };
+  const kafkaBrokers = given.kafkaBrokers ?? brokersFrom(region);
+  return {
+    postgresUrl: given.postgresUrl ?? (process.env[postgresVariable(region)] || undefined),
+    kafkaBrokers,
+    kafkaBrokersFrom:
+      kafkaBrokers &&
+      (given.kafkaBrokersFrom ?? Object.fromEntries(regions.map((from) => [from, brokersFrom(from)]))),
+  };
+}
+
+/** The environment variables with which another stack uses the servers of these regions, their Kafka links, and one of their databases. */
+export function externalEnvironment(
+  regions: readonly StackRegion[],
+  database: string,
+): Record<string, string> {
+  return Object.fromEntries(
+    regions.flatMap(({ region, postgresUrl, kafkaBrokersFrom }) => [
+      [postgresVariable(region), new URL(database, postgresUrl).href],
+      ...regions.map(({ region: from }) => [kafkaVariable(region, from), kafkaBrokersFrom(from).join()]),
+    ]),
+  );
 }

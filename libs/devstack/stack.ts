@@ -207,7 +207,7 @@ function portsOf({ ports }: StartContext, region: string) {
 }
 
 async function preparePostgresServers(context: StartContext): Promise<CreateServer> {
-  const { postgresSettings: settings, standbys, progress } = context.options;
+  const { postgresSettings: settings, databases, standbys, progress } = context.options;
   const { postgres } = context.programs;
   if (postgres === undefined) throw new Error('Postgres was not looked for');
   const template = await preparePostgres(postgres, context.resources, progress);
@@ -221,6 +221,7 @@ async function preparePostgresServers(context: StartContext): Promise<CreateServ
       standby,
       template,
       password,
+      databases,
       settings,
     });
   };
@@ -252,7 +253,9 @@ function describe(context: StartContext): StackDescriptor {
       region,
       postgresUrl: external?.postgresUrl ?? postgresUrl(own.postgres, context.password),
       kafkaBrokers: throughLink(own.kafka),
-      kafkaBrokersFrom: Object.fromEntries(incoming.map(({ from, kafka }) => [from, throughLink(kafka)])),
+      kafkaBrokersFrom: Object.fromEntries(
+        incoming.map(({ from, kafka }) => [from, external?.kafkaBrokersFrom?.[from] ?? throughLink(kafka)]),
+      ),
       grpcFrom: Object.fromEntries(incoming.map(({ from, grpc }) => [from, `127.0.0.1:${grpc}`])),
       ports: own,
     };

@@ -1,5 +1,11 @@
 export type { ConnectedAtoll } from './connected-atoll.js';
 export { startAtoll, type StartOptions, type TestAtoll, type TokenEntry } from './start-atoll.js';
+export {
+  startDeployments,
+  type DeploymentsOptions,
+  type TestDeployment,
+  type TestDeployments,
+} from './start-deployments.js';
 export { StartFailed, type Server, type SlowLink } from './regions.js';
 export { drill, DrillRejected, rehearse, type Drill, type DrillPlan, type DrillRun } from './drill/drill.js';
 export { drillDeployed, type DeployedDrillPlan } from './drill/drill-deployed.js';

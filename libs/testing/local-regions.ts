@@ -1,23 +1,21 @@
-import { spawn, type ChildProcessByStdio } from 'node:child_process';
-import { once } from 'node:events';
-import type { Socket } from 'node:net';
-import { createInterface } from 'node:readline';
-import type { Readable, Writable } from 'node:stream';
-import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { findStack, serversOf } from '@atoll/devstack/control.js';
+import { serversOf } from '@atoll/devstack/control.js';
 import { loadDelayMatrix } from '@atoll/devstack/delay-matrix.js';
 import { databaseFaultsBy, type StackRegion } from '@atoll/devstack/dev-stack.js';
 import { stackFaults } from '@atoll/devstack/stack-faults.js';
 import type { Standbys } from '@atoll/devstack/stack-options.js';
 import { attachMemoryRegions, attachRegions } from '@atoll/devstack/regions/region-controls.js';
-import { atollCli } from './programs.js';
+import { atollCli, type Program } from './programs.js';
 import { readPublicTopic } from './read-public-topic.js';
-import { RecentLines, StartFailed, type StartedRegions } from './regions.js';
+import type { StartedRegions } from './regions.js';
+import { spawnStack } from './spawn-stack.js';
 
 export interface LocalSettings {
   /** Absolute path of the schema. Absent: the CLI looks for it. */
   readonly config: string | undefined;
+  readonly deployment?: string;
   readonly servers: boolean;
+  /** With `servers`: the result of `externalEnvironment`. Absent: the regions get servers of their own. */
+  readonly sharedServers?: Readonly<Record<string, string>> | undefined;
   readonly regions: readonly string[];
   /** The value of `ATOLL_TOKENS`. Empty if the regions require no token. */
   readonly tokens: string;
@@ -37,22 +35,7 @@ export interface LocalSettings {
  * @throws StartFailed
  */
 export async function startLocalRegions(settings: LocalSettings): Promise<StartedRegions> {
-  const cli = startCli(settings);
-  const exited = once(cli, 'exit');
-  const lines = new RecentLines();
-  createInterface({ input: cli.stderr }).on('line', (line) => {
-    settings.onProgress(line);
-    lines.add(line);
-  });
-  const stack = findStack(await readPortBase(cli, lines));
-  let isStopping = false;
-  // The test itself sees only that the regions do not respond.
-  cli.once('close', () => {
-    if (!isStopping) process.stderr.write(`the regions of the test have ended:\n${lines}\n`);
-  });
-  // Until `stop`, the CLI does not keep this process running.
-  cli.unref();
-  for (const stream of [cli.stdin, cli.stderr] as unknown as Socket[]) stream.unref();
+  const { stack, stop } = await spawnStack(devCommand(settings), settings.onProgress);
   const delays = loadDelayMatrix(settings.latency);
   const urlsAt = (port: 'http' | 'readyHttp' | 'clients'): Readonly<Record<string, string>> =>
     Object.fromEntries(stack.regions.map(({ region, ports }) => [region, `http://127.0.0.1:${ports[port]}`]));
@@ -72,17 +55,12 @@ export async function startLocalRegions(settings: LocalSettings): Promise<Starte
       await regions.reset();
     },
     readTopic: stack.descriptor.hasServers
-      ? (region, type) => readPublicTopic(brokers[region] ?? [], type)
+      ? (region, type) => readPublicTopic(brokers[region] ?? [], type, settings.deployment)
       : attachMemoryRegions(stack).published,
     controls: {
       ...faults,
       ...databaseFaultsBy(async (fault, region) => serversOf(stack, fault)[fault](region)),
-      async stop() {
-        isStopping = true;
-        cli.ref();
-        cli.stdin.end();
-        await exited;
-      },
+      stop,
     },
   };
 }
@@ -93,9 +71,7 @@ function lazyRecord<T>(keys: readonly string[], valueOf: (key: string) => T): Re
   return Object.defineProperties({}, Object.fromEntries(properties));
 }
 
-type CliProcess = ChildProcessByStdio<Writable, Readable, Readable>;
-
-function startCli(settings: LocalSettings): CliProcess {
+function devCommand(settings: LocalSettings): Program {
   const { config, servers, regions, tokens, latency, standbys, processes, loadBalancer } = settings;
   const { file, args, env } = atollCli([
     ...['--output', 'json', 'dev', '--until-stdin-ends', '--no-watch', '--port-base', '0'],
@@ -113,20 +89,6 @@ function startCli(settings: LocalSettings): CliProcess {
     ...(servers ? ['--servers'] : []),
     ...(loadBalancer ? ['--load-balancer'] : []),
   ]);
-  return spawn(file, args, { env: { ...env, ATOLL_DEV_TOKENS: tokens }, stdio: ['pipe', 'pipe', 'pipe'] });
-}
-
-/** The CLI prints one document: the addresses when all regions are ready, or the error before it exits. */
-async function readPortBase(cli: CliProcess, lines: RecentLines): Promise<number> {
-  let text = '';
-  for await (const chunk of cli.stdout.setEncoding('utf8')) {
-    text += chunk as string;
-    if (text.endsWith('\n}\n')) break;
-  }
-  const { portBase, error } = (text === '' ? {} : parseJson(text)) as {
-    readonly portBase?: number;
-    readonly error?: { readonly message: string };
-  };
-  if (portBase !== undefined) return portBase;
-  throw new StartFailed(error?.message ?? String(lines));
+  const own = { ATOLL_DEV_TOKENS: tokens, ATOLL_DEV_DEPLOYMENT: settings.deployment };
+  return { file, args, env: { ...env, ...own, ...settings.sharedServers } };
 }

@@ -7,10 +7,14 @@ import { programOf } from './programs.js';
 const readMillisMax = 60_000;
 
 /** The records of a type's public topic in Kafka. */
-export async function readPublicTopic(brokers: readonly string[], type: string): Promise<readonly unknown[]> {
+export async function readPublicTopic(
+  brokers: readonly string[],
+  type: string,
+  deployment?: string,
+): Promise<readonly unknown[]> {
   const { file, args, env } = programOf('@atoll/devstack', 'dist/servers/read-topic-process.js', [
     brokers.join(),
-    publicTopicOf(type),
+    publicTopicOf(type, deployment),
   ]);
   const { stdout } = await promisify(execFile)(file, args, {
     env,

@@ -9,9 +9,10 @@ import { connectRegions, type ConnectedAtoll } from './connected-atoll.js';
 import type { Standbys } from '@atoll/devstack/stack-options.js';
 import { startLocalRegions } from './local-regions.js';
 import { startRegionContainers } from './region-containers.js';
-import { StartFailed, type Regions } from './regions.js';
+import { StartFailed, type Regions, type StartedRegions } from './regions.js';
 
-type DefaultRegion = 'us' | 'eu' | 'ap';
+export type DefaultRegion = 'us' | 'eu' | 'ap';
+export const defaultRegions: readonly string[] = ['us', 'eu', 'ap'];
 
 type EntitiesOf<S> = S extends { readonly entities: infer Entities } ? Entities : Record<string, unknown>;
 
@@ -101,8 +102,8 @@ export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
  */
 export async function startAtoll<S = unknown, Region extends string = DefaultRegion>({
   config,
-  servers = !['', '0', 'false'].includes(process.env['ATOLL_TEST_SERVERS'] ?? ''),
-  regions = ['us', 'eu', 'ap'] as string[] as Region[],
+  servers = wantsServers(),
+  regions = defaultRegions as readonly Region[],
   tokens = [],
   latency = 'none',
   standbys = 'none',
@@ -112,14 +113,8 @@ export async function startAtoll<S = unknown, Region extends string = DefaultReg
   serverImages,
   onProgress = () => undefined,
 }: StartOptions<Region> = {}): Promise<TestAtoll<S, Region>> {
-  const needsToken = tokens.length > 0 || image !== undefined;
-  const token = needsToken ? randomBytes(24).toString('hex') : undefined;
-  const settings = {
-    config: config instanceof URL ? fileURLToPath(config) : config && resolve(config),
-    regions,
-    tokens: needsToken ? JSON.stringify([...tokens, { name: 'tests', token, role: 'admin' }]) : '',
-    onProgress,
-  };
+  const { token, entries } = accessOf(tokens, image !== undefined);
+  const settings = { config: pathOf(config), tokens: entries, regions, onProgress };
   const started =
     image === undefined
       ? await startLocalRegions({ ...settings, servers, latency, standbys, processes, loadBalancer })
@@ -132,6 +127,30 @@ export async function startAtoll<S = unknown, Region extends string = DefaultReg
             ...serverImages,
           },
         });
+  return connectStarted(started, token);
+}
+
+export const wantsServers = (): boolean =>
+  !['', '0', 'false'].includes(process.env['ATOLL_TEST_SERVERS'] ?? '');
+
+export const pathOf = (config: StartOptions['config']): string | undefined =>
+  config instanceof URL ? fileURLToPath(config) : config && resolve(config);
+
+/** The token of the test, and the value of `ATOLL_TOKENS`. */
+export function accessOf(
+  tokens: readonly TokenEntry[],
+  isRequired = false,
+): { token?: string; entries: string } {
+  if (tokens.length === 0 && !isRequired) return { entries: '' };
+  const token = randomBytes(24).toString('hex');
+  return { token, entries: JSON.stringify([...tokens, { name: 'tests', token, role: 'admin' }]) };
+}
+
+/** Connects to started regions, and waits until they are in contact with each other. @throws StartFailed after it has stopped them */
+export async function connectStarted<S, Region extends string>(
+  started: StartedRegions,
+  token: string | undefined,
+): Promise<TestAtoll<S, Region>> {
   const { urls, adminUrls, clientUrls, brokers, postgresUrls, controls } = started;
   const { atoll, regionClients, clientOf, renewSessions, close } = connectRegions<S, Region>({
     regions: urls as Readonly<Record<Region, string>>,

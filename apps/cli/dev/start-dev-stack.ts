@@ -113,7 +113,11 @@ function sharedOptions(flags: StackFlags, { onStep }: StartParts): Omit<RegionsO
   const { latency, portBase, inspect } = flags;
   // Set by the test kit. It is no option, because every user of the machine can read the arguments of a process.
   const tokens = process.env['ATOLL_DEV_TOKENS'];
-  const environment: Readonly<Record<string, string>> = tokens ? { ATOLL_TOKENS: tokens } : {};
+  const deployment = process.env['ATOLL_DEV_DEPLOYMENT'];
+  const environment = {
+    ...(tokens && { ATOLL_TOKENS: tokens }),
+    ...(deployment && { ATOLL_DEPLOYMENT: deployment }),
+  };
   return { regions: readNames(flags.regions), latency, portBase, inspect, environment, onStep };
 }
 

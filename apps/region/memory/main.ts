@@ -20,7 +20,7 @@ const logOf = (common: Readonly<Record<string, string>>): Log =>
     now: () => new Date(),
   });
 
-const { ATOLL_MEMORY_PLAN: planText, ATOLL_TOKENS: tokens } = process.env;
+const { ATOLL_MEMORY_PLAN: planText, ATOLL_TOKENS: tokens, ATOLL_DEPLOYMENT: deployment } = process.env;
 if (planText === undefined) {
   process.stderr.write('this program stores nothing, and only `atoll dev` starts it; a region is main.js\n');
   process.exit(2);
@@ -41,6 +41,7 @@ enableCompileCache(join(import.meta.dirname, 'compile-cache'));
 const { serveMemoryStack } = await import('./memory-stack.js');
 await serveMemoryStack(plan, {
   tokens,
+  deployment,
   version: packageVersion(),
   logOf: (region) => logOf({ region }),
 });

@@ -33,6 +33,8 @@ import { startMemoryProcess, type MemoryProcess } from './memory-process.js';
 export interface MemoryHost {
   /** The value of `ATOLL_TOKENS`. */
   readonly tokens: string | undefined;
+  /** The value of `ATOLL_DEPLOYMENT`. */
+  readonly deployment: string | undefined;
   readonly version: string;
   readonly logOf: (region: string) => Log;
 }
@@ -80,7 +82,7 @@ type FindLink = (from: string, to: string) => RegionLink;
 async function emptyDeployment(
   stack: RunningStack,
   link: FindLink,
-  { tokens }: MemoryHost,
+  { tokens, deployment }: MemoryHost,
 ): Promise<Deployment> {
   const names = stack.regions.map(({ region }) => region);
   const keys = createRegionKeys(names);
@@ -94,6 +96,7 @@ async function emptyDeployment(
         ATOLL_GRPC: `127.0.0.1:${ports.grpc}`,
         ATOLL_ADVERTISE_HTTP: 'none',
         ATOLL_TOKENS: tokens,
+        ATOLL_DEPLOYMENT: deployment,
         ...keyEnvironment(region, keys),
         // These are required. Only the names of the regions in them are used.
         ATOLL_CONFIG: 'memory',

@@ -53,6 +53,8 @@ export interface PostgresServerOptions {
   readonly resources: StackResources;
   /** Of both users. */
   readonly password: string;
+  /** Further databases of the user. */
+  readonly databases: readonly string[];
   /** By name. They override the defaults of the stack. */
   readonly settings: Readonly<Record<string, string>>;
   /** Port of the primary, if this server is a standby. */
@@ -74,15 +76,18 @@ export function superuserUrl(postgres: string): string {
   return url.href;
 }
 
-/** Copies the template to the data directory, unless it has data, and sets the password. */
+/** Copies the template to the data directory, unless it has data, sets the password, and creates the further databases. */
 export async function preparePostgresData(options: PostgresServerOptions): Promise<void> {
-  const { dataDirectory, template, resources, password } = options;
+  const { dataDirectory, template, resources, password, databases } = options;
   await copyPostgresData(options);
   const { user, superuser } = postgresLogin;
   await runSingleUser({
     program: template.program,
     data: dataDirectory,
-    statements: [user, superuser].map((role) => `ALTER ROLE ${role} PASSWORD '${password}'`),
+    statements: [
+      ...[user, superuser].map((role) => `ALTER ROLE ${role} PASSWORD '${password}'`),
+      ...databases.map((name) => `CREATE DATABASE "${name}" OWNER ${user}`),
+    ],
     user: template.user,
     resources,
   });
