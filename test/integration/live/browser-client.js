@@ -1,4 +1,4 @@
-/** The browser client of browsers.scenario.spec.ts. Its address says who uses it and what it shows: `?user=ada&cart=1&note=2&list=a&list=b`. */
+/** The browser client of the tests in this folder. Its address says who uses it and what it shows: `?user=ada&cart=1&note=2&list=a&list=b`. */
 import { EditorView } from '@codemirror/view';
 import { yCollab } from 'y-codemirror.next';
 import { connectLive } from '@atoll/client/live';
@@ -40,7 +40,8 @@ if (parameters.has('cart')) {
 
 if (parameters.has('account')) {
   const account = live.account(parameters.get('account'));
-  const onclick = () => account.change({ field: 'city', op: 'set', value: 'Rome' });
+  const city = append('input', { id: 'city', value: 'Rome' });
+  const onclick = () => account.change({ field: 'city', op: 'set', value: city.value });
   append('button', { id: 'Move', textContent: 'Move', onclick });
   show('account', account, (snapshot) => snapshot);
 }
