@@ -5,9 +5,10 @@ import { Controller, Module, type INestApplication, type LoggerService } from '@
 import { NestFactory } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
-import { AtollModule, LiveController, type AtollModuleOptions, type LiveRules } from '@atoll/nestjs';
+import type { AtollOptions } from '@atoll/client';
+import { AtollModule, LiveController, type LiveRules } from '@atoll/nestjs';
 
-export interface BrowserServiceOptions<S> extends Omit<AtollModuleOptions, 'user'> {
+export interface BrowserServiceOptions<S> extends AtollOptions {
   readonly rules: LiveRules<S>;
   readonly platform?: 'express' | 'fastify';
   /** Runs before the routes; only with Express. */
