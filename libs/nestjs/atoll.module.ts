@@ -80,7 +80,11 @@ export class AtollModule implements OnApplicationShutdown {
 
 function createClient(given: Options, modules: ModulesContainer): AtollClient {
   // The providers are global. With two modules, all requests would get the clients of one of them.
-  if ([...modules.values()].filter(({ metatype }) => metatype === AtollModule).length > 1)
+  if (
+    [...modules.values()].filter(
+      (module) => module.metatype === AtollModule && module.hasProvider(ATOLL_OPTIONS),
+    ).length > 1
+  )
     throw invalidRequest(
       'AtollModule.forRoot or forRootAsync is imported twice; import it once, with the option deployments if you have several',
     );

@@ -39,7 +39,15 @@ export const OnChange = (type: string, options: OnChangeOptions = {}): MethodDec
   const deployments = [deployment].flat();
   if (deployments.length === 0)
     throw invalidRequest(`@OnChange('${type}'): the list of deployments is empty`);
-  return SetMetadata<string, Subscription>(subscriptionKey, { from, type, deployments });
+  const subscribe = SetMetadata<string, Subscription>(subscriptionKey, { from, type, deployments });
+  return (target, name, descriptor) => {
+    // The second one would replace the first one.
+    if (Reflect.hasMetadata(subscriptionKey, descriptor.value as object))
+      throw invalidRequest(
+        `${String(name)} has @OnChange twice; use two methods, or a list in the option deployment`,
+      );
+    return subscribe(target, name, descriptor);
+  };
 };
 
 type Method = (change: Changed<unknown>, deployment?: string) => unknown;

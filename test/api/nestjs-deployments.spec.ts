@@ -311,6 +311,18 @@ describe('the start', () => {
     },
   );
 
+  it('allows an import of the module without forRoot', async () => {
+    @Module({ imports: [AtollModule] })
+    class Feature {}
+    await (await create({ imports: [single(), Feature] })).close();
+  });
+
+  it('rejects a second @OnChange on one method', () => {
+    const descriptor = { value: () => undefined };
+    OnChange('cart', { deployment: 'europe' })({}, 'changed', descriptor);
+    expect(() => OnChange('cart', { deployment: 'america' })({}, 'changed', descriptor)).toThrow('twice');
+  });
+
   it('allows one forRoot in two modules, beside another application', async () => {
     const atoll = single();
     @Module({ imports: [atoll] })
