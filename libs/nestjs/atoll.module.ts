@@ -107,7 +107,7 @@ function createDeployments(given: Options, onlyClient: AtollClient): AtollDeploy
   const clients = new Map<string, AtollClient>();
   for (const [name, ofClient] of Object.entries(checkedOptions(deployments))) {
     if (!deploymentNamePattern.test(name))
-      throw invalidRequest(`deployments: a name has 1 to 64 letters, digits, - or _, got "${name}"`);
+      throw invalidRequest(`deployments: a name has 1 to 32 of a-z, 0-9 and -, got "${name}"`);
     clients.set(name, connectAtoll({ ...checkedOptions(ofClient), deployment: ofClient.deployment ?? name }));
   }
   if (clients.size === 0) throw invalidRequest('deployments: expected at least one deployment');

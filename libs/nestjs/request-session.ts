@@ -32,8 +32,8 @@ export interface RequestOptions {
    * fails the request. It runs after the guards, at most once per request, and only for `@AtollSession()` or a `LiveController`
    * without a name.
    */
-  // eslint-disable-next-line @typescript-eslint/no-explicit-any
   readonly deploymentOf?: (
+    // eslint-disable-next-line @typescript-eslint/no-explicit-any
     request: any,
     deployments: AtollDeployments,
   ) => DeploymentName | Promise<DeploymentName>;

@@ -6,7 +6,8 @@ import { parseSessionTokens } from '@atoll/api/header-values.js';
 import { sessionLengthMax } from '@atoll/api/limits.js';
 import { AtollError } from '@atoll/client';
 
-export const deploymentNamePattern = /^[\w-]{1,64}$/;
+/** As `ATOLL_DEPLOYMENT`. */
+export const deploymentNamePattern = /^[a-z0-9][a-z0-9-]{0,31}$/;
 
 /** The tokens of each deployment, as `token` of a session has them. */
 export type SessionParts = Map<string | undefined, string | undefined>;

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import {
   Controller,
   ForbiddenException,
+  UnauthorizedException,
   Get,
   Logger,
   Module,
@@ -92,6 +93,7 @@ function optionsOf(changed: Partial<Record<Name, AtollOptions>> = {}): AtollDepl
     async deploymentOf({ headers: { 'x-home': home } }) {
       choices += 1;
       if (home === 'throw') throw new ForbiddenException();
+      if (home === 'expired') throw new UnauthorizedException();
       return home;
     },
   };
@@ -235,10 +237,10 @@ describe('the session header', () => {
       expect.stringMatching(/^global=./),
     ]);
     const { headers } = await post('/home/parts', 'europe', {
-      'atoll-session': `${first}, asia=a,__proto__=b,asia=c`,
+      'atoll-session': `${first}, asia=a,constructor=b,asia=c`,
     });
     const parts = headers.get('atoll-session')!.split(',').sort();
-    expect(parts).toEqual(['__proto__=b', 'asia=a', 'asia=c', expect.stringMatching(/^europe=./), global]);
+    expect(parts).toEqual(['asia=a', 'asia=c', 'constructor=b', expect.stringMatching(/^europe=./), global]);
     expect(parts).not.toContain(europe);
   });
 
@@ -283,6 +285,13 @@ describe('live objects', () => {
       expect(await likesOf('homeless')).toEqual([0, 0, 0]);
     },
   );
+
+  it('ask the browser to sign in if deploymentOf throws a 401', async () => {
+    expect((await sync('live', 'homeless', 'expired')).body).toMatchObject({
+      status: 401,
+      code: 'unauthenticated',
+    });
+  });
 
   it('share no rows between equal lists of two deployments', async () => {
     const watch = {
@@ -335,7 +344,8 @@ describe('the start', () => {
 
   it.each([
     [{ deployments: {} }, 'at least one deployment'],
-    [{ deployments: { 'a=b': {} } }, 'a name has 1 to 64 letters'],
+    [{ deployments: { 'a=b': {} } }, 'a name has 1 to 32 of a-z'],
+    [{ deployments: { Europe: {} } }, 'a name has 1 to 32 of a-z'],
     [{ deploymentOf: undefined }, 'needs the option deploymentOf'],
     [{ nearest: 'us' }, 'there is no option "nearest"'],
   ])('fails with the options %j', async (wrong, message) => {

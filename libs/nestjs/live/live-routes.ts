@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders, OutgoingHttpHeaders, ServerResponse } from 'node:http';
-import { Inject, Injectable, Logger, type BeforeApplicationShutdown } from '@nestjs/common';
+import { HttpException, Inject, Injectable, Logger, type BeforeApplicationShutdown } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import { systemClock } from '@atoll/client/internal';
 import { AtollDeployments } from '../atoll-deployments.js';
@@ -49,7 +49,7 @@ const stopMillisMax = 1_000;
 export class LiveRoutes implements BeforeApplicationShutdown {
   private readonly logger = new Logger('Atoll');
   private readonly sending = new Map<ServerResponse, Promise<void>>();
-  /** Lists, caches and budgets belong to a service, so deployments share none of them. */
+  /** One per deployment, so deployments share no lists, caches or budgets. */
   private readonly services = new Map<string | undefined, LiveService>();
   private isStopping = false;
 
@@ -112,10 +112,15 @@ export class LiveRoutes implements BeforeApplicationShutdown {
       if (this.isStopping) service.close();
       return { deployment, service };
     } catch (cause) {
-      // As after a rule that throws, the browser keeps its changes.
-      throw new LiveError('unavailable', 'The service has not found the data. Send the request again.', {
-        cause,
-      });
+      const isExpected = cause instanceof HttpException;
+      if (isExpected && cause.getStatus() === 401)
+        throw new LiveError('unauthenticated', 'No user is signed in.');
+      // The browser keeps its changes and retries. During a tenant's move, each retry would log the same exception.
+      throw new LiveError(
+        'unavailable',
+        'The data is not available now. Send the request again.',
+        isExpected ? {} : { cause },
+      );
     }
   }
 
