@@ -13,7 +13,11 @@ type Accounts = Session<typeof schema>;
 const user = ({ headers }: IncomingMessage): string => /user=(\w+)/.exec(headers.cookie ?? '')?.[1] ?? '';
 const deploymentOf = (request: IncomingMessage): Name => (user(request) === 'ada' ? 'europe' : 'global');
 
-const readName = async ({ account }: Accounts) => ({ name: (await account.read('42')).value?.name ?? null });
+/** Without a level, a region that is behind the session would respond with its own value and `syncing`. */
+async function readName({ account }: Accounts) {
+  const { value } = await account.read('42', { consistency: 'session' });
+  return { name: value?.name ?? null };
+}
 
 async function rename({ account }: Accounts, name: string) {
   await account.update('42', { name });
