@@ -1,10 +1,11 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Kafka, logLevel } from 'kafkajs';
-import { expect, it } from 'vitest';
+import { beforeAll, expect, it } from 'vitest';
 import { createRegionClient, eraseEntity } from '@atoll/client/admin';
 import { kafkaPrefixOf } from '@atoll/core/lifecycle/deployment-name.js';
 import { startDeployments, type TestDeployment } from '@atoll/testing';
+import { build } from '../../build.js';
 import { stackOf } from '../../contracts/test-kit.contract.js';
 import { compiledModule } from '../../paths.js';
 import { launchChromium } from '../console-browser.js';
@@ -24,6 +25,8 @@ const marker = 'Lindqvist_';
 /** The same for global. */
 const globalMarker = 'Okafor_';
 const millisMax = 400_000;
+
+beforeAll(build, millisMax);
 
 async function tablesOf({ postgresUrls }: Deployment, prefix: string): Promise<string> {
   return JSON.stringify(
