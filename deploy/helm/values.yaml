@@ -10,10 +10,18 @@ imagePullSecrets: []
 settings: ''
 # Required: --set-file schema=deployment/us/atoll.config.js
 schema: ''
-# The Secret with the files of deployment/us/secrets. Default: the name of the release.
+# The Secret with the files of deployment/us/secrets. Create it first. Default: the name of the release.
 secretName: ''
 
-replicas: 2
+# Without a number, a region starts with one pod, and `kubectl scale` or an autoscaler decides from then on.
+# With a number, Helm decides: an upgrade after `kubectl scale` fails, or restores this number.
+replicas: null
+
+# Without room for one more pod, set maxSurge: 0 and maxUnavailable: 1.
+# The type Recreate stops all pods before it starts new ones.
+strategy:
+  type: RollingUpdate
+  rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
 
 # All caches and queues follow from the limit of the memory, which must be at least 512Mi.
 resources:
@@ -25,6 +33,8 @@ stopDelaySeconds: 10
 
 # The type LoadBalancer needs loadBalancerSourceRanges. With `internal`, AWS, Azure and Google Cloud give it a private address.
 # Other clouds need an annotation of their own.
+# A range is the network of a caller, such as 10.20.0.0/16 of another region. It must not contain the pod network of this
+# cluster: the NetworkPolicy would admit every pod.
 services:
   # RELEASE: the processes that are ready, for your services.
   client:
@@ -71,8 +81,9 @@ extraVolumes: []
 # Of the region and of the doctor. Do not use subPath: Kubernetes does not update such a file.
 extraVolumeMounts: []
 # They run before the region and before the doctor, and can write the first files.
+# With restartPolicy: Always, one keeps running beside both. A proxy to Postgres belongs here.
 extraInitContainers: []
-# They run beside the region.
+# They run beside the region, and not beside the doctor.
 extraContainers: []
 podAnnotations: {}
 podLabels: {}

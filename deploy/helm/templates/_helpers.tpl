@@ -13,6 +13,18 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{ .Values.secretName | default .Release.Name | quote }}
 {{- end }}
 
+{{- define "atoll.files" -}}
+data:
+  settings.yaml: {{ required "add --set-file settings=deployment/us/settings.yaml" .Values.settings | toJson }}
+binaryData:
+  atoll.config.js: {{ required "add --set-file schema=deployment/us/atoll.config.js, which `atoll build` writes" .Values.schema | b64enc | quote }}
+{{- end }}
+
+{{/* Other settings, or another schema, give another name, and so replace the pods. */}}
+{{- define "atoll.configMapName" -}}
+{{ printf "%s-%s" .Release.Name (include "atoll.files" . | sha256sum | trunc 10) | quote }}
+{{- end }}
+
 {{/* Each cloud ignores the annotations of the others. */}}
 {{- define "atoll.internalLoadBalancer" -}}
 service.beta.kubernetes.io/aws-load-balancer-internal: 'true'
@@ -31,21 +43,21 @@ securityContext:
   runAsNonRoot: true
   seccompProfile: { type: RuntimeDefault }
   {{- with .Values.podSecurityContext }}{{ toYaml . | nindent 2 }}{{ end }}
-{{- range $name := list "imagePullSecrets" "nodeSelector" "tolerations" "affinity" "priorityClassName" "serviceAccountName" }}
+{{- range $name := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" }}
 {{- with get $.Values $name }}
 {{ $name }}: {{ toJson . }}
 {{- end }}
 {{- end }}
-volumes:
-  - name: settings
-    configMap: { name: {{ .Release.Name | quote }} }
-  - name: secrets
-    # 288 is 0440.
-    secret: { secretName: {{ include "atoll.secretName" . }}, defaultMode: 288 }
-  {{- with .Values.extraVolumes }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- with .Values.extraInitContainers }}
 initContainers: {{- toYaml . | nindent 2 }}
 {{- end }}
+{{- end }}
+
+{{- define "atoll.secretVolumes" -}}
+- name: secrets
+  # 288 is 0440.
+  secret: { secretName: {{ include "atoll.secretName" . }}, defaultMode: 288 }
+{{- with .Values.extraVolumes }}{{ toYaml . | nindent 0 }}{{ end }}
 {{- end }}
 
 {{- define "atoll.container" -}}
@@ -63,7 +75,6 @@ env:
   - name: ATOLL_MEMORY_MEBIBYTES
     valueFrom: { resourceFieldRef: { resource: limits.memory, divisor: 1Mi } }
   {{- with .Values.env }}{{ toYaml . | nindent 2 }}{{ end }}
-resources: {{- toYaml .Values.resources | nindent 2 }}
 # A process that rejects its settings or its database says why in its last lines.
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:

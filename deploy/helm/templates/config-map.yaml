@@ -15,9 +15,10 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name | quote }}
+  name: {{ include "atoll.configMapName" . }}
   labels: {{- include "atoll.labels" . | nindent 4 }}
-data:
-  settings.yaml: {{ required "add --set-file settings=deployment/us/settings.yaml" .Values.settings | toJson }}
-binaryData:
-  atoll.config.js: {{ required "add --set-file schema=deployment/us/atoll.config.js, which `atoll build` writes" .Values.schema | b64enc | quote }}
+  annotations:
+    # If the pods of the next revision do not start, those of this revision serve on, and may have to start again.
+    helm.sh/resource-policy: keep
+immutable: true
+{{ include "atoll.files" . }}

@@ -5,12 +5,16 @@ metadata:
   name: {{ .Release.Name | quote }}
   labels: {{- include "atoll.labels" . | nindent 4 }}
 spec:
+  {{- if not (kindIs "invalid" .Values.replicas) }}
   replicas: {{ .Values.replicas }}
+  {{- end }}
   # A new process takes its share of the shards before the next old one stops.
   minReadySeconds: 5
   strategy:
-    type: RollingUpdate
-    rollingUpdate: { maxUnavailable: 0, maxSurge: 1 }
+    type: {{ .Values.strategy.type }}
+    {{- if eq .Values.strategy.type "RollingUpdate" }}
+    rollingUpdate: {{ toJson .Values.strategy.rollingUpdate }}
+    {{- end }}
   selector:
     matchLabels: {{- include "atoll.selector" . | nindent 6 }}
   template:
@@ -18,13 +22,19 @@ spec:
       labels:
         {{- include "atoll.selector" . | nindent 8 }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
-      annotations:
-        # Other settings, or another schema, replace the pods.
-        checksum/files: {{ print .Values.settings .Values.schema | sha256sum | quote }}
-        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       terminationGracePeriodSeconds: {{ add .Values.stopDelaySeconds 10 }}
       {{- include "atoll.pod" . | nindent 6 }}
+      {{- with .Values.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
+      volumes:
+        - name: settings
+          configMap: { name: {{ include "atoll.configMapName" . }} }
+        {{- include "atoll.secretVolumes" . | nindent 8 }}
       topologySpreadConstraints:
         {{- range .Values.spreadOver }}
         - topologyKey: {{ quote . }}
@@ -37,6 +47,7 @@ spec:
       containers:
         - name: region
           {{- include "atoll.container" . | nindent 10 }}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
           ports:
             - { name: http, containerPort: 7410 }
             - { name: grpc, containerPort: 7420 }

@@ -2,7 +2,7 @@
 {{- $annotations := deepCopy ($service.annotations | default dict) }}
 {{- if eq $service.type "LoadBalancer" }}
 {{- if not $service.loadBalancerSourceRanges }}
-{{- fail (printf "the load balancer would accept every address: add --set 'services.%s.loadBalancerSourceRanges={10.0.0.0/8}', with the networks of its callers" $use) }}
+{{- fail (printf "the load balancer would accept every address: add --set 'services.%s.loadBalancerSourceRanges={10.20.0.0/16}', with the networks of its callers, which must not contain the pod network of this cluster" $use) }}
 {{- end }}
 {{- if $service.internal }}
 {{- $annotations = merge $annotations (include "atoll.internalLoadBalancer" $ | fromYaml) }}
