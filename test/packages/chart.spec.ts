@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { dirname, resolve } from 'node:path';
 import { promisify } from 'node:util';
-import { expect, it } from 'vitest';
-import { parse } from 'yaml';
+import { expect, it, vi } from 'vitest';
+import { parseAllDocuments } from 'yaml';
 import { findOrInstall, sayOnStandardError } from '@atoll/devstack/programs/provide-programs.js';
 import { repositoryRoot } from '../paths.js';
 import { requiredProgram } from '../required-program.js';
@@ -25,13 +25,28 @@ it('Helm installs, upgrades and rolls back the chart in a namespace with restric
     expect(stderr).not.toMatch(/warning/i);
     return stdout;
   }
+  const upgradeCommand = ['upgrade', '--install', 'atoll', chart, '--reuse-values'];
+  /** Without a node, the pod of a hook never ends. */
   const upgrade = (...values: readonly string[]) =>
-    helm('upgrade', '--install', 'atoll', chart, '--reuse-values', '--set', values.join());
+    helm(...upgradeCommand, '--no-hooks', '--set', values.join());
   const admit = ({ metadata, spec }: Manifest) =>
     call('POST', `${namespace}/pods?dryRun=All&fieldValidation=Strict`, {
       metadata: { ...metadata, name: 'pod' },
       spec,
     });
+  const current = async (): Promise<Manifest> => (await call('GET', deployment)).spec;
+  const configMapOf = ({ spec }: Manifest) =>
+    call('GET', `${namespace}/configmaps/${spec.volumes[0].configMap.name}`);
+  const schemaOf = async (pod: Manifest) => atob((await configMapOf(pod)).binaryData['atoll.config.js']);
+  /** As a kubelet does. Returns the pod. */
+  async function endDoctor(phase: 'Succeeded' | 'Failed'): Promise<Manifest> {
+    const path = `${namespace}/pods/atoll-doctor`;
+    return vi.waitFor(async () => {
+      const pod = await call('GET', path);
+      expect(pod.status.phase).toBe('Pending');
+      return call('PUT', `${path}/status`, { ...pod, status: { ...pod.status, phase } });
+    }, context.task.timeout);
+  }
 
   const labels = {
     'pod-security.kubernetes.io/enforce': 'restricted',
@@ -40,30 +55,64 @@ it('Helm installs, upgrades and rolls back the chart in a namespace with restric
   await call('POST', '/api/v1/namespaces', { metadata: { name: 'us', labels } });
   await call('POST', `${namespace}/serviceaccounts`, { metadata: { name: 'default' } });
 
-  await upgrade('image=localhost/atoll-region:1', 'settings=region: us', 'schema=first');
-  const { template: first } = (await call('GET', deployment)).spec;
+  const firstValues = ['image=localhost/atoll-region:1', 'settings=region: us', 'schema=first'];
+  await upgrade(...firstValues);
+  const { template: first, strategy } = await current();
   await admit(first);
-  await admit(parse(await helm('get', 'hooks', 'atoll')));
+  const hooks = parseAllDocuments(await helm('get', 'hooks', 'atoll')).map((one): Manifest => one.toJS());
+  await admit(hooks.find(({ kind }) => kind === 'Pod'));
   const unrestricted = { spec: { ...first.spec, securityContext: {} } };
   await expect(admit(unrestricted)).rejects.toThrow('violates PodSecurity "restricted');
+  expect(strategy.rollingUpdate).toEqual({ maxSurge: 1, maxUnavailable: 0 });
+  expect((await configMapOf(first)).immutable).toBe(true);
 
+  // An operator stops the region. No upgrade and no rollback starts it.
+  const scale = await call('GET', `${deployment}/scale`);
+  await call('PUT', `${deployment}/scale`, { ...scale, spec: { replicas: 0 } });
   await upgrade(
     'image=localhost/atoll-region:2',
     'schema=second',
-    'replicas=0',
+    'strategy.rollingUpdate.maxSurge=0',
+    'strategy.rollingUpdate.maxUnavailable=1',
     'services.admin.type=LoadBalancer',
-    'services.admin.loadBalancerSourceRanges={10.0.0.0/8}',
+    'services.admin.loadBalancerSourceRanges={10.20.0.0/16}',
   );
-  const { template: second, replicas } = (await call('GET', deployment)).spec;
+  const { template: second, ...rest } = await current();
   await admit(second);
-  expect([second.spec.containers[0].image, replicas]).toEqual(['localhost/atoll-region:2', 0]);
-  expect(second.metadata.annotations).not.toEqual(first.metadata.annotations);
-  expect((await call('GET', `${namespace}/configmaps/atoll`)).binaryData).toEqual({
-    'atoll.config.js': btoa('second'),
+  expect(second.spec.containers[0].image).toBe('localhost/atoll-region:2');
+  expect(rest).toMatchObject({
+    replicas: 0,
+    strategy: { rollingUpdate: { maxSurge: 0, maxUnavailable: 1 } },
   });
+  expect([await schemaOf(first), await schemaOf(second)]).toEqual(['first', 'second']);
   expect((await call('GET', `${namespace}/services/atoll-admin`)).spec.type).toBe('LoadBalancer');
 
   await helm('rollback', 'atoll');
-  expect((await call('GET', deployment)).spec).toMatchObject({ template: first, replicas: 2 });
+  expect(await current()).toMatchObject({ template: first, strategy, replicas: 0 });
+  expect([await schemaOf(first), await schemaOf(second)]).toEqual(['first', 'second']);
   expect((await call('GET', `${namespace}/services/atoll-admin`)).spec.type).toBe('ClusterIP');
+
+  // The doctor gets the new image and schema. If it fails, nothing changes.
+  const [doctor] = await Promise.all([
+    endDoctor('Failed'),
+    expect(helm(...upgradeCommand, '--set', 'image=localhost/atoll-region:3,schema=third')).rejects.toThrow(
+      'pre-upgrade hooks failed',
+    ),
+  ]);
+  expect(doctor.spec.containers[0].image).toBe('localhost/atoll-region:3');
+  expect(await schemaOf(await call('GET', `${namespace}/pods/atoll-doctor`))).toBe('third');
+  expect((await current()).template).toEqual(first);
+
+  // Helm adopts the ConfigMap that it has kept.
+  await Promise.all([
+    endDoctor('Succeeded'),
+    helm(...upgradeCommand, '--set', 'schema=second,strategy.type=Recreate'),
+  ]);
+  expect(await schemaOf((await current()).template)).toBe('second');
+  expect((await current()).strategy).toEqual({ type: 'Recreate' });
+  await Promise.all([endDoctor('Succeeded'), helm('test', 'atoll', '--logs')]);
+
+  await helm('uninstall', 'atoll');
+  await upgrade(...firstValues, 'replicas=3');
+  expect(await current()).toMatchObject({ template: first, replicas: 3 });
 });
