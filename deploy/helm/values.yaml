@@ -14,7 +14,7 @@ schema: ''
 secretName: ''
 
 # Without a number, a region starts with one pod, and `kubectl scale` or an autoscaler decides from then on.
-# With a number, Helm decides: an upgrade after `kubectl scale` fails, or restores this number.
+# With a number, Helm decides: an upgrade after `kubectl scale` fails, or restores this number. Removing it leaves one pod.
 replicas: null
 
 # Without room for one more pod, set maxSurge: 0 and maxUnavailable: 1.

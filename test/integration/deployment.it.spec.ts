@@ -279,6 +279,7 @@ describe('the Helm chart', () => {
   }) => {
     const guide = await readFile(join(repositoryRoot, 'docs/operating/kubernetes.md'), 'utf8');
     const [command = ''] = /^helm upgrade[^`]+/m.exec(guide) ?? [];
+    const [, range] = /loadBalancerSourceRanges=\{(.+?)\}/.exec(command) ?? [];
     const values = [
       ...[...command.matchAll(/--set '?([^\s']+)/g)].map(([, value = '']) => value),
       'settings=region: us,schema=none',
@@ -296,20 +297,38 @@ describe('the Helm chart', () => {
     expect(manifests.filter(({ spec }) => spec?.type === 'LoadBalancer')).toMatchObject([
       {
         metadata: { annotations: { 'service.beta.kubernetes.io/aws-load-balancer-scheme': 'internal' } },
-        spec: { loadBalancerSourceRanges: ['10.0.0.0/8'], externalTrafficPolicy: 'Local' },
+        spec: { loadBalancerSourceRanges: [range], externalTrafficPolicy: 'Local' },
       },
     ]);
     const { metadata, spec: pod } = manifests.find(({ kind }) => kind === 'Deployment').spec.template;
     const podSelector = { matchLabels: metadata.labels };
     expect(manifests.find(({ kind }) => kind === 'NetworkPolicy').spec).toMatchObject({
       podSelector,
-      ingress: [{ from: [{ podSelector }, { ipBlock: { cidr: '10.0.0.0/8' } }, { podSelector: {} }] }],
+      ingress: [{ from: [{ podSelector }, { ipBlock: { cidr: range } }, { podSelector: {} }] }],
     });
     const lists = [pod.volumes, pod.containers[0].volumeMounts, pod.initContainers, pod.containers];
     expect(lists.map((list) => list.at(-1).name)).toEqual(['vault', 'vault', 'login', 'agent']);
   });
 
+  it('lets the doctor run where one more pod of the region does not fit', async ({ skip }) => {
+    const values = [
+      'image=atoll,settings=region: us,schema=none,resources.requests.memory=2Gi',
+      'affinity.nodeAffinity.rule=a,affinity.podAntiAffinity.rule=b',
+    ];
+    const rendered = await helm({ skip }, 'template', 'atoll', chart, '--set', values.join());
+    const manifests: Manifest[] = parseAllDocuments(rendered).map((document) => document.toJS());
+    const region = manifests.find(({ kind }) => kind === 'Deployment').spec.template.spec;
+    const doctor = manifests.find(({ kind }) => kind === 'Pod').spec;
+    expect(Object.keys(region.affinity)).toEqual(['nodeAffinity', 'podAntiAffinity']);
+    expect(Object.keys(doctor.affinity)).toEqual(['nodeAffinity']);
+    expect(doctor.containers[0].resources).toEqual({
+      requests: { cpu: '50m', memory: '128Mi' },
+      limits: region.containers[0].resources.limits,
+    });
+  });
+
   it.for([
+    ['region: us', ['--set', 'strategy.type=Rolling'], /strategy/],
     ['region: us', ['--set', 'image='], /add --set image=/],
     ['region: us', ['--set', 'services.admin.type=LoadBalancer'], /would accept every address/],
     ['region: us', ['--set', 'replica=3'], /replica/],

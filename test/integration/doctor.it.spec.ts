@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { buildCli } from '@atoll/cli/cli.js';
 import { createRegionKeys, keyEnvironment } from '@atoll/devstack/regions/region-keys.js';
@@ -11,7 +12,7 @@ import { startRegion, type RunningRegion } from '@atoll/region/start-region.js';
 import { CertificateAuthority } from '../api/certificate-authority.js';
 import { freePort } from '../api/free-port.js';
 import { build } from '../build.js';
-import { compiledModule } from '../paths.js';
+import { compiledModule, repositoryRoot } from '../paths.js';
 import { execute, OwnDatabase } from './own-database.js';
 import { sharedStack } from './shared-stack.js';
 
@@ -106,6 +107,25 @@ it('passes a deployment before its first start, and creates nothing', async () =
   expect(await execute(databases.get('eu')!.url, `select from pg_namespace where nspname ~ 'atoll'`)).toEqual(
     [],
   );
+});
+
+it('passes a region before its first start while the name of its peer is unknown', async () => {
+  const report = await doctor(await fileOf('eu', { peers: { us: 'atoll-admin.us.invalid:7420' } }));
+  expect(checksOf(report)).toContainEqual(expect.objectContaining({ name: 'region us', result: 'warning' }));
+  expect(report.code, report.printed).toBe(0);
+});
+
+it('fails for a history that a process rejects at its start', async () => {
+  const config = join(folder, 'short-history.mjs');
+  const schema = pathToFileURL(join(repositoryRoot, 'libs/schema/dist/index.js'));
+  await writeFile(
+    config,
+    `import { counter, defineAtoll, entity } from '${schema.href}';
+     export default defineAtoll({ entities: { cart: entity({ fields: { views: counter() }, historyDays: 7 }) } });`,
+  );
+  const { code, printed } = await doctor(await fileOf('eu', { config, mutationRetentionHours: 200 }), 'text');
+  expect(printed).toMatch(/^failed +settings +historyDays of cart is 7/m);
+  expect(code).toBe(1);
 });
 
 it('names all faults at once with their remedies, and shows no password', async () => {

@@ -39,8 +39,8 @@ it('Helm installs, upgrades and rolls back the chart in a namespace with restric
     call('GET', `${namespace}/configmaps/${spec.volumes[0].configMap.name}`);
   const schemaOf = async (pod: Manifest) => atob((await configMapOf(pod)).binaryData['atoll.config.js']);
   /** As a kubelet does. Returns the pod. */
-  async function endDoctor(phase: 'Succeeded' | 'Failed'): Promise<Manifest> {
-    const path = `${namespace}/pods/atoll-doctor`;
+  async function endPod(name: string, phase: 'Succeeded' | 'Failed'): Promise<Manifest> {
+    const path = `${namespace}/pods/${name}`;
     return vi.waitFor(async () => {
       const pod = await call('GET', path);
       expect(pod.status.phase).toBe('Pending');
@@ -60,7 +60,8 @@ it('Helm installs, upgrades and rolls back the chart in a namespace with restric
   const { template: first, strategy } = await current();
   await admit(first);
   const hooks = parseAllDocuments(await helm('get', 'hooks', 'atoll')).map((one): Manifest => one.toJS());
-  await admit(hooks.find(({ kind }) => kind === 'Pod'));
+  const pods = hooks.filter(({ kind }) => kind === 'Pod');
+  expect(await Promise.all(pods.map(admit))).toHaveLength(2);
   const unrestricted = { spec: { ...first.spec, securityContext: {} } };
   await expect(admit(unrestricted)).rejects.toThrow('violates PodSecurity "restricted');
   expect(strategy.rollingUpdate).toEqual({ maxSurge: 1, maxUnavailable: 0 });
@@ -94,23 +95,24 @@ it('Helm installs, upgrades and rolls back the chart in a namespace with restric
 
   // The doctor gets the new image and schema. If it fails, nothing changes.
   const [doctor] = await Promise.all([
-    endDoctor('Failed'),
+    endPod('atoll-doctor', 'Failed'),
     expect(helm(...upgradeCommand, '--set', 'image=localhost/atoll-region:3,schema=third')).rejects.toThrow(
       'pre-upgrade hooks failed',
     ),
   ]);
   expect(doctor.spec.containers[0].image).toBe('localhost/atoll-region:3');
-  expect(await schemaOf(await call('GET', `${namespace}/pods/atoll-doctor`))).toBe('third');
+  expect(await schemaOf(doctor)).toBe('third');
   expect((await current()).template).toEqual(first);
 
   // Helm adopts the ConfigMap that it has kept.
   await Promise.all([
-    endDoctor('Succeeded'),
+    endPod('atoll-doctor', 'Succeeded'),
     helm(...upgradeCommand, '--set', 'schema=second,strategy.type=Recreate'),
   ]);
   expect(await schemaOf((await current()).template)).toBe('second');
   expect((await current()).strategy).toEqual({ type: 'Recreate' });
-  await Promise.all([endDoctor('Succeeded'), helm('test', 'atoll', '--logs')]);
+  const [test] = await Promise.all([endPod('atoll-test', 'Succeeded'), helm('test', 'atoll', '--logs')]);
+  expect(await schemaOf(test)).toBe('second');
 
   await helm('uninstall', 'atoll');
   await upgrade(...firstValues, 'replicas=3');

@@ -12,6 +12,7 @@ import type { Environment } from '../config/find-settings.js';
 import { loadSchema } from '../config/load-schema.js';
 import { readSettings, withNamesOfFile } from '../config/read-settings.js';
 import { SettingsError, type Settings } from '../config/settings.js';
+import { engineConfigOf } from '../engine/engine-config.js';
 import { kafkaSettingsOf } from '../kafka/kafka-settings.js';
 import { expiryProblems, usedCertificates } from './check-certificates.js';
 
@@ -62,11 +63,7 @@ export async function checkDeployment(
   );
   if (database.clock) clocks.set(postgresClock, database.clock);
   const results: readonly CheckResult[] = [
-    {
-      name: 'settings',
-      result: 'ok',
-      found: `region ${region} of the deployment ${deployment}, with ${shards} shards`,
-    },
+    checkEngineConfig(settings, types),
     schema,
     ...checkPermissions(settings, types),
     ...issuers,
@@ -104,6 +101,19 @@ function resultsOf(
     found: problem,
     remedy,
   }));
+}
+
+/** A start also rejects settings that do not fit the schema or the memory. */
+function checkEngineConfig(settings: Settings, types: EntityTypes = new Map()): CheckResult {
+  const { region, deployment, shards } = settings;
+  try {
+    engineConfigOf(settings, types, 'doctor');
+  } catch (error) {
+    if (!(error instanceof SettingsError)) throw error;
+    return { name: 'settings', result: 'failed', found: error.message };
+  }
+  const found = `region ${region} of the deployment ${deployment}, with ${shards} shards`;
+  return { name: 'settings', result: 'ok', found };
 }
 
 async function checkSchema({ config }: Settings): Promise<readonly [CheckResult, EntityTypes?]> {

@@ -19,6 +19,7 @@ import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { checkTypes } from './catalog.js';
 import { DatabaseRejected } from './failures.js';
 import { openPostgresEventLog, type PostgresEventLog } from './postgres-event-log.js';
+import { inspectDatabase } from './requirements/inspect-database.js';
 
 let database: ScratchDatabase;
 const logs: PostgresEventLog[] = [];
@@ -28,6 +29,10 @@ async function open(types?: EntityTypes): Promise<PostgresEventLog> {
   const log = await openPostgresEventLog(types ? { ...settings, types } : settings);
   logs.push(log);
   return log;
+}
+
+async function problemsOfDoctor(types: EntityTypes) {
+  return (await inspectDatabase({ url: database.url, region: 'eu', shards: 4, types })).problems;
 }
 
 const fields = { note: lastWriterWins(z.string()), tags: addWinsSet() };
@@ -66,6 +71,9 @@ describe('a changed schema', () => {
     async (_change, other, message) => {
       await writeNote(await open(declared()));
       expect((await checkTypes(database.url, declared(other))).join()).toMatch(message);
+      expect(await problemsOfDoctor(declared(other))).toMatchObject([
+        { severity: 'error', problem: expect.stringMatching(message) },
+      ]);
       const opening = open(declared(other));
       await expect(opening).rejects.toBeInstanceOf(DatabaseRejected);
       await expect(opening).rejects.toThrow(message);
@@ -82,6 +90,7 @@ describe('a changed schema', () => {
 
   test('can change the options of a type and the policy of a field until they are written', async () => {
     await open(declared({ onDelete: 'delete-wins' }));
+    expect(await problemsOfDoctor(declared(withNote(counter())))).toEqual([]);
     await writeNote(await open(declared()));
     const log = await open(declared({ fields: { ...fields, tags: counter() } }));
     expect((await log.catalog.changedAfter(0)).map(({ entry }) => entry)).toEqual([
