@@ -1,5 +1,5 @@
-# The service of one region. The image has no settings and no entity types: mount them, and add `--settings FILE`
-# (docs/operating/deployment.md).
+# The service of one region, and `atoll` for its operators. The image has no settings and no entity types: mount them,
+# and add `--settings FILE` (docs/operating/deployment.md).
 FROM debian:bookworm-slim AS tools
 RUN apt-get update \
   && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends bzip2 ca-certificates curl \
@@ -25,15 +25,17 @@ RUN find . -type f ! -name package.json ! -name package-lock.json ! -name .npmrc
 FROM tools AS build
 COPY --from=manifests /build ./
 RUN cp -r /build /app \
-  && npm ci --ignore-scripts --workspace @atoll/region \
+  && npm ci --ignore-scripts --workspace @atoll/region --workspace @atoll/cli \
   && cd /app \
   && npm pkg delete devDependencies --workspace @atoll/region \
   && npm ci --ignore-scripts --omit=optional --prefer-offline --workspace @atoll/region \
-  && rm -r package.json package-lock.json test apps/cli apps/console apps/demo
+  && rm -r package.json package-lock.json test apps/console apps/demo
 COPY . .
 RUN node scripts/build-region.mjs \
+  && node scripts/build-image-cli.mjs \
+  && chmod +x apps/cli/dist/image-bundle/atoll.js \
   && rm -f apps/region/dist/bundle/*.map apps/region/dist/bundle/memory* \
-  && cp -r --parents LICENSE apps/region/dist/bundle libs/api/proto /app
+  && cp -r --parents LICENSE apps/region/dist/bundle apps/cli/dist/image-bundle libs/api/proto /app
 
 FROM debian:bookworm-slim
 COPY --from=tools /opt/node /opt/node
@@ -49,6 +51,7 @@ WORKDIR /app
 COPY --from=build /app ./
 # Fills Node's compile cache. Node keeps one for each user, so the user of the region writes it. Afterwards it is read-only.
 RUN useradd --system --uid 990 --user-group atoll \
+  && ln -s /app/apps/cli/dist/image-bundle/atoll.js /usr/local/bin/atoll \
   && cd apps/region/dist/bundle \
   && install -d -o atoll compile-cache \
   && NODE_COMPILE_CACHE=$PWD/compile-cache setpriv --reuid atoll --regid atoll --clear-groups \

@@ -4,7 +4,7 @@ import { exitCodes } from './terminal/exit.js';
 
 const intro = `# Command line
 
-In a project that has [installed](../../README.md#install) \`@atoll/cli\`, start the CLI with \`npx --no -- atoll\`. Without \`--no\`, a missing program is downloaded, and that package is not ours. In this repository, start it with \`node bin/atoll.js\`; without \`--config\`, its \`dev\` uses the schema of the tour. This reference calls the CLI \`atoll\`.
+In a project that has [installed](../../README.md#install) \`@atoll/cli\`, start the CLI with \`npx --no -- atoll\`. Without \`--no\`, a missing program is downloaded, and that package is not ours. In this repository, start it with \`node bin/atoll.js\`; without \`--config\`, its \`dev\` uses the schema of the tour. [The image of a region](../operating/deployment.md#atoll-in-the-image) has it too. This reference calls the CLI \`atoll\`.
 
 ## Which regions
 
@@ -20,7 +20,7 @@ atoll status --endpoint us=https://us.example.org eu=https://eu.example.org --to
 | \`--settings <file>\` | YAML with \`endpoints\` (a URL or a list of them per region), \`deployment\`, \`tokenFile\` and \`ca\`. The options below override it | \`ATOLL_OPERATOR_SETTINGS\`, unless \`--endpoint\` or \`ATOLL_ENDPOINTS\` names the regions |
 | \`--endpoint <region=url...>\` | regions and their URLs. Of several URLs for one region, a command uses the first that responds | \`ATOLL_ENDPOINTS\`, separated by semicolons |
 | \`--deployment <name>\` | the deployment of the regions | \`ATOLL_DEPLOYMENT\`, else the deployment that responds first |
-| \`--token <token>\` | bearer token | the \`tokenFile\` of \`--settings\`, else \`ATOLL_TOKEN\`, else the \`tokenFile\` of \`ATOLL_OPERATOR_SETTINGS\` |
+| \`--token <token>\` | bearer token; \`-\` reads it from standard input | the \`tokenFile\` of \`--settings\`, else \`ATOLL_TOKEN\`, else the \`tokenFile\` of \`ATOLL_OPERATOR_SETTINGS\` |
 | \`--region <name>\` | the region that gets the request | the first region |
 | \`--port-base <port>\` | first port of the development stack | \`${portBaseDefault}\` |
 

@@ -101,6 +101,22 @@ describe('two regions in containers', () => {
     expect(await conflictsIn(eu)).toEqual(conflicts);
   });
 
+  it('have an `atoll` that finds both regions in the settings of its container', async () => {
+    const filter = `--filter=publish=${new URL(us.url).port}`;
+    const container = spawnSync('docker', ['ps', '--quiet', filter], { encoding: 'utf8' }).stdout.trim();
+    const inContainer = (command: string) =>
+      spawnSync('docker', ['exec', '-i', '--user=4321', container, 'atoll', ...command.split(' ')], {
+        input: atoll.token,
+        encoding: 'utf8',
+      });
+    const { session } = await write(eu, { type: 'profile', id: 'grace' }, setName('Grace'));
+    expect(inContainer(`get profile grace --region eu --session ${session} --token -`)).toMatchObject({
+      status: 0,
+      stdout: expect.stringContaining('Grace'),
+    });
+    expect(inContainer('doctor').stdout).toMatch(/^ok +settings +region us /m);
+  });
+
   it('respond again after a pause, and keep an acknowledged write when the service is killed', async () => {
     // Before the kill: a new process can be ready while the leases of the killed one run, and is briefly not ready when they end.
     await atoll.pause('us');
@@ -191,9 +207,15 @@ describe('the image of a region', () => {
     expect(stdout.match(/^(main|memory.*)\.js$/gm)).toEqual(['main.js']);
   });
 
-  it('has the licences of Atoll, of its bundle and of Node', () => {
+  it('has an `atoll` without development tools, for any user and a read-only file system', () => {
+    const { status, stderr } = runImage(['--entrypoint=atoll', '--read-only', '--user=4321'], ['dev']);
+    expect(stderr).toMatch(/^error: the image has no development tools/);
+    expect(status).toBe(2);
+  });
+
+  it('has the licences of Atoll, of its bundles and of Node', () => {
     const files =
-      'LICENSE apps/region/dist/bundle/THIRD-PARTY-LICENSES.txt /opt/node/licenses/nodejs-*/LICENSE';
+      'LICENSE apps/region/dist/bundle/THIRD-PARTY-LICENSES.txt apps/cli/dist/image-bundle/THIRD-PARTY-LICENSES.txt /opt/node/licenses/nodejs-*/LICENSE';
     const { status, stderr } = runImage(['--entrypoint=sh'], ['-c', `wc ${files}`]);
     expect({ status, stderr }).toEqual({ status: 0, stderr: '' });
   });

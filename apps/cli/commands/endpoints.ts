@@ -1,3 +1,4 @@
+import { text as readAll } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import type { RunningStack } from '@atoll/devstack/dev-stack.js';
 import { createRegionClient, type RegionClient, type RegionClientOptions } from '@atoll/client/admin';
@@ -33,7 +34,7 @@ export function addEndpointOptions(command: Command, { withRegion = true } = {})
       '--deployment <name>',
       'the deployment of the regions; any other deployment rejects the command (or ATOLL_DEPLOYMENT)',
     )
-    .option('--token <token>', 'bearer token (or ATOLL_TOKEN)');
+    .option('--token <token>', 'bearer token, or - to read it from standard input (or ATOLL_TOKEN)');
   if (withRegion) command.option('--region <name>', 'the region that gets the request; default: the first');
   return command;
 }
@@ -73,7 +74,7 @@ export async function readEndpoints(
   const exported = process.env['ATOLL_TOKEN'];
   // An exported token may belong to another deployment than the file of `--settings`.
   const token =
-    flags.token ??
+    (flags.token === '-' ? await readTokenOfInput() : flags.token) ??
     (flags.settings === undefined ? exported || file?.tokenSource() : (file?.tokenSource() ?? exported));
   const deployment = { name: name ?? file?.deployment };
   const given = named ?? file?.listEndpoints() ?? [];
@@ -90,6 +91,17 @@ export async function readEndpoints(
         ...(token ? { token } : {}),
       };
     }),
+  );
+}
+
+/** A command can connect several times, and the input can be read once. */
+let standardInput: Promise<string> | undefined;
+
+async function readTokenOfInput(): Promise<string> {
+  const token = (await (standardInput ??= readAll(process.stdin))).trim();
+  if (/^\S+$/.test(token)) return token;
+  throw usage(
+    '--token -: standard input must contain only the token; `kubectl exec` and `docker exec` need -i',
   );
 }
 

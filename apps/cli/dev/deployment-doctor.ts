@@ -4,9 +4,14 @@ import { CommandFailed, exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 import { doctorProgram } from './programs.js';
 
-/** Checks a deployment with the program that comes with the region, so both have the same checks. */
-export async function runDeploymentDoctor(settingsFile: string, output: Output): Promise<number> {
-  const args = [doctorProgram, `--settings=${settingsFile}`, `--output=${output.form}`];
+/**
+ * Checks a deployment with the program that comes with the region, so both have the same checks.
+ *
+ * @param settingsFile without it, the environment has the settings
+ */
+export async function runDeploymentDoctor(settingsFile: string | undefined, output: Output): Promise<number> {
+  const settings = settingsFile === undefined ? [] : [`--settings=${settingsFile}`];
+  const args = [doctorProgram, ...settings, `--output=${output.form}`];
   const { error, report, errors } = await new Promise<{
     error: Error | null;
     report: string;

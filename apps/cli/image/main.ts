@@ -1,0 +1,22 @@
+/** `atoll` in the image of a region. `scripts/build-image-cli.mjs` bundles it. */
+import { existsSync } from 'node:fs';
+import { runDeploymentDoctor } from '../dev/deployment-doctor.js';
+import { runCli } from '../run-cli.js';
+import { useRegionSettings } from './use-region-settings.js';
+
+/** Where the chart and docs/operating/deployment.md mount the settings. */
+const mountedSettings = '/etc/atoll/settings.yaml';
+
+if (existsSync(mountedSettings)) process.env['ATOLL_SETTINGS'] ||= mountedSettings;
+await useRegionSettings(process.env);
+await runCli({
+  name: 'atoll',
+  addCommands(cli, invocation) {
+    // Without `--settings` it checks the region of this container, not the development tools.
+    cli.commands
+      .find((command) => command.name() === 'doctor')
+      ?.action(({ settings }: { readonly settings?: string }) =>
+        invocation.run((output) => runDeploymentDoctor(settings, output)),
+      );
+  },
+});
