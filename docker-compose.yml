@@ -1,20 +1,39 @@
-# Three regions, each with its own Postgres, Kafka broker and service.
+# Three regions, each with its own Postgres, Kafka broker and service. test/containers/compose.spec.ts runs the commands below.
 #
-#   npm ci                           once
-#   node scripts/compose-env.mjs     once: writes .env with random passwords, tokens and keys
+# Prepare, once. .env gets random passwords, tokens and keys. The entity types are those of the tour; for your own schema, run
+# `schema update` first.
+#   npm ci
+#   node scripts/compose-env.mjs
 #   node bin/atoll.js build apps/demo/tour/atoll.config.ts --out dist/atoll.config.js
-#                                    the entity types: those of the tour, or name your own schema after `schema update`
-#   docker compose up --build        then http://localhost:7410 (us), 7411 (eu), 7412 (ap); the tokens are in .env
-#                                    http://localhost:3000 is the dashboard
-#                                    127.0.0.1:7450, 7451 and 7452 are the brokers, without a login, for consumers of events
 #
-# ATOLL_POSTGRES_IMAGE, ATOLL_KAFKA_IMAGE and ATOLL_REGION_IMAGE select other images. Without access to an image registry, run
-# scripts/images.sh, and add ATOLL_POSTGRES_IMAGE=localhost/atoll-postgres:local and
-# ATOLL_KAFKA_IMAGE=localhost/atoll-kafka:local to .env.
-# ATOLL_PROMETHEUS_IMAGE and ATOLL_GRAFANA_IMAGE do the same for the dashboard.
+# Without access to an image registry, also build Postgres and Kafka:
+#   scripts/images.sh
+#   echo ATOLL_POSTGRES_IMAGE=localhost/atoll-postgres:local >> .env
+#   echo ATOLL_KAFKA_IMAGE=localhost/atoll-kafka:local >> .env
 #
-# Each region has its own network. Regions reach each other only through the network "between", so
-# `docker network disconnect atoll-between CONTAINER`, for the containers region-eu and kafka-eu, partitions eu.
+# Start http://localhost:7410 (us), 7411 (eu) and 7412 (ap). The brokers are at 127.0.0.1:7450, 7451 and 7452, without a login.
+#   docker compose up --build --wait
+#
+# Use the regions. .env has their addresses and the tokens.
+#   node --env-file=.env bin/atoll.js change cart 1 --increment lines/tea=2 --region us
+#   node --env-file=.env bin/atoll.js wait --converged
+#   node --env-file=.env bin/atoll.js get cart 1 --region eu
+#
+# Partition eu. Each region has its own network, and reaches the others only through atoll-between.
+#   docker network disconnect atoll-between $(docker compose ps -q region-eu)
+#   docker network disconnect atoll-between $(docker compose ps -q kafka-eu)
+#
+# Heal the partition. Without the alias, the other regions do not find the container.
+#   docker network connect --alias region-eu atoll-between $(docker compose ps -q region-eu)
+#   docker network connect --alias kafka-eu atoll-between $(docker compose ps -q kafka-eu)
+#
+# Stop. The data stays, unless you add --volumes.
+#   docker compose down
+#
+# Add `--profile dashboard` after `docker compose` for Prometheus, and for Grafana at http://localhost:3000. They need a registry.
+#
+# ATOLL_POSTGRES_IMAGE, ATOLL_KAFKA_IMAGE, ATOLL_PROMETHEUS_IMAGE and ATOLL_GRAFANA_IMAGE select other images. So does
+# ATOLL_REGION_IMAGE; leave out --build then, which would replace that image.
 
 x-postgres: &postgres
   image: ${ATOLL_POSTGRES_IMAGE:-postgres:18}
@@ -57,7 +76,6 @@ x-kafka-environment: &kafka-environment
   KAFKA_HEAP_OPTS: -Xms64m -Xmx256m
 
 x-region: &region
-  build: .
   image: ${ATOLL_REGION_IMAGE:-localhost/atoll-region:local}
   restart: unless-stopped
   configs: [{ source: schema, target: /etc/atoll/atoll.config.js }]
@@ -91,6 +109,8 @@ services:
 
   region-us:
     <<: *region
+    # For all regions. With `build` in each, the image is built three times.
+    build: .
     depends_on:
       postgres-us: { condition: service_healthy }
       kafka-us: { condition: service_healthy }
@@ -181,6 +201,7 @@ services:
 
   # Metrics and alerts: http://localhost:9090
   prometheus:
+    profiles: [dashboard]
     image: ${ATOLL_PROMETHEUS_IMAGE:-prom/prometheus:v3.16.0}
     restart: unless-stopped
     volumes: ['./deploy/prometheus:/etc/prometheus:ro', 'prometheus:/prometheus']
@@ -190,6 +211,7 @@ services:
 
   # The dashboard, without a login: http://localhost:3000
   grafana:
+    profiles: [dashboard]
     image: ${ATOLL_GRAFANA_IMAGE:-grafana/grafana:13.2.3}
     restart: unless-stopped
     environment:

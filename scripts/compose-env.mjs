@@ -22,6 +22,9 @@ const settings = {
   ATOLL_POSTGRES_PASSWORD: secret(),
   ATOLL_TOKENS: JSON.stringify(tokens),
   ATOLL_METRICS_TOKEN: tokens[0].token,
+  // For `node --env-file=.env bin/atoll.js`.
+  ATOLL_TOKEN: tokens.at(-1).token,
+  ATOLL_ENDPOINTS: regions.map((region, index) => `${region}=http://127.0.0.1:${7410 + index}`).join(';'),
   ATOLL_PEER_KEYS: keys.join(';'),
   ATOLL_PUBLIC_KEYS: pairs.map((pair) => `${pair.region}=${pair.public}`).join(';'),
   ...Object.fromEntries(

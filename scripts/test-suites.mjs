@@ -43,7 +43,7 @@ const serversInGate = [
   'test/compatibility/*',
   'test/integration/{cost-of-a-write.it,drill.scenario,new-database.it,live/browsers.scenario}.*',
   'test/packages/install.*',
-  'test/containers/*',
+  'test/containers/two-regions.*',
 ];
 
 /** The drills in two halves. */

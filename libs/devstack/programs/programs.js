@@ -27,7 +27,7 @@
 /** Homebrew does not put every formula on the path. @type {(formula: string) => readonly string[]} */
 const homebrew = (formula) => ['/opt/homebrew', '/usr/local'].map((prefix) => `${prefix}/opt/${formula}/bin`);
 
-/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'etcd' | 'docker' | 'mmdebstrap'} ProgramName */
+/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'etcd' | 'docker' | 'compose' | 'mmdebstrap'} ProgramName */
 
 /** @type {Readonly<Record<ProgramName, Program>>} */
 export const programs = {
@@ -152,6 +152,13 @@ export const programs = {
     commands: ['dockerd'],
     places: ['/usr/sbin'],
     packages: { debian: 'docker.io', homebrew: 'docker' },
+  },
+  compose: {
+    title: 'Docker Compose',
+    usedFor: 'runs docker-compose.yml in a test',
+    commands: ['docker-compose'],
+    places: [],
+    packages: { homebrew: 'docker-compose', condaForge: 'docker-compose=5.5.1' },
   },
   mmdebstrap: {
     title: 'mmdebstrap',
