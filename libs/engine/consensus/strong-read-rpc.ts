@@ -212,10 +212,8 @@ export class StrongReadRpc {
       const region = mayForward ? strongCommands.leaderToRead(read) : log.identity.region;
       return region === log.identity.region ? {} : { region };
     }
-    const address = mayRelay ? owners.ownerOf(read.shard)?.address : undefined;
-    if (address === undefined || address === '')
-      throw new OperatingError('owner_moved', `shard ${read.shard} has no owner at the moment`);
-    return { address };
+    if (!mayRelay) throw new OperatingError('owner_moved', `shard ${read.shard} has no owner at the moment`);
+    return { address: owners.addressOf(read.shard) };
   }
 
   private async readHere(
@@ -265,19 +263,19 @@ export class StrongReadRpc {
     { deadlineMillis, mayForward }: Attempt,
   ): Promise<readonly ShardValues[]> {
     const { clock } = this.context;
-    const { processRequests } = this.parts;
+    const { owners, processRequests } = this.parts;
     const waitMillis = Math.max(1, deadlineMillis - clock.monotonicMillis() - answerMillis);
     const late = (cause?: unknown): OperatingError =>
       new OperatingError('owner_moved', 'the process that owns the shard does not respond', { cause });
     try {
-      const response = await withTimeout(
-        clock,
-        processRequests.one(address, {
-          kind: 'request',
-          request: { kind: 'read', reads, waitMillis, mayForward },
-        }),
-        { deadlineMillis, late },
-      );
+      const relayed = processRequests.one(address, {
+        kind: 'request',
+        request: { kind: 'read', reads, waitMillis, mayForward },
+      });
+      const response = await withTimeout(clock, owners.whileLeased(address, relayed), {
+        deadlineMillis,
+        late,
+      });
       if (response.kind === 'values') return response.shards;
       throw new OperatingError('internal', `the owner of a shard answered a read with '${response.kind}'`);
     } catch (error) {

@@ -1,3 +1,5 @@
+import { OperatingError } from '@atoll/core/errors.js';
+import { PeerUnavailable } from '../ports/peers.js';
 import type { ProcessRow, ShardOwner } from '../ports/stores/ownership-store.js';
 import { Signal } from '../runtime/signal.js';
 
@@ -8,7 +10,17 @@ export interface ProcessRoute {
   readonly shards: readonly number[];
 }
 
-/** The process that owns each shard of the region, as `Ownership` last read it from the database. */
+interface WaitingRequest {
+  readonly address: string;
+  readonly reject: (error: PeerUnavailable) => void;
+}
+
+/**
+ * The process that owns each shard of the region, as `Ownership` last read it from the database.
+ *
+ * A request depends on a process only while that process has a lease (`addressOf`, `whileLeased`). The network does not show in time
+ * that a process has ended: the address of a deleted pod drops packets without a reset.
+ */
 export class ShardOwners {
   private rows: ReadonlyMap<number, ShardOwner> = new Map();
   /** Counted once per reading, because each request asks for `areAllJoined`. */
@@ -33,10 +45,27 @@ export class ShardOwners {
   private live: readonly ProcessRow[] = [];
   /** By shard without an owner: since when, in monotonic milliseconds. */
   private vacantSince: ReadonlyMap<number, number> = new Map();
+  private readonly waiting = new Set<WaitingRequest>();
 
   /** The owner may have changed by now. */
   ownerOf(shard: number): ShardOwner | undefined {
     return this.rows.get(shard);
+  }
+
+  /** Where to send a request about the shard. @throws OperatingError owner_moved */
+  addressOf(shard: number): string {
+    const owner = this.rows.get(shard);
+    if (owner && owner.leaseRemainingMillis > 0) return owner.address;
+    throw new OperatingError('owner_moved', `shard ${shard} has no owner at the moment`);
+  }
+
+  /** Waits for the response of an owner. @throws PeerUnavailable as soon as a reading shows no lease at its address */
+  whileLeased<T>(address: string, response: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const request = { address, reject };
+      this.waiting.add(request);
+      void response.then(resolve, reject).then(() => this.waiting.delete(request));
+    });
   }
 
   /** @param live the live processes, if they were read too */
@@ -47,6 +76,12 @@ export class ShardOwners {
     this.vacantSince = new Map(vacant.map(({ shard }) => [shard, this.vacantSince.get(shard) ?? nowMillis]));
     this.rows = new Map(owners.map((owner) => [owner.shard, owner]));
     this.joinedCount = owners.filter(({ actors }) => actors.isJoined).length;
+    const leased = new Set(owners.filter((one) => one.leaseRemainingMillis > 0).map((one) => one.address));
+    for (const request of this.waiting) {
+      if (leased.has(request.address)) continue;
+      this.waiting.delete(request);
+      request.reject(new PeerUnavailable(`${request.address}: the process has no lease any more`));
+    }
   }
 
   /** Whether a shard had no owner at any reading since this time. */

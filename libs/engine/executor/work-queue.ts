@@ -443,7 +443,7 @@ export class WorkQueue {
         this.itemLeft(work);
         work.reject(
           new OperatingError(
-            'unavailable',
+            'owner_moved',
             'this process has released the shard; the command was not executed',
           ),
         );

@@ -52,7 +52,7 @@ export type RequestHandlers = Partial<RequestTable>;
 export interface RequestRouterParts {
   readonly table: RequestTable;
   readonly workQueue: Pick<WorkQueue, 'stateOf'>;
-  readonly owners: Pick<ShardOwners, 'ownerOf'>;
+  readonly owners: Pick<ShardOwners, 'addressOf' | 'whileLeased'>;
   readonly processRequests: ProcessRequests;
   readonly peerAccess: PeerAccess;
   readonly protocolVersions: {
@@ -113,11 +113,9 @@ export class RequestRouter {
 
   private async forwardToOwner(request: ShardRequest): Promise<Response> {
     const { owners, processRequests } = this.parts;
-    const owner = owners.ownerOf(request.shard);
-    if (!owner || owner.address === '')
-      throw new OperatingError('owner_moved', `shard ${request.shard} has no owner at the moment`);
+    const address = owners.addressOf(request.shard);
     try {
-      return await processRequests.one(owner.address, { kind: 'request', request });
+      return await owners.whileLeased(address, processRequests.one(address, { kind: 'request', request }));
     } catch (error) {
       if (!(error instanceof PeerUnavailable)) throw error;
       throw new OperatingError('owner_moved', `the owner of shard ${request.shard} does not respond`, {

@@ -210,15 +210,13 @@ export class CommandRouter {
   }: RoutedCommand): Promise<DecidedCommand> {
     const { clock, log } = this.context;
     const { owners, processRequests } = this.parts;
-    const owner = owners.ownerOf(shard);
-    if (!owner || owner.address === '')
-      throw new OperatingError('owner_moved', `shard ${shard} has no owner now`);
+    const address = owners.addressOf(shard);
     const waitMillis = Math.max(1, deadlineMillis - clock.monotonicMillis());
-    const forwarded = processRequests.one(owner.address, { kind: 'command', command, waitMillis, failsFast });
+    const forwarded = processRequests.one(address, { kind: 'command', command, waitMillis, failsFast });
     // A process that hangs keeps its connections and answers nothing.
     const late = { deadlineMillis: deadlineMillis + ownerAnswerMillis, late: unanswered };
     try {
-      const response = await withTimeout(clock, forwarded, late);
+      const response = await withTimeout(clock, owners.whileLeased(address, forwarded), late);
       if (response.kind === 'outcome') return response.outcome;
       throw new OperatingError('internal', `the owner of a shard answered a command with '${response.kind}'`);
     } catch (error) {
