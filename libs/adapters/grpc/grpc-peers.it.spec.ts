@@ -315,6 +315,17 @@ describe('peers over gRPC', () => {
     await expect.poll(call).toEqual(Uint8Array.of(7));
   });
 
+  it('sends a call over a second connection if the first one gets no response', async (context) => {
+    const address = harness.address('us', 0);
+    const hanging = await hangAt(context, address);
+    const { peers } = await harness.joinAs('eu', 0, handlers, { endpoints: new Map([['us', [address]]]) });
+    const response = peers.request('us', Uint8Array.of(7), 60_000);
+    await once(hanging, 'connection');
+    hanging.close();
+    await harness.join('us', 0, handlers);
+    expect(await response).toEqual(Uint8Array.of(7));
+  });
+
   it('loses no call while a region replaces its signing key', async () => {
     const [oldSecret, newSecret] = [Buffer.alloc(32, 8), Buffer.alloc(32, 9)];
     const secrets = { us: [oldSecret], eu: [oldSecret] };

@@ -81,8 +81,10 @@ export class PeerEndpoint {
   statedProtocol: ProtocolRange | undefined;
   private readonly options: EndpointOptions;
   private client: Client;
-  /** Since when all calls have found the client without a connection. */
-  private connectingSinceMillis: number | undefined;
+  /** Runs from a call that finds the client without a connection. */
+  private handshakeTimer: NodeJS.Timeout | undefined;
+  /** Clients that were replaced since the last connection. */
+  private stuckClients = 0;
   /** Calls share one request for it. */
   private challenge: Promise<string> | undefined;
 
@@ -122,6 +124,7 @@ export class PeerEndpoint {
   }
 
   close(): void {
+    clearTimeout(this.handshakeTimer);
     this.client.close();
   }
 
@@ -132,7 +135,6 @@ export class PeerEndpoint {
     deadline: number,
     mayRetry = this.challenge !== undefined,
   ): Promise<Buffer> {
-    this.replaceStuckClient();
     const challenge = this.currentChallenge();
     const { key, metadata } = await this.sign(path, challenge, deadline);
     try {
@@ -155,9 +157,9 @@ export class PeerEndpoint {
     { onResponse, onEnd }: StreamListener<Response>,
   ): Promise<{ readonly stream: ClientDuplexStream<Buffer, Buffer>; readonly key: CallKey }> {
     const { path, responseDeserialize } = methodOf(method);
-    this.replaceStuckClient();
     const challenge = this.currentChallenge();
     const { key, metadata } = await this.sign(path, challenge, Date.now() + challengeMillisMax);
+    this.limitHandshake();
     const stream = this.client.makeBidiStreamRequest<Buffer, Buffer>(path, sameBytes, sameBytes, metadata);
     let cause: string | undefined;
     const cancel = (reason: string): void => {
@@ -204,17 +206,35 @@ export class PeerEndpoint {
     return use === 'process' ? processes : (regions.get(callee) ?? []);
   }
 
-  /** grpc-js waits for a handshake without a limit, and sends no pings before it. A new connection may reach another process. */
+  /**
+   * grpc-js waits for a handshake without a limit, and sends no pings before it. A load balancer may have passed the connection to a
+   * process that has just exited, and the next connection reaches another process. The limit doubles, because the link may be slow.
+   */
+  private limitHandshake(): void {
+    if (this.connectivity() === connectivityState.READY) {
+      clearTimeout(this.handshakeTimer);
+      this.handshakeTimer = undefined;
+      this.stuckClients = 0;
+      return;
+    }
+    const firstMillis = this.options.use === 'process' ? handshakeMillisMax : firstHandshakeMillisMax;
+    this.handshakeTimer ??= setTimeout(
+      () => this.replaceStuckClient(),
+      Math.min(firstMillis * 2 ** this.stuckClients, handshakeMillisMax),
+    ).unref();
+  }
+
   private replaceStuckClient(): void {
-    const state = this.client.getChannel().getConnectivityState(false);
-    const isConnecting =
-      state === connectivityState.CONNECTING || state === connectivityState.TRANSIENT_FAILURE;
-    const now = performance.now();
-    this.connectingSinceMillis = isConnecting ? (this.connectingSinceMillis ?? now) : undefined;
-    if (now - (this.connectingSinceMillis ?? now) < handshakeMillisMax) return;
+    this.handshakeTimer = undefined;
+    const state = this.connectivity();
+    if (state !== connectivityState.CONNECTING && state !== connectivityState.TRANSIENT_FAILURE) return;
+    this.stuckClients += 1;
     this.client.close();
     this.client = createClient(this.options);
-    this.connectingSinceMillis = undefined;
+  }
+
+  private connectivity(): connectivityState {
+    return this.client.getChannel().getConnectivityState(false);
   }
 
   private currentChallenge(): Promise<string> {
@@ -240,8 +260,10 @@ export class PeerEndpoint {
   }
 
   private unary(path: string, message: Buffer, metadata: Metadata, options: CallOptions): Promise<Buffer> {
+    this.limitHandshake();
+    const { client } = this;
     return new Promise((resolve, reject) => {
-      this.client.makeUnaryRequest<Buffer, Buffer>(
+      client.makeUnaryRequest<Buffer, Buffer>(
         path,
         sameBytes,
         sameBytes,
@@ -249,8 +271,11 @@ export class PeerEndpoint {
         metadata,
         options,
         (error: ServiceError | null, response) => {
-          if (error) reject(error);
-          else resolve(response as Buffer);
+          if (!error) resolve(response as Buffer);
+          // The call has waited for the connection of a stuck client, so it was not sent.
+          else if (client !== this.client && error.details === notStarted)
+            resolve(this.unary(path, message, metadata, options));
+          else reject(error);
         },
       );
     });
@@ -261,6 +286,10 @@ export class PeerEndpoint {
 const challengeMillisMax = 5000;
 /** Enough for TCP, TLS and HTTP/2 on the slowest link whose pings are answered in time. */
 const handshakeMillisMax = 8000;
+/** Enough for a round trip of 250 ms, and shorter than a consensus request and an election timeout. */
+const firstHandshakeMillisMax = 1000;
+/** Details of the status that grpc-js gives to the waiting calls of a closed client. */
+const notStarted = 'Channel closed before call started';
 
 function createClient({ address, certificates, callee, use }: EndpointOptions): Client {
   const PeerClient = makeClientConstructor(peerServiceDefinition(), 'Peer');
