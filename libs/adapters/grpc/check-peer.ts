@@ -62,6 +62,7 @@ export async function checkPeer(caller: Caller, region: string, address: string)
     secrets: () => caller.secrets,
     certificates: caller.certificates && new TlsCertificates(caller.certificates),
     use: 'peer',
+    isPatient: true,
   });
   try {
     // The first call includes the time to connect, so the second one reads the clock more precisely.

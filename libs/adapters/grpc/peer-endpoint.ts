@@ -34,6 +34,8 @@ export interface EndpointOptions {
   /** Absent: connections without TLS. */
   readonly certificates?: TlsCertificates | undefined;
   readonly use: EndpointUse;
+  /** Gives the first connection the full time for its handshake. For a caller that makes no further attempt. */
+  readonly isPatient?: boolean;
 }
 
 /**
@@ -217,7 +219,8 @@ export class PeerEndpoint {
       this.stuckClients = 0;
       return;
     }
-    const firstMillis = this.options.use === 'process' ? handshakeMillisMax : firstHandshakeMillisMax;
+    const { use, isPatient = use === 'process' } = this.options;
+    const firstMillis = isPatient ? handshakeMillisMax : firstHandshakeMillisMax;
     this.handshakeTimer ??= setTimeout(
       () => this.replaceStuckClient(),
       Math.min(firstMillis * 2 ** this.stuckClients, handshakeMillisMax),

@@ -212,7 +212,7 @@ export class StrongReadRpc {
       const region = mayForward ? strongCommands.leaderToRead(read) : log.identity.region;
       return region === log.identity.region ? {} : { region };
     }
-    if (!mayRelay) throw new OperatingError('owner_moved', `shard ${read.shard} has no owner at the moment`);
+    if (!mayRelay) throw new OperatingError('owner_moved', `this process does not own shard ${read.shard}`);
     return { address: owners.addressOf(read.shard) };
   }
 

@@ -17,7 +17,7 @@ const takeOverMillis = 200;
  * to a process that has exited gets neither a response nor an error.
  */
 async function started() {
-  const calls = { unanswered: 0, areRelaysLost: false };
+  const calls = { unanswered: 0, areRelaysLost: false, resend: (): Promise<unknown> => Promise.resolve() };
   const world: MemoryWorld = await MemoryWorld.started({
     regions: ['us', 'eu'],
     types,
@@ -33,6 +33,7 @@ async function started() {
           forward(address, payload) {
             if (world.network.at(address)) return localProcesses.forward(address, payload);
             calls.unanswered += 1;
+            calls.resend = () => localProcesses.forward('us:1', payload);
             return new Promise(() => undefined);
           },
           relay: (address, payload) => void (calls.areRelaysLost || localProcesses.relay(address, payload)),
@@ -114,4 +115,21 @@ it('a write goes to the next owner if its batch has to be repeated after the rel
   await world.run(executor.leave());
   commit.reject(new LogUnavailable('no connection is free'));
   expect(await world.run(writing)).toMatchObject({ replayed: false });
+});
+
+it('a request that was given up takes no effect if it arrives after another leader has decided its retry', async () => {
+  const { world, calls } = await started();
+  const moveLeader = async (to: string): Promise<void> => {
+    await world.run(world.region(to).leaderAdmin.handover(0, to, false));
+    await world.converged();
+  };
+  await moveLeader('eu');
+  calls.areRelaysLost = true;
+  await stopOwner(world);
+  await world.run(pay(world, 'us'));
+  expect(calls.unanswered).toBeGreaterThan(0);
+  await moveLeader('us');
+  const before = await world.run(read(world, 'us'));
+  await world.run(calls.resend());
+  expect(await world.run(read(world, 'us'))).toEqual(before);
 });
