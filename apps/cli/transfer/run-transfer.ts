@@ -51,9 +51,12 @@ export async function runImport(
   output: Output,
 ): Promise<ExitCode> {
   checkMirrorFlags(flags);
+  const isFromInput = path === undefined || path === '-';
+  if (isFromInput && flags.token === '-')
+    throw usage('standard input cannot have both the token and the lines: name a file, or set ATOLL_TOKEN');
   const region = await connectRegion(flags);
   const type = await requireType(region, typeName);
-  const file = path === undefined || path === '-' ? undefined : await openFile(path, 'r');
+  const file = isFromInput ? undefined : await openFile(path, 'r');
   let rejectedFile: FileHandle | undefined;
   try {
     if (flags.rejected !== undefined) rejectedFile = await openRejected(flags.rejected, file?.fd ?? 0);

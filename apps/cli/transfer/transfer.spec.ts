@@ -668,6 +668,11 @@ describe('atoll import --mirror', () => {
     expect(await exported()).toBe(before);
   });
 
+  it('rejects a token on standard input, if the lines come from there too', async () => {
+    const result = await atoll(['import', 'row', '--token', '-'], deployment.us);
+    expect(result).toMatchObject({ code: 2, err: expect.stringContaining('both the token and the lines') });
+  });
+
   it('rejects --expect-rows without --mirror, which would check nothing', async () => {
     expect(await importInto('row', header, '--csv --expect-rows 5')).toMatchObject({ code: 2 });
   });
