@@ -74,6 +74,8 @@ export const longParts = {
   'drills-1': { command: drills(0) },
   'drills-2': { command: drills(1) },
   upgrade: { command: ['npm', 'run', 'test:upgrade'] },
+  // It needs cgroup v1, which the machines of the nightly job do not have.
+  kubernetes: { command: ['npm', 'run', 'test:kubernetes'] },
   // The default of 2,000,000 changes takes up to 34 minutes.
   soak: { command: ['npm', 'run', 'bench', '--', '--only', 'soak', '--check', '--changes', '1500000'] },
 };

@@ -62,9 +62,9 @@ describe('the test commands', () => {
     expect([...inNpmTest, ...inGate]).toContain(file);
   });
 
-  it('have the same parts as the nightly job', () => {
+  it('have the same parts as the nightly job, whose machines cannot run a Kubernetes node', () => {
     const { jobs } = parse(readText('.github/workflows/ci.yml'));
-    expect(jobs.nightly.strategy.matrix.part).toEqual(parts);
+    expect(jobs.nightly.strategy.matrix.part).toEqual(parts.filter((part) => part !== 'kubernetes'));
   });
 
   it('have each part in CONTRIBUTING', () => {

@@ -6,11 +6,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { beforeAll, describe, expect, test, vi, type TestContext } from 'vitest';
-import { parseAllDocuments } from 'yaml';
+import { parse, parseAllDocuments } from 'yaml';
 import { regionProgram } from '@atoll/cli/dev/programs.js';
 import { buildCli } from '@atoll/cli/cli.js';
 import { freePort } from '../api/free-port.js';
 import { build } from '../build.js';
+import { codeBlocksOf } from '../docs/code-blocks.js';
 import type { Manifest } from '../packages/kubernetes-api.js';
 import { compiledModule, repositoryRoot } from '../paths.js';
 import { requiredProgram } from '../required-program.js';
@@ -274,14 +275,16 @@ describe('the Helm chart', () => {
       if (name !== 'POD_IP') expect(settingsReference).toContain(`| \`${name}\` |`);
   });
 
-  it('renders a private load balancer and a NetworkPolicy for the documented command, and adds sidecars', async ({
+  it('renders a private load balancer and a NetworkPolicy for the documented values, and adds sidecars', async ({
     skip,
   }) => {
     const guide = await readFile(join(repositoryRoot, 'docs/operating/kubernetes.md'), 'utf8');
-    const [command = ''] = /^helm upgrade[^`]+/m.exec(guide) ?? [];
-    const [, range] = /loadBalancerSourceRanges=\{(.+?)\}/.exec(command) ?? [];
+    const { image, services } = parse(
+      codeBlocksOf(guide).find(({ file }) => file?.endsWith('values.yaml'))!.code,
+    );
+    const [range] = services.admin.loadBalancerSourceRanges;
     const values = [
-      ...[...command.matchAll(/--set '?([^\s']+)/g)].map(([, value = '']) => value),
+      `image=${image},services.admin.type=${services.admin.type},services.admin.loadBalancerSourceRanges={${range}}`,
       'settings=region: us,schema=none',
       'extraVolumes[0].name=vault,extraVolumeMounts[0].name=vault',
       'extraInitContainers[0].name=login,extraContainers[0].name=agent',

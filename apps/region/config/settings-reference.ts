@@ -59,8 +59,9 @@ A process reads its settings files again every 10 seconds, and when it receives 
 certificates at once. Other settings, and values in environment variables, need a restart. If a file is invalid, all old secrets stay valid,
 and \`atoll status\` and the log name the setting. Renew a credential at least a minute before it expires.
 
-- **Postgres**: write the URL with the new password to \`postgresUrlFile\`. New connections use it; existing ones continue. Another host or
-  database needs a restart.
+- **Passwords**: a server rejects the old password before every process has the new one. So [create a second account](../operating/kubernetes.md#passwords-of-postgres-and-kafka),
+  and disable the first when no process uses it.
+- **Postgres**: write the new URL to \`postgresUrlFile\`. New connections use it; existing ones continue. Another host or database needs a restart.
 - **Kafka**: replace \`passwordFile\`, \`tokenFile\` or the files of \`kafkaTls\`. Each login uses the present ones. Other brokers need a restart.
 - **Token of a client**: add an entry with the same \`name\` and a new \`token\`, change the client, then remove the old entry.
 - **\`ATOLL_PEER_KEYS\`**: append the new key of the region in all regions, then put it first in all regions. Remove the old one when no

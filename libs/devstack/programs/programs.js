@@ -27,7 +27,7 @@
 /** Homebrew does not put every formula on the path. @type {(formula: string) => readonly string[]} */
 const homebrew = (formula) => ['/opt/homebrew', '/usr/local'].map((prefix) => `${prefix}/opt/${formula}/bin`);
 
-/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'etcd' | 'docker' | 'compose' | 'mmdebstrap'} ProgramName */
+/** @typedef {'node' | 'java' | 'maven' | 'postgres' | 'pgbouncer' | 'go' | 'python' | 'prometheus' | 'promtool' | 'nginx' | 'chromium' | 'helm' | 'kubernetes' | 'kubectl' | 'cni' | 'dnsmasq' | 'etcd' | 'docker' | 'compose' | 'mmdebstrap'} ProgramName */
 
 /** @type {Readonly<Record<ProgramName, Program>>} */
 export const programs = {
@@ -133,10 +133,31 @@ export const programs = {
   },
   kubernetes: {
     title: 'kube-apiserver',
-    usedFor: 'validates the chart in a test',
+    usedFor: 'validates and runs the chart in tests',
     commands: ['kube-apiserver'],
     places: [],
     packages: { condaForge: 'kubernetes-server=1.34.3' },
+  },
+  kubectl: {
+    title: 'kubectl',
+    usedFor: 'runs the commands of the Kubernetes page in a test',
+    commands: ['kubectl'],
+    places: [],
+    packages: { condaForge: 'kubernetes-client=1.34.3' },
+  },
+  cni: {
+    title: 'CNI plugins',
+    usedFor: 'connect the pods of a test',
+    commands: ['host-local'],
+    places: ['/usr/lib/cni', '/opt/cni/bin'],
+    packages: { debian: 'containernetworking-plugins' },
+  },
+  dnsmasq: {
+    title: 'dnsmasq',
+    usedFor: 'resolves names for the pods of a test',
+    commands: ['dnsmasq'],
+    places: ['/usr/sbin'],
+    packages: { debian: 'dnsmasq-base' },
   },
   etcd: {
     title: 'etcd',
