@@ -27,7 +27,8 @@ export class Site {
 
   /** `kubectl`, `helm` and `psql` work on this region. */
   shell(script: string): Promise<string> {
-    return shell(script, this.env);
+    // An operator runs kubectl and Helm on another machine, where they take no CPU time from the pods.
+    return shell(`renice 15 $$ >/dev/null\n${script}`, this.env);
   }
 
   /** Runs the code block of the page that contains `text`. */

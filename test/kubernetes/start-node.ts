@@ -91,10 +91,11 @@ async function startControlPlane(folder: string): Promise<void> {
     'current-context': 'test',
   });
   const [ca, cert, key] = ['ca', 'cert', 'key'].map((name) => join(folder, name));
-  startServer('etcd', `etcd --data-dir=${folder}/etcd`);
+  // With `nice`, because a control plane has its own machines, where it takes no CPU time from the pods.
+  startServer('etcd', `nice etcd --data-dir=${folder}/etcd`);
   startServer(
     'kube-apiserver',
-    `kube-apiserver --etcd-servers=http://127.0.0.1:2379 --advertise-address=${nodeAddress} \
+    `nice kube-apiserver --etcd-servers=http://127.0.0.1:2379 --advertise-address=${nodeAddress} \
       --tls-cert-file=${cert} --tls-private-key-file=${key} --client-ca-file=${ca} --anonymous-auth=false \
       --kubelet-client-certificate=${cert} --kubelet-client-key=${key} --kubelet-preferred-address-types=InternalIP \
       --service-cluster-ip-range=10.96.0.0/24 \
@@ -102,10 +103,10 @@ async function startControlPlane(folder: string): Promise<void> {
   );
   await eventually(() => shell('kubectl get --raw /readyz'));
   const common = '--kubeconfig=$KUBECONFIG --leader-elect=false --secure-port=0';
-  startServer('kube-scheduler', `kube-scheduler ${common}`);
+  startServer('kube-scheduler', `nice kube-scheduler ${common}`);
   startServer(
     'kube-controller-manager',
-    `kube-controller-manager ${common} --root-ca-file=${ca} --service-account-private-key-file=${key} \
+    `nice kube-controller-manager ${common} --root-ca-file=${ca} --service-account-private-key-file=${key} \
       --flex-volume-plugin-dir=${folder}/volume-plugins`,
   );
 }
