@@ -1,6 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { counter } from '@atoll/core/crdt/policies.js';
+import { shardOfEntity } from '@atoll/core/events/sharding.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { strongType } from '@atoll/test/simulation/harness/strong-type.js';
 import type { Command } from '../ports/commands.js';
@@ -26,10 +27,14 @@ function set(value: string, more: Partial<Command> = {}): Command {
   return { entity: { type: 'payment', id: 'p1' }, kind: 'update', operations, ...more };
 }
 
-/** A world with one shard, led by `leader`. */
+/** A world in which `leader` leads shard 0. By default, that is the only shard. */
 async function worldLedBy(
   leader: string,
-  options: { readonly linkMillis?: number; readonly regionsWithTwoProcesses?: readonly string[] } = {},
+  options: {
+    readonly linkMillis?: number;
+    readonly regionsWithTwoProcesses?: readonly string[];
+    readonly shards?: number;
+  } = {},
 ): Promise<MemoryWorld> {
   const world = await MemoryWorld.started({ regions, types, shards: 1, ...options });
   await world.run(world.region(leader).commands.handle(set('first'), wait));
@@ -70,6 +75,23 @@ describe.each(['owner', 'other'] as const)('a strong write to the %s process', (
     moveShard(world, 'ap');
     await world.run(world.region('eu').leaderAdmin.handover(0, 'eu', true));
     await expect(world.run(writing)).resolves.toMatchObject({ dot: { actor: 'eu~1' } });
+  });
+
+  it('reaches the new owner of its shard, which moved while the response of the leader was missing', async () => {
+    // The former owner keeps a lease for another shard, so the forwarding process waits for its response.
+    const world = await worldLedBy('us', { regionsWithTwoProcesses: ['ap'], shards: 4 });
+    const entity = [...'abcdefghij']
+      .map((id) => ({ type: 'payment', id }))
+      .find((one) => shardOfEntity(one, { shards: 4, types }) === 0)!;
+    await world.clock.advance(3_000);
+    world.links.cut('us', 'ap');
+    const command = set('second', { entity, mutationId: world.newMutationId('ap') });
+    const writing = world.region(processOf(world, 'ap', role)).commands.handle(command, wait);
+    await world.clock.advance(10);
+    moveShard(world, 'ap');
+    await world.clock.advance(2_500);
+    world.links.healAll();
+    await expect(world.run(writing)).resolves.toMatchObject({ dot: { actor: 'us~1' } });
   });
 
   it('reaches the new owner of its shard, which moved before the term of the leader started', async () => {

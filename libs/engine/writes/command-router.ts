@@ -124,6 +124,8 @@ export class CommandRouter {
       });
     } catch (error) {
       if (!isInDoubt || !(error instanceof OperatingError)) throw error;
+      // The process that has forwarded the command tries the new owner, and must know that the outcome is open.
+      if (routed.isForwarded && error.code === 'owner_moved') throw unanswered();
       // An attempt got no answer, and may still be stored, although a later one was rejected. An error that leaves this open, such
       // as `mutation_reused`, stays as it is.
       const open = mayBeStored(error);
@@ -157,7 +159,7 @@ export class CommandRouter {
   ): Promise<unknown> | undefined {
     const { progress } = this.context;
     const { decider, strongCommands, owners } = this.parts;
-    if (error.code === 'owner_moved') {
+    if (error.code === 'owner_moved' || (destination === 'owner' && error.code === 'deadline_exceeded')) {
       // The process that has forwarded the command finds the new owner.
       if (isForwarded) return undefined;
       owners.refresh();
