@@ -68,6 +68,7 @@ export const longParts = {
   histories: { files: ['test/integration/{histories/**,benchmarks.*,document.*}'] },
   lifecycle: { files: ['test/integration/{cloned-database,new-database,new-region,drill,drills}.*'] },
   retention: { files: ['test/integration/retention/retention.*'] },
+  'power-cut': { files: ['test/integration/power-cut/**'] },
   service: { files: ['test/integration/**'] },
   packages: { files: ['{test/packages,test/containers,examples}/**'] },
   'in-memory': { files: ['{libs,apps,test}/**'] },

@@ -73,6 +73,7 @@ jobs:
           - histories
           - lifecycle
           - retention
+          - power-cut
           - service
           - packages
           - in-memory
