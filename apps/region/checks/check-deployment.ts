@@ -53,7 +53,7 @@ export async function checkDeployment(
       types,
       applicationName: 'atoll doctor',
     }),
-    checkClusters(settings),
+    checkClusters(settings, types),
     checkPeers(settings),
     checkCertificates(settings),
     checkIssuers(settings),
@@ -152,8 +152,11 @@ async function checkCertificates(settings: Settings): Promise<readonly CheckResu
   return resultsOf('certificates', expiryProblems(used), found.join(', '));
 }
 
-async function checkClusters(settings: Settings): Promise<readonly CheckResult[]> {
-  const problems = await checkKafka(kafkaSettingsOf(settings, 'atoll-doctor'));
+async function checkClusters(
+  settings: Settings,
+  types: EntityTypes = new Map(),
+): Promise<readonly CheckResult[]> {
+  const problems = await checkKafka(kafkaSettingsOf(settings, 'atoll-doctor', types));
   return [...settings.kafka].flatMap(([region, brokers]) => {
     const name = `Kafka of ${region}`;
     return resultsOf(

@@ -9,6 +9,7 @@ import type { CertificateFiles } from '@atoll/adapters/grpc/tls-certificates.js'
 import { counter, defineAtoll, entity } from '@atoll/schema';
 import { CertificateAuthority } from '@atoll/test/api/certificate-authority.js';
 import { engineConfigOf } from '../engine/engine-config.js';
+import { kafkaSettingsOf } from '../kafka/kafka-settings.js';
 import { readSettings } from './read-settings.js';
 
 const key = Buffer.alloc(32, 7).toString('base64');
@@ -420,4 +421,13 @@ it('rejects a history that is not longer than the retention of mutation ids', as
     );
   await configWith(7 * 24 - 1);
   await expect(configWith(7 * 24)).rejects.toThrow(/historyDays of note is 7, and must be longer/);
+});
+
+it('the settings of Kafka have the published types, so that the doctor checks their topics too', async () => {
+  const fields = { units: counter() };
+  const { entityTypes } = defineAtoll({
+    entities: { cart: entity({ fields }), order: entity({ fields, publish: { fields: ['units'] } }) },
+  });
+  const kafka = kafkaSettingsOf(await readSettings(valid), 'atoll-doctor', entityTypes);
+  expect(kafka.publishedTypes).toEqual(['order']);
 });

@@ -1,8 +1,9 @@
+import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import type { KafkaSettings } from '@atoll/adapters/kafka/settings.js';
 import type { Settings } from '../config/settings.js';
 
 /** @param clientId the name of this process in the logs of the brokers */
-export function kafkaSettingsOf(settings: Settings, clientId: string): KafkaSettings {
+export function kafkaSettingsOf(settings: Settings, clientId: string, types: EntityTypes): KafkaSettings {
   const { deployment, region, shards, kafka, kafkaDriver, kafkaSecurity, kafkaReplicationFactor } = settings;
   return {
     driver: kafkaDriver,
@@ -13,5 +14,6 @@ export function kafkaSettingsOf(settings: Settings, clientId: string): KafkaSett
     ...(kafkaReplicationFactor === undefined ? {} : { replicationFactor: kafkaReplicationFactor }),
     shards,
     clientId,
+    publishedTypes: [...types.values()].filter(({ publish }) => publish).map(({ name }) => name),
   };
 }

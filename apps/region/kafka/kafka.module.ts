@@ -39,8 +39,7 @@ function createTransport(
   types: EntityTypes,
 ): KafkaTransport {
   return new KafkaTransport({
-    ...kafkaSettingsOf(settings, processId),
-    publishedTypes: [...types.values()].filter(({ publish }) => publish).map(({ name }) => name),
+    ...kafkaSettingsOf(settings, processId, types),
     // A cluster that is taken out of the settings gets events until the restart, so it keeps its TLS.
     security: (cluster) => ({
       ...settings.kafkaSecurity.get(cluster),
