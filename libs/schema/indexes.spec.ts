@@ -16,6 +16,7 @@ import {
   type IndexRange,
   type IndexWhere,
 } from './index.js';
+import type { IndexesFor } from './indexes.js';
 
 const fields = {
   board: lastWriterWins(z.string()),
@@ -92,6 +93,12 @@ describe('the compiler', () => {
     entity({ fields, indexes: { a: { by: ['bord'] } } });
     // @ts-expect-error siblings have no order
     entity({ fields, indexes: { a: { orderBy: 'title' } } });
+  });
+
+  it('says why, if the type has no field that an index can use', () => {
+    type OfText = IndexesFor<Pick<typeof fields, 'body'>>[string];
+    expectTypeOf<NonNullable<OfText['by']>[number]>().toEqualTypeOf<'no field has a policy for by'>();
+    expectTypeOf<NonNullable<OfText['orderBy']>>().toEqualTypeOf<'no field has a policy for orderBy'>();
   });
 
   it('derives the names, `where` and `range` of queries', () => {

@@ -22,9 +22,14 @@ type FieldsFor<F extends Fields, U extends Use> = {
   [K in keyof F & string]: KeysOf<F[K]> extends Record<U, unknown> ? K : never;
 }[keyof F & string];
 
+/** Without such a field, the compiler would only say that a name is not assignable to `never`. */
+type FieldsOrHint<F extends Fields, U extends Use> = [FieldsFor<F, U>] extends [never]
+  ? `no field has a policy for ${U}`
+  : FieldsFor<F, U>;
+
 /** The indexes that a type with these fields can declare, by name. */
 export type IndexesFor<F extends Fields> = Readonly<
-  Record<string, IndexSchema<FieldsFor<F, 'by'>, FieldsFor<F, 'orderBy'>>>
+  Record<string, IndexSchema<FieldsOrHint<F, 'by'>, FieldsOrHint<F, 'orderBy'>>>
 >;
 
 export type Indexes = Readonly<Record<string, IndexSchema>>;
