@@ -190,6 +190,7 @@ async function createRegion(
 
 /**
  * Gives this region a database that was cloned or bootstrapped from another region or deployment. It is as new as an empty one, and has most events already.
+ * A clone cannot pass on the events that its source had created: a region stores its own events without signatures.
  *
  * @param replaces see `BootstrapTarget.finish`
  */

@@ -1,6 +1,7 @@
 /**
  * The catalog of a database has the options and the field keys of each entity type (PROTOCOL §12). A process adds what it declares when
  * it starts, and what an event writes before that event is applied. So all processes of a region apply a type by the same options.
+ * The options of a written type never change: regions that merged the same events by different options would diverge.
  */
 import { isDeclarableName, findPolicy, nameInKey } from '../crdt/field-key.js';
 import type { Event, FieldKey, TypeOptions } from '../events/event.js';

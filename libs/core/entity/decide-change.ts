@@ -155,7 +155,10 @@ export function decideChange(
   return (exists ? undefined : checkRequired(type, changes)) ?? { kind: 'accepted', changes, hasEffect };
 }
 
-/** For an entity that does not exist. Changes that only take something away do not create it. */
+/**
+ * For an entity that does not exist. Changes that only take something away do not create it. Only the deciding region checks this,
+ * so a delete that is concurrent with an update can leave an entity without its required fields.
+ */
 function checkRequired(type: EntityType, changes: readonly FieldChange[]): RejectedCommand | undefined {
   const missing: string[] = [];
   for (const { name, fieldKey, isRequired } of declaredFields(type))

@@ -65,7 +65,11 @@ export function carriedByEvent(
   return carried && { carried };
 }
 
-/** Whether an update had seen some attempt of every delete. No region can check its count, so that decides only if the context cannot. */
+/**
+ * Whether an update had seen some attempt of every delete. If a delete was retried, the context cannot show that: the user may have
+ * created the entity again after one attempt, and the other attempt must not delete it. So an update carries the number of delete
+ * commands that it had seen. No region can check that number, so it decides only if the context cannot.
+ */
 function hasSeenDeletes({ deletes, deleteCount, hasRetriedDelete }: EntityState, event: Event): boolean {
   return (
     deletes.every((dot) => hasSeen(event, dot)) || (hasRetriedDelete && event.deleteCount === deleteCount)

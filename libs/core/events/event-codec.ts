@@ -253,6 +253,9 @@ function readEnvelope(json: JsonObject): Event | undefined {
 /**
  * Whether events may refer to the entity. Also checked when events are created, because a violating event
  * could not be decoded.
+ *
+ * A later release cannot simply allow other type names, or ids above `storedIdLengthMax`. A region with an earlier release stores
+ * such an event under `unreadableType`, so it stays quarantined even after the upgrade.
  */
 export function isEntityRef({ type, id }: EntityRef): boolean {
   return isType(type) && isEntityId(id);

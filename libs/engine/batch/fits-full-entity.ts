@@ -11,6 +11,8 @@ import type { Event } from '@atoll/core/events/event.js';
  * - removals of something that it has. They can add a few bytes, but only once for each element or character;
  * - other removals, unless they make the state longer, as in a remove-wins set;
  * - any changes that together make the state shorter.
+ *
+ * Only the region that decides a command checks this. Received events are applied at any size, or the regions would diverge.
  */
 export function fitsFullEntity(state: EntityState, event: Event): boolean {
   const changes = event.changes.map(({ fieldKey, change, carried }) => {

@@ -28,7 +28,10 @@ const fastChecksMax = 2 * checksPerHeartbeat;
 /** Election timeouts after the start of this process, in which other regions may still be connecting to it. */
 const startTimeouts = 10;
 
-/** Keeps strong requests from starting while this region is known to be without a majority (PROTOCOL §8). */
+/**
+ * Keeps strong requests from starting while this region is known to be without a majority (PROTOCOL §8). They then fail early with
+ * `no_majority`, instead of waiting for their deadline. Safety does not depend on this.
+ */
 export class MajorityContact {
   constructor(
     private readonly context: RegionContext,

@@ -31,6 +31,8 @@ const requestMillisMax = 2_000;
  *        │  all of them have, and this region stores what they store of its events
  *     nothing waits for it any more
  *
+ * While only some regions have removed it, nothing becomes stable: the others can still receive its events and pass them on.
+ *
  * No command deletes a removal. If the region returns, it joins with a new actor, and accepting that ends the removal (ADR 0022).
  */
 export class Removals {

@@ -32,7 +32,8 @@ interface LostEvents {
  * Session tokens: opaque to clients, mergeable, and signed by the region that issued them.
  *
  * Format: `base64url(canonical JSON {v, region, actors, cursors})` + `.` + `base64url(MAC)`. Barriers and
- * the positions of feeds also have `position`: they omit no cursor.
+ * the positions of feeds also have `position`: they omit no cursor. A session token omits stable events, so as a
+ * position it would not say which of them the consumer has received.
  */
 export class Sessions {
   private readonly known: TokenCache;

@@ -201,7 +201,10 @@ export class Publisher {
     }
   }
 
-  /** Whether the events of a shard are sent to another cluster, and no such cluster fails. */
+  /**
+   * Whether the events of a shard are sent to another cluster, and no such cluster fails. If not, the own cluster may have the only
+   * copy outside the database, so it gets every round. A link that drops packets fails only when a request has timed out.
+   */
   private reachesOtherClusters(shard: number): boolean {
     const others = this.clusters.filter((one) => one !== this.ownCluster && !this.isWithheld(shard, one));
     return others.length > 0 && !others.some(isFailing);

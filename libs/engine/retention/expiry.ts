@@ -102,6 +102,7 @@ export class Expiry {
       if (!covers(old, written)) return true;
       const regions = this.freshRegions(shard);
       if (!regions) return false;
+      // All regions choose the same region, so an entity gets one delete and not one from each region.
       const writers = new Set([...written.keys()].map(regionOf));
       const responsible = regions.find((region) => writers.has(region)) ?? regions[0];
       if (responsible !== this.context.identity.region) return true;

@@ -13,7 +13,10 @@ export interface CachedEntity {
   readonly state: EntityState;
   /** The state as canonical JSON. */
   readonly text: string;
-  /** Of a large entity, after this process has committed it. Without it, the next commit writes the row whole. */
+  /**
+   * Of a large entity, after this process has committed it. Without it, the next commit writes the row whole: after a takeover or
+   * a repair, a patch could meet other bytes than those that it was computed from.
+   */
   readonly whole?: WholeRow | undefined;
 }
 

@@ -180,7 +180,7 @@ export function checkSidesStored(
   }
 }
 
-/** Lists show only events of the same entity (rule 9). After a fork, `met` can name the numbers of others. */
+/** Lists show only events of the same entity. After a fork, `met` can name the numbers of others. */
 function withSidesAmong(
   events: readonly Event[],
   conflicts: readonly LoggedConflict[],

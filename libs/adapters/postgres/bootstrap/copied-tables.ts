@@ -19,6 +19,7 @@ const notCopied: ReadonlySet<string> = new Set([
   'process',
   'process_secret',
   'published_offset',
+  // Its records wait for the Kafka cluster of the source, which sends them itself.
   'outbox',
   'freshness',
   'entity_index',
