@@ -31,7 +31,7 @@ export interface Session {
 /** SQLSTATE of a transaction that a pooler has sent to another server than the checked one. Nothing of it has run. */
 export const serverChanged = 'AT001';
 
-/** They override the defaults of the server, the database and the role. docs/operating/postgres.md has the main ones. */
+/** They override the defaults of the server, the database and the role. docs/operating/postgres.md links here. */
 const fixedSettings = {
   // Other roles can create functions and operators in other schemas.
   search_path: 'pg_catalog, pg_temp',

@@ -1,4 +1,4 @@
-/** What Atoll assumes of a database and cannot set by itself. docs/operating/postgres.md lists the same. */
+/** What Atoll assumes of a database and cannot set by itself. docs/operating/postgres.md has the main points. */
 
 import type { ClientBase } from 'pg';
 import { assert } from '@atoll/core/encoding/assert.js';
