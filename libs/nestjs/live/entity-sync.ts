@@ -68,7 +68,7 @@ interface WriteConditions {
 
 type RejectedOutcome = Extract<SyncOutcome, { readonly rejected: string }>;
 
-/** One `POST /sync`: reads the entity, executes the changes in order, and reads it again. ADR 0034 explains the rules. */
+/** One `POST /sync`: reads the entity, executes the changes in order, and reads it again. ADR 0034 explains the design. */
 export class EntitySync {
   private readonly entity: EntityRef;
   private readonly deadlineMillis: number;

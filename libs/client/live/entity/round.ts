@@ -14,7 +14,7 @@
  * not see "add tea". But the region with the missing version may have failed. So after the wait, the browser continues with the older
  * version, and sends the changes again that this version is missing. Only for an erasure does it wait until the region is fresh.
  *
- * A denial or an erasure removes all that the browser has read. ADR 0034 lists the rules, each with the failure that it prevents.
+ * A denial or an erasure removes all that the browser has read. ADR 0034 has the reasons for this design.
  */
 import type { Seen } from '@atoll/api/types.js';
 import { mayBeBlocked, type HttpFailure } from '../http-failure.js';
