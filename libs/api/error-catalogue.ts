@@ -43,7 +43,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     title: 'The request is malformed',
     meaning:
       'The body is not JSON, a required key is missing, a key is unknown, or a header or query parameter cannot be read. Unknown keys include timestamps: clients cannot set them. Nothing was written.',
-    whatToDo: 'Correct what `detail` and `errors` name. The same request fails again.',
+    whatToDo: 'Correct the mistakes that `detail` and `errors` describe. The same request fails again.',
   },
   unknown_type: {
     httpStatus: 404,
@@ -57,10 +57,9 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     httpStatus: 422,
     grpcStatus: 'INVALID_ARGUMENT',
     title: 'No such field',
-    meaning:
-      'The request names a field that the release in this region does not declare. Nothing was written.',
+    meaning: 'The request has a field that the release in this region does not declare. Nothing was written.',
     whatToDo:
-      'Check the spelling. For a new field, deploy all regions before the clients that write it. Writes of strong types are decided by the release of the leader.',
+      'Check the spelling. For a new field, deploy all regions before the clients that write it. For a strong type, the region that leads the shard must declare the field.',
   },
   unknown_index: {
     httpStatus: 404,
@@ -99,7 +98,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The write must name the version that it is based on',
     meaning:
-      'The field has several concurrent values (siblings), or a `merge` function. A write must name the version that its writer read, because it replaces only the siblings of that version. The version in the answer to a write is rejected if it covers values that its client has not read. Nothing was written.',
+      'The field has several concurrent values (siblings), or a `merge` function. A write must include the version that the client read, because it replaces only the siblings of that version. The version from the response to a write is rejected if it includes values that the client has not read. Nothing was written.',
     whatToDo: 'Read the entity, choose a value, and write with `observed` set to the `ETag` of that read.',
   },
   precondition_failed: {
@@ -107,7 +106,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'A precondition does not hold',
     meaning:
-      'The entity does not have a version that `If-Match` names, it exists although `If-None-Match` is `*`, or a precondition of a merge policy does not hold. The leader of the shard checks strong types, and there `observed` counts as well. Commands of operators fail with this code if the state of the deployment does not allow them. If the condition `seen` of `Atoll-Conditions` does not hold, `unseen` lists the places. Nothing was written.',
+      'A condition does not hold: `If-Match`, `If-None-Match`, `Atoll-Conditions`, or one of a merge policy. For a strong type, the leader also checks `observed`. If the condition `seen` failed, `unseen` lists the affected fields. Commands of operators fail with this code if the state of the deployment does not allow them. Nothing was written.',
     whatToDo:
       'Read the entity again, decide again, and write with the new `ETag`. For a command of an operator, `detail` says what has to be changed first.',
     properties: ['unseen'],
@@ -117,15 +116,15 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The entities are not in one partition',
     meaning:
-      'An atomic change needs entities of strong types that declare a partition key, all with the same key. `errors` gives the first entity that does not fit. Nothing was written.',
+      'All entities of a transaction must have strong types and the same partition key. `errors` gives the first entity that does not fit. Nothing was written.',
     whatToDo:
-      'Design entities that change together with one partition key. Otherwise change them one after the other, and plan a compensation for the first.',
+      'Give entities that change together the same partition key. Otherwise change them one after the other, and plan a compensation for the first.',
   },
   duplicate_entity: {
     httpStatus: 422,
     grpcStatus: 'INVALID_ARGUMENT',
     title: 'An entity is named twice',
-    meaning: 'Two parts of an atomic change name the same entity. Nothing was written.',
+    meaning: 'A transaction lists the same entity twice. Nothing was written.',
     whatToDo: 'Put all operations on one entity into one part. They are applied in order.',
   },
   insufficient_escrow: {
@@ -133,7 +132,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'This region does not hold enough of the bounded counter',
     meaning:
-      'The operation needs more units of a bounded counter than this region holds in escrow, and the other regions did not transfer the rest within `Atoll-Max-Wait`. They have no units left, need them, or are unreachable; `detail` says which. `availableHere` is what this region could use, `availableEverywhere` what all regions hold together, as far as this region knows. `regions` names the other regions that may have some. The region does not wait if those that respond have too few together. For a strong type, the value would leave its bounds, and `regions` is absent. Nothing was written.',
+      'This region has too few units of a bounded counter, and could not get more from other regions within `Atoll-Max-Wait`; `detail` says why. It does not wait if the reachable regions together have too few. `availableHere` has the units of this region, `availableEverywhere` the known total, and `regions` the other regions that may have some. For a strong type, the value would leave its bounds, and `regions` is absent. Nothing was written.',
     whatToDo:
       'If `availableEverywhere` is too low, the counter is used up, for example sold out: a retry does not help. Otherwise send the command again with a longer `Atoll-Max-Wait`, or to one of `regions`, as `@atoll/client` does.',
     properties: ['availableHere', 'availableEverywhere', 'regions'],
@@ -195,7 +194,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'NOT_FOUND',
     title: 'No such event',
     meaning:
-      '`before` names no event of this entity that this region has applied. It may not have arrived yet, or it was discarded.',
+      'This region has not applied an event of this entity with the id in `before`. It may not have arrived yet, or it was discarded.',
     whatToDo:
       'Take the `dot` from the history of the entity. Send the session token of the write, so that the region waits for it.',
   },
@@ -221,7 +220,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The page belongs to a list of another region',
     meaning:
-      'A history lists events in the order in which they arrived in a region, which differs between regions. `after` is a place in the list of the region in `regions`.',
+      '`after` comes from a history page of another region, which is in `regions`. Each region lists a history in the order in which it received the events.',
     whatToDo:
       'Send the request to that region, or start again without `after`. Behind a load balancer, read all pages from one region.',
     properties: ['regions'],
@@ -278,9 +277,9 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'Writes that the session had seen are lost',
     meaning:
-      'A region has lost its database, or returned to an earlier state of it, and no other region had these writes. `lostWrites` lists them, by the `dot` that each write was answered with: `first` to `last`. The request was not executed.',
+      'Writes that this session has seen are lost: the database of their region was lost or restored, and no other region had them. `lostWrites` lists them as ranges of event ids (`dot`), from `first` to `last`. The request was not executed.',
     whatToDo:
-      'Continue with the token in `session`: the next request succeeds. Read again what depends on the lost writes, and repeat them if they are still wanted. The client for TypeScript takes the token over by itself.',
+      'Continue with the token in `session`: the next request succeeds. Read again what depends on the lost writes, and repeat them if they are still wanted. The TypeScript client switches to the new token automatically.',
     properties: ['lostWrites', 'session'],
   },
   not_caught_up: {
@@ -288,7 +287,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNAVAILABLE',
     title: 'This region has not received everything that the request depends on',
     meaning:
-      'The request depends, by its session token or by `observed`, on events that did not arrive here within `Atoll-Max-Wait`. Or an earlier change of a strong entity was not decided within this time. Nothing was written.',
+      'The events that the session token or `observed` requires did not arrive here within `Atoll-Max-Wait`. Or an earlier change of a strong entity was not decided within this time. Nothing was written.',
     whatToDo: 'Retry, allow a longer `Atoll-Max-Wait`, or use the region that issued the token.',
   },
   index_not_ready: {
@@ -431,9 +430,9 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'DEADLINE_EXCEEDED',
     title: 'The response was not ready in time',
     meaning:
-      '`Atoll-Max-Wait` has passed before the work was done, or the request was incomplete, and less than 60 kB of it arrived in 15 s; `detail` says what was waited for. It is unknown whether a write took effect.',
+      'The work was not done within `Atoll-Max-Wait`, or the request arrived too slowly (less than 60 kB in 15 s). `detail` says what the region waited for. It is unknown whether a write took effect.',
     whatToDo:
-      'Retry, a write with the same mutation id: it is executed at most once. Allow a longer `Atoll-Max-Wait`, or send less work in one request.',
+      'Retry. Send a write with the same mutation id, so that it is executed at most once. Allow a longer `Atoll-Max-Wait`, or send less work in one request.',
   },
   unavailable: {
     httpStatus: 503,
@@ -449,7 +448,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNAVAILABLE',
     title: 'The database of the region was replaced, or has lost events',
     meaning:
-      'The database is missing events of this region: it is empty, was restored, or was promoted from a standby that lagged behind. The region would answer as if this data had never existed, and use the numbers of these events again, so it serves nothing. Nothing was written.',
+      'The database is missing events of this region: it is empty, was restored, or was promoted from a standby that lagged behind. The region rejects all requests, because it would otherwise return incomplete data and reuse sequence numbers. Nothing was written.',
     whatToDo:
       'Use another region. Operators: connect the region to the database that has all of its events. If that is lost, run `atoll region join`. To give up the data of all regions and start anew, stop all regions, and give each a new database and a new `ATOLL_DEPLOYMENT`.',
     properties: ['state', 'step', 'waitsFor'],
@@ -477,7 +476,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'PERMISSION_DENIED',
     title: 'The token does not allow this',
     meaning:
-      'The token is valid, but its role does not include this operation (`read` ⊂ `write` ⊂ `admin`; `observe` reads what operators see), or its `types` do not have the permission for this entity type.',
+      'The token is valid, but its role does not include this operation (`admin` includes `write`, which includes `read`; `observe` can also read the state of the regions), or its `types` do not have the permission for this entity type.',
     whatToDo: 'Use a token with the role or the permission that `detail` names.',
   },
   route_not_found: {
@@ -492,7 +491,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The address leads to another region or deployment',
     meaning:
-      'The request names a region in `Atoll-Expect-Region`, or a deployment in `Atoll-Expect-Deployment`, and another region or deployment has received it. The client and the command line send both. Nothing was written.',
+      'The request reached another region or deployment than `Atoll-Expect-Region` or `Atoll-Expect-Deployment` asks for. The client and the command line send both headers. Nothing was written.',
     whatToDo:
       'Correct the address of the region: in `ATOLL_ENDPOINTS`, in the option `regions` of the client, or in the load balancer.',
   },

@@ -15,32 +15,33 @@ export interface AtollOptions {
   /** `ATOLL_DEPLOYMENT` of the regions. Another deployment rejects the requests. Default: the deployment that responds first. */
   readonly deployment?: string | undefined;
   /**
-   * Access token, if the regions require one. For a token that expires, give a function, such as `() => readFile(path, 'utf8')`. The
-   * client keeps its result. When a region rejects that, the client calls the function again, and retries the request once.
+   * Access token, if the regions require one. For a token that expires, give a function, such as
+   * `() => readFile(path, 'utf8')`. The client caches its result. When a region rejects the token, the client calls the
+   * function again, and retries the request once.
    */
   readonly token?: string | (() => string | Promise<string>) | undefined;
   /**
-   * A call that has no response after this time is followed by a health request. If that has no response within the same time,
-   * the region counts as down, and the call is sent to the next one. The call waits twice as long each time it returns to a region
-   * that has recovered. In milliseconds; default 300.
+   * How soon the client fails over, in milliseconds; default 300. If a call has no response after this time, the client
+   * sends a health check. If that also has no response within this time, the call goes to the next region. The time
+   * doubles whenever the call returns to a region that has recovered.
    */
   readonly connectMillis?: number;
   /** A call is retried until this time, in milliseconds. Default 15,000: longer than a strong type needs to find a new leader. */
   readonly timeoutMillis?: number;
   /**
-   * Whether a call for an entity goes to the process that owns it, where the client can reach that. With `false`, all calls go to
-   * the addresses in `regions`. Default `true`.
+   * Whether calls go directly to the process that owns the entity, if the client can reach it. With `false`, all calls go
+   * to the addresses in `regions`. Default `true`.
    */
   readonly direct?: boolean;
 }
 
 /** One client for all regions. `S` is the type of the schema: `connectAtoll<typeof schema>(…)`. */
 export interface AtollClient<S = unknown> {
-  /** Start one for each request or user. */
+  /** Starts a session. Use one for each request or user. */
   session(options?: SessionOptions): Session<S>;
   /**
-   * A token for everything that the nearest serving region has stored. As the `token` of a session, reads in every region wait
-   * for all of it. As `after` of `follow`, it is the position "now".
+   * Returns a token for everything that the nearest available region has stored. A session with this `token` sees all of
+   * that, in every region. As `after` of `follow`, it means "from now".
    */
   barrier(): Promise<string>;
   /** Whether any region serves. */

@@ -14,8 +14,8 @@ const keyLengthMax = mutationIdLengthMax - stepLength;
 const uuidLength = 36;
 
 /**
- * A request that counts once when it is retried. Users choose their keys, so a key says nothing alone: two requests are the same
- * only if the key, the user and the content are.
+ * Identifies a request, so that it takes effect once when it is retried. Users choose their own keys, so two requests are
+ * the same only if the key, the user and the content are equal.
  */
 export interface RetryableRequest {
   /** The header `Idempotency-Key`. Without it, every command is new. Use a new key for each action of a user, and the same key for its retries. */

@@ -26,7 +26,7 @@ export interface EntityOptions<
 > {
   /** 1 to 256 fields by name, each with its merge policy. */
   readonly fields: F;
-  /** At most 8, by name. A query names one of them (`docs/guides/queries.md`). */
+  /** At most 8, by name. A query uses one of them (`docs/guides/queries.md`). */
   readonly indexes?: I;
   /**
    * Effect of a delete on concurrent updates. `update-wins` (default): the delete removes only the updates
@@ -39,9 +39,8 @@ export interface EntityOptions<
    */
   readonly consistency?: C;
   /**
-   * Strong types only: the fewest acks that a write may request with `Atoll-Acks`. Default: a majority. A
-   * write with fewer is answered before it is decided. It is not linearizable, and a new leader may discard
-   * it.
+   * Strong types only: the fewest acks that a write may request with `Atoll-Acks`. Default: a majority. A write with fewer
+   * is acknowledged before a majority has it. It is not linearizable, and a new leader may discard it.
    */
   readonly acks?: 'local' | '1';
   /**
@@ -60,7 +59,10 @@ export interface EntityOptions<
   readonly historyDays?: number;
   /** A TTL (time to live): deletes an entity that had no change for `historyDays`, up to a day later. Declare it in all regions. Default: false. */
   readonly expires?: boolean;
-  /** The events that a write can name, each with the value schema of its data, such as `{ OrderPlaced: z.object({ total: z.int() }) }`. */
+  /**
+   * The events that a write can carry, each with the value schema of its data, such as
+   * `{ OrderPlaced: z.object({ total: z.int() }) }`.
+   */
   readonly events?: V;
   /**
    * Publishes all changes to a Kafka topic in each region (`docs/guides/events.md`). A record has only the listed `fields`. It

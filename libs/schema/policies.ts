@@ -55,8 +55,8 @@ type Reference<Options> = Options extends { readonly references: infer Type }
 type OrNull<Options> = Options extends { readonly default: NonNullable<unknown> } ? never : null;
 
 /**
- * A register. A later write replaces those that it had seen. Of concurrent writes, the one with the later
- * hybrid timestamp wins, and a conflict names the other. Without a value schema, it accepts any JSON.
+ * A register. A later write replaces those that it had seen. Of concurrent writes, the one with the later hybrid timestamp
+ * wins, and a conflict keeps the other. Without a value schema, it accepts any JSON.
  *
  * @param options `LastWriterWinsOptions`: `default`, `required` and `references`
  */
@@ -84,9 +84,9 @@ export function lastWriterWins<
 
 interface MultiValueOptions<Value> extends RegisterOptions<Value> {
   /**
-   * Makes one value of concurrent ones, when they are read. It gets two or more different values, always in the same order; null is
-   * a write that removed the value. An update of the field then always needs `basedOn`, and no index can use it. If the function
-   * throws, or its result does not match the value schema, reads return `{ siblings }`.
+   * Merges concurrent values into one when they are read. It gets two or more different values, always in the same order;
+   * null is a write that removed the value. An update of the field then always needs `basedOn`, and no index can use it.
+   * If the function throws, or its result does not match the value schema, reads return `{ siblings }`.
    */
   readonly merge?: (siblings: readonly (Value | null)[]) => Value | null;
 }
@@ -146,7 +146,7 @@ export interface Increment {
   readonly by: number;
 }
 
-/** A counter without bounds. Retried increments count once. For stock and quotas, use `boundedCounter`. */
+/** A counter without bounds. A retried increment takes effect once. For stock and quotas, use `boundedCounter`. */
 export function counter(): FieldSchema<
   number,
   Increment,
@@ -185,7 +185,7 @@ export type BoundedOperation =
       readonly reservation: string;
     };
 
-/** The operations of `BoundedOperation`, for `create` and `update`. */
+/** What `create` and `update` take for a bounded counter. `confirm` and `cancel` take the `dot` of the write that reserved. */
 export type BoundedUpdate =
   | { readonly increment: number }
   | { readonly spend: number }

@@ -1,9 +1,10 @@
 import { join } from 'node:path';
 import ts from 'typescript';
 import { describe, expect, it } from 'vitest';
-import { operations } from '@atoll/api/operations.js';
 import { readText, repositoryRoot } from '../conventions/repository.js';
 import { namesOn, renderReference, type Reference } from './render-reference.js';
+
+const wordsOf = (text: string): readonly string[] => text.trim().split(/\s+/);
 
 const schema: Reference = {
   title: 'The schema',
@@ -15,60 +16,52 @@ const schema: Reference = {
       names: {
         'libs/schema/define-atoll.ts': ['defineAtoll'],
         'libs/schema/entity.ts': ['entity', 'EntityOptions'],
-        'libs/schema/indexes.ts': ['IndexSchema', 'EntityFilter'],
+        'libs/schema/indexes.ts': ['IndexSchema'],
       },
     },
     {
       title: 'Merge policies',
       introduction:
-        'Each function declares a field. Below its signature are the value that a read returns, what [`create` and `update`](../guides/writing.md) take for the field, and the operation that is sent. Rules for browsers get the operation.',
+        'Each function declares a field. [Writing](../guides/writing.md) shows how to change each kind of field.',
       names: {
         'libs/schema/policies.ts':
           readText('libs/schema/policies.ts').match(/(?<=^export function )\w+/gm) ?? [],
       },
     },
     {
-      title: 'Operations and values',
+      title: 'Options and values of fields',
       names: {
         'libs/schema/policies.ts': [
-          ...['SetValue', 'Increment', 'SetOperation', 'TextOperation', 'MapOperation'],
-          ...[
-            'SetTime',
-            'BoundedOperation',
-            'BoundedValue',
-            'RegisterOptions',
-            'LastWriterWinsOptions',
-            'MultiValueOptions',
-          ],
-          ...['SetUpdate', 'TextUpdate', 'BoundedUpdate'],
+          ...['RegisterOptions', 'LastWriterWinsOptions', 'MultiValueOptions'],
+          ...['BoundedValue', 'BoundedUpdate'],
         ],
-        'libs/schema/writes.ts': ['FieldWrites', 'NewValue', 'RegisterWrites', 'MapWrites', 'ServerTime'],
         'libs/core/crdt/collections/flag.ts': ['FlagOptions'],
       },
     },
     {
       title: 'Types for your code',
-      introduction: '`E` is the schema of one type, such as `typeof schema.entities.cart`.',
+      introduction:
+        'The generic types take the schema of one entity type, as in `EntityValue<typeof schema.entities.cart>`.',
       names: {
         'libs/schema/entity.ts': ['EntityValue', 'EntityOperation'],
         'libs/schema/writes.ts': ['EntityUpdate', 'NewEntity'],
         'libs/schema/events.ts': ['EventInput', 'EntityEvent'],
-        'libs/schema/schema-error.ts': ['SchemaError', 'SchemaErrorCode'],
+        'libs/schema/schema-error.ts': ['SchemaError'],
       },
     },
   ],
+  leftOut: wordsOf(`
+    Atoll BoundedOperation Entities EntityFilter EntityReferences EntitySchema FieldSchema FieldWrites
+    Fields Increment IndexFields IndexName IndexRange IndexWhere MapWrites NewValue OperationOf
+    RegisterWrites SchemaErrorCode ServerTime SetOperation SetTime SetUpdate SetValue SortedKeys
+    StandardSchema ValueOf
+  `),
 };
 
 const client: Reference = {
   title: 'The client',
   introduction:
-    'All exports of `@atoll/client`. The guides [Services](../guides/services.md) and [Browsers](../guides/browsers.md) say how to use them. `S` is the type of the [schema](schema.md), and `E` that of one entity type.',
-  schemas: {
-    HistoryEntry: operations.GetHistory.response.shape.entries.element,
-    Conflict: operations.ListConflicts.response.shape.conflicts.element,
-    ConflictPlace: operations.GetEntity.response.shape.conflicts.element,
-    ConflictSide: operations.ListConflicts.response.shape.conflicts.element.shape.sides.element,
-  },
+    'The functions, methods and options of `@atoll/client`. The guides [Services](../guides/services.md) and [Browsers](../guides/browsers.md) show how to use them. Your editor shows the exact types, and `/docs` of a running region explains the properties of histories and conflicts.',
   sections: [
     {
       title: 'Connecting',
@@ -76,11 +69,13 @@ const client: Reference = {
     },
     {
       title: 'Sessions',
+      introduction:
+        'A session reads its own writes, in every region. It has the methods of `SessionApi`, and one property for each entity type.',
       names: {
         'libs/client/session/session-context.ts': ['SessionOptions'],
         'libs/client/request-ids.ts': ['RetryableRequest'],
+        'libs/client/session/session.ts': ['SessionApi', 'guard'],
         'libs/client/mutation-id.ts': ['newMutationId'],
-        'libs/client/session/session.ts': ['Session', 'SessionApi', 'guard', 'GuardedSession'],
       },
     },
     {
@@ -92,71 +87,39 @@ const client: Reference = {
       title: 'Options and results of reads',
       names: {
         'libs/client/session/reads.ts': [
-          ...['ReadOptions', 'Consistency', 'LocalReadOptions', 'PointInTimeOptions', 'PageOptions'],
-          ...['Read', 'Found', 'StrongRead', 'Source', 'Page', 'EntityPage', 'HistoryPage'],
-          ...['ConflictFilter', 'ConflictPage'],
+          'ReadOptions',
+          'PointInTimeOptions',
+          'PageOptions',
+          'ConflictFilter',
+          'Read',
+          'Source',
         ],
-        'libs/api/types.ts': ['HistoryEntry', 'Conflict', 'ConflictPlace', 'ConflictSide'],
-        'libs/client/session/selection.ts': [
-          'Select',
-          'FieldList',
-          'Selected',
-          'QueryArguments',
-          'Selection',
-          'AnyOf',
-        ],
-        'libs/client/session/include.ts': ['Include', 'Included'],
-        'libs/client/session/queries.ts': ['QueryOptions', 'QueryPage', 'ValueCount'],
-        'libs/client/session/followed-query.ts': ['LiveList', 'ListSnapshot'],
+        'libs/client/session/selection.ts': ['Select', 'Selection'],
+        'libs/client/session/include.ts': ['Include'],
+        'libs/client/session/queries.ts': ['QueryOptions', 'QueryPage'],
+        'libs/client/session/followed-query.ts': ['LiveList'],
         'libs/client/session/entities.ts': ['FollowOptions', 'Changed'],
       },
     },
     {
       title: 'Options and results of writes',
       names: {
-        'libs/client/session/entities.ts': [
-          'ChangeOptions',
-          'CreateOptions',
-          'DeleteOptions',
-          'RestoreOptions',
-          'Restored',
-        ],
         'libs/client/session/changes.ts': [
-          'Operations',
-          'Conditions',
-          'Basis',
-          'WaitOptions',
-          'Note',
-          'Restoring',
-          'Annotated',
-          'Written',
-          'Returning',
-          'WrittenWith',
-          'WrittenValue',
+          ...['Conditions', 'WaitOptions', 'Note', 'Restoring', 'Annotated', 'Returning', 'Written'],
           'EntityChange',
         ],
-        'libs/client/session/operations-of.ts': ['serverTime'],
         'libs/client/session/guard.ts': ['Inputs'],
-        'libs/client/session/session.ts': ['BatchChange', 'TransactionChange'],
-        'libs/client/session/batch.ts': ['BatchOutcome'],
-        'libs/client/session/unique-values.ts': [
-          'UniqueOptions',
-          'UniqueApi',
-          'UniqueWriteOptions',
-          'ValueTaken',
-        ],
+        'libs/client/session/entities.ts': ['RestoreOptions'],
+        'libs/client/session/operations-of.ts': ['serverTime'],
+        'libs/client/session/unique-values.ts': ['UniqueOptions', 'UniqueApi', 'ValueTaken'],
         'libs/client/session/take-units.ts': ['Units'],
-        'libs/client/session/with-reservation.ts': [
-          'ReservedUnits',
-          'ReservationSteps',
-          'ReservationOutcome',
-        ],
+        'libs/client/session/with-reservation.ts': ['ReservedUnits', 'ReservationSteps'],
       },
     },
     {
       title: 'Public topics',
       names: {
-        'libs/client/published-event.ts': ['topicOf', 'PublishedEvent'],
+        'libs/client/published-event.ts': ['topicOf'],
         'libs/core/events/published-event.ts': ['PublishedRecord', 'PublishedChange'],
       },
     },
@@ -164,20 +127,21 @@ const client: Reference = {
       title: 'Errors',
       names: {
         'libs/client/errors.ts': [
-          ...['AtollError', 'ClientErrorCode', 'AtollErrorOptions', 'RequestRejected', 'NoResponse'],
+          ...['AtollError', 'ClientErrorCode', 'RequestRejected', 'NoResponse'],
           ...['incompleteWrite', 'isBadGateway'],
         ],
       },
     },
     {
       title: 'In a browser',
-      introduction: 'Import these from `@atoll/client/live`, and `liveText` from `@atoll/client/live-text`.',
+      introduction:
+        'Import these from `@atoll/client/live`, and `liveText` from `@atoll/client/live-text`. The result of `connectLive` is a `LiveApi` with a `LiveType` for each entity type.',
       names: {
         'libs/client/live/index.ts': ['connectLive'],
         'libs/client/live/browser.ts': ['LiveOptions'],
         'libs/client/live/types.ts': [
-          ...['Live', 'LiveApi', 'LiveType', 'LiveObject', 'LiveRows', 'LiveState', 'SaveStatus'],
-          ...['ObjectSnapshot', 'RowsSnapshot', 'Row', 'TabSnapshot', 'Saved', 'ChangeRejection'],
+          ...['LiveApi', 'LiveType', 'LiveObject', 'LiveRows', 'LiveState', 'SaveStatus'],
+          ...['ObjectSnapshot', 'TabSnapshot', 'ChangeRejection'],
         ],
         'libs/client/live/entity/record.ts': ['StoredRejection'],
         'libs/client/live/observable.ts': ['Subscribable'],
@@ -185,6 +149,12 @@ const client: Reference = {
       },
     },
   ],
+  leftOut: wordsOf(`
+    AtollErrorOptions BatchChange BatchOutcome Conflict ConflictPage ConflictPlace ConflictSide EntityPage
+    Found GuardedSession HistoryEntry HistoryPage IncompleteWrite ListSnapshot Live LiveText Problem
+    PublishedEvent ReservationOutcome Restored Row RowsSnapshot Saved Selected Session StrongInput
+    StrongRead TransactionChange ValueCount WrittenValue
+  `),
 };
 
 /** The names that the modules export. */
@@ -201,32 +171,13 @@ function exportsOf(files: readonly string[]): readonly string[] {
 }
 
 describe.each([
-  {
-    path: 'docs/reference/schema.md',
-    reference: schema,
-    modules: ['libs/schema/index.ts'],
-    // The compiler infers these.
-    leftOut: [
-      ...['Atoll', 'Entities', 'EntitySchema', 'FieldSchema', 'Fields', 'OperationOf', 'ValueOf'],
-      ...[
-        'EntityReferences',
-        'IndexFields',
-        'IndexName',
-        'IndexRange',
-        'IndexWhere',
-        'SortedKeys',
-        'StandardSchema',
-      ],
-    ],
-  },
+  { path: 'docs/reference/schema.md', reference: schema, modules: ['libs/schema/index.ts'] },
   {
     path: 'docs/reference/client.md',
     reference: client,
     modules: ['libs/client/index.ts', 'libs/client/live/index.ts', 'libs/client/live/text.ts'],
-    // OpenAPI describes the first two. `StrongInput` has nothing to read. The last is `Subscribable<TextSnapshot>`, and would have the anchor of `liveText`.
-    leftOut: ['IncompleteWrite', 'Problem', 'StrongInput', 'LiveText'],
   },
-])('$path', ({ path, reference, modules, leftOut }) => {
+])('$path', ({ path, reference, modules }) => {
   it('is generated from the docstrings', async () => {
     await expect(renderReference(reference)).toMatchFileSnapshot(join(repositoryRoot, path));
   });
@@ -241,6 +192,6 @@ describe.each([
 
   it('has everything that the package exports', () => {
     const missing = exportsOf(modules).filter((name) => !namesOn(reference).includes(name));
-    expect(missing.toSorted()).toEqual(leftOut.toSorted());
+    expect(missing.toSorted()).toEqual(reference.leftOut.toSorted());
   });
 });

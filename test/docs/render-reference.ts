@@ -1,16 +1,14 @@
-import { join, posix } from 'node:path';
+import { posix } from 'node:path';
 import ts from 'typescript';
-import type { z } from 'zod';
-import { readText, repositoryRoot } from '../conventions/repository.js';
-import { propertiesOfSchema, type Property } from './schema-properties.js';
+import { readText } from '../conventions/repository.js';
 
-/** A reference that is generated from the docstrings of a package. */
+/** A reference that is generated from the docstrings of a package. It leaves the exact types to the reader's editor. */
 export interface Reference {
   readonly title: string;
   readonly introduction: string;
   readonly sections: readonly Section[];
-  /** By name: the schemas of the API from which types are derived. They describe the properties. */
-  readonly schemas?: Readonly<Record<string, z.ZodObject>>;
+  /** Exported types that get no section. The page only lists their names. */
+  readonly leftOut: readonly string[];
 }
 
 interface Section {
@@ -29,141 +27,153 @@ const isDeclaration = (node: ts.Node): node is Declaration =>
   ts.isClassDeclaration(node) ||
   ts.isTypeAliasDeclaration(node);
 
+/** Links to the sections of the types that the nodes use, separated by commas. */
+type LinksOf = (nodes: readonly ts.Node[]) => string;
+
 export const namesOn = ({ sections }: Reference): readonly string[] =>
   sections.flatMap(({ names }) => Object.values(names).flat());
 
 /** The Markdown of a reference in docs/reference. */
 export function renderReference(reference: Reference): string {
-  const sections = reference.sections.flatMap(({ title, introduction = '', names }) => [
-    `## ${title}`,
-    introduction,
-    ...Object.entries(names).flatMap(([file, inFile]) =>
-      declarationsOf(file, inFile).flatMap((declaration) => renderDeclaration(declaration, reference)),
-    ),
-  ]);
-  const contents = reference.sections.map(({ title }) => linkTo(title)).join(' · ');
-  const origin =
-    'This reference is generated from the docstrings. To update it, run `npm run test:one -- test/docs/reference -u`.';
-  return `${[`# ${reference.title}`, reference.introduction, contents, ...sections, origin].filter(Boolean).join('\n\n')}\n`;
+  const files = new Set(reference.sections.flatMap(({ names }) => Object.keys(names)));
+  const declarations = new Map([...files].map((file) => [file, declarationsOf(file)]));
+  const aliases = [...declarations.values()].flat().filter(ts.isTypeAliasDeclaration);
+  const documented = namesOn(reference);
+
+  /** An alias without a section stands for its parts. */
+  const typesIn = (node: ts.Node, seen: readonly string[]): readonly string[] =>
+    (codeOf(node).match(/\b[A-Z]\w+/g) ?? []).flatMap((name) => {
+      if (seen.includes(name)) return [];
+      if (documented.includes(name)) return [name];
+      const alias = aliases.find((one) => one.name.text === name);
+      return alias ? typesIn(alias.type, [...seen, name]) : [];
+    });
+
+  const render = (file: string, name: string): readonly string[] => {
+    const found = declarations.get(file)!.find((one) => one.name?.text === name);
+    if (found === undefined) throw new Error(`${file} does not declare ${name}; correct its reference`);
+    const linksOf: LinksOf = (nodes) =>
+      [...new Set(nodes.flatMap((node) => typesIn(node, [name])))].map(linkTo).join(', ');
+    return [`### ${name}`, ...renderDeclaration(name, found, linksOf)];
+  };
+
+  const paragraphs = [
+    `# ${reference.title}`,
+    reference.introduction,
+    reference.sections.map(({ title }) => linkTo(title)).join(' · '),
+    ...reference.sections.flatMap(({ title, introduction = '', names }) => [
+      `## ${title}`,
+      introduction,
+      ...Object.entries(names).flatMap(([file, inFile]) => inFile.flatMap((name) => render(file, name))),
+    ]),
+    '## Other exported types',
+    `Your editor shows these: ${quoted(reference.leftOut.toSorted())}.`,
+    '<!-- Generated from the docstrings. `npm run test:one -- test/docs/reference -u` updates it. -->',
+  ];
+  return `${paragraphs.filter(Boolean).join('\n\n')}\n`;
 }
 
-function declarationsOf(file: string, names: readonly string[]): readonly Declaration[] {
-  const source = ts.createSourceFile(
-    join(repositoryRoot, file),
-    readText(file),
-    ts.ScriptTarget.Latest,
-    true,
-  );
-  return names.map((name) => {
-    const found = source.statements.filter(isDeclaration).find((one) => one.name?.text === name);
-    if (found === undefined) throw new Error(`${file} does not declare ${name}; correct its reference`);
-    return found;
-  });
-}
+const declarationsOf = (file: string): readonly Declaration[] =>
+  ts.createSourceFile(file, readText(file), ts.ScriptTarget.Latest, true).statements.filter(isDeclaration);
 
 /** Paragraphs. */
-function renderDeclaration(declaration: Declaration, reference: Reference): readonly string[] {
-  const name = declaration.name!.text;
-  const others = namesOn(reference).filter((one) => one !== name);
-  const heading = `### ${name}`;
-  const schema = reference.schemas?.[name];
-  if (schema)
-    return [heading, docstringOf(declaration), renderProperties(propertiesOfSchema(schema, others), others)];
-  if (ts.isFunctionDeclaration(declaration)) return [heading, ...renderCall(name, declaration, others)];
+function renderDeclaration(name: string, declaration: Declaration, linksOf: LinksOf): readonly string[] {
+  if (ts.isFunctionDeclaration(declaration)) return renderCall(name, declaration, linksOf);
   if (ts.isTypeAliasDeclaration(declaration)) {
-    const code = declaration.getText().replace(/^export |\breadonly (?=\w+\??:)/g, '');
-    // The docstring of a type that is computed from the schema says more than its code.
-    const isComputed = /\binfer\b|\[\w+ in /.test(code);
-    return [
-      heading,
-      docstringOf(declaration),
-      isComputed ? '' : codeBlock(code),
-      seeAlso(codeOf(declaration), others),
-    ];
+    // The code of a generic type tells a reader nothing.
+    const body = declaration.typeParameters
+      ? renderProperties(explainedPropertiesIn(declaration), linksOf)
+      : codeBlock(declaration.getText().replace(/^export |\breadonly (?=\w+\??:)/g, ''));
+    return [docstringOf(declaration), body];
   }
-  const bases = (declaration.heritageClauses ?? []).flatMap(({ types }) => types.map(codeOf));
-  const linkedBases = bases.map((base) => {
-    const bare = base.replace(/<.*/, '');
-    return others.includes(bare) ? linkTo(bare) : `\`${base}\``;
-  });
   const members: readonly ts.Node[] = declaration.members;
   // The last overload is the general one.
   const methods = new Map(members.filter(ts.isMethodSignature).map((one) => [one.name.getText(), one]));
+  const bases = sentence('Extends', linksOf(declaration.heritageClauses ?? []));
   return [
-    heading,
-    docstringOf(declaration),
-    bases.length === 0 ? '' : `Extends ${linkedBases.join(', ')}.`,
-    renderProperties(members.flatMap(propertiesOf).map(readProperty), others),
+    `${docstringOf(declaration)} ${bases}`.trim(),
+    renderProperties(members.flatMap(propertiesOf), linksOf),
     ...[...methods].flatMap(([method, node]) => [
       `#### ${name}.${method}`,
-      ...renderCall(method, node, others),
+      ...renderCall(method, node, linksOf),
     ]),
   ];
 }
 
-/** A constructor can declare several. */
-function propertiesOf(member: ts.Node): readonly ts.Node[] {
-  if (ts.isConstructorDeclaration(member))
-    return member.parameters.filter((one) => ts.isParameterPropertyDeclaration(one, member));
-  return ts.isMethodSignature(member) || ts.isMethodDeclaration(member) ? [] : [member];
-}
-
-function renderCall(
-  name: string,
-  call: ts.SignatureDeclaration,
-  others: readonly string[],
-): readonly string[] {
-  const signature = signatureOf(name, call);
-  const options = call.parameters.flatMap(({ type }) =>
-    type && ts.isTypeLiteralNode(type) ? type.members : [],
-  );
-  const explained = options.map(readProperty).filter(({ docstring }) => docstring !== '');
+function renderCall(name: string, call: ts.SignatureDeclaration, linksOf: LinksOf): readonly string[] {
+  const types = [
+    sentence('Arguments:', linksOf(call.parameters)),
+    sentence('Result:', linksOf(call.type ? [call.type] : [])),
+  ];
   return [
-    codeBlock(signature),
+    [`\`${signatureOf(name, call)}\`.`, ...types].filter(Boolean).join(' '),
     docstringOf(call),
-    renderProperties(explained, others),
-    seeAlso(signature, others),
+    renderProperties(call.parameters.flatMap(explainedPropertiesIn), linksOf),
   ];
 }
 
-function readProperty(node: ts.Node): Property {
-  return { code: codeOf(node).replace(/;$/, ''), docstring: docstringOf(node) };
+function signatureOf(name: string, { parameters }: ts.SignatureDeclaration): string {
+  const texts = parameters.map((one) =>
+    one.type && ts.isTypeLiteralNode(one.type)
+      ? `{ ${one.type.members.map(nameOf).join(', ')} }`
+      : nameOf(one),
+  );
+  return `${name}(${texts.join(', ')})`;
 }
 
-function renderProperties(properties: readonly Property[], others: readonly string[]): string {
-  const items = properties.map(({ code, docstring }) => {
-    const explanation = `${docstring.replaceAll('\n\n', ' ')} ${seeAlso(code, others)}`.trim();
-    return `- \`${code}\`${explanation && `. ${explanation}`}`;
-  });
-  return items.join('\n');
+type Property = ts.NamedDeclaration & { readonly type?: ts.TypeNode; readonly questionToken?: ts.Node };
+
+/** A constructor can declare several. */
+function propertiesOf(member: ts.Node): readonly Property[] {
+  if (ts.isConstructorDeclaration(member))
+    return member.parameters.filter((one) => ts.isParameterPropertyDeclaration(one, member));
+  const isProperty =
+    ts.isPropertySignature(member) ||
+    ts.isPropertyDeclaration(member) ||
+    ts.isCallSignatureDeclaration(member);
+  return isProperty ? [member] : [];
 }
 
-/** Links to those of the names that the code has. */
-function seeAlso(code: string, names: readonly string[]): string {
-  const used = [...new Set(code.match(/\b[A-Z]\w+/g))].filter((one) => names.includes(one));
-  return used.length === 0 ? '' : `See ${used.map(linkTo).join(', ')}.`;
+/** At any depth. */
+function explainedPropertiesIn(node: ts.Node): readonly Property[] {
+  if (ts.isPropertySignature(node)) return docstringOf(node) === '' ? [] : [node];
+  return node.getChildren().flatMap((child) => (ts.isJSDoc(child) ? [] : explainedPropertiesIn(child)));
 }
 
-/** For a merge policy, the value and the operations of its field take the place of the result. */
-function signatureOf(name: string, { parameters, type }: ts.SignatureDeclaration): string {
-  const texts = parameters.map(codeOf);
-  if (type && ts.isTypeReferenceNode(type) && type.typeName.getText() === 'FieldSchema') {
-    const [value, operation, , writes] = type.typeArguments!.map(codeOf);
-    return `${name}(${texts.join(', ')})\n// value: ${value}\n// writes: ${writes}\n// operation: ${operation}`;
-  }
-  const result = type ? `: ${codeOf(type)}` : '';
-  const line = `${name}(${texts.join(', ')})${result}`;
-  return line.length <= 100 ? line : `${name}(\n${texts.map((text) => `  ${text},\n`).join('')})${result}`;
+/** The properties without an explanation share the first item. */
+function renderProperties(properties: readonly Property[], linksOf: LinksOf): string {
+  const explanationOf = (one: Property): string =>
+    `${docstringOf(one).replaceAll('\n\n', ' ')} ${sentence('See', linksOf([one]))}`.trim();
+  const bare = properties.filter((one) => explanationOf(one) === '');
+  const explained = properties.filter((one) => !bare.includes(one));
+  return [
+    ...(bare.length === 0 ? [] : [`- ${quoted(bare.map(labelOf))}`]),
+    ...explained.map((one) => `- \`${labelOf(one)}\`: ${explanationOf(one)}`),
+  ].join('\n');
 }
 
-/** On one line, without comments and the modifiers of properties. */
-function codeOf(node: ts.Node): string {
-  return node
+/** With the parameters of a function, or the values of a union of strings. */
+function labelOf(property: Property): string {
+  const { type } = property;
+  if (ts.isCallSignatureDeclaration(property)) return signatureOf('', property);
+  if (type && ts.isFunctionTypeNode(type)) return signatureOf(nameOf(property), type);
+  const values = type ? codeOf(type).replace(' | undefined', '') : '';
+  const explained = docstringOf(property);
+  const addsValues =
+    /^'[^']*'( \| '[^']*')*$/.test(values) &&
+    values.split(' | ').some((value) => !explained.includes(`\`${value.slice(1, -1)}\``));
+  return addsValues ? `${nameOf(property)}: ${values}` : nameOf(property);
+}
+
+const nameOf = ({ name, questionToken }: Property): string =>
+  `${name?.getText() ?? ''}${questionToken ? '?' : ''}`;
+
+/** On one line, without comments. */
+const codeOf = (node: ts.Node): string =>
+  node
     .getText()
-    .replace(/\/\*\*[^]*?\*\/|\b(override )?readonly (?=\w+\??(:| =))/g, '')
-    .replace(/\s+/g, ' ')
-    .replace(/(?<=[(<]) |,? (?=[)>])|;(?= \})/g, '');
-}
+    .replace(/\/\*\*[^]*?\*\//g, '')
+    .replace(/\s+/g, ' ');
 
 /** As paragraphs. A tag becomes a sentence, and the path of a document a link. */
 function docstringOf(node: ts.Node): string {
@@ -184,5 +194,7 @@ function docstringOf(node: ts.Node): string {
     });
 }
 
+const sentence = (start: string, rest: string): string => rest && `${start} ${rest}.`;
+const quoted = (names: readonly string[]): string => names.map((name) => `\`${name}\``).join(', ');
 const codeBlock = (code: string): string => `\`\`\`ts\n${code}\n\`\`\``;
 const linkTo = (heading: string): string => `[${heading}](#${heading.toLowerCase().replaceAll(' ', '-')})`;

@@ -272,7 +272,7 @@ describe('the Helm chart', () => {
     expect(find('PodDisruptionBudget').spec.selector.matchLabels).toEqual(metadata.labels);
     const settingsReference = await readFile(join(repositoryRoot, 'docs/reference/settings.md'), 'utf8');
     for (const [name] of variables)
-      if (name !== 'POD_IP') expect(settingsReference).toContain(`| \`${name}\` |`);
+      if (name !== 'POD_IP') expect(settingsReference).toContain(`Variable: \`${name}\`.`);
   });
 
   it('renders a private load balancer and a NetworkPolicy for the documented values, and adds sidecars', async ({

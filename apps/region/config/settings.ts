@@ -198,7 +198,7 @@ export const settingDefinitions = {
       .refine((name) => name !== 'public', 'the name public is reserved for topics')
       .default(defaultDeployment),
     description:
-      'Name of the deployment: the same in all of its regions, and different in each further deployment, such as staging. It is part of the topics, the signatures and the databases, so [deployments stay apart](../operating/deployment.md#several-deployments) even if they share servers and keys. It cannot change',
+      'Name of the deployment, such as `production` or `staging`. It must be the same in all its regions. Topics, signatures and databases contain it, so [deployments stay apart](../operating/deployment.md#several-deployments) even if they share servers and keys. It cannot change',
   },
   region: {
     env: 'ATOLL_REGION',
@@ -219,14 +219,14 @@ export const settingDefinitions = {
     example: 'synchronous',
     schema: z.enum(['none', 'synchronous']).default('none'),
     description:
-      '`synchronous`: a standby of Postgres that was promoted has every event, so the region continues in it. True only if Postgres confirms each commit after the standby has it (`synchronous_standby_names`, with `synchronous_commit` at its default `on`). With `none`, the region stops on a promoted standby until `atoll region join`',
+      'What the region does after Postgres has failed over to a standby. With `none`, it stops until you run `atoll region join`. With `synchronous`, it assumes that the standby has every event, and continues. Set that only if Postgres confirms each commit after the standby has it (`synchronous_standby_names`, with `synchronous_commit` at its default `on`)',
   },
   cloneOf: {
     env: 'ATOLL_CLONE_OF',
     example: 'us',
     schema: clonedRegion.optional(),
     description:
-      'The database is a clone of the database of this region, made for example by `pg_basebackup` or `pg_dump`. Write `production/us` for a region of another deployment. At the first start it becomes the database of `ATOLL_REGION` in `ATOLL_DEPLOYMENT`, which then fetches only the missing events. Later it has no effect',
+      'Starts a new region from a clone of the database of another region, made for example by `pg_basebackup` or `pg_dump`. The value is that other region, such as `us`, or `production/us` in another deployment. At its first start, the new region adopts the database and fetches only the missing events. Later the setting has no effect',
   },
   kafka: {
     env: 'ATOLL_KAFKA',
@@ -298,7 +298,7 @@ export const settingDefinitions = {
     example: '5',
     schema: wholeNumber(0, 300).default(5),
     description:
-      'After SIGTERM the process is not ready, and still serves for this time. It must be longer than [a load balancer](../operating/load-balancers.md) needs to notice that. The stop then takes up to 5 s more',
+      'After SIGTERM, the process reports that it is not ready, but keeps serving for this time. It must be longer than [a load balancer](../operating/load-balancers.md) needs to notice that. The stop then takes up to 5 s more',
   },
   tls: {
     env: 'ATOLL_TLS',
@@ -329,7 +329,7 @@ export const settingDefinitions = {
     secret: true,
     yaml: true,
     description:
-      'Bearer tokens of clients with their roles (`metrics` ⊂ `read` ⊂ `write` ⊂ `admin`; `observe` is `read` and the state of the regions, for operators on call). In place of a token, `sha256:` and its hash in hexadecimal keep it off the machine. `types` limits an entry to [some types](../operating/access.md#permissions-per-type). An entry for [JWTs](../operating/access.md#jwts) has `issuer`, `claims` and optionally `user` in place of `token`. A service needs the same `name` in all regions, because each name has [idempotency keys of its own](api.md#retries)',
+      'Bearer tokens of clients, each with a [role](#roles). To keep a token off the machine, write `sha256:` and its hash in hexadecimal instead. `types` limits an entry to [some types](../operating/access.md#permissions-per-type). An entry for [JWTs](../operating/access.md#jwts) has `issuer`, `claims` and optionally `user` in place of `token`. A service needs the same `name` in all regions, because each name has [idempotency keys of its own](api.md#retries)',
   },
   issuers: {
     env: 'ATOLL_ISSUERS',
@@ -390,7 +390,7 @@ export const settingDefinitions = {
     example: '86400',
     schema: wholeNumber(0, 30 * 86_400).default(86_400),
     description:
-      'Pause between two deep verifications in the background. They never repair. 0: there are none',
+      'Pause between two deep [verifications](../operating/verification.md) in the background. They never repair anything. 0 turns them off',
   },
   memoryMebibytes: {
     env: 'ATOLL_MEMORY_MEBIBYTES',
@@ -418,7 +418,8 @@ export const settingDefinitions = {
     env: 'ATOLL_LOG_LEVEL',
     example: 'info',
     schema: z.enum(['debug', 'info', 'warn', 'error']).default('info'),
-    description: 'Lowest level that is logged. Audit lines are always logged',
+    description:
+      'Lowest level that is logged: `debug`, `info`, `warn` or `error`. Audit lines are always logged',
   },
 } as const satisfies Readonly<Record<string, SettingDefinition>>;
 

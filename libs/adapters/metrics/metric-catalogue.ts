@@ -21,7 +21,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: ['reason'],
   },
   authentication_failures_total: {
-    help: 'Requests without a valid token, by interface: `http`, `grpc`, or `peer` for calls between processes. The log names the addresses, each at most once a minute',
+    help: 'Requests without a valid token, by interface: `http`, `grpc`, or `peer` for calls between processes. The log has the addresses, each at most once a minute',
     labels: ['api'],
   },
   permission_denials_total: {
@@ -48,7 +48,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
   },
   events_redelivered_total: { help: 'Received events that were already stored', labels: [] },
   heartbeats_rejected_total: {
-    help: 'Heartbeats that no correct region sends: they name unknown shards, or more actors than regions can have',
+    help: 'Invalid heartbeats, which have unknown shards or too many actors',
     labels: ['from'],
   },
   records_rejected_total: {
@@ -68,7 +68,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: [],
   },
   kafka_rereads_total: {
-    help: 'Partitions that a join or a removal has read again, for events that were dropped',
+    help: 'Kafka partitions that were read again during the join or removal of a region, to recover dropped events',
     labels: [],
   },
   events_fetched_total: {
@@ -92,7 +92,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
     labels: ['type', 'policy'],
   },
   duplicate_events_total: {
-    help: 'Applied events whose command had an applied attempt already',
+    help: 'Applied events that were retries of a command that was already applied',
     labels: [],
   },
   attempts_read_total: {
@@ -122,7 +122,7 @@ export const counters: Readonly<Record<CounterName, MetricEntry>> = {
   },
   shards_taken_over_total: { help: 'Shards that this process took over', labels: [] },
   commit_unknown_total: {
-    help: 'Batches whose commit had an unknown outcome, which was then determined',
+    help: 'Commits that got no clear response from the database, so that their outcome had to be looked up',
     labels: [],
   },
   batches_repeated_total: {
@@ -179,7 +179,7 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     labels: [],
   },
   blocked_streams: {
-    help: 'Streams of another region, one per shard, of which nothing more is stored here until an operator acts',
+    help: 'Streams of another region (one per shard) whose replication has stopped until an operator acts',
     labels: ['from'],
   },
   quarantined_events: {
@@ -187,11 +187,11 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     labels: [],
   },
   log_held_bytes: {
-    help: 'Estimated size of the events that retention cannot pass, by cause: `region`, `quarantine`, `release`, `damage`, `replay` or `database`',
+    help: 'Estimated size of the old events that cannot be compacted, by cause: `region`, `quarantine`, `release`, `damage`, `replay` or `database`',
     labels: ['cause'],
   },
   requests_in_flight: { help: 'Client requests in progress, over HTTP and gRPC', labels: [] },
-  request_bytes_in_flight: { help: 'Memory of their bodies', labels: [] },
+  request_bytes_in_flight: { help: 'Memory of the bodies of requests in progress', labels: [] },
   commands_in_flight: {
     help: 'Commands in progress, including those that wait for acks or other regions',
     labels: [],
@@ -223,12 +223,12 @@ export const gauges: Readonly<Record<GaugeName, MetricEntry>> = {
     labels: [],
   },
   deployment_problems: {
-    help: 'Problems of Postgres, Kafka, certificates or addresses that an operator has to fix. `atoll status` and the log name each, with its remedy',
+    help: 'Problems of Postgres, Kafka, certificates or addresses that an operator has to fix. `atoll status` and the log show each, with its remedy',
     labels: ['subject', 'severity'],
   },
   isolated: { help: '1 while the Kafka cluster of this region cannot be read', labels: [] },
   writes_failing: {
-    help: '1 while the database stores nothing of what this process commits, or has lost events. The process is not ready then',
+    help: '1 while all commits of this process fail, or the database has lost events. The process is not ready then',
     labels: [],
   },
   clock_out_of_bounds: {

@@ -4,7 +4,10 @@ import { share } from './values.js';
 export interface Subscribable<Snapshot> {
   /** Calls the listener whenever `current` differs. Returns the function that ends the subscription. */
   readonly subscribe: (listener: () => void) => () => void;
-  /** The same object until something changes. It follows the service only while there is a subscription. */
+  /**
+   * Returns the current snapshot, which is the same object until something changes. It follows the service only while
+   * there is a subscription.
+   */
   readonly current: () => Snapshot;
 }
 

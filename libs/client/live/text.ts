@@ -13,8 +13,8 @@ import type { LiveObject, SaveStatus } from './types.js';
 
 export interface TextSnapshot extends SaveStatus {
   /**
-   * Edits of it are saved. It is another object after edits were taken back: bind the editor again. Plain text only: a region rejects
-   * formats and embedded objects.
+   * Edits of it are saved. After rejected edits were rolled back, it is a new object, so bind the editor again. Plain text
+   * only: a region rejects formats and embedded objects.
    */
   readonly text: Y.Text;
   /** False until the browser has the saved text, also while it is offline. Until then, `text` does not have it. */

@@ -5,7 +5,7 @@ import type { Subscribable } from './observable.js';
 import type { StoredRejection } from './entity/record.js';
 
 /**
- * The first that applies:
+ * The state is the first of these that applies:
  * - `denied`: the user is not signed in, or a rule rejects the read.
  * - `offline`: the service is out of reach, or the tab is hidden.
  * - `loading`: no value has arrived yet.
@@ -14,7 +14,7 @@ import type { StoredRejection } from './entity/record.js';
  */
 export type LiveState = 'denied' | 'offline' | 'loading' | 'syncing' | 'fresh';
 
-/** A change that was taken back. It stays until it is dismissed, also after a reload. */
+/** A change that was rejected and rolled back. It stays until it is dismissed, also after a reload. */
 export interface ChangeRejection extends StoredRejection {
   readonly entity: EntityRef;
   /** Removes it in all tabs. */
@@ -81,14 +81,18 @@ export interface RowsSnapshot<Value> {
 
 /** The result of a query. It is not stored, so it is empty after a reload without a network. */
 export interface LiveRows<Value> extends Subscribable<RowsSnapshot<Value>> {
-  /** Raises the limit by the first limit, to at most 1,000. */
+  /** Raises the limit by its initial value, to at most 1,000. */
   readonly loadMore: () => void;
 }
 
 export interface LiveType<E> {
-  /** The same object for the same id. */
+  /** Returns the live object of an entity, always the same object for the same id. */
   (id: string): LiveObject<E>;
-  /** The same object for the same query. @throws AtollError `invalid_request` if the query is not JSON */
+  /**
+   * Returns the live result of a query, always the same object for the same query.
+   *
+   * @throws AtollError `invalid_request` if the query is not JSON
+   */
   list<I extends IndexName<E>, const Names extends FieldList<E> = undefined>(
     index: I,
     ...query: QueryArguments<E, I, Select<Names>>
@@ -108,8 +112,8 @@ export interface LiveApi<S> extends Subscribable<TabSnapshot> {
   /** As `saved` of a live object, for all entities. */
   readonly saved: () => Promise<void>;
   /**
-   * For signing out: deletes the user's values, pending changes and rejections in all tabs. They are `denied` and send nothing,
-   * until their next `subscribe`, change or `saved`.
+   * For signing out: deletes the user's values, pending changes and rejections in all tabs. The tabs are then `denied` and
+   * send nothing, until their next `subscribe`, change or `saved`.
    */
   readonly clear: () => Promise<void>;
   /** Ends all requests of this tab. Pending changes stay in the browser. Later calls throw `invalid_request`. */

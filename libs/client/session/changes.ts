@@ -32,8 +32,8 @@ export interface Conditions<B = Basis> extends Partial<Inputs> {
 
 export interface WaitOptions {
   /**
-   * `causal`: no region shows the change before everything that the session has seen. It fails with `not_caught_up` instead of
-   * continuing without a part of that.
+   * `causal`: every region shows the change only after everything that the session has seen. If the region does not have
+   * all of that, the write fails with `not_caught_up`.
    */
   readonly consistency?: 'causal';
   /** Other regions that must store the change before the call returns: `1`, `majority` or `all`. */
@@ -52,7 +52,7 @@ export interface Restoring {
   readonly restoring?: boolean;
 }
 
-/** The history, the feed and the public topic show both. An erasure removes them. */
+/** The history, the feed and the public topic show both properties. An erasure removes them. */
 export interface Annotated<Event> {
   /** What the change means: one of the `events` of the type, with its data. A retry must send the same. */
   readonly event?: Event;
@@ -90,8 +90,9 @@ export interface Written {
   /** Id of the event, as histories and conflicts show it. After `reserve`, it is the id of the reservation. */
   readonly dot: string;
   /**
-   * False if the entity had the same values before: someone else was first, or there was nothing to do. A retried request gets
-   * the answer of its first attempt. Two regions can both change an eventual type; of a strong type, only one change is the first.
+   * False if the entity had the same values before: someone else was first, or there was nothing to do. A retried request
+   * gets the answer of its first attempt. For an eventual type, it can be true for two concurrent writes in different
+   * regions; for a strong type, only for the first.
    */
   readonly changed: boolean;
   readonly mutationId: string;

@@ -76,8 +76,8 @@ interface RestoreOptions<E> extends WaitOptions, Note, Annotated<EventInput<E>> 
   /** The read of the entity that the user saw. */
   readonly basedOn: Pick<Read<E>, 'value' | 'version'>;
   /**
-   * The region that gets the write. By default, only the region of the delete brings back counters and texts, so that they count
-   * once. Name another region if that region is lost, and the same one for all users.
+   * The region that gets the write. By default, only the region of the delete brings back counters and texts, so that they
+   * are not doubled. If that region is lost, choose another, and the same one for all users.
    */
   readonly region?: string;
 }
@@ -124,7 +124,7 @@ export interface EntityApi<E, All = unknown> {
     id: string,
     options: StrongReadOptions & Select<Names> & Include<E, With>,
   ): Promise<StrongRead<Selected<E, Names>> & Included<E, All, With>>;
-  /** The entity now. Its `value` is `null` if it does not exist. At the level `strong`, the result is a `StrongRead`. */
+  /** Reads the entity. Its `value` is `null` if it does not exist. At the level `strong`, the result is a `StrongRead`. */
   read<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
     id: string,
     options?: ReadOptions & Select<Names> & Include<E, With>,
@@ -133,7 +133,7 @@ export interface EntityApi<E, All = unknown> {
     ids: readonly string[],
     options: StrongReadOptions & Select<Names> & Include<E, With>,
   ): Promise<readonly (StrongRead<Selected<E, Names>> & Included<E, All, With>)[]>;
-  /** Any number of entities, in the order of the ids. It takes one request per 500. */
+  /** Reads any number of entities, in the order of the ids. It takes one request per 500. */
   readMany<const Names extends FieldList<E> = undefined, const With extends Includes<E, All> = NoIncludes>(
     ids: readonly string[],
     options?: ReadOptions & Select<Names> & Include<E, With>,
@@ -200,15 +200,18 @@ export interface EntityApi<E, All = unknown> {
     ...query: QueryArguments<E, I, Select<Names>>
   ): LiveList<Selected<E, Names>>;
   /**
-   * Creates the entity, or fails with `precondition_failed` if it exists. Two regions can both create an entity of an eventual
-   * type, which is then merged; of a strong type, only one creates it.
+   * Creates the entity, or fails with `precondition_failed` if it exists. Two regions can both create an entity of an
+   * eventual type, which is then merged; for a strong type, only one succeeds.
    */
   create<const R extends ReturnedFields<E> = undefined>(
     id: string,
     fields: NewEntity<E>,
     options?: CreateOptions<E> & Returning<R>,
   ): Promise<WrittenWith<E, R>>;
-  /** Changes all these fields, or none (`docs/guides/writing.md`). Creates the entity if it does not exist, unless there is no field to write. */
+  /**
+   * Changes these fields atomically (`docs/guides/writing.md`). Creates the entity if it does not exist, unless there is
+   * no field to write.
+   */
   update<B extends Basis | undefined = undefined, const R extends ReturnedFields<E> = undefined>(
     id: string,
     fields: EntityUpdate<E, NoInfer<B>>,
@@ -236,10 +239,11 @@ export interface EntityApi<E, All = unknown> {
   /** A page of the conflicts of the type, by entity. It can be empty although it has a `next`. The next page can come from any region. */
   conflicts(options?: ConflictFilter<E> & PageOptions): Promise<ConflictPage<E>>;
   /**
-   * Brings back one of the `sides` of a conflict, with an ordinary change or delete. Take the conflict from a query with `id`: only
-   * that has what a delete removed.
+   * Brings back one of the `sides` of a conflict, with an ordinary change or delete. Get the conflict from
+   * `conflicts({ id })`, because only that call returns the values that a delete removed.
    *
-   * @throws AtollError `precondition_failed` if another write has come first; `invalid_request` if no operation can write the side again
+   * @throws AtollError `precondition_failed` if another write has come first; `invalid_request` if no operation can write
+   *   the side again
    */
   restore(conflict: Conflict<E>, side: ConflictSide, options: RestoreOptions<E>): Promise<Restored>;
 }

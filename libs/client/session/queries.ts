@@ -26,7 +26,7 @@ export interface QueryOptions<E, Counts extends boolean = boolean>
    * to fill its page. After that, the page is short or empty, and still has a `next`.
    */
   readonly filter?: EntityFilter<E> | undefined;
-  /** Skips so many entities. It fails with `too_large` if that needs more than 10,000 reads: use `after` then. */
+  /** Skips this many entities. It fails with `too_large` if that needs more than 10,000 reads: use `after` then. */
   readonly offset?: number | undefined;
   /** Also count the entities of all pages, and of each value of `in`. With a `filter`, it fails as `offset` does. */
   readonly count?: Counts;

@@ -13,8 +13,8 @@ export type Consistency = 'eventual' | 'session' | 'causal' | 'quorum' | 'strong
 
 export interface ReadOptions<Level extends Consistency = Consistency> {
   /**
-   * Default: what the session has seen. If those changes are in a region that is out of reach, the read answers without them
-   * and has `syncing`. A level that is given is kept, or the read fails.
+   * The consistency level (docs/reference/consistency.md). The read meets it, or fails. By default, it includes what the
+   * session has seen; if some of that is in an unreachable region, it returns older data with `syncing: true`.
    */
   readonly consistency?: Level;
   /** Maximum wait in the region, in milliseconds. Default 5,000. */
@@ -45,7 +45,7 @@ export interface Read<E> extends Source {
 /** A read at level `strong`. It can be one of the `inputs` of a change. */
 export type StrongRead<E> = Read<E> & StrongInput;
 
-/** `at`: after the events with a timestamp up to this time. `before`: after the events that the one with this `dot` had seen. */
+/** Either `at`, for the value at a time, or `before`, for the value that the event with this `dot` had seen. */
 export type PointInTimeOptions = ReadOptions<Exclude<Consistency, 'strong'>> &
   (
     { readonly at: Date | string; readonly before?: never } | { readonly before: string; readonly at?: never }
@@ -112,7 +112,7 @@ export interface ConflictPage<E> extends Page, Pick<api.ConflictPage, 'skipped'>
 }
 
 export interface ConflictFilter<E> {
-  /** `past`: the conflicts that a later write has met. Default: `open`. */
+  /** `past`: conflicts whose field was written again since. Default: `open`. */
   readonly state?: 'open' | 'past';
   /** Only conflicts of this entity. */
   readonly id?: string;

@@ -65,17 +65,17 @@ interface SessionApi<S, Guarded> {
   /** Covers everything that this session has seen. Pass it on with the response, and continue with it in the next request. */
   readonly token: string | undefined;
   /**
-   * A UUID for a new entity. Each attempt of a request with an idempotency key gets the same ids, in the order of the calls. The
-   * sender of the request can compute them, so they are no secrets. Without a key, they are random.
+   * A UUID for a new entity. Each attempt of a request with an idempotency key gets the same ids, in the order of the
+   * calls. The sender of the request can compute them, so they are no secrets. Without a key, they are random.
    *
-   * @param purpose tells apart calls that a retried request can make in another order, for example in `Promise.all`
+   * @param purpose distinguishes calls that a retried request can make in another order, for example in `Promise.all`
    */
   newId(purpose?: string): string;
   /** The entities of a type by its name. `session.entities('cart')` is the same as `session.cart`. */
   entities<T extends NamesOf<S>>(type: T): ApiOf<S, T, Guarded>;
   /**
-   * Makes many changes with few requests. It is not atomic: each change counts once, is retried and fails over as if it were sent
-   * alone. Changes of one entity keep their order, and take a request each. After a `retryable` error, the changes that still
+   * Makes many changes with few requests. It is not atomic: each change is retried on its own, and takes effect once.
+   * Changes of one entity keep their order, and need one request each. After a `retryable` error, the changes that still
    * wait for their request are not sent, and fail with `unavailable`.
    *
    * @returns one outcome per change, in the same order. The error of a change is not thrown
@@ -83,8 +83,8 @@ interface SessionApi<S, Guarded> {
    */
   batch(changes: readonly BatchChange<S, Guarded>[], options?: WaitOptions): Promise<readonly BatchOutcome[]>;
   /**
-   * Makes all changes, or none: of at most 100 entities of strong types that share a partition key. A retried request must list
-   * them in the same order.
+   * Changes up to 100 entities atomically. They must have strong types, and share a partition key. A retried request must
+   * list them in the same order.
    *
    * @returns one result per change, in the same order
    * @throws AtollError `cross_partition`, `duplicate_entity`, and the errors of a single change
@@ -98,33 +98,33 @@ interface SessionApi<S, Guarded> {
     options: UniqueOptions<T, Field, StrongNamesOf<S>>,
   ): UniqueApi<EntitiesOf<S>[T], Field>;
   /**
-   * Takes units of bounded counters, all or none, and does the work that needs them. If the work throws, the units are given
-   * back. A request that is retried takes them once. If its units were given back, it fails again without doing the work: a
-   * new attempt needs a new idempotency key.
+   * Takes units of bounded counters, all or none, and does the work that needs them. If the work throws, the units are
+   * given back. A retried request takes them only once. If they were given back, the retry fails without doing the work,
+   * so a new try needs a new idempotency key.
    *
-   * If the work throws an AtollError that is `retryable`, it may have been done. The units then stay taken until the request is
-   * retried, if it has an idempotency key.
+   * If the work throws an AtollError that is `retryable`, it may have been done. The units then stay taken until the
+   * request is retried, if it has an idempotency key.
    *
-   * A retried request does the work again, also after it had completed or while an earlier attempt runs. The work must end in
-   * the same way each time: if it throws because it was already done, units that were sold are given back.
+   * A retried request does the work again, also after it had completed or while an earlier attempt runs. So the work must
+   * be idempotent: if it throws because it was already done, units that were sold are given back.
    *
-   * @param purpose what the units are for, for example `order 17`: it tells this call from others of the same request, and the
-   *   history of the units shows it
-   * @throws AtollError `insufficient_escrow` if there are not enough; `mutation_reused` if the request took other units for the
-   *   same purpose before; `earlier_attempt_failed`; also what `work` throws
+   * @param purpose what the units are for, for example `order 17`: it distinguishes this call from others of the same
+   *   request, and appears in the history
+   * @throws AtollError `insufficient_escrow` if there are not enough; `mutation_reused` if the request took other units
+   *   for the same purpose before; `earlier_attempt_failed`; also what `work` throws
    */
   take<T>(purpose: string, units: readonly Units[], work: () => Promise<T>): Promise<T>;
   /**
-   * Reserves units of one bounded counter, does the work, and confirms the reservation. If the work throws, the reservation is
-   * cancelled. If it expires before it is confirmed, the work is compensated. Unlike those of `take`, the units return by
-   * themselves when this process dies; but only the region that reserved them can confirm.
+   * Reserves units of one bounded counter, does the work, and confirms the reservation. If the work throws, the
+   * reservation is cancelled. If it expires before it is confirmed, the work is compensated. Unlike with `take`, the units
+   * return by themselves if this process dies. Only the region that reserved them can confirm.
    *
-   * A retried request takes the units once. It calls `work` and `compensate` again, which must end in the same way each time.
+   * A retried request takes the units once. It calls `work` and `compensate` again, so both must be idempotent.
    *
    * @param purpose as for `take`
    * @param units `ReservedUnits` of a bounded counter that the schema has
-   * @throws AtollError `insufficient_escrow`, `mutation_reused`, `earlier_attempt_failed`; one that is `retryable` if it is unknown
-   *   whether the reservation was confirmed, and nothing is compensated then; also what `work` and `compensate` throw
+   * @throws AtollError `insufficient_escrow`, `mutation_reused`, `earlier_attempt_failed`; a `retryable` error, without
+   *   compensating, if it is unknown whether the reservation was confirmed; also what `work` and `compensate` throw
    */
   withReservation<T>(
     purpose: string,
@@ -144,7 +144,7 @@ export type Session<S, Guarded = never> = SessionApi<S, Guarded> & {
 /** A session in which each change of a strong type must list its `inputs`, so that none is based on a stale read. */
 export type GuardedSession<S> = Session<S, StrongNamesOf<S>>;
 
-/** Returns the same session, with a type that makes the compiler ask for `inputs`. */
+/** Returns the same session as a `GuardedSession`: the compiler then requires `inputs` for each change of a strong type. */
 export function guard<S>(session: Session<S>): GuardedSession<S> {
   return session as unknown as GuardedSession<S>;
 }

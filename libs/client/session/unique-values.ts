@@ -36,7 +36,7 @@ export interface UniqueOptions<Type = string, Field = string, Claims = string> {
 
 type UniqueWriteOptions<E> = Pick<WaitOptions, 'acks' | 'maxWaitMillis'> & Note & Annotated<EventInput<E>>;
 
-/** Writes an owner and its claims in one transaction. A retried request counts once, also if it sends other values. */
+/** Writes an owner and its claims in one transaction. A retried request takes effect once, even if it sends other values. */
 export interface UniqueApi<E, Field> {
   /** @throws ValueTaken; AtollError `precondition_failed` if the entity exists */
   create(id: string, fields: NewEntity<E>, options?: UniqueWriteOptions<E>): Promise<void>;

@@ -6,7 +6,7 @@ export const publishedFormat = 'urn:atoll:published-event:1';
 /** A record of a public topic: a CloudEvent in JSON (PROTOCOL §19). */
 export interface PublishedRecord<Name = string, Data = unknown, Value = unknown> {
   readonly specversion: '1.0';
-  /** Of a write: the same in all regions, and for all attempts. Deduplicate side effects by it. */
+  /** For a write, it is the same in all regions and for all attempts. Deduplicate side effects by it. */
   readonly id: string;
   /** `/atoll/DEPLOYMENT/TYPE` */
   readonly source: string;
