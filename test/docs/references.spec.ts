@@ -93,8 +93,10 @@ const client: Reference = {
           'ConflictFilter',
           'Read',
           'Source',
+          'Page',
+          'EntityPage',
         ],
-        'libs/client/session/selection.ts': ['Select', 'Selection'],
+        'libs/client/session/selection.ts': ['Select', 'Selection', 'AnyOf'],
         'libs/client/session/include.ts': ['Include'],
         'libs/client/session/queries.ts': ['QueryOptions', 'QueryPage'],
         'libs/client/session/followed-query.ts': ['LiveList'],
@@ -141,7 +143,7 @@ const client: Reference = {
         'libs/client/live/browser.ts': ['LiveOptions'],
         'libs/client/live/types.ts': [
           ...['LiveApi', 'LiveType', 'LiveObject', 'LiveRows', 'LiveState', 'SaveStatus'],
-          ...['ObjectSnapshot', 'TabSnapshot', 'ChangeRejection'],
+          ...['ObjectSnapshot', 'RowsSnapshot', 'TabSnapshot', 'ChangeRejection'],
         ],
         'libs/client/live/entity/record.ts': ['StoredRejection'],
         'libs/client/live/observable.ts': ['Subscribable'],
@@ -150,10 +152,10 @@ const client: Reference = {
     },
   ],
   leftOut: wordsOf(`
-    AtollErrorOptions BatchChange BatchOutcome Conflict ConflictPage ConflictPlace ConflictSide EntityPage
-    Found GuardedSession HistoryEntry HistoryPage IncompleteWrite ListSnapshot Live LiveText Problem
-    PublishedEvent ReservationOutcome Restored Row RowsSnapshot Saved Selected Session StrongInput
-    StrongRead TransactionChange ValueCount WrittenValue
+    AtollErrorOptions BatchChange BatchOutcome Conflict ConflictPage ConflictPlace ConflictSide Found
+    GuardedSession HistoryEntry HistoryPage IncompleteWrite ListSnapshot Live LiveText Problem
+    PublishedEvent ReservationOutcome Restored Row Saved Selected Session StrongInput StrongRead
+    TransactionChange ValueCount WrittenValue
   `),
 };
 

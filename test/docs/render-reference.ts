@@ -89,9 +89,13 @@ function renderDeclaration(name: string, declaration: Declaration, linksOf: Link
   const members: readonly ts.Node[] = declaration.members;
   // The last overload is the general one.
   const methods = new Map(members.filter(ts.isMethodSignature).map((one) => [one.name.getText(), one]));
-  const bases = sentence('Extends', linksOf(declaration.heritageClauses ?? []));
+  const bases = (declaration.heritageClauses ?? []).flatMap(({ types }) => types);
+  const related = [
+    sentence('Extends', linksOf(bases.map(({ expression }) => expression))),
+    sentence('See', linksOf(bases.flatMap(({ typeArguments }) => typeArguments ?? []))),
+  ];
   return [
-    `${docstringOf(declaration)} ${bases}`.trim(),
+    [docstringOf(declaration), ...related].filter(Boolean).join(' '),
     renderProperties(members.flatMap(propertiesOf), linksOf),
     ...[...methods].flatMap(([method, node]) => [
       `#### ${name}.${method}`,
@@ -101,14 +105,11 @@ function renderDeclaration(name: string, declaration: Declaration, linksOf: Link
 }
 
 function renderCall(name: string, call: ts.SignatureDeclaration, linksOf: LinksOf): readonly string[] {
-  const types = [
-    sentence('Arguments:', linksOf(call.parameters)),
-    sentence('Result:', linksOf(call.type ? [call.type] : [])),
-  ];
   return [
-    [`\`${signatureOf(name, call)}\`.`, ...types].filter(Boolean).join(' '),
+    `\`${signatureOf(name, call)}\``,
     docstringOf(call),
     renderProperties(call.parameters.flatMap(explainedPropertiesIn), linksOf),
+    sentence('See', linksOf([...call.parameters, ...(call.type ? [call.type] : [])])),
   ];
 }
 
@@ -186,6 +187,7 @@ function docstringOf(node: ts.Node): string {
     .map((paragraph) => (paragraph.startsWith('@') ? `${paragraph.replace(/\.$/, '')}.` : paragraph))
     .join('\n\n')
     .replaceAll(/(?<=^- .*)\n\n(?=- )/gm, '\n')
+    .replace(/ `(E|More)` is [^.]*\./, '') // The page shows no type parameters.
     .replace(/@param (\w+)/g, '`$1`:')
     .replace(/@returns/g, 'Returns')
     .replace(/@throws (\w+)/g, 'Throws `$1`')

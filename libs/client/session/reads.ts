@@ -13,7 +13,7 @@ export type Consistency = 'eventual' | 'session' | 'causal' | 'quorum' | 'strong
 
 export interface ReadOptions<Level extends Consistency = Consistency> {
   /**
-   * The consistency level (docs/reference/consistency.md). The read meets it, or fails. By default, it includes what the
+   * The read meets this level, or fails (docs/reference/consistency.md). By default, it includes what the
    * session has seen; if some of that is in an unreachable region, it returns older data with `syncing: true`.
    */
   readonly consistency?: Level;
@@ -79,7 +79,7 @@ export interface Page extends Source {
 /** A read of an entity that exists. */
 export type Found<E> = Read<E> & { readonly value: EntityValue<E> };
 
-/** `More` is what `include` adds to each entity. */
+/** A page of a list or a query. `More` is what `include` adds to each entity. */
 export interface EntityPage<E, More = unknown> extends Page {
   readonly entities: readonly (Found<E> & More)[];
 }
