@@ -10,13 +10,13 @@ function git(...args: readonly string[]): string {
 }
 
 /**
- * The last release or prerelease before this commit. Without one, the last earlier commit that has recorded the oldest compatible
- * formats.
+ * The last release or prerelease before this commit. Without one, the last commit that has recorded the oldest compatible formats.
+ * That can be this commit: the builds before it have other formats.
  */
 export function defaultRef(): string {
   const newestFirst = ['-c', 'versionsort.suffix=-', 'tag', '--sort=-version:refname'];
   const [release] = git(...newestFirst, '--merged', 'HEAD~', '--list', 'v[0-9]*').split('\n');
-  return release || git('log', '-1', '--format=%h', 'HEAD~', '--', folderOf(ownProtocol.oldest));
+  return release || git('log', '-1', '--format=%h', '--', folderOf(ownProtocol.oldest));
 }
 
 /** Builds a commit in an empty directory, with its own dependencies. @returns the paths of its region service and its schema */

@@ -443,7 +443,10 @@ it(
     const restored = await newDatabase('eu');
     await restored.copyFrom(suite.databaseUrl('eu'));
     // A snapshot of the volume keeps the identifier of the database, unlike a dump.
-    await execute(restored.url, 'update atoll.region_identity set database_oid = null');
+    await execute(
+      restored.url,
+      'update atoll.region_identity set database_oid = (select oid from pg_database where datname = current_database())',
+    );
     await suite.start('eu');
     // The leader stores a strong write as its own event. If that were us, the write would reach the Kafka of ap, and not be lost.
     const shard = hashToShard(tally, (await readTopology(at('eu'))).shards);

@@ -17,21 +17,20 @@ const region = `
 -- The region that owns this database. One row, written when the database is created.
 create table atoll.region_identity (
   singleton boolean primary key default true check (singleton),
-  deployment text not null default 'default',
+  deployment text not null,
   region text not null,
   actor text not null,
   shards smallint not null,
-  created_at timestamptz not null default clock_timestamp(),
   -- True once all other regions have confirmed that this database replaces no earlier one.
   is_confirmed boolean not null default false,
   -- The remaining columns detect a database that has lost commits (PROTOCOL §9).
   system_identifier bigint not null,
   timeline integer not null,
   -- Differs in a clone on the same server.
-  database_oid oid,
+  database_oid oid not null,
   -- The start time of the database server at the last check.
-  server_started_at timestamptz,
-  -- Counts the renewals of leases.
+  server_started_at timestamptz not null,
+  -- The number of lease renewals so far.
   renewals bigint not null default 0,
   -- Why the region cannot continue with this database.
   loss text
@@ -52,15 +51,14 @@ create table atoll.process (
   -- One lease for all shards that the process serves.
   lease_until timestamptz not null default '-infinity',
   shards smallint[] not null default '{}',
-  -- Of its build. A process does not start beside one that it cannot work with.
-  protocol_version integer not null default 1,
-  oldest_protocol_version integer not null default 1
+  -- The versions of its build. A process does not start beside an incompatible process.
+  protocol_version integer not null,
+  oldest_protocol_version integer not null
 );
 
 -- Secrets of 32 random bytes, by which the processes of the region authenticate each other.
 create table atoll.process_secret (
   id integer primary key generated always as identity,
-  created_at timestamptz not null default clock_timestamp(),
   secret bytea not null default sha256((gen_random_uuid()::text || gen_random_uuid()::text)::bytea)
 );
 insert into atoll.process_secret default values;
@@ -71,19 +69,19 @@ create table atoll.shard_owner (
   owner text not null default '',
   owner_address text not null default '',
   owner_epoch bigint not null default 0,
-  -- The lease of the takeover, which that of the owner's process extends. -infinity: released.
+  -- The lease that began with the takeover. The lease of the owner's process extends it. -infinity: released.
   lease_until timestamptz not null default '-infinity',
   batch bigint not null default 0,
   last_seq bigint not null default 0,
   promised_epoch text not null default '',
   hybrid_floor_millis bigint not null default 0,
-  -- Replaced and removed actors (PROTOCOL §9). Null in a shard in which there are none.
-  actors json
+  -- Whether the shard has joined, and the replaced and removed actors (PROTOCOL §9).
+  actors json not null
 ) with (fillfactor = 10, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
 
 -- The options and field keys of each entity type (PROTOCOL §12).
 create table atoll.catalog (
-  -- Greater than that of each earlier change, so a process reads only what is new.
+  -- Grows with each change of the table, so a process reads only the new rows.
   version integer not null,
   type text collate "C" primary key,
   entry json not null
@@ -111,20 +109,22 @@ create table atoll.event (
   stored_at timestamptz not null default now(),
   shard smallint not null,
   actor smallint not null,
-  -- Whether the event names conflicts that it met (PROTOCOL §4).
+  -- Whether the event lists conflicts that it has met (PROTOCOL §4).
   has_met boolean not null default false,
   entity_type text collate "C" not null,
   entity_id text collate "C" not null,
   hash bytea not null,
   -- The hash of the event before it in the stream. Null if body has the whole event.
   prev bytea,
-  -- The bytes of the event after those of atoll.event_head.
+  -- The bytes of the event that follow atoll.event_head.
   body bytea not null,
   -- Proves the origin of the stream up to this event (PROTOCOL §3). Only the last event of a received record has it.
   proof bytea not null,
   primary key (shard, actor, seq)
 );
+-- For the history of one entity. A hash keeps the index small.
 create index event_entity on atoll.event (hashtextextended(entity_type || E'\\n' || entity_id, 0), actor, seq);
+-- For the lists of conflicts.
 create index event_met on atoll.event (entity_type, entity_id, actor, seq) where has_met;
 
 -- The first bytes of an event, which repeat columns of its row. Empty if prev is null. Stored events
@@ -168,7 +168,6 @@ create index unapplied_event_pending on atoll.unapplied_event (shard, actor, seq
 -- Strong events that a new leader excluded. They never become part of a state (PROTOCOL §8).
 create table atoll.discarded_event (
   seq bigint not null,
-  discarded_at timestamptz not null default now(),
   shard smallint not null,
   actor smallint not null,
   entity_type text collate "C" not null,
@@ -218,18 +217,20 @@ create table atoll.freshness (
 
 /** The results of applying the events (PROTOCOL §4). */
 const entities = `
--- state is for merging, and value for reading. value is null while the entity does not exist.
+-- The current state of each entity. state is for merging, and value for reading. value is null while the entity
+-- does not exist.
 create table atoll.entity (
   shard smallint not null,
   type text collate "C" not null,
   id text collate "C" not null,
   state bytea not null,
   value bytea,
-  -- The number of open conflicts per field, or null. An update that changes neither this nor the next column changes no index.
+  -- The number of open conflicts per field, or null. Only this column and the next can make an update change an index.
   conflicts json,
   -- Whether a user has to decide one of them.
   needs_decision boolean not null default false,
-  -- Only of a large entity: its row as it was last written whole. state and value are then patches: read them with atoll.patched.
+  -- Only for a large entity: its last complete state and value. The columns state and value then hold patches. Read
+  -- them with atoll.patched.
   whole_state bytea,
   whole_value bytea,
   -- The number of events in whole_state. A commit compares it before it stores a patch.
@@ -248,8 +249,8 @@ end $$;
 create index entity_conflicts on atoll.entity ((type || ''), id) where conflicts is not null;
 create index entity_needs_decision on atoll.entity ((type || ''), id) where needs_decision;
 
--- States of entities with a long history after their oldest events. They only save reads: the table can be emptied at
--- any time.
+-- For each entity with a long history: its state after its oldest events. This is only a cache, so the table can be
+-- emptied at any time.
 create table atoll.checkpoint (
   events bigint not null,
   shard smallint not null,
@@ -262,6 +263,7 @@ create table atoll.checkpoint (
 
 /** Secondary indexes: see ADR 0031, and the folder `indexes`. Only SQL computes keys, and a change of their form needs a migration. */
 const indexes = `
+-- The declared indexes, and the progress of their builds.
 create table atoll.entity_index (
   declared_at timestamptz not null default clock_timestamp(),
   done bigint not null default 0,
@@ -269,21 +271,21 @@ create table atoll.entity_index (
   total bigint,
   id integer primary key generated always as identity,
   type text collate "C" not null,
-  -- Of the definition. Null while the entries are deleted.
+  -- The hash of the definition. Null while the entries of an unused index are being deleted.
   hash text collate "C" unique,
   definition text not null,
   -- The last id that the build has passed. Null when the index is ready.
   built_to text collate "C" default ''
 ) with (fillfactor = 20);
 
--- key is group_key and then sort_key.
+-- The entries of all indexes. key is atoll.group_key followed by atoll.sort_key, and id is the id of an entity.
 create table atoll.index_entry (
   key bytea not null,
   id text collate "C" not null,
   primary key (key, id)
 );
 
--- For atoll_data.ids.
+-- The names by which the SQL function atoll_data.ids finds an index.
 create table atoll.index_name (
   type text collate "C" not null,
   name text collate "C" not null,
@@ -293,7 +295,7 @@ create table atoll.index_name (
   primary key (type, name)
 );
 
--- 20 bytes, whatever the size of the values.
+-- The id of the index and a hash of the values to look up: always 20 bytes.
 create function atoll.group_key(index integer, by_keys jsonb) returns bytea language sql stable parallel safe
 return int4send(index) || substr(sha256(convert_to(by_keys::text, 'UTF8')), 1, 16);
 
@@ -343,7 +345,7 @@ create table atoll.watermark (
   primary key (shard, number)
 );
 
--- The events that compaction has passed. The table can be emptied at any time.
+-- Per shard and type: how far compaction has read the log. The table can be emptied at any time.
 create table atoll.retention_progress (
   shard smallint not null,
   entity_type text collate "C" not null,
@@ -369,7 +371,7 @@ create index erasure_open on atoll.erasure (shard, actor, seq) where completed_a
 
 /** Records that wait for their public topic (PROTOCOL §19). */
 const outbox = `
--- Truncating the empty table would lock out commits.
+-- The transactional outbox. vacuum_truncate is off, because truncating the empty table would block commits.
 create table atoll.outbox (
   -- Commits of one shard follow each other, so their numbers are in order.
   sequence bigint generated always as identity (sequence name atoll.outbox_sequence),
@@ -382,7 +384,7 @@ create table atoll.outbox (
   body text not null,
   primary key (shard, entity_type, sequence)
 ) with (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 5000, vacuum_truncate = false);
--- Most rows live for milliseconds, so they are not compressed.
+-- Most rows live for milliseconds, so they are not compressed. Postgres 15 cannot set this in create table.
 alter table atoll.outbox alter body set storage external;
 -- For erasures.
 create index outbox_entity on atoll.outbox (entity_id, entity_type);
@@ -453,7 +455,7 @@ begin
     using errcode = 'object_not_in_prerequisite_state';
 end $$;
 
--- Without erased events.
+-- The event log as JSON, without erased events.
 create view atoll.event_view as
   select event.shard, actor.name as actor, event.seq, event.entity_type, event.entity_id,
          encode(event.hash, 'hex') as hash, event.stored_at, convert_from(whole.bytes, 'UTF8')::json as event
@@ -467,12 +469,14 @@ create view atoll.event_view as
       and atoll.parse_value(whole.bytes) ->> 'kind' is distinct from 'erase'
       and coalesce(atoll.parse_value(whole.bytes) -> 'context' -> erasure.actor, '0') < to_jsonb(erasure.seq));
 
+-- The entities as JSON.
 create view atoll.entity_view as
   select entity.type, entity.id, entity.shard,
          convert_from(atoll.patched(entity.state, entity.whole_state), 'UTF8')::json as state,
          convert_from(atoll.patched(entity.value, entity.whole_value), 'UTF8')::json as value
   from atoll.entity;
 
+-- The pending and quarantined events, with the names of their actors.
 create view atoll.unapplied_event_view as
   select unapplied.state, unapplied.reason, unapplied.entity_type, unapplied.entity_id, unapplied.shard,
          actor.name as actor, unapplied.seq, unapplied.waits_for_shard, waits_for.name as waits_for_actor,

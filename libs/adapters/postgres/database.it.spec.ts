@@ -275,7 +275,6 @@ describe('migrations', () => {
   test('reject a database of a build that stores data in another format', async () => {
     await open();
     await sql.query(`update atoll.migration set name = 'initial schema' where number = 1`);
-    await sql.query('alter table atoll.migration drop oldest_protocol_version');
     await expect(open()).rejects.toThrow(/created by another build.*use new databases in all regions/);
   });
 
@@ -350,9 +349,10 @@ describe('SQL views', () => {
     const staleSeconds = async (): Promise<unknown> =>
       (await sql.query('select extract(epoch from atoll_data.staleness())::int as seconds')).rows[0].seconds;
     await expect(read()).rejects.toThrow('region eu has no running process');
-    await sql.query(`insert into atoll.process values (now() + interval '1 hour', 'eu-1', '')`);
+    await sql.query(`insert into atoll.process (last_seen, id, address, protocol_version, oldest_protocol_version)
+      values (now() + interval '1 hour', 'eu-1', '', 1, 1)`);
     await expect(read()).rejects.toThrow('has not joined');
-    await sql.query('update atoll.shard_owner set actors = null');
+    await sql.query(`update atoll.shard_owner set actors = actors::jsonb || '{"isJoined": true}'`);
     await read();
 
     await log.saveStaleness(

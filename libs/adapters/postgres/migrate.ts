@@ -83,9 +83,8 @@ export async function pendingMigrations(
 ): Promise<readonly Migration[]> {
   const { rowCount } = await client.query(`select where to_regclass('atoll.migration') is not null`);
   if (rowCount === 0) return steps;
-  // The table of a build from before 0.1 has fewer columns. Its names reject it.
   const { rows } = await client.query<{ number: number; name: string; oldest_protocol_version: number }>(
-    'select * from atoll.migration order by number desc',
+    'select number, name, oldest_protocol_version from atoll.migration order by number desc',
   );
   for (const { number, name, oldest_protocol_version: oldest } of rows) {
     const step = steps.find((one) => one.number === number);

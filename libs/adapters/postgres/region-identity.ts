@@ -70,11 +70,6 @@ export async function openRegion(client: ClientBase, options: RegionOptions): Pr
      where system_identifier = 0 or timeline = 0`,
     [server.systemIdentifier, server.timeline],
   );
-  // A database from before these columns existed.
-  await client.query(
-    `update atoll.region_identity set server_started_at = pg_postmaster_start_time(), database_oid = ${ownOid}
-     where server_started_at is null`,
-  );
   return found.identity;
 }
 
@@ -106,7 +101,7 @@ export async function findRegion(
     is_same_database: boolean;
     loss: string | null;
   }>(`select deployment, region, actor, shards, system_identifier::text, timeline, loss,
-        coalesce(database_oid = ${ownOid}, true) as is_same_database
+        database_oid = ${ownOid} as is_same_database
       from atoll.region_identity`);
   const found = rows[0];
   if (found === undefined) return { kind: 'empty' };
@@ -223,8 +218,8 @@ async function joinAgain(
     `update atoll.shard_owner set owner = '', owner_address = '', owner_epoch = owner_epoch + 1,
        lease_until = '-infinity', last_seq = 0,
        actors = json_build_object('isJoined', false, 'replacementRecords',
-         coalesce(actors -> 'replacementRecords', '{}')::jsonb || $1::jsonb,
-         'removed', coalesce(actors -> 'removed', '{}'), 'lastSeqs', coalesce(actors -> 'lastSeqs', '{}'))`,
+         (actors -> 'replacementRecords')::jsonb || $1::jsonb,
+         'removed', actors -> 'removed', 'lastSeqs', actors -> 'lastSeqs')`,
     [JSON.stringify(replacementRecords)],
   );
   await client.query('insert into atoll.actor (name) values ($1)', [actor]);

@@ -1,21 +1,15 @@
-import {
-  firstActors,
-  type Removal,
-  type ShardActors,
-  type ReplacementRecord,
-} from '@atoll/core/lifecycle/shard-actors.js';
+import type { Removal, ShardActors, ReplacementRecord } from '@atoll/core/lifecycle/shard-actors.js';
 
 interface StoredActors {
   readonly isJoined: boolean;
   readonly replacementRecords: Readonly<Record<string, ReplacementRecord>>;
-  readonly removed?: Readonly<Record<string, Removal>>;
-  readonly lastSeqs?: Readonly<Record<string, number>>;
+  readonly removed: Readonly<Record<string, Removal>>;
+  readonly lastSeqs: Readonly<Record<string, number>>;
 }
 
 /** The column `actors` of a shard, as `pg` returns it. */
 export function readActors(json: unknown): ShardActors {
-  if (json === null) return firstActors;
-  const { isJoined, replacementRecords, removed = {}, lastSeqs = {} } = json as StoredActors;
+  const { isJoined, replacementRecords, removed, lastSeqs } = json as StoredActors;
   return {
     isJoined,
     replacementRecords: new Map(Object.entries(replacementRecords)),

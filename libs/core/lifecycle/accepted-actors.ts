@@ -23,7 +23,7 @@ export function mayBeAccepted(
   if (lastSeqs.has(actor) || actorsOf(shard, regionOf(actor)).includes(actor)) return true;
   if (reports.some((report) => names(report, actor))) return true;
   const replacementRecord = replacementRecords.get(regionOf(own));
-  // A database from before replacement records has no record of what it accepted.
+  // A database without its own record has skipped the join, as in most tests in memory. So it has accepted no actor yet.
   if (isJoined) return replacementRecord === undefined;
   // If all databases were lost or restored, only Kafka knows the earlier ones. An operator has stated that they are gone.
   const isReplacing = replacementRecord?.actor === own && replacementRecord.replaces.length > 0;

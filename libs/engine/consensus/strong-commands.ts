@@ -75,8 +75,7 @@ export class StrongCommands {
     const leader = this.leaderOf(shard);
     if (leader === this.ownRegion) return this.decide(this.stateOf(shard), command, deadlineMillis);
     const waitMillis = this.requestMillis(deadlineMillis, leader);
-    const forwarded = { ...command, isFirstTry: false };
-    const request = { kind: 'command', shard, command: forwarded, waitMillis } as const;
+    const request = { kind: 'command', shard, command, waitMillis } as const;
     const expected = { kind: 'outcome', millisMax: waitMillis + answerMillis } as const;
     try {
       return (await requests.one(leader, request, expected)).outcome;

@@ -106,7 +106,6 @@ const sentCommand = object({
   also: optional(list(sentPart, groupSizeMax - 1)),
   mutationId: text(mutationIdLengthMax, 1),
   digest: text(digestLengthMax),
-  isFirstTry: flag,
   sessionVector: vector,
   dependencies: optional(dependencies),
   bytes: count(),
@@ -135,6 +134,8 @@ function prepared(sent: TypeOf<typeof sentCommand>): PreparedCommand {
     ...one,
     key: entityKey(one.entity),
     hasObserved: one.observed !== undefined,
+    // A request that its sender has given up can arrive after its retry, so the receiver always looks up the mutation id.
+    isFirstTry: false,
     bytes: 0,
   });
   return {

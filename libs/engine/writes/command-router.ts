@@ -214,9 +214,7 @@ export class CommandRouter {
     const { owners, processRequests } = this.parts;
     const address = owners.addressOf(shard);
     const waitMillis = Math.max(1, deadlineMillis - clock.monotonicMillis());
-    // A request that this process has given up can arrive after its retry.
-    const sent = { ...command, isFirstTry: false };
-    const forwarded = processRequests.one(address, { kind: 'command', command: sent, waitMillis, failsFast });
+    const forwarded = processRequests.one(address, { kind: 'command', command, waitMillis, failsFast });
     // A process that hangs keeps its connections and answers nothing.
     const late = { deadlineMillis: deadlineMillis + ownerAnswerMillis, late: unanswered };
     try {
