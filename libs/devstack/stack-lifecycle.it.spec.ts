@@ -9,7 +9,7 @@ import { Kafka, logLevel } from 'kafkajs';
 import pg from 'pg';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { StackDescriptor } from './dev-stack.js';
-import { findLeftovers, processesOf } from './processes/leftovers.js';
+import { findLeftovers, processesOf } from '@atoll/test/integration/leftovers.js';
 import { descendants, identify, isAlive, type ProcessIdentity } from './processes/processes.js';
 import { providePrograms } from './programs/provide-programs.js';
 import { readRecord } from './processes/stack-record.js';

@@ -7,7 +7,7 @@ import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { StackDescriptor } from './dev-stack.js';
-import { findLeftovers, processesOf } from './processes/leftovers.js';
+import { findLeftovers, processesOf } from '@atoll/test/integration/leftovers.js';
 import { descendants, identify, isAlive } from './processes/processes.js';
 import { superuserUrl } from './servers/postgres.js';
 import { attachStack, findStack, startStack, type OwnedDevStack } from './stack.js';

@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline';
 import pg from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { serversOf } from '@atoll/devstack/control.js';
-import { findLeftovers, processesOf } from '@atoll/devstack/processes/leftovers.js';
+import { findLeftovers, processesOf } from '@atoll/test/integration/leftovers.js';
 import { build } from '@atoll/test/build.js';
 import { kitOptions, stackOf, testKitContract, type Kit } from '@atoll/test/contracts/test-kit.contract.js';
 import { compiledModule, repositoryRoot } from '@atoll/test/paths.js';

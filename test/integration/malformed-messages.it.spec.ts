@@ -4,9 +4,9 @@ import { newMutationId } from '@atoll/client';
 import { createRegionClient, type RegionClient } from '@atoll/client/admin';
 import { GrpcPeers } from '@atoll/adapters/grpc/grpc-peers.js';
 import { CallAuthenticator, type CallSecrets } from '@atoll/adapters/grpc/peer-authentication.js';
-import { startPeerServer } from '@atoll/adapters/grpc/peer-service.js';
 import { sharedSecrets } from '@atoll/adapters/system/shared-secrets.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
+import { startPeerServer } from '../contracts/start-peer-server.js';
 import { compiledModule } from '../paths.js';
 import { openFaultHarness, type FaultHarness } from './faults/fault-harness.js';
 import { sharedStack } from './shared-stack.js';
@@ -96,7 +96,6 @@ const command = {
   operations: [{ field: 'state', op: 'set', value: 1 }],
   sessionVector: {},
   bytes: 1,
-  isFirstTry: false,
   needsAcks: false,
 };
 const withCommand = (changes: object): object => ({

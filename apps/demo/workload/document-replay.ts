@@ -10,7 +10,6 @@ export interface DocumentReplay {
   readonly regions: readonly [string, string];
   readonly runs: readonly Run[];
   readonly bare: BareReplay;
-  readonly onRun?: (transactions: number) => void;
 }
 
 /**
@@ -52,14 +51,13 @@ async function sendRun(
   processes: readonly number[],
   token: string | undefined,
 ): Promise<string | undefined> {
-  const { workload, entity, regions, bare, onRun } = replay;
+  const { workload, entity, regions, bare } = replay;
   const updates = run.transactions.flatMap((index) => bare.updates[index] ?? []);
   const wanted = updates.map((update, at): BatchedChange => ({
     process: processes[at] ?? 0,
     entity,
     operations: [{ field: 'body', op: 'update', update: Buffer.from(update).toString('base64') }],
   }));
-  onRun?.(run.transactions.length);
   if (wanted.length === 0) return token;
   const { ends, session } = await changeInBatch(workload, regions[run.agent], wanted, token);
   const failed = ends.find((end) => end.kind !== 'ok');

@@ -5,12 +5,12 @@ import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { ownProtocol } from '@atoll/engine/ports/protocol-version.js';
 import { CertificateAuthority } from '@atoll/test/api/certificate-authority.js';
 import { freePort } from '@atoll/test/api/free-port.js';
+import { startPeerServer } from '@atoll/test/contracts/start-peer-server.js';
 import type { KeyFingerprints } from '../system/key-fingerprints.js';
 import { checkPeer, type Caller } from './check-peer.js';
 import { CallAuthenticator, type CallSecrets } from './peer-authentication.js';
 import { notSigned, peerServiceDefinition } from './peer-definition.js';
 import { methodOf } from './peer-endpoint.js';
-import { startPeerServer } from './peer-service.js';
 import { TlsCertificates } from './tls-certificates.js';
 
 let authority: CertificateAuthority;

@@ -21,6 +21,7 @@ import type { JoinedProcess, PeersHarness } from '@atoll/test/contracts/peers-ha
 import { requiredProgram } from '@atoll/test/required-program.js';
 import { peersContract } from '@atoll/test/contracts/peers.contract.js';
 import { inFullSize, sized } from '@atoll/test/scenario-size.js';
+import { startPeerServer, type PeerServer } from '@atoll/test/contracts/start-peer-server.js';
 import { createRegionKeys } from '@atoll/devstack/regions/region-keys.js';
 import { startRegionLink, type RegionLink } from '@atoll/devstack/faults/region-link.js';
 import { sharedSecrets } from '../system/shared-secrets.js';
@@ -28,7 +29,6 @@ import { encodeHeartbeat } from './peer-codec.js';
 import { GrpcPeers } from './grpc-peers.js';
 import { CallAuthenticator, signCall, type CallSecrets } from './peer-authentication.js';
 import { peerMessageBytesMax, peerMethods, peerServiceDefinition } from './peer-definition.js';
-import { startPeerServer, type PeerServer } from './peer-service.js';
 
 const regions = ['us', 'eu', 'ap'] as const;
 const keys = createRegionKeys(regions);

@@ -5,11 +5,11 @@ import { requestReceiveMillisMax } from '@atoll/api/limits.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Heartbeat } from '@atoll/engine/ports/peers.js';
 import { messageStart, RawGrpcClient, type RawCall } from '@atoll/test/api/raw-grpc-client.js';
+import { startPeerServer, type PeerServer } from '@atoll/test/contracts/start-peer-server.js';
 import { GrpcPeers } from './grpc-peers.js';
 import { CallAuthenticator, signCall, type CallKey } from './peer-authentication.js';
 import { encodeHeartbeat } from './peer-codec.js';
 import { peerMessageBytesMax, peerMethods } from './peer-definition.js';
-import { startPeerServer, type PeerServer } from './peer-service.js';
 
 const secrets = {
   regions: new Map(['us', 'eu', 'ap'].map((region, index) => [region, [Buffer.alloc(32, index)]])),

@@ -1,6 +1,5 @@
 import {
   Metadata,
-  Server,
   status,
   type sendUnaryData,
   type ServerDuplexStream,
@@ -15,7 +14,6 @@ import { PeerUnavailable, type Ack, type FetchedRange, type Heartbeat } from '@a
 import { ownProtocol } from '@atoll/engine/ports/protocol-version.js';
 import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
 import type { KeyFingerprints } from '../system/key-fingerprints.js';
-import { createCallGuard } from './call-guard.js';
 import { describeTo } from './check-peer.js';
 import { Outbox, payloadBytesMax } from './outbox.js';
 import type { CallKey } from './peer-authentication.js';
@@ -34,16 +32,12 @@ import {
   errorMacKey,
   forwardStreamAgeMillisMax,
   notSigned,
-  peerServerOptions,
-  peerServiceDefinition,
-  peerServiceName,
   pulseMillis,
   type Forwarded,
   type ForwardedResponse,
 } from './peer-definition.js';
 import { asBuffer, methodOf, type Method, type StreamMethod } from './peer-endpoint.js';
-import { authenticatedCall, peerRules, type PeerRulesOptions } from './peer-rules.js';
-import { serverCredentialsOf } from './tls-certificates.js';
+import { authenticatedCall, type PeerRulesOptions } from './peer-rules.js';
 
 export interface PeerServiceOptions extends PeerRulesOptions {
   readonly handlers: PeerHandlers;
@@ -123,27 +117,6 @@ export function peerService(options: PeerServiceOptions): UntypedServiceImplemen
       return true;
     }),
   };
-}
-
-export interface PeerServer {
-  /** `host:port`, with the port that was bound. */
-  readonly address: string;
-  /** Cancels all calls. */
-  close(): void;
-}
-
-/** Starts a server with only the peer service, for tests. @throws Error when the address cannot be bound */
-export async function startPeerServer(address: string, options: PeerServiceOptions): Promise<PeerServer> {
-  const interceptors = [createCallGuard(new Map([[peerServiceName, peerRules(options)]]))];
-  const server = new Server({ ...peerServerOptions, interceptors });
-  server.addService(peerServiceDefinition(), peerService(options));
-  const port = await new Promise<number>((resolve, reject) => {
-    server.bindAsync(address, serverCredentialsOf(options.certificates), (error, bound) => {
-      if (error) reject(error);
-      else resolve(bound);
-    });
-  });
-  return { address: address.replace(/:\d+$/, `:${port}`), close: () => server.forceShutdown() };
 }
 
 /** Verifies the request, and signs the response. */

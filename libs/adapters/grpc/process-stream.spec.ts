@@ -3,6 +3,7 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { PeerUnavailable } from '@atoll/engine/ports/peers.js';
+import { startPeerServer } from '@atoll/test/contracts/start-peer-server.js';
 import { GrpcPeers } from './grpc-peers.js';
 import { payloadBytesMax } from './outbox.js';
 import { CallAuthenticator } from './peer-authentication.js';
@@ -11,7 +12,6 @@ import {
   forwardStreamUseMillis,
   pulseSilenceMillisMax,
 } from './peer-definition.js';
-import { startPeerServer } from './peer-service.js';
 import { unsentBytesMax, waitingRequestsMax } from './process-stream.js';
 
 const secrets = () => ({ regions: new Map(), processes: [Buffer.from('of us')] });

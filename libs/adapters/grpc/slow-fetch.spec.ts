@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { GrpcPeers } from './grpc-peers.js';
 import { CallAuthenticator } from './peer-authentication.js';
-import { startPeerServer } from './peer-service.js';
+import { startPeerServer } from '@atoll/test/contracts/start-peer-server.js';
 
 const kibibyte = 1024;
 const secret = [Buffer.alloc(32, 1)];

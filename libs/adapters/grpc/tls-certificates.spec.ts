@@ -1,9 +1,9 @@
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { CertificateAuthority } from '@atoll/test/api/certificate-authority.js';
+import { startPeerServer } from '@atoll/test/contracts/start-peer-server.js';
 import { GrpcPeers } from './grpc-peers.js';
 import { CallAuthenticator } from './peer-authentication.js';
-import { startPeerServer } from './peer-service.js';
 import { TlsCertificates, type CertificateFiles } from './tls-certificates.js';
 
 const secrets = {

@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs';
 import { connect } from 'node:net';
 import { dirname } from 'node:path';
-import type { DevStack, StackDescriptor } from '../dev-stack.js';
-import { lockPaths } from '../ports.js';
-import { descendants, identify, isAlive, type ProcessIdentity } from './processes.js';
+import type { DevStack, StackDescriptor } from '@atoll/devstack/dev-stack.js';
+import { lockPaths } from '@atoll/devstack/ports.js';
+import { descendants, identify, isAlive, type ProcessIdentity } from '@atoll/devstack/processes/processes.js';
 
 async function isListening(port: number): Promise<boolean> {
   const { promise, resolve } = Promise.withResolvers<boolean>();
@@ -29,7 +29,7 @@ function portsOf({ regions }: StackDescriptor): number[] {
   return [...servers, ...links];
 }
 
-/** For tests: lists the processes, open ports, lock files and directories that a stopped stack has left behind. */
+/** Lists the processes, open ports, lock files and directories that a stopped stack has left behind. */
 export async function findLeftovers(
   descriptor: StackDescriptor,
   processes: readonly ProcessIdentity[],
