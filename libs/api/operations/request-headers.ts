@@ -4,7 +4,7 @@ import { maxWaitMillisDefault, maxWaitMillisMax } from '../limits.js';
 export const requestHeaders = {
   'Idempotency-Key': {
     description:
-      'Mutation id of the command, preferably `<region>.<uuid version 7>`. A retry with the same id returns the result of the first attempt. While regions are disconnected, a retry in another region is stored as a second event, and only one of the two takes effect. An id of another form is reliable only in the region that first received it, and only within the retention period',
+      'Mutation id of the command, preferably `<region>.<uuid version 7>`. A retry with the same id returns the result of the first attempt. While regions are disconnected, a retry in another region is stored as a second event, and only one of the two takes effect. An id of another form also works in every region, but after the retention period a retry with it is executed as a new command',
     example: 'us.019a4f2e-7c00-7d3a-9b1e-0242ac120002',
   },
   'Atoll-Session': {

@@ -8,9 +8,9 @@ export interface MutationOrigin {
 export const mutationIdLengthMax = 200;
 
 /**
- * Parses the origin of a mutation id. `undefined` for a plain idempotency key, which has no origin: its
- * retries are recognized only in the region that first received it, and elsewhere as far as possible
- * (PROTOCOL §5).
+ * Parses the origin of a mutation id. `undefined` for a plain idempotency key, which has no origin. Every region
+ * recognizes its retries too, but only while it keeps the record: the key has no time, so a later retry cannot be
+ * rejected, and is executed as a new command (PROTOCOL §5).
  */
 export function originOf(mutationId: string): MutationOrigin | undefined {
   const at = mutationId.length - uuidLength;
