@@ -7,7 +7,7 @@ import { originOf } from '../events/mutation-id.js';
 
 /*
  * A command that was retried in several regions has one event in each: its attempts (PROTOCOL §5). This file says which events are
- * attempts of one command, and which of them names it.
+ * attempts of one command, and which of them is canonical: the attempt that stands for the command in conflicts.
  */
 
 /** The dots of all attempts, the canonical one first, by the dot of each attempt. Has only commands with several attempts. */

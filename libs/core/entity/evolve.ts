@@ -127,7 +127,10 @@ function applyDelete(type: TypeOptions, state: Draft, event: Event, isRetry: boo
   state.fields = fields;
 }
 
-/** Makes a retried command take effect once (PROTOCOL §5). An attempt that lost against a delete is no twin: it would hide the others. */
+/**
+ * Makes a retried command take effect once (PROTOCOL §5).
+ * An attempt that lost against a delete is no twin (`writes.ts`): it would hide the others.
+ */
 function linkAttempts(type: TypeOptions, state: Draft, added: Event, earlier: readonly Event[]): void {
   const attempts = [...earlier, added].sort(compareEvents);
   state.attempts = withAttempts(state.attempts, attempts);

@@ -85,7 +85,7 @@ function quarantineReason(input: ReadinessInput): QuarantinedReason | undefined 
   const { event, attempts } = input;
   if (event.isUnreadable === true) return 'unreadable';
   const isOwn = event.dot.actor === input.ownActor;
-  // Only the place of an erased event in the log matters. That is the way out of a quarantine (PROTOCOL §17).
+  // An erased event has no effect (PROTOCOL §17), so its changes need no check. An erasure can therefore end a quarantine.
   const hasEffect = !isErased(event, input.erasures);
   if (input.isEntityQuarantined && !isOwn && hasEffect && event.erasure === undefined) return 'quarantined';
   if (input.catalog !== 'listed' && input.catalog !== 'unlisted') return input.catalog;

@@ -1,6 +1,6 @@
 /**
- * What an entity stores and the release does not declare: fields, and properties in the values of registers. `atoll clear` lists and
- * removes it (PROTOCOL §12).
+ * What an entity stores and the release does not declare (PROTOCOL §12): fields, and properties in the values of registers.
+ * `atoll clear` lists and removes it.
  */
 import { nameInKey, policyOf } from '../crdt/field-key.js';
 import { withoutUndeclared } from '../crdt/check-value.js';

@@ -42,7 +42,7 @@ export function combineDependencies(
 }
 
 /**
- * The first dependency that is not covered; `undefined` if the event need not wait (PROTOCOL §3).
+ * The first dependency that is not covered; `undefined` if the event need not wait (PROTOCOL §7).
  *
  * @param causal per shard, the cursors below the first pending event. Quarantined and undecided events do not
  *   block dependents.

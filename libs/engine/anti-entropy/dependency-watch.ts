@@ -17,7 +17,7 @@ export interface DependencyWatchParts {
 
 /**
  * Replays events that wait for causal dependencies in other shards, when these have been applied (PROTOCOL
- * §3). Also replays events that wait for one that was lost (PROTOCOL §9).
+ * §7). Also replays events that wait for one that was lost (PROTOCOL §9).
  *
  * Dependencies precede the events that depend on them. So only forks can cause a deadlock: a dot can then name another event.
  */

@@ -115,7 +115,7 @@ export class BatchStrongLog {
       );
     if (committed.undecidedBytes + this.addedBytes > context.undecidedBytesMax / 2)
       return new OperatingError('overloaded', 'too many changes of the shard are not decided yet');
-    // An erasure ends a quarantine (PROTOCOL §17).
+    // An erasure does not wait for quarantined events, because it is the way to get rid of them.
     const row = context.unapplied
       .rowsOf(key)
       .find(({ state }) => kind !== 'erase' || state !== 'quarantined');

@@ -254,8 +254,8 @@ export class EventApplier {
   }
 
   /**
-   * Whether the event, or another event of its group, had seen an event that no region will apply: that was lost with a database, or
-   * discarded for this reason (PROTOCOL §9).
+   * Whether the event, or another event of its group, had seen an event that no region will apply. Such an event was lost with a
+   * database (PROTOCOL §9), or was discarded because it had seen a lost event itself.
    *
    * @throws Missing
    */
@@ -394,7 +394,7 @@ export class EventApplier {
   }
 }
 
-/** No policy reads an erased event, so only its shard has to fit. That is the way out of a quarantine (PROTOCOL §17). */
+/** No policy reads an erased event (PROTOCOL §17), so only its shard has to fit. An erasure can therefore end a quarantine. */
 function withoutEffect(event: Event, type: EntityType | undefined): Event {
   const isInShard = type && type.partitionBy?.idBefore === event.options?.partitionBy?.idBefore;
   return { ...event, changes: [], ...(isInShard && { options: optionsOf(type) }) };

@@ -348,7 +348,7 @@ export class EntityLog {
       if (found.kind !== 'found') return found;
       if (isStored || run.range.from > seqOf(found.baseSnapshot.state.seen, run.range.actor))
         return this.faulty.report(logged, checked);
-      // Compaction keeps these (PROTOCOL §4).
+      // Compaction keeps the events of open conflicts (PROTOCOL §16), so a missing one is damage.
       openSides ??= new Set(openConflicts(logged.type, logged.present).flatMap(sidesOf).map(dotKey));
       const dot = { actor: run.range.actor, seq: run.range.from };
       if (openSides.has(dotKey(dot))) return this.faulty.report(logged, damagedEvent(logged, dot, 'missing'));

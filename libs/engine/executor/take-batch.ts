@@ -132,7 +132,7 @@ function takeLocalItems(all: readonly PartialWork[], progress: Progress, rules: 
 /**
  * Takes one received record or range of each shard in turn, first of the shards that were left out for the longest time.
  *
- * Each is taken whole, so the last one can exceed the limits. Only its last event has a proof, and the others cannot be passed on
+ * Each is taken whole, so the last one can exceed the limits. Only its last event has a signature, and the others cannot be passed on
  * without it (PROTOCOL §3).
  */
 function takeEvents(all: readonly PartialWork[], progress: Progress, rules: BatchRules): void {

@@ -31,7 +31,7 @@ export interface Worker {
   excessEvents: number;
 }
 
-/** Two transactions at a time, and never two for one shard: each worker has half of the shards (PROTOCOL §1). */
+/** Two transactions at a time, and never two for one shard: each worker has half of the shards. */
 const workerCount = 2;
 
 /**

@@ -13,7 +13,7 @@ export interface MutationLogCleanerParts {
 
 /**
  * Deletes mutation records that are older than the retention and whose events all regions have applied.
- * Raises the mutation horizon accordingly (PROTOCOL §5).
+ * Raises the mutation horizon accordingly: commands with an older mutation id are rejected (PROTOCOL §5).
  */
 export class MutationLogCleaner {
   private readonly interval: Interval;

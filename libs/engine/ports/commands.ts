@@ -50,7 +50,7 @@ export interface Command extends CommandPart {
   /** Session token as the client sent it. */
   readonly session?: string;
   /**
-   * Every region applies the event only after the events that the session token covers (PROTOCOL §3). Absent:
+   * Every region applies the event only after the events that the session token covers (PROTOCOL §7). Absent:
    * only the client's own session is kept consistent.
    */
   readonly consistency?: 'causal';

@@ -20,7 +20,7 @@ const copyingCalls: ReadonlySet<PeerCall> = new Set([
 const auditIntervalMillis = 60_000;
 
 /**
- * Decides which regions get data (PROTOCOL §9). A valid key is not enough: that of a closed region stays in the settings, for its
+ * Decides which regions get data. A valid key is not enough: that of a closed region stays in the settings, for its
  * events. A removed region can copy the database while it is a peer, because its new database needs that to join.
  */
 export class PeerAccess {

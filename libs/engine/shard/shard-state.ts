@@ -45,7 +45,7 @@ export interface Cursor {
 
 /**
  * The committed state of a shard, in the memory of the process that owns it. A batch works on its own copy, and updates
- * this after its commit (PROTOCOL §1).
+ * this after its commit (PROTOCOL §2).
  */
 export interface ShardState {
   readonly shard: number;
@@ -144,7 +144,7 @@ export function appliedVector(shard: ShardState): VersionVector {
   return vectorOf(shard, 'applied');
 }
 
-/** Covers a dependency if it is stored, and neither it nor an earlier event of its actor is pending (PROTOCOL §3). */
+/** Covers a dependency if it is stored, and neither it nor an earlier event of its actor is pending (PROTOCOL §7). */
 export function causalVector(shard: ShardState): VersionVector {
   return withLostEvents(
     storedBelow(shard, ({ lowestPending }) => lowestPending),
