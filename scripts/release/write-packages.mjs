@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, join, matchesGlob, relative } from 'node:path';
 import { packageFolders } from '../build.mjs';
 import { root } from '../node.mjs';
+import { writeGuides, writeReadme } from './write-documents.mjs';
 
 const readText = (...path) => readFileSync(join(...path), 'utf8');
 
@@ -31,6 +32,8 @@ export function writePackages(destination, repository) {
     const packages = publishedPackages().map((one) => ({ ...one, copy: join(copies, one.folder) }));
     for (const one of packages) copyFiles(one, repository);
     const imported = importedModules(copies);
+    // After the search for imports: an example in a guide must not add an export.
+    for (const one of packages) writeGuides(one, repository);
     const manifests = packages.map((one) => writeManifest(one, imported, repository));
     const args = ['pack', '--loglevel=error', ...packages.map(({ copy }) => copy)];
     const options = { cwd: copies, encoding: 'utf8' };
@@ -53,11 +56,7 @@ function copyFiles({ folder, manifest, copy }, repository) {
   editFiles(copy, '**/*.d.ts', (text) => text.replace(/("@atoll\/\w+)\/dist(\/[^"]+)\.d\.js"/g, '$1$2.js"'));
   editFiles(copy, '**/*.map', (text, file) => withSources(JSON.parse(text), join(from, dirname(file))));
   cpSync(join(root, 'LICENSE'), join(copy, 'LICENSE'));
-  // Relative links lead out of the package.
-  const readme = readText(from, 'README.md').replace(/(?<=\]\()\.\.\/[^)]+/g, (link) =>
-    repository === undefined ? link : `${repository}/blob/v${manifest.version}/${join(folder, link)}`,
-  );
-  writeFileSync(join(copy, 'README.md'), readme);
+  writeReadme({ folder, manifest, copy }, repository);
 }
 
 function editFiles(folder, pattern, edit) {

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { basename, join } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { brokenLinks } from './broken-links.js';
 import { readText, repositoryRoot, trackedFiles } from './repository.js';
 
 const files = trackedFiles().filter((path) => existsSync(join(repositoryRoot, path)));
@@ -70,40 +71,9 @@ describe('the repository', () => {
 
 describe('a document', () => {
   const documents = files.filter((path) => path.endsWith('.md'));
-  const withoutCode = (text: string): string => text.replace(/```[\s\S]*?```/g, '').replace(/`[^`\n]*`/g, '');
-
-  /** The anchors that GitHub creates for headings. */
-  function anchorsOf(path: string): string[] {
-    const headings = [
-      ...readText(path)
-        .replace(/```[\s\S]*?```/g, '')
-        .matchAll(/^#+\s+(.+)$/gm),
-    ].map((match) => match[1] ?? '');
-    return headings.map((heading) =>
-      heading
-        .toLowerCase()
-        .replace(/[^\p{L}\p{N}\s_-]/gu, '')
-        .trim()
-        .replace(/\s/g, '-'),
-    );
-  }
 
   it('has no broken links to files or headings', () => {
-    const broken = documents.flatMap((path) => {
-      const targets = [...withoutCode(readText(path)).matchAll(/\]\(([^)\s]+)[^)]*\)/g)].map(
-        (match) => match[1] ?? '',
-      );
-      return targets
-        .filter((target) => !/^(https?|mailto):/.test(target))
-        .filter((target) => {
-          const [file = '', anchor] = decodeURI(target).split('#');
-          const linked = file === '' ? path : join(dirname(path), file);
-          if (!existsSync(join(repositoryRoot, linked))) return true;
-          return anchor !== undefined && linked.endsWith('.md') && !anchorsOf(linked).includes(anchor);
-        })
-        .map((target) => `${path}: ${target}`);
-    });
-    expect(broken).toEqual([]);
+    expect(brokenLinks(repositoryRoot, [...documents, 'llms.txt'])).toEqual([]);
   });
 
   it('exists if a comment, a message or an alert names its path', () => {

@@ -1,9 +1,10 @@
-import { cp, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { readText } from '../conventions/repository.js';
+import { brokenLinks } from '../conventions/broken-links.js';
+import { readText, trackedFiles } from '../conventions/repository.js';
 import { repositoryRoot } from '../paths.js';
 import { sized } from '../scenario-size.js';
 import { installMillisMax, packAll } from './pack-all.js';
@@ -162,6 +163,19 @@ describe.concurrent(
       expect(() => require.resolve('@atoll/core/crdt/registers/min-max-register.js')).toThrow(
         'not defined by "exports"',
       );
+    });
+
+    it('have the guides and their index in the client, without a broken link', async () => {
+      const client = join(service, 'node_modules', '@atoll', 'client');
+      const pages = (await readdir(client, { recursive: true })).filter((path) => path.endsWith('.md'));
+      const guides = trackedFiles().filter((path) => path.startsWith('docs/guides/'));
+      expect(pages).toEqual(expect.arrayContaining(guides));
+      expect(brokenLinks(client, [...pages, 'llms.txt'])).toEqual([]);
+
+      const index = await readFile(join(client, 'llms.txt'), 'utf8');
+      expect(guides.filter((path) => !index.includes(`](${path})`))).toEqual([]);
+      expect(index).not.toMatch(/^- [^[]/m);
+      expect(await readFile(join(client, 'README.md'), 'utf8')).toContain('@atoll/client/llms.txt');
     });
 
     it('have their sources in their source maps', async () => {

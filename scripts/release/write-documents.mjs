@@ -1,0 +1,58 @@
+/**
+ * Writes the documents of a package. Each package has its README. The client also has the guides and `llms.txt`, so that an
+ * editor's assistant finds them in `node_modules`.
+ */
+import { globSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join, relative } from 'node:path';
+import { root } from '../node.mjs';
+
+/** The pages that a package has besides its README. Maps each path in the repository to the path in the package. */
+function pagesOf({ files }) {
+  if (!files.includes('llms.txt')) return new Map();
+  const forUsers = globSync('docs/**/*.md', { cwd: root }).filter(
+    (path) => path !== 'docs/README.md' && !path.startsWith('docs/internals/'),
+  );
+  return new Map([
+    ...['llms.txt', ...forUsers].map((path) => [path, path]),
+    ['libs/nestjs/README.md', 'docs/reference/nestjs.md'],
+  ]);
+}
+
+const webOf = ({ version }, repository) => repository && `${repository}/blob/v${version}`;
+
+export function writeReadme({ folder, manifest, copy }, repository) {
+  // The website of npm shows the README, and cannot open other files of the package.
+  const pages = repository === undefined ? pagesOf(manifest) : new Map();
+  const text = readWithLinks(join(folder, 'README.md'), 'README.md', pages, webOf(manifest, repository));
+  writeFileSync(join(copy, 'README.md'), text);
+}
+
+export function writeGuides({ manifest, copy }, repository) {
+  const pages = pagesOf(manifest);
+  for (const [source, path] of pages) {
+    const text = readWithLinks(source, path, pages, webOf(manifest, repository));
+    mkdirSync(dirname(join(copy, path)), { recursive: true });
+    writeFileSync(join(copy, path), path === 'llms.txt' ? withoutUnlinkedEntries(text) : text);
+  }
+}
+
+/** Code comes first, because it can contain text that looks like a link. */
+const codeOrLink = /```[^]*?```|`[^`\n]*`|!?\[([^\]\n]*)\]\((?!\w+:)([^)#]+)(#[^)]*)?\)/g;
+
+/**
+ * Reads the document `source` for its `path` in a package. A link leads to one of the `pages`, or else to the repository on the `web`.
+ * If that address is not known, only the text of the link stays.
+ */
+function readWithLinks(source, path, pages, web) {
+  return readFileSync(join(root, source), 'utf8').replace(codeOrLink, (code, text, file, anchor = '') => {
+    if (file === undefined) return code;
+    const linked = join(dirname(source), file);
+    if (pages.has(linked)) return `[${text}](${relative(dirname(path), pages.get(linked))}${anchor})`;
+    return web === undefined ? text : `[${text}](${web}/${linked}${anchor})`;
+  });
+}
+
+/** Also removes the heading of a section that becomes empty. */
+function withoutUnlinkedEntries(index) {
+  return index.replace(/^- [^[].*\n/gm, '').replace(/\n## .*\n\n(?!- )/g, '');
+}
