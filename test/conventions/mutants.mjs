@@ -1424,7 +1424,7 @@ export const mutants = [
     name: 'the token of a page covers only its entities',
     file: 'libs/engine/queries/entity-queries.ts',
     find: 'page.lastApplied,',
-    replace: '...result.outcomes.map((one) => one.after),',
+    replace: '...outcomes.map((one) => one.after),',
     spec: 'libs/engine/queries/entity-queries.spec.ts',
     test: 'does not show an entity again that was deleted',
   },

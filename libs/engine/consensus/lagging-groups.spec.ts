@@ -92,10 +92,12 @@ describe('an atomic change that arrives before earlier events of its entities', 
     await world.converged();
     const cause = idInOtherShard(world);
     world.loseRecordsTo('sa', true);
-    const { session } = await write('eu', add(cause));
+    const [forB, forA] = [await write('eu', add(cause)), await write('eu', add(cause))];
     await world.clock.advance(100);
     world.loseRecordsTo('sa', false);
-    await write('eu', { ...add(a), consistency: 'causal', session });
+    // Each cause triggers the replay of an entity. That of b comes first, while the transfer still waits for a.
+    await write('eu', { ...add(b), consistency: 'causal', session: forB.session });
+    await write('eu', { ...add(a), consistency: 'causal', session: forA.session });
     await world.clock.advance(100);
     world.loseRecordsTo('sa', true);
     await write('ap', add(b));
@@ -107,13 +109,18 @@ describe('an atomic change that arrives before earlier events of its entities', 
     await world.restart('sa');
     await world.start('sa', 2);
     await world.clock.advance(5_000);
+    const { unapplied, cursors } = world.databases.get('sa')!.shard(world.shardOf('account', a));
+    const waitForOtherShard = [...unapplied.values()].filter((row) => row.waitsForShard !== undefined);
+    expect(waitForOtherShard.map(({ entity }) => entity.id)).toEqual([b, a]);
+    expect(unapplied.size, 'the transfer is stored too').toBe(4);
 
     allowFetching((shard) => shard === world.shardOf('account', cause));
     await world.clock.advance(10_000);
-    expect(await countsInSa(world)).toEqual([1, undefined]);
+    expect(await countsInSa(world)).toEqual([1, 1]);
+    expect(cursors.get('ap~1')?.stored ?? 0, 'the write of ap is missing').toBe(0);
     allowFetching(() => true);
     await world.clock.advance(10_000);
-    expect(await countsInSa(world)).toEqual([-9, 11]);
+    expect(await countsInSa(world)).toEqual([-9, 12]);
   });
 
   it('causes no commits while an event of a removed region waits for another shard', async () => {
