@@ -112,7 +112,8 @@ export class KnownMemberships {
     return records.sort(comparePositions)[0];
   }
 
-  private mayExist({ membership }: Epoch): boolean {
+  /** Whether this region has applied the record of the epoch's membership, or may still apply it. */
+  mayExist({ membership }: Epoch): boolean {
     return membership <= this.latest.number + this.undecided;
   }
 

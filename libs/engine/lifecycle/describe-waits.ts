@@ -2,6 +2,7 @@ import { formatDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { awaitedRegions, requiredVector } from '@atoll/core/lifecycle/join-state.js';
 import { storedLostEvents } from '@atoll/core/lifecycle/shard-actors.js';
+import type { KnownMemberships } from '../consensus/known-memberships.js';
 import { causeOf } from '../ports/stores/pending-rows.js';
 import type { Receiver } from '../replication/receiver.js';
 import { settledVector, storedVector, type ShardState } from '../shard/shard-state.js';
@@ -10,6 +11,7 @@ import type { Wait } from './waits.js';
 /* The waits of a join and of a removal that have no time limit, because they protect events that a region stores (PROTOCOL §9). */
 
 export type StreamFacts = Pick<Receiver, 'isPaused' | 'blockedAt'>;
+type MembershipFacts = Pick<KnownMemberships, 'membershipShard' | 'mayExist'>;
 
 export const pauseRemedy =
   'resolve the quarantine (runbook atoll-events-quarantined), or give the process more memory';
@@ -59,6 +61,7 @@ export function joinWaitOf(
   state: ShardState,
   others: readonly string[],
   receiver: StreamFacts,
+  memberships: MembershipFacts,
 ): Wait | undefined {
   const { joinState, shard } = state;
   const { step, reports } = joinState;
@@ -92,11 +95,9 @@ export function joinWaitOf(
     case 'apply':
       return applyWaitOf(state);
     case 'promise':
+      return discardedVotersWaitOf(state, memberships) ?? votersWait;
     case 'membership':
-      return {
-        problem: 'it waits for the record of the current voters',
-        remedy: 'start a majority of the voters, and end the other waits that the status names',
-      };
+      return votersWait;
     case 'end-streams':
     case 'save':
       return {
@@ -104,6 +105,31 @@ export function joinWaitOf(
         remedy: 'follow the runbook atoll-not-ready',
       };
   }
+}
+
+const votersWait: Wait = {
+  problem: 'it waits for the record of the current voters',
+  remedy: 'start a majority of the voters, and end the other waits that the status names',
+};
+
+/**
+ * At the step `promise`, the shard stores all events of the other regions. So a membership record that is neither applied nor pending
+ * was discarded here. Another region can use that membership only after a fork, and the wait never ends by itself.
+ */
+function discardedVotersWaitOf(
+  { shard, joinState: { reports } }: ShardState,
+  memberships: MembershipFacts,
+): Wait | undefined {
+  if (shard !== memberships.membershipShard) return undefined;
+  const regions = [...reports]
+    .flatMap(([region, { promised }]) => (memberships.mayExist(promised) ? [] : region))
+    .sort();
+  if (regions.length === 0) return undefined;
+  const rebuilt = regions.length === reports.size ? 'the joining region' : regions.join(' and ');
+  return {
+    problem: `it has discarded a change of the voters that is in use in ${regions.join(' and ')}`,
+    remedy: `the regions have forked. Rebuild ${rebuilt}, as the runbook atoll-fork describes`,
+  };
 }
 
 function applyWaitOf(state: ShardState): Wait {

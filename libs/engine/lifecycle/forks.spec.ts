@@ -9,6 +9,7 @@ import {
   recreateTopic,
   snapshotCluster,
 } from '@atoll/test/simulation/harness/cluster-faults.js';
+import { verifyIn } from '@atoll/test/simulation/verification/verify-in.js';
 
 const regions = ['us', 'eu', 'ap'];
 const seats = strongType('seats', { fields: { count: { policy: counter() } } });
@@ -19,6 +20,17 @@ const withSeats = new Map([...likes, ['seats', seats]]);
 async function book(world: MemoryWorld, region: string, count: number): Promise<void> {
   const command = world.incrementCommand('seats', 'a', count);
   await world.run(world.region(region).commands.handle(command, { maxWaitMillis: 20_000 }));
+}
+
+async function makeLeader(world: MemoryWorld, region: string): Promise<void> {
+  await world.run(world.region(region).leaderAdmin.handover(0, region, true));
+}
+
+async function changeVoters(world: MemoryWorld): Promise<void> {
+  const change = { kind: 'add', region: 'eu', isWitness: true } as const;
+  await world.run(
+    world.region('us').membershipAdmin.change(change, { dryRun: false, maxWaitMillis: 20_000 }),
+  );
 }
 
 async function likeEach(world: MemoryWorld, region: string, ids: string): Promise<void> {
@@ -288,6 +300,113 @@ describe('an eventual write after a move of its type that a fork has discarded',
     await reaches(world, 'us', 'serving');
     await expectEqualRegions(world);
     expect(await seatsIn(world, 'us')).toEqual({ count: 101 });
+  });
+});
+
+it('reports an applied strong write that it had checked before the other branch arrived', async () => {
+  const world = await started(withSeats);
+  await book(world, 'us', 1);
+  await fork(world, {
+    async lost() {
+      await makeLeader(world, 'us');
+      await book(world, 'us', 10);
+      await makeLeader(world, 'us');
+      expect(await reportOf(world, 'us')).toEqual([]);
+    },
+    second: () => makeLeader(world, 'ap'),
+  });
+  expect(await reportOf(world, 'us')).toEqual(['applied-discarded']);
+  await rebuild(world, 'us');
+  await expectEqualRegions(world);
+});
+
+it('reports no fork if regions have only discarded writes of the winning branch, but a verification finds it', async () => {
+  const world = await started(withSeats);
+  await book(world, 'us', 1);
+  await fork(world, {
+    async lost() {
+      await makeLeader(world, 'us');
+      await book(world, 'us', 10);
+      // Each epoch of the next membership is above those of the other branch.
+      await changeVoters(world);
+    },
+    second: () => makeLeader(world, 'ap'),
+  });
+  for (const region of regions) expect(await reportOf(world, region)).toEqual([]);
+  expect(regions.map((region) => world.databases.get(region)!.shard(0).discarded.size)).toEqual([0, 2, 2]);
+  expect((await verifyIn(world, 'us', { isDeep: true })).found).toMatchObject({ 'us a': 'result' });
+
+  for (const region of ['eu', 'ap']) await rebuild(world, region);
+  await expectEqualRegions(world);
+});
+
+describe('a join that has discarded a change of the voters', () => {
+  /**
+   * us changes the voters with a vote that eu forgets. Then ap and eu elect a leader, which discards the change.
+   *
+   * @param hasElected whether the new voters have elected a leader before that. Its branch then wins.
+   */
+  async function forked({ hasElected }: { readonly hasElected: boolean }): Promise<MemoryWorld> {
+    const world = await started(withSeats);
+    await book(world, 'us', 1);
+    await fork(world, {
+      async lost() {
+        await makeLeader(world, 'us');
+        await changeVoters(world);
+        if (!hasElected) world.links.isolate('us', ['eu', 'ap']);
+      },
+      async second() {
+        await makeLeader(world, 'ap');
+        await book(world, 'ap', 100);
+      },
+    });
+    return world;
+  }
+
+  async function expectWait(world: MemoryWorld, inUseIn: string, rebuilt: string): Promise<void> {
+    await world.clock.advance(25_000);
+    expect(await reportOf(world, 'eu')).toContain('joining');
+    expect((await world.run(world.region('eu').status.read())).problems).toMatchObject([
+      {
+        subject: 'join of eu',
+        problem: `it has discarded a change of the voters that is in use in ${inUseIn}`,
+        remedy: expect.stringContaining(`Rebuild ${rebuilt},`) as string,
+      },
+    ]);
+  }
+
+  async function expectRecovered(world: MemoryWorld, membership: number): Promise<void> {
+    await book(world, 'eu', 1_000);
+    await expectEqualRegions(world);
+    for (const region of regions)
+      expect((await world.run(world.region(region).membershipAdmin.show())).membership.number).toBe(
+        membership,
+      );
+  }
+
+  it('reports the region that uses the change, and ends when that region is rebuilt', async () => {
+    const world = await forked({ hasElected: false });
+    await empty(world, 'eu');
+    await join(world, 'eu');
+    await expectWait(world, 'us', 'us');
+
+    await rebuild(world, 'us');
+    await expectRecovered(world, 1);
+  });
+
+  it('ends when its own region is rebuilt, if all other regions use the change', async () => {
+    const world = await forked({ hasElected: true });
+    // eu and ap reject further epochs of the new voters, so only us promises one.
+    await expect(makeLeader(world, 'us')).rejects.toMatchObject({ code: 'no_majority' });
+    await world.restore('eu', snapshotOf(world, 'eu').withActor('eu~9', ['eu~1']));
+    await expectWait(world, 'ap and us', 'the joining region');
+
+    await empty(world, 'eu');
+    await join(world, 'eu');
+    await reaches(world, 'eu', 'serving');
+    expect(await reportOf(world, 'ap')).toEqual(['applied-discarded']);
+    await rebuild(world, 'ap');
+    await expectRecovered(world, 2);
   });
 });
 

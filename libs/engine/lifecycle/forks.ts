@@ -48,7 +48,10 @@ const laterPagesMax = 64;
  * Everything is derived from the databases. So a fork is reported again after a restart, and no longer after its repair.
  */
 export class Forks {
-  /** By term start, as `actor:seq`: the applied event that the decided log excludes, or `null` for none. It never changes. */
+  /**
+   * The applied event that the decided log excludes, or `null` for none. The key has a term start and the epoch after it in that log,
+   * because the other branch of a fork can replace the log.
+   */
   private readonly excluded = new WeakMap<ShardState, Map<string, Dot | null>>();
   /** By dot: the result of the last search that has ended. */
   private found: ReadonlyMap<string, Fork> = new Map();
@@ -156,7 +159,7 @@ export class Forks {
       if (!next || isAbove(next.previousEpoch, start.epoch)) continue;
       const timed = all.find(({ epoch }) => sameEpoch(epoch, next.epoch));
       if (!timed) continue;
-      const key = `${start.leader}:${start.seq}`;
+      const key = `${start.leader}:${start.seq} ${formatEpoch(next.epoch)}`;
       if (!known.has(key)) known.set(key, await this.findApplied(shard, start, timed));
       const dot = known.get(key);
       if (dot) return [{ kind: 'applied-discarded', shard, dot }];

@@ -161,11 +161,11 @@ export class Joining {
 
   private noteWait(state: ShardState): void {
     const { clock, identity, peers } = this.context;
-    const { receiver, waits } = this.parts;
+    const { memberships, receiver, waits } = this.parts;
     // At a first start, the other regions may not run yet.
     const isEarly = clock.monotonicMillis() - this.startedMillis < silenceMillisMax;
     const isWaiting = !isEarly && !serves(state.joinState) && this.isCurrent(state);
-    const wait = isWaiting ? joinWaitOf(state, peers.regions, receiver) : undefined;
+    const wait = isWaiting ? joinWaitOf(state, peers.regions, receiver, memberships) : undefined;
     waits.note(joinSubject(identity.region), state.shard, 'regions', wait);
   }
 
