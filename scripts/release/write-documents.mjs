@@ -14,7 +14,7 @@ function pagesOf({ files }) {
   );
   return new Map([
     ...['llms.txt', ...forUsers].map((path) => [path, path]),
-    ['libs/nestjs/README.md', 'docs/reference/nestjs.md'],
+    ['libs/nestjs/README.md', 'docs/nestjs.md'],
   ]);
 }
 
