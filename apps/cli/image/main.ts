@@ -1,6 +1,5 @@
 /** `atoll` in the image of a region. `scripts/build-image-cli.mjs` bundles it. */
 import { existsSync } from 'node:fs';
-import { runDeploymentDoctor } from '../dev/deployment-doctor.js';
 import { runCli } from '../run-cli.js';
 import { useRegionSettings } from './use-region-settings.js';
 
@@ -16,7 +15,10 @@ await runCli({
     cli.commands
       .find((command) => command.name() === 'doctor')
       ?.action(({ settings }: { readonly settings?: string }) =>
-        invocation.run((output) => runDeploymentDoctor(settings, output)),
+        invocation.run(async (output) => {
+          const { runDeploymentDoctor } = await import('../dev/deployment-doctor.js');
+          return runDeploymentDoctor(settings, output);
+        }),
       );
   },
 });
