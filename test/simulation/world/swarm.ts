@@ -124,11 +124,14 @@ export function drawSwarm(random: SeededRandom): Swarm {
   const others = Object.entries(featureShares).flatMap(([name, share]) =>
     random.branch(name).chance(share) ? name : [],
   );
-  // After a restore of all databases, no region knows which actors were accepted (PROTOCOL §15).
+  // If all databases are restored or lost, no region knows which actors were accepted (PROTOCOL §15).
   const isRestored = disasters.includes('restores') || disasters.includes('forks');
+  // Each of these two disasters can lose one database.
+  const mayLoseAll =
+    others.includes('twoRegions') && disasters.includes('destruction') && disasters.includes('removals');
   const drawn = features
     .filter((feature) => others.includes(feature) || disasters.includes(feature))
-    .filter((feature) => feature !== 'twin' || !isRestored)
+    .filter((feature) => feature !== 'twin' || !(isRestored || mayLoseAll))
     // All regions must declare `expires`.
     .filter((feature) => feature !== 'archives' || !others.includes('expiry'));
   const kept = drawn.filter((feature) => drawn.includes('retention') || !needWatermarks.includes(feature));
