@@ -19,7 +19,7 @@ export interface DependencyWatchParts {
  * Replays events that wait for causal dependencies in other shards, when these have been applied (PROTOCOL
  * §7). Also replays events that wait for one that was lost (PROTOCOL §9).
  *
- * Dependencies precede the events that depend on them. So only forks can cause a deadlock: a dot can then name another event.
+ * Dependencies precede the events that depend on them. So only forks can cause a deadlock: a dot can then refer to another event.
  */
 export class DependencyWatch {
   /** Owned shards with events that wait for dependencies. Nearly always empty, so that a commit costs nothing here. */

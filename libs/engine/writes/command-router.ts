@@ -159,6 +159,7 @@ export class CommandRouter {
   ): Promise<unknown> | undefined {
     const { progress } = this.context;
     const { decider, strongCommands, owners } = this.parts;
+    // An owner also responds with `deadline_exceeded` if it has lost the shard while the outcome was open.
     if (error.code === 'owner_moved' || (destination === 'owner' && error.code === 'deadline_exceeded')) {
       // The process that has forwarded the command finds the new owner.
       if (isForwarded) return undefined;
