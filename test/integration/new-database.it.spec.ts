@@ -21,7 +21,7 @@ import { readText } from '../conventions/repository.js';
 import { compiledModule } from '../paths.js';
 import { inFullSize } from '../scenario-size.js';
 import { openFaultHarness, type FaultHarness, type FaultHarnessOptions } from './faults/fault-harness.js';
-import { clusterOf, readTopic } from './faults/topic-tools.js';
+import { clusterOf, moveToEnd, readTopic } from './faults/topic-tools.js';
 import { execute, OwnDatabase } from './own-database.js';
 import { sharedStack } from './shared-stack.js';
 import { retryInShortSize } from './retry-in-short-size.js';
@@ -360,21 +360,26 @@ it(
       const operations = [{ field: 'value', op: 'set', value: `${number}`.padEnd(300_000) }];
       await at(lost).change(record, { operations }, { mutationId: newMutationId(lost) });
     }
-    await until(async () => {
-      const records = await readTopic(clusterOf(suite, kept), eventTopicOf(lost), sinceMillis);
-      const events = records.flatMap(({ message }) => unpackEvents(message.value!) ?? []);
-      return new Set(events.map((bytes) => Buffer.from(bytes).toString())).size === writes;
-    }, patient);
+    const [cluster, topic] = [clusterOf(suite, kept), eventTopicOf(lost)];
+    const readEvents = async () =>
+      (await readTopic(cluster, topic, sinceMillis)).flatMap((record) =>
+        (unpackEvents(record.message.value!) ?? []).map((bytes) => ({
+          record,
+          event: Buffer.from(bytes).toString(),
+        })),
+      );
+    await until(async () => new Set((await readEvents()).map(({ event }) => event)).size === writes, patient);
     await suite.kill(lost);
+    // All other events now arrive before the first one, and fill the buffer.
+    const events = await readEvents();
+    await moveToEnd(cluster, topic, events.findLast(({ event }) => event === events[0]!.event)!.record);
 
     await suite.start(kept);
     await vi.waitFor(async () => {
       const removal = await removeRegion(at(kept), { region: lost, dryRun: false });
       expect(removal.state).toBe('removed');
     }, patient.millisMax);
-    const dropped = await suite.counter(kept, 'reorder_dropped_total');
-    // Whether the buffer overflows depends on the order in which the processes start and read.
-    inFullSize(() => expect(dropped).toBeGreaterThan(0));
+    expect(await suite.counter(kept, 'reorder_dropped_total')).toBeGreaterThan(0);
     for (const client of suite.clientsOf(kept))
       expect(Number((await client.read(record)).value?.['value'])).toBe(writes);
   },

@@ -1,6 +1,6 @@
 import { readdirSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
-import { Kafka, logLevel, Partitioners, type KafkaMessage } from 'kafkajs';
+import { Kafka, logLevel, Partitioners, type KafkaMessage, type Message } from 'kafkajs';
 import '@atoll/adapters/kafka/kafkajs/patch-idle-timer.js';
 import { unpackEvents } from '@atoll/core/events/event-pack.js';
 import { eventTopicOf } from '@atoll/engine/ports/transport.js';
@@ -83,17 +83,34 @@ export async function republishTopic(
   await producer.connect();
   for (let time = 0; time < times; time += 1) {
     for (let from = 0; from < records.length; from += 500) {
-      const messages = records.slice(from, from + 500).map(({ partition, message }) => ({
-        partition,
-        key: message.key,
-        value: message.value,
-        ...(message.headers ? { headers: message.headers } : {}),
-      }));
+      const messages = records.slice(from, from + 500).map(messageOf);
       await producer.send({ topic, messages });
     }
   }
   await producer.disconnect();
   return records.flatMap(({ message }) => unpackEvents(message.value ?? new Uint8Array()) ?? []).length;
+}
+
+/** Moves a record and all before it to the end of their partition, as if later requests had overtaken them. */
+export async function moveToEnd(cluster: Kafka, topic: string, last: Record): Promise<void> {
+  const { partition } = last;
+  const end = BigInt(last.message.offset) + 1n;
+  const producer = cluster.producer({ createPartitioner: Partitioners.DefaultPartitioner });
+  await producer.connect();
+  for (const record of await readTopic(cluster, topic, 0))
+    if (record.partition === partition && BigInt(record.message.offset) < end)
+      await producer.send({ topic, messages: [messageOf(record)] });
+  await producer.disconnect();
+  const admin = cluster.admin();
+  await admin.connect();
+  // kafkajs deletes records only of a topic that it has looked up.
+  await admin.fetchTopicOffsets(topic);
+  await admin.deleteTopicRecords({ topic, partitions: [{ partition, offset: `${end}` }] });
+  await admin.disconnect();
+}
+
+function messageOf({ partition, message: { key, value, headers } }: Record): Message {
+  return { partition, key, value, ...(headers && { headers }) };
 }
 
 /** The log segment of a partition in the broker's data directory. */
