@@ -211,7 +211,7 @@ export class EntityQueries {
 
   /**
    * Waits until this region stores the events, and has applied those of the type. Events of other types may stay unapplied for as long
-   * as a partition lasts.
+   * as a partition lasts: a payment that waits for a majority must not block the lists of cards.
    *
    * @throws OperatingError not_caught_up, entity_quarantined
    */

@@ -10,8 +10,11 @@ export interface RestartRecordsParts {
 }
 
 /**
- * Writes a restart record in each shard in which this region has created no event since Postgres started (PROTOCOL §9). Until then, the
- * regions delete nothing in that shard. Afterwards the number of a lost event is taken, so that event stays lost or is a fork.
+ * Any start of Postgres could be an unnoticed restore (PROTOCOL §9). An event that the restore has lost can still arrive from Kafka, until
+ * this region uses its number again. Merging that event needs the history, so the regions delete nothing in a shard until this region
+ * has created an event there. Afterwards the number of a lost event is taken, so that event stays lost or is a fork.
+ *
+ * An idle shard would wait for ever. So this class writes a restart record there: an event without effect.
  *
  * An event that returns earlier loses nothing. So the record waits until all regions have had time to read their Kafka.
  */
