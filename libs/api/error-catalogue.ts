@@ -23,7 +23,7 @@ export interface ErrorEntry {
   readonly grpcStatus: GrpcStatusName;
   /** `title` of the RFC 9457 problem: the same for every occurrence. */
   readonly title: string;
-  /** The cause, and whether anything was written. */
+  /** The cause. If a write may have taken effect, say so here and in the introduction of the reference. */
   readonly meaning: string;
   readonly whatToDo: string;
   /** The further properties that a problem with this code can have. */
@@ -42,31 +42,30 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'INVALID_ARGUMENT',
     title: 'The request is malformed',
     meaning:
-      'The body is not JSON, a required key is missing, a key is unknown, or a header or query parameter cannot be read. Unknown keys include timestamps: clients cannot set them. Nothing was written.',
-    whatToDo: 'Correct the mistakes that `detail` and `errors` describe. The same request fails again.',
+      'The body is not JSON, a key is missing or unknown, or a header or query parameter is malformed.',
+    whatToDo: 'Correct the mistakes that `detail` and `errors` describe.',
   },
   unknown_type: {
     httpStatus: 404,
     grpcStatus: 'NOT_FOUND',
     title: 'No such entity type',
     meaning:
-      'The release in this region does not declare the entity type. If it was written under another release, clients can only delete and erase its entities. Nothing was written.',
-    whatToDo: 'Check the spelling, or first deploy a release that declares the type to this region.',
+      'The schema in this region does not declare the entity type. If an earlier schema has stored entities of the type, you can only delete and erase them.',
+    whatToDo: 'Check the spelling, or deploy a schema that declares the type.',
   },
   unknown_field: {
     httpStatus: 422,
     grpcStatus: 'INVALID_ARGUMENT',
     title: 'No such field',
-    meaning: 'The request has a field that the release in this region does not declare. Nothing was written.',
-    whatToDo:
-      'Check the spelling. For a new field, deploy all regions before the clients that write it. For a strong type, the region that leads the shard must declare the field.',
+    meaning:
+      'The schema in this region does not declare the field. For a strong type, the leader region must declare it too.',
+    whatToDo: 'Check the spelling. For a new field, deploy all regions before the clients that write it.',
   },
   unknown_index: {
     httpStatus: 404,
     grpcStatus: 'NOT_FOUND',
     title: 'No such index',
-    meaning:
-      'The release of the process that received the query declares no index of this name for the type.',
+    meaning: 'The schema of the process that received the query does not declare the index.',
     whatToDo: 'Check the spelling. For a new index, deploy all regions before the clients that use it.',
   },
   unknown_operation: {
@@ -74,15 +73,15 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'INVALID_ARGUMENT',
     title: 'The field has no such operation',
     meaning:
-      'The merge policy of the field does not have the operation. Examples: `set` on a counter, or PATCH on a field that is not a register. Nothing was written.',
-    whatToDo: 'Use an operation of the policy; the API reference lists them.',
+      'The merge policy of the field does not have the operation, such as `increment` on a set. Or `set` replaces a whole set, counter, text or map without a version to base it on.',
+    whatToDo: 'Use [an operation of the policy](api.md#operations-by-policy).',
   },
   invalid_value: {
     httpStatus: 422,
     grpcStatus: 'INVALID_ARGUMENT',
     title: 'A value does not fit its value schema',
     meaning:
-      'The value schema or the merge policy rejects a value, the value schema would drop a property, or a string contains U+0000 or a lone surrogate. Nothing was written.',
+      'The value schema or the merge policy rejects a value, the value schema would drop a property, or a string contains U+0000 or a lone surrogate.',
     whatToDo: 'Correct the value at the path that `errors` gives.',
   },
   out_of_range: {
@@ -90,7 +89,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'OUT_OF_RANGE',
     title: 'A number is out of range',
     meaning:
-      'An integer is outside ±(2^53−1), a number has digits that a 64-bit float cannot keep, or the result would leave the range. Nothing was written.',
+      'An integer is outside ±(2^53−1), a number has digits that a 64-bit float cannot keep, or the result would leave the range.',
     whatToDo: 'Send a number within the range, or a long one as a string.',
   },
   observed_required: {
@@ -98,17 +97,18 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The write must name the version that it is based on',
     meaning:
-      'The field has several concurrent values (siblings), or a `merge` function. A write must include the version that the client read, because it replaces only the siblings of that version. The version from the response to a write is rejected if it includes values that the client has not read. Nothing was written.',
-    whatToDo: 'Read the entity, choose a value, and write with `observed` set to the `ETag` of that read.',
+      'The field has several concurrent values (siblings) or a `merge` function, and the write does not say which version you have read. The version in the response to a write may not be enough, because it can include values that you have not read.',
+    whatToDo:
+      'Read the entity, choose a value, and send the `ETag` of that read as `observed`. In TypeScript, pass the read as `basedOn`.',
   },
   precondition_failed: {
     httpStatus: 412,
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'A precondition does not hold',
     meaning:
-      'A condition does not hold: `If-Match`, `If-None-Match`, `Atoll-Conditions`, or one of a merge policy. For a strong type, the leader also checks `observed`. If the condition `seen` failed, `unseen` lists the affected fields. Commands of operators fail with this code if the state of the deployment does not allow them. Nothing was written.',
+      'A [condition of the write](api.md#conditional-writes) or of a merge policy does not hold. If the condition `seen` failed, `unseen` lists the affected fields. An admin operation fails with this code if the state of the deployment does not allow it.',
     whatToDo:
-      'Read the entity again, decide again, and write with the new `ETag`. For a command of an operator, `detail` says what has to be changed first.',
+      'Read the entity again, decide again, and write with the new `ETag`. For an admin operation, `detail` says what to change first.',
     properties: ['unseen'],
   },
   cross_partition: {
@@ -116,7 +116,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The entities are not in one partition',
     meaning:
-      'All entities of a transaction must have strong types and the same partition key. `errors` gives the first entity that does not fit. Nothing was written.',
+      'All entities of a transaction must have strong types and the same partition key. `errors` gives the first entity that does not fit.',
     whatToDo:
       'Give entities that change together the same partition key. Otherwise change them one after the other, and plan a compensation for the first.',
   },
@@ -124,17 +124,17 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     httpStatus: 422,
     grpcStatus: 'INVALID_ARGUMENT',
     title: 'An entity is named twice',
-    meaning: 'A transaction lists the same entity twice. Nothing was written.',
-    whatToDo: 'Put all operations on one entity into one part. They are applied in order.',
+    meaning: 'A transaction lists the same entity twice.',
+    whatToDo: 'Put all operations on the entity into one change.',
   },
   insufficient_escrow: {
     httpStatus: 409,
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'This region does not hold enough of the bounded counter',
     meaning:
-      'This region has too few units of a bounded counter, and could not get more from other regions within `Atoll-Max-Wait`; `detail` says why. It does not wait if the reachable regions together have too few. `availableHere` has the units of this region, `availableEverywhere` the known total, and `regions` the other regions that may have some. For a strong type, the value would leave its bounds, and `regions` is absent. Nothing was written.',
+      'This region has too few units of a bounded counter, and could not get more from other regions. It has `availableHere` units, and knows of `availableEverywhere` in total. `regions` lists the regions that may have some. For a strong type, the value would leave its bounds.',
     whatToDo:
-      'If `availableEverywhere` is too low, the counter is used up, for example sold out: a retry does not help. Otherwise send the command again with a longer `Atoll-Max-Wait`, or to one of `regions`, as `@atoll/client` does.',
+      'If `availableEverywhere` is too low, the item is sold out, and a retry does not help. Otherwise retry with a longer `Atoll-Max-Wait`, or in one of `regions`, as `@atoll/client` does.',
     properties: ['availableHere', 'availableEverywhere', 'regions'],
   },
   not_yet_stable: {
@@ -142,7 +142,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNAVAILABLE',
     title: 'Not every region has confirmed an earlier event',
     meaning:
-      'The operation needs an earlier event to be stored in every region, and not every region confirmed that within `Atoll-Max-Wait`. This applies to the first change of a bounded counter after a delete, and to the end of a reservation whose mutation id was issued for another region. Nothing was written.',
+      'The operation needs an earlier event to be stored in every region, and a region has not confirmed that in time. This affects the first change of a bounded counter after a delete, and the end of a reservation whose mutation id begins with another region.',
     whatToDo: 'Retry. The error persists while a region is unreachable.',
   },
   reservation_not_found: {
@@ -150,16 +150,15 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'NOT_FOUND',
     title: 'No such open reservation',
     meaning:
-      'The reservation does not exist, is already confirmed or cancelled, has expired, or was removed by a delete of its entity. Nothing was written.',
-    whatToDo:
-      'If the reservation expired, undo the work that it covered, and reserve again. A retry with the same mutation id gets the response of the first attempt.',
+      'The reservation does not exist, is already confirmed or cancelled, has expired, or was removed by a delete of its entity.',
+    whatToDo: 'If the reservation expired, undo the work that it covered, and reserve again.',
   },
   reservation_in_other_region: {
     httpStatus: 421,
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The reservation belongs to another region',
     meaning:
-      'Only the region that made a reservation can confirm or cancel it. The id of the reservation starts with the name of that region. Nothing was written.',
+      'Only the region that made a reservation can confirm or cancel it. The id of the reservation starts with the name of that region.',
     whatToDo: 'Send the request to that region.',
   },
   too_large: {
@@ -167,16 +166,15 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'INVALID_ARGUMENT',
     title: 'The request is too large',
     meaning:
-      'The body, the headers, an id, the number of operations or changes, the stored entity, or the values that a read would return exceed a limit. `detail` names the limit. Nothing was written.',
+      'The request, the stored entity or the response would exceed a [limit](limits.md), which `detail` states.',
     whatToDo:
-      'Split the work into several requests. An entity that has reached its limit still accepts deletes and removals: remove what is not needed, and store new data in further entities.',
+      'Split the work into several requests. An entity at its limit still accepts deletes and removals.',
   },
   too_deep: {
     httpStatus: 400,
     grpcStatus: 'INVALID_ARGUMENT',
     title: 'The JSON nests too deeply',
-    meaning:
-      'The body nests deeper than the limit. It was rejected before it was parsed. Nothing was written.',
+    meaning: 'The JSON in the body is nested too deeply.',
     whatToDo: 'Flatten the value.',
   },
   not_found: {
@@ -184,9 +182,8 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'NOT_FOUND',
     title: 'The entity does not exist',
     meaning:
-      'As far as this region knows, the entity was never written, or it is deleted. `seen` in the response is empty if it was never written.',
-    whatToDo:
-      'Create the entity by writing to it. If you expect an earlier write, read with the session token of that write.',
+      'As far as this region knows, the entity was deleted or never written. In the second case, `seen` is empty.',
+    whatToDo: 'If you expect an earlier write, read with the session token of that write.',
     properties: ['seen', 'version', 'session', 'quarantined', 'stalenessMs', 'erasureVersion', 'epoch'],
   },
   event_not_found: {
@@ -203,7 +200,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'OUT_OF_RANGE',
     title: 'The history was compacted',
     meaning:
-      'This region has compacted events that the earlier value needs. The detail says how far back it can be read.',
+      'The earlier value needs events that this region has [compacted](../operating/retention.md). `detail` says how far back you can read.',
     whatToDo: 'Choose a later time or event, or ask a region that keeps a longer history.',
   },
   position_expired: {
@@ -211,7 +208,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'OUT_OF_RANGE',
     title: 'The position has expired',
     meaning:
-      'This region has compacted changes after the position, so a feed from there would be missing them. A session token in place of a position gets this error too.',
+      'This region has compacted changes after your position or session token, so the feed would miss them.',
     whatToDo:
       'Create a barrier, list the entities with `deleted=true`, and follow the changes after the barrier.',
   },
@@ -220,9 +217,8 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The page belongs to a list of another region',
     meaning:
-      '`after` comes from a history page of another region, which is in `regions`. Each region lists a history in the order in which it received the events.',
-    whatToDo:
-      'Send the request to that region, or start again without `after`. Behind a load balancer, read all pages from one region.',
+      '`after` comes from a history page of the region in `regions`. Each region lists a history in its own order.',
+    whatToDo: 'Send the request to that region, or start again without `after`.',
     properties: ['regions'],
   },
   write_not_found: {
@@ -244,18 +240,17 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     httpStatus: 422,
     grpcStatus: 'ALREADY_EXISTS',
     title: 'The mutation id was used for another command',
-    meaning:
-      'A command with this mutation id (`Idempotency-Key`) and different content is already stored. This command was not executed.',
-    whatToDo: 'Use a new mutation id for each command, and the same one only for retries of that command.',
+    meaning: 'A write with this mutation id (`Idempotency-Key`) and different content is already stored.',
+    whatToDo: 'Use a new mutation id for each write, and the same one only for its retries.',
   },
   mutation_expired: {
     httpStatus: 410,
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The mutation id is too old',
     meaning:
-      'The mutation id is older than the retention period, so the region cannot tell whether the command was executed before. It was not executed now.',
+      'The mutation id is older than the retention period, so the region cannot tell whether it has executed the write before.',
     whatToDo:
-      'Read the entity to see whether an earlier attempt took effect. If not, send the command with a new mutation id.',
+      'Read the entity to see whether an earlier attempt took effect. If not, send the write with a new mutation id.',
   },
   invalid_mutation_id: {
     httpStatus: 400,
@@ -263,7 +258,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     title: 'The mutation id is malformed',
     meaning:
       'A mutation id has 1 to 200 printable ASCII characters without spaces. The recommended form is `<region>.<uuid version 7>`; the time in such an id must not be in the future.',
-    whatToDo: 'Send an id of the recommended form, or none: the region then creates one.',
+    whatToDo: 'Send an id of the recommended form.',
   },
   invalid_session: {
     httpStatus: 400,
@@ -277,9 +272,9 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'Writes that the session had seen are lost',
     meaning:
-      'Writes that this session has seen are lost: the database of their region was lost or restored, and no other region had them. `lostWrites` lists them as ranges of event ids (`dot`), from `first` to `last`. The request was not executed.',
+      'Writes that this session has seen were lost with the database of their region. `lostWrites` lists their event ids, as ranges from `first` to `last`.',
     whatToDo:
-      'Continue with the token in `session`: the next request succeeds. Read again what depends on the lost writes, and repeat them if they are still wanted. The TypeScript client switches to the new token automatically.',
+      'Continue with the token in `session`, as the TypeScript client does automatically. Read the affected data again, and repeat the writes that you still want.',
     properties: ['lostWrites', 'session'],
   },
   not_caught_up: {
@@ -287,7 +282,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNAVAILABLE',
     title: 'This region has not received everything that the request depends on',
     meaning:
-      'The events that the session token or `observed` requires did not arrive here within `Atoll-Max-Wait`. Or an earlier change of a strong entity was not decided within this time. Nothing was written.',
+      'The events that the session token or `observed` requires did not arrive within `Atoll-Max-Wait`. Or an earlier write to a strong entity still waits for a majority.',
     whatToDo: 'Retry, allow a longer `Atoll-Max-Wait`, or use the region that issued the token.',
   },
   index_not_ready: {
@@ -304,27 +299,26 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The entity is quarantined',
     meaning:
-      'An event of this entity is stored but cannot be applied, and the request depends on it or would write on top of it. Other entities are not affected.',
+      'The request depends on an event that this region has stored but cannot apply, for example one from a later version of Atoll. This affects the entity of the event, and can affect queries and exports of its whole type.',
     whatToDo:
-      'An operator finds the reason with GET /v1/admin/quarantine and removes the cause, usually with a deploy. Quarantined events are tried again when a process starts, and when their shard changes its owner. Reads at level `eventual` continue, with `quarantined` set.',
+      'An operator follows the [runbook](../operating/runbooks/atoll-events-quarantined.md). Meanwhile, reads at the level `eventual` continue, with `quarantined` set.',
   },
   entity_damaged: {
     httpStatus: 500,
     grpcStatus: 'INTERNAL',
     title: 'The stored data of the entity is damaged',
     meaning:
-      'The row of the entity, or an event or snapshot that the request needs, is altered or missing in this region. The request had no effect. Requests that do not include the entity are not affected.',
+      'The row of the entity, or an event or snapshot that the request needs, is altered or missing in this region.',
     whatToDo:
-      'Use another region. `atoll status` names the entity, and an operator repairs it with `atoll verify --deep --repair --apply`.',
+      'Use another region. An operator [repairs the entity](../operating/runbooks/atoll-regions-differ.md).',
   },
   too_stale: {
     httpStatus: 503,
     grpcStatus: 'UNAVAILABLE',
     title: 'This region is staler than the read allows',
     meaning:
-      'The read asked for `bounded` staleness, and this region may be missing changes that are older than the bound. With `else=reject` the read fails at once, with `else=redirect` if no other region is fresh enough, and with `else=fetch` if the missing changes did not arrive within `Atoll-Max-Wait`. `stalenessMs` gives the staleness that the read would have had.',
-    whatToDo:
-      'Retry, allow a larger bound, use another region, or read at level `eventual` and check the staleness of the response.',
+      'A read at the level `bounded` failed, because this region may be further behind than the read allows. `stalenessMs` says how far.',
+    whatToDo: 'Retry, allow a larger bound, use another region, or read at the level `eventual`.',
     properties: ['stalenessMs', 'regions'],
   },
   read_redirected: {
@@ -332,7 +326,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'Another region is fresh enough',
     meaning:
-      'The read asked for `bounded` staleness with `else=redirect`. This region is staler than the bound; the regions in `regions` have just confirmed that they are not.',
+      'A read at the level `bounded` has `else=redirect`. This region is too far behind, but the regions in `regions` are not.',
     whatToDo: 'Send the same read to one of `regions`.',
     properties: ['stalenessMs', 'regions'],
   },
@@ -350,8 +344,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     title: 'The write is stored, but not yet in the requested number of regions',
     meaning:
       'The write took effect and is durable in its region. `confirmed` lists the other regions that have confirmed it, `unconfirmed` those that have not yet. They will receive it, unless its region is lost first.',
-    whatToDo:
-      'Send the write again with the same mutation id to continue waiting. It is executed at most once.',
+    whatToDo: 'Retry with the same mutation id to continue waiting.',
     properties: [
       'mutationId',
       'dot',
@@ -371,15 +364,14 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNIMPLEMENTED',
     title: 'This consistency level is not available',
     meaning:
-      'This operation, or this version, does not offer the level in `Atoll-Consistency`. The region never falls back to a weaker level.',
-    whatToDo: 'Use a level that the API reference lists for the operation.',
+      'This operation does not offer the level in `Atoll-Consistency`. A region never falls back to a weaker level.',
+    whatToDo: 'Use [another level](consistency.md#reads).',
   },
   acks_not_available: {
     httpStatus: 501,
     grpcStatus: 'UNIMPLEMENTED',
     title: 'This number of acknowledgements is not available',
-    meaning:
-      'The operation does not accept `Atoll-Acks`, or there are fewer other regions than it asks for. Nothing was written.',
+    meaning: 'The operation does not accept `Atoll-Acks`, or there are fewer other regions than it asks for.',
     whatToDo: 'Use `local`, or an operation that writes.',
   },
   owner_moved: {
@@ -395,7 +387,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNAVAILABLE',
     title: 'No leader serves the shard at the moment',
     meaning:
-      'The operation is strong, and no region served as the leader of its shard within `Atoll-Max-Wait`. An election or a handover is in progress, or the leader is unreachable. Nothing was written.',
+      'The shard of this strong entity had no leader within `Atoll-Max-Wait`. An election or a handover is in progress, or the leader is unreachable.',
     whatToDo: 'Retry with the same mutation id, or allow a longer `Atoll-Max-Wait`.',
   },
   type_moving: {
@@ -403,7 +395,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNAVAILABLE',
     title: 'The type is being moved between strong and eventual',
     meaning:
-      'The entity type is being moved in the shard of this entity, and the move did not finish within `Atoll-Max-Wait`. Reads at levels other than `strong` still work. This attempt was not executed; an earlier one with the same mutation id may have been.',
+      '`atoll type move` is changing the type between strong and eventual, and did not finish within `Atoll-Max-Wait`. Reads at levels other than `strong` still work.',
     whatToDo:
       'Retry with the same mutation id, or allow a longer `Atoll-Max-Wait`. `atoll type status` shows which regions the move waits for. A move to strong can be aborted.',
   },
@@ -412,7 +404,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNAVAILABLE',
     title: 'No majority of the regions can be reached',
     meaning:
-      'This region, or the leader of the shard, cannot reach a majority of the voters. No strong operation can be decided or read. If the region knew that before it began the request, `unreachable` lists the voters that send no heartbeats. This attempt was not executed; an earlier one with the same mutation id may have been.',
+      'This region or the leader cannot reach a majority of the voters, so strong reads and writes fail. `unreachable`, if present, lists the voters that send no heartbeats.',
     whatToDo:
       'Retry with the same mutation id when the regions are connected again, or use a weaker consistency level. A request waits for a majority only if it has `Atoll-Max-Wait`.',
     properties: ['unreachable'],
@@ -422,7 +414,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'RESOURCE_EXHAUSTED',
     title: 'The region accepts no more requests at the moment',
     meaning:
-      'A limit on requests, bytes or queued commands is reached, or requests arrive faster than the process handles them. The request was rejected before any of it was executed.',
+      'Requests arrive faster than the process handles them, or it has reached a limit on requests, bytes or queued writes.',
     whatToDo: 'Retry with the same mutation id after a random pause that grows with each attempt.',
   },
   deadline_exceeded: {
@@ -430,9 +422,9 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'DEADLINE_EXCEEDED',
     title: 'The response was not ready in time',
     meaning:
-      'The work was not done within `Atoll-Max-Wait`, or the request arrived too slowly (less than 60 kB in 15 s). `detail` says what the region waited for. It is unknown whether a write took effect.',
+      'The work was not done within `Atoll-Max-Wait`, or the request arrived too slowly. `detail` says what the region waited for. A write may have taken effect.',
     whatToDo:
-      'Retry. Send a write with the same mutation id, so that it is executed at most once. Allow a longer `Atoll-Max-Wait`, or send less work in one request.',
+      'Retry with the same mutation id. Allow a longer `Atoll-Max-Wait`, or send less work in one request.',
   },
   unavailable: {
     httpStatus: 503,
@@ -448,9 +440,9 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNAVAILABLE',
     title: 'The database of the region was replaced, or has lost events',
     meaning:
-      'The database is missing events of this region: it is empty, was restored, or was promoted from a standby that lagged behind. The region rejects all requests, because it would otherwise return incomplete data and reuse sequence numbers. Nothing was written.',
+      'The database of this region is missing events: it is empty, was restored, or is a standby that lagged behind. The region rejects all requests until an operator acts.',
     whatToDo:
-      'Use another region. Operators: connect the region to the database that has all of its events. If that is lost, run `atoll region join`. To give up the data of all regions and start anew, stop all regions, and give each a new database and a new `ATOLL_DEPLOYMENT`.',
+      'Use another region. An operator follows the [runbook](../operating/runbooks/database-lost.md). To give up all data and start again instead, stop all regions, and give them new databases and a new `ATOLL_DEPLOYMENT`.',
     properties: ['state', 'step', 'waitsFor'],
   },
   clock_out_of_bounds: {
@@ -458,26 +450,25 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'UNAVAILABLE',
     title: 'The clock of the region is wrong',
     meaning:
-      'The wall clock of the process that owns the shard differs from the clocks of its database and of the other regions by more than the limit. Nothing was written, because the other regions would delay its events.',
+      'The clock of the process differs too much from those of its database and of the other regions, so it rejects writes.',
     whatToDo:
-      'Write in another region, or retry with the same mutation id: the region accepts writes again when the clocks agree. An operator corrects the clock; `atoll status` shows the offsets.',
+      'Retry with the same mutation id in another region. An operator corrects the clock; `atoll status` shows the offsets.',
   },
   unauthenticated: {
     httpStatus: 401,
     grpcStatus: 'UNAUTHENTICATED',
     title: 'Authentication is required',
     meaning:
-      'The request has no bearer token, this region does not know the token, or it is a JWT that is invalid or has expired. A region without configured tokens serves only requests to localhost.',
-    whatToDo:
-      'Send `Authorization: Bearer <token>` with a token of this region. Operators configure the tokens with `ATOLL_TOKENS`.',
+      'The bearer token is missing, unknown, invalid or expired. A region without configured tokens serves only requests to localhost.',
+    whatToDo: 'Send `Authorization: Bearer <token>` with [a token of this region](../operating/access.md).',
   },
   permission_denied: {
     httpStatus: 403,
     grpcStatus: 'PERMISSION_DENIED',
     title: 'The token does not allow this',
     meaning:
-      'The token is valid, but its role does not include this operation (`admin` includes `write`, which includes `read`; `observe` can also read the state of the regions), or its `types` do not have the permission for this entity type.',
-    whatToDo: 'Use a token with the role or the permission that `detail` names.',
+      'The token is valid, but its [role](settings.md#roles) does not allow the operation, or it has no permission for the entity type.',
+    whatToDo: 'Use a token with the role or the permission in `detail`.',
   },
   route_not_found: {
     httpStatus: 404,
@@ -491,7 +482,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The address leads to another region or deployment',
     meaning:
-      'The request reached another region or deployment than `Atoll-Expect-Region` or `Atoll-Expect-Deployment` asks for. The client and the command line send both headers. Nothing was written.',
+      'The request reached a different region or deployment than it expects in `Atoll-Expect-Region` or `Atoll-Expect-Deployment`. The client and the CLI send both headers.',
     whatToDo:
       'Correct the address of the region: in `ATOLL_ENDPOINTS`, in the option `regions` of the client, or in the load balancer.',
   },
@@ -499,8 +490,8 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     httpStatus: 500,
     grpcStatus: 'INTERNAL',
     title: 'An error inside the service',
-    meaning: 'An unexpected error occurred. The log has the details under the `requestId`.',
-    whatToDo:
-      'Report the `requestId`. A write may have taken effect: `GET /v1/writes/<mutation id>` shows it, and it can be sent again with the same mutation id.',
+    meaning:
+      'An unexpected error occurred. The log has the details under the `requestId`. A write may have taken effect.',
+    whatToDo: 'Report the `requestId`. You can retry a write with the same mutation id.',
   },
 };

@@ -11,7 +11,7 @@ Over HTTP, an error is an RFC 9457 problem (\`application/problem+json\`) with t
 - \`errors\`: the wrong values, each with a JSON pointer into the body as \`path\`.
 - \`requestId\`, \`region\`: to find the request in the log.
 
-After \`deadline_exceeded\`, \`unavailable\` and \`internal\`, it is unknown whether a write took effect. After \`acks_incomplete\`, it did take effect. Every other error means that this attempt wrote nothing. A batch has an outcome for each change.
+After \`deadline_exceeded\`, \`unavailable\` and \`internal\`, it is unknown whether a write took effect. After \`acks_incomplete\`, it did take effect. **Every other error means that this attempt wrote nothing**, although an earlier attempt may have. A batch has an outcome for each change.
 
 Over gRPC, the trailers \`atoll-error-code\`, \`atoll-retryable\` and \`retry-after\` have the essentials. The other properties are in the \`ErrorInfo\` and \`BadRequest\` of the \`google.rpc.Status\`, as far as they fit into 8 KiB. Treat an error without a code as \`unavailable\`: it comes from the gRPC library.
 
@@ -27,7 +27,8 @@ export function renderErrorsReference(): string {
 function renderEntry(code: ErrorCode): string {
   const { httpStatus, grpcStatus, title, meaning, whatToDo, properties } = errorCatalogue[code];
   const { retryable } = new OperatingError(code, title);
-  const further = properties ? ` Properties: \`${properties.join('`, `')}\`.` : '';
+  const unexplained = (properties ?? []).filter((name) => !`${meaning}${whatToDo}`.includes(`\`${name}\``));
+  const further = unexplained.length > 0 ? ` Further properties: \`${unexplained.join('`, `')}\`.` : '';
   return [
     `## ${code}`,
     '',

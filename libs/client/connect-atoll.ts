@@ -10,7 +10,7 @@ import { SharedFeeds } from './feeds/shared-feeds.js';
 export interface AtollOptions {
   /** Base URL of each region, for example `{ us: 'http://atoll.us:7410', eu: 'http://atoll.eu:7410' }`. The names must be those of the regions. */
   readonly regions: Readonly<Record<string, string>>;
-  /** This region is asked first. The others are asked in their order when it is down. */
+  /** The region that gets the requests. If it is down, the client tries the others in their order. */
   readonly nearest: string;
   /** `ATOLL_DEPLOYMENT` of the regions. Another deployment rejects the requests. Default: the deployment that responds first. */
   readonly deployment?: string | undefined;
@@ -26,7 +26,7 @@ export interface AtollOptions {
    * doubles whenever the call returns to a region that has recovered.
    */
   readonly connectMillis?: number;
-  /** A call is retried until this time, in milliseconds. Default 15,000: longer than a strong type needs to find a new leader. */
+  /** How long a call is retried, in milliseconds. The default of 15,000 is longer than a leader election takes. */
   readonly timeoutMillis?: number;
   /**
    * Whether calls go directly to the process that owns the entity, if the client can reach it. With `false`, all calls go
@@ -44,7 +44,7 @@ export interface AtollClient<S = unknown> {
    * that, in every region. As `after` of `follow`, it means "from now".
    */
   barrier(): Promise<string>;
-  /** Whether any region serves. */
+  /** Whether at least one region is ready for requests. */
   isReady(): Promise<boolean>;
   /** Closes the connections, and ends the live lists. */
   close(): void;

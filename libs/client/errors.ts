@@ -72,7 +72,7 @@ export class NoResponse extends AtollError {
   }
 }
 
-/** Details of a write that failed with `acks_incomplete`, which is stored nevertheless; `undefined` for other errors. */
+/** For the error `acks_incomplete`, returns the details of the stored write. For other errors, returns `undefined`. */
 export function incompleteWrite(error: unknown): IncompleteWrite | undefined {
   if (!(error instanceof RequestRejected) || error.code !== 'acks_incomplete') return undefined;
   return error.problem as Problem & IncompleteWrite;

@@ -1,8 +1,8 @@
 import { v7 } from 'uuid';
 
 /**
- * A new mutation id, `<region>.<uuid version 7>`. Create one per command and send it with every attempt, in any region: the
- * command is then executed at most once.
+ * Creates an idempotency key of the form `<region>.<uuid version 7>`. Send it with every attempt of one request, in any
+ * region. Unlike with other keys, a retry that comes too late fails with `mutation_expired`, instead of writing again.
  */
 export function newMutationId(region: string): string {
   return `${region}.${v7()}`;

@@ -13,21 +13,18 @@ const stepLength = 23;
 const keyLengthMax = mutationIdLengthMax - stepLength;
 const uuidLength = 36;
 
-/**
- * Identifies a request, so that it takes effect once when it is retried. Users choose their own keys, so two requests are
- * the same only if the key, the user and the content are equal.
- */
+/** Identifies a request for its retries. Two requests are the same only if the key, the user and the content are equal. */
 export interface RetryableRequest {
   /** The header `Idempotency-Key`. Without it, every command is new. Use a new key for each action of a user, and the same key for its retries. */
   readonly key: string | undefined;
   /**
    * Who sent the request: the id of the user or service that you have authenticated. `null` if no user is signed in, as in a
-   * sign-up. Only the key then separates the senders, so it must end with a UUID.
+   * sign-up. The key must then end with a random UUID.
    */
   readonly user: string | number | null;
   /**
-   * What the request asks for, as JSON: `[request.method, request.url, request.body]`. A request with the same key and another
-   * content is executed as a new one.
+   * What the request asks for, as JSON: `[request.method, request.url, request.body]`. Leave out anything that changes
+   * between retries.
    */
   readonly content: unknown;
 }

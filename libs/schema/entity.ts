@@ -14,8 +14,8 @@ type Consistency = 'eventual' | 'strong';
 /**
  * Options of an entity type.
  *
- * Once events are stored, the policies of their fields, `onDelete`, `consistency` and `partitionBy` must not change. `atoll build`
- * rejects such a change (`docs/operating/deploys.md`).
+ * Once events are stored, do not edit the policies of their fields, `onDelete`, `consistency` or `partitionBy`. `atoll
+ * build` rejects such an edit (`docs/operating/deploys.md`). To make a type strong or eventual, use `atoll type move`.
  */
 export interface EntityOptions<
   F extends Fields,
@@ -34,8 +34,8 @@ export interface EntityOptions<
    */
   readonly onDelete?: DeleteRule;
   /**
-   * `eventual` (default): every region accepts writes at any time. `strong`: linearizable; one region at a
-   * time accepts writes, and a majority must store them (PROTOCOL §8).
+   * `eventual` (default): every region accepts writes at any time. `strong`: linearizable; one region at a time accepts
+   * writes, and a majority must store them.
    */
   readonly consistency?: C;
   /**
@@ -53,8 +53,8 @@ export interface EntityOptions<
    */
   readonly partitionBy?: PartitionRule;
   /**
-   * Events are compacted after this many days, at least 7. Values do not change by that; histories, point-in-time reads and feeds reach back
-   * only this far (`docs/operating/retention.md`). Default: they are kept for ever.
+   * Events are compacted after this many days, at least 7. Current values stay, but histories, point-in-time reads and feeds
+   * reach back only this far (`docs/operating/retention.md`). Default: they are kept for ever.
    */
   readonly historyDays?: number;
   /** A TTL (time to live): deletes an entity that had no change for `historyDays`, up to a day later. Declare it in all regions. Default: false. */

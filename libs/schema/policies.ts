@@ -261,8 +261,8 @@ export interface SetUpdate<Element> {
 /**
  * A set of strings, numbers or booleans, in which an add wins over concurrent removes.
  *
- * @param valueSchema of one element, for example `z.int()`. Without it, elements are strings for the compiler and for the command
- *   line; clients of the API can add any scalar.
+ * @param valueSchema of one element, for example `z.int()`. Without it, TypeScript and the CLI treat elements as strings,
+ *   but a region accepts any scalar.
  */
 export function addWinsSet<Schema extends ElementSchema = StandardSchema<string>>(
   valueSchema?: Schema,
@@ -339,11 +339,11 @@ export function minRegister(): FieldSchema<
 const statusesMax = 256;
 
 /**
- * A status that only advances in the declared order. Of concurrent advances, the furthest wins. The initial
- * value is the first status. An advance to an earlier status succeeds, and the value stays.
+ * A status that only advances in the declared order. Of concurrent advances, the furthest wins. The initial value is the
+ * first status. An advance to an earlier status succeeds, and the value stays.
  *
- * @param statuses from first to last, with the ranks 0, 1, 2 and so on. A written rank must not change. So to insert a status, write
- *   the ranks: `{ placed: 0, packed: 0.5, shipped: 1 }`
+ * @param statuses from first to last, with the ranks 0, 1, 2 and so on. Stored ranks must not change, so to insert a status
+ *   later, give the ranks yourself: `{ placed: 0, packed: 0.5, shipped: 1 }`
  * @throws SchemaError if names are missing, duplicated or too long, or if two ranks are equal
  */
 export function orderedStatus<const Status extends string>(

@@ -71,14 +71,17 @@ export type RequiredNames<F> = {
   [K in keyof F]: WritesOf<F[K]>['isRequired'] extends true ? K : never;
 }[keyof F];
 
-/** What `update` takes: a new value or operators for some fields. With a `Basis`, a read, it also takes whole sets, counters, texts and maps. */
+/**
+ * What `update` takes: a new value or operators for some fields. If `Basis` is a read, it also takes whole sets, counters,
+ * texts and maps.
+ */
 export type EntityUpdate<E, Basis = undefined> = {
   readonly [K in keyof FieldsOf<E>]?:
     | ForField<K, Basis extends undefined ? WritesOf<FieldsOf<E>[K]>['update'] : AnyWrite<FieldsOf<E>[K]>>
     | undefined;
 };
 
-/** What `create` takes: as `EntityUpdate` with a read, but with all required fields. */
+/** What `create` takes: whole values or operators, including all required fields. */
 export type NewEntity<E> = AsOneObject<
   Omit<EntityUpdate<E, object>, RequiredNames<FieldsOf<E>>> & {
     readonly [K in RequiredNames<FieldsOf<E>>]: ForField<K, AnyWrite<FieldsOf<E>[K]>>;

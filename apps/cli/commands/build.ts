@@ -15,7 +15,7 @@ export function addBuildCommand(cli: Command, invocation: Invocation): void {
   cli
     .command('build')
     .description(
-      'check a schema against its atoll.schema.json, and write it, with everything that it imports, to one file for `ATOLL_CONFIG` of deployed regions',
+      'check a schema against its atoll.schema.json, and bundle it into one file for `ATOLL_CONFIG`',
     )
     .argument('[schema]', 'TypeScript or JavaScript; default: atoll.config.ts in this directory or in src')
     .requiredOption('-o, --out <file>', 'the JavaScript file to write')

@@ -98,9 +98,7 @@ export function addConflictCommands(cli: Command, invocation: Invocation): void 
   addEndpointOptions(
     conflicts
       .command('show')
-      .description(
-        'show the conflicts of an entity: what was kept, what was lost, who made each change, when and why',
-      )
+      .description('show the conflicts of an entity, with the author and the time of each side')
       .argument('<type>')
       .argument('<id>'),
   )

@@ -14,9 +14,7 @@ export function addDevCommands(
   const dev = addDevOptions(
     cli
       .command('dev')
-      .description(
-        'start regions on this machine, with real delay between them; in memory, or with --servers on Postgres and Kafka',
-      ),
+      .description('start regions on this machine, in memory or with --servers on Postgres and Kafka'),
   ).action((flags: DevFlags) =>
     invocation.run(async (output) => {
       const { runDev } = await import('../dev/dev.js');

@@ -39,10 +39,9 @@ export function addEscrowCommands(cli: Command, invocation: Invocation): void {
         return showRun(output, run, `${run.region} requests no shares until you run '${resume}'.`);
       }),
     );
-  addEndpointOptions(
-    escrow.command('resume').description('let a drained region request shares of the units again'),
-    { withRegion: false },
-  )
+  addEndpointOptions(escrow.command('resume').description('let a drained region request escrow again'), {
+    withRegion: false,
+  })
     .requiredOption('--region <name>', 'the region that was drained')
     .option('--apply', 'make the change; without it, only show what would change')
     .action((flags: Omit<DrainFlags, 'to'>) =>

@@ -33,7 +33,7 @@ export function addRegionCommands(cli: Command, invocation: Invocation): void {
     .command('region')
     .description('stop and start regions of the development stack; change the voters of strong shards');
   addControl(region, invocation, 'kill', 'killed').description(
-    'kill all service processes of a region of the development stack; its Postgres and Kafka go on',
+    'kill the processes of a region of `atoll dev`; its Postgres and Kafka keep running',
   );
   addControl(region, invocation, 'pause', 'paused').description(
     'suspend the service processes of a region: connections stay open, and nothing responds; needs `dev --servers`',
@@ -65,7 +65,7 @@ export function addRegionCommands(cli: Command, invocation: Invocation): void {
     .option('--witness', 'it votes and stores entries, but never becomes a leader');
   addChange(region, invocation, 'remove')
     .description(
-      'let the other regions continue without one that will not return with its data; with --voter: only in strong shards',
+      'remove a region that will not return with its data; with --voter, remove it only from the voters',
     )
     .option(
       '--stopped',

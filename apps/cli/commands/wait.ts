@@ -9,7 +9,7 @@ interface WaitFlags extends EndpointFlags {
 }
 
 export function addWaitCommand(cli: Command, invocation: Invocation): void {
-  addEndpointOptions(cli.command('wait').description('wait for a state of all regions'), {
+  addEndpointOptions(cli.command('wait').description('wait until all regions have all writes'), {
     withRegion: false,
   })
     .requiredOption('--converged', 'every region has everything that any region has stored by now')

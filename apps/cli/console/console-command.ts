@@ -16,7 +16,7 @@ export function addConsoleCommand(cli: Command, invocation: Invocation): void {
     cli
       .command('console')
       .description(
-        'serve the web console on this machine: the state of the regions, why an entity has its value, and the conflicts that wait for a user; needs a token with the role observe, or admin to change something',
+        'serve the web console, which shows regions, entities and conflicts; needs the role observe, or admin to change something',
       ),
     { withRegion: false },
   )

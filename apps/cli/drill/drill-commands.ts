@@ -22,9 +22,7 @@ export function addDrillCommands(cli: Command, invocation: Invocation): void {
     .command('drill')
     .description('rehearse the loss of a region')
     .command('run')
-    .description(
-      'run drills, on regions that it starts on this machine or on deployed ones; ends with 1 if a measured number is higher than expected',
-    )
+    .description('run drills on local or deployed regions; exits with 1 if a result is above its limit')
     .argument(
       '<files...>',
       'modules whose default export is `drill(…)` or `drillDeployed(…)` of @atoll/testing',

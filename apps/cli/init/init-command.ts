@@ -8,7 +8,7 @@ export function addInitCommand(cli: Command, invocation: Invocation): void {
   cli
     .command('init')
     .description(
-      'write keys, certificates, tokens and a settings file for each region of a deployment, and say what is left to do; a further run adds what is missing, and never overwrites a key',
+      'write keys, certificates, tokens and a settings file for each region; a second run adds only what is missing',
     )
     .option('--regions <names>', 'the regions of a new deployment, separated by commas', readNames)
     .addOption(

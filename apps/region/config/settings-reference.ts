@@ -55,16 +55,6 @@ update atoll.process_secret set id = default where id = (select min(id) from ato
 delete from atoll.process_secret where id = (select max(id) from atoll.process_secret);
 \`\`\`
 
-## In production
-
-Nothing is encrypted until you configure it:
-
-- **Postgres:** put \`sslmode=verify-full\` into the URL. Let only known hosts reach its port, because unfinished logins can use up its connections.
-- **Kafka:** set \`kafkaTls\` and \`kafkaSasl\`, and [limit the account](../operating/kafka.md).
-- **HTTP and gRPC:** set \`tls\`.
-
-Give SQL readers [a role of their own](sql.md#give-a-reader-access), with a connection limit.
-
 ## Certificates
 
 With \`tls\`, a process accepts and makes only TLS connections for HTTP and gRPC. \`atoll init\` creates a CA and the certificates, and [renews them](../operating/deployment.md#renew-the-certificates). If you use your own, follow these rules:

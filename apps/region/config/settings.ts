@@ -241,7 +241,7 @@ export const settingDefinitions = {
     schema: perCluster(tlsFiles).default(new Map()),
     yaml: true,
     description:
-      'TLS per Kafka cluster; `*` stands for all regions that are not named. PEM files: `ca` (default: the CAs of the operating system), `cert` and `key` for a client certificate. Host names are always verified',
+      'TLS per Kafka cluster; `*` stands for all other regions. PEM files: `ca` (default: the CAs of the operating system), `cert` and `key` for a client certificate. Host names are always verified',
   },
   kafkaSasl: {
     env: 'ATOLL_KAFKA_SASL',
@@ -250,7 +250,7 @@ export const settingDefinitions = {
     yaml: true,
     secret: true,
     description:
-      'Credentials per Kafka cluster; `*` stands for all regions that are not named. `mechanism` (`plain` only with TLS, `scram-sha-256` or `scram-sha-512`), `username`, and `password` or `passwordFile`. The mechanism `oauthbearer` needs TLS, and takes only `tokenFile`',
+      'Credentials per Kafka cluster; `*` stands for all other regions. `mechanism` (`plain` only with TLS, `scram-sha-256` or `scram-sha-512`), `username`, and `password` or `passwordFile`. The mechanism `oauthbearer` needs TLS, and takes only `tokenFile`',
   },
   kafkaReplicationFactor: {
     env: 'ATOLL_KAFKA_REPLICATION_FACTOR',
@@ -347,7 +347,7 @@ export const settingDefinitions = {
     schema: perRegion(macKeys),
     secret: true,
     description:
-      'Secret per region, for session tokens. All regions need the same list. To change a secret, first append the new one to the list of that region, in all regions, then put it first, then remove the old one',
+      'Secrets with which each region signs session tokens. The setting must be the same in all regions. To rotate a secret, make three changes, each in all regions: append the new secret to the list of its region, move it to the front, and remove the old one',
   },
   signingKey: {
     env: 'ATOLL_SIGNING_KEY',

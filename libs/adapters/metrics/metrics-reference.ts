@@ -6,7 +6,7 @@ const intro = `# Metrics
 
 ## Scraping
 
-\`/metrics\` needs a token with the role \`metrics\`. The alert rules expect one scrape job per region:
+\`/metrics\` needs a token, for which the role \`metrics\` is enough. The alert rules expect one scrape job per region:
 
 \`\`\`yaml
 rule_files: [atoll.rules.yml]

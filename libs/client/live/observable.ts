@@ -1,6 +1,6 @@
 import { share } from './values.js';
 
-/** The arguments of React's `useSyncExternalStore`. Both functions work without their object. */
+/** The arguments of React's `useSyncExternalStore`. You need not bind the functions. */
 export interface Subscribable<Snapshot> {
   /** Calls the listener whenever `current` differs. Returns the function that ends the subscription. */
   readonly subscribe: (listener: () => void) => () => void;

@@ -13,11 +13,11 @@ import type { LiveObject, SaveStatus } from './types.js';
 
 export interface TextSnapshot extends SaveStatus {
   /**
-   * Edits of it are saved. After rejected edits were rolled back, it is a new object, so bind the editor again. Plain text
-   * only: a region rejects formats and embedded objects.
+   * The `Y.Text` for your editor. A rejection replaces it with a new object, so bind the editor again. Plain text only: a
+   * region rejects formats and embedded objects.
    */
   readonly text: Y.Text;
-  /** False until the browser has the saved text, also while it is offline. Until then, `text` does not have it. */
+  /** False until the saved text has been loaded into `text`. */
   readonly isLoaded: boolean;
 }
 

@@ -7,7 +7,7 @@ import type { StoredRejection } from './entity/record.js';
 /**
  * The state is the first of these that applies:
  * - `denied`: the user is not signed in, or a rule rejects the read.
- * - `offline`: the service is out of reach, or the tab is hidden.
+ * - `offline`: the service is unreachable, or the tab is hidden.
  * - `loading`: no value has arrived yet.
  * - `syncing`: changes are pending, or the value may be old.
  * - `fresh`.
@@ -31,7 +31,7 @@ export interface SaveStatus {
 export interface ObjectSnapshot<Value> extends SaveStatus {
   /** With the pending changes. `null` if the entity does not exist; `undefined` if that is not known. */
   readonly value: Value | null | undefined;
-  /** The places of open conflicts that a user decides; at most 100. */
+  /** The fields and paths with an open conflict that a user must decide; at most 100. */
   readonly conflicts: readonly ConflictPlace[];
   /** Why the rule `read` rejects the entity. */
   readonly reason: string | undefined;
@@ -52,7 +52,7 @@ export interface LiveObject<E> extends Subscribable<ObjectSnapshot<EntityValue<E
    * @throws AtollError `overloaded` if 1,000 changes of the entity are pending; `invalid_request` if a value is not JSON
    */
   readonly update: (fields: EntityUpdate<E>) => void;
-  /** As `update`, with the operations of the API, such as those of a rejection. */
+  /** Like `update`, but takes operations of the HTTP API, such as those of a rejection. */
   readonly change: (operations: EntityOperation<E> | readonly EntityOperation<E>[]) => void;
   /** @throws AtollError `overloaded`, as `update` does */
   readonly delete: () => void;
@@ -100,16 +100,16 @@ export interface LiveType<E> {
 }
 
 export interface TabSnapshot extends SaveStatus {
-  /** False if pending changes end with the tab: the browser has no IndexedDB or Web Locks, or its storage fails. */
+  /** False if pending changes are lost when the tab closes: the browser has no IndexedDB or Web Locks, or its storage fails. */
   readonly isDurable: boolean;
 }
 
 type EntitiesOf<S> = S extends Atoll<infer E> ? E : Atoll['entities'];
 
 export interface LiveApi<S> extends Subscribable<TabSnapshot> {
-  /** For a type whose name is known only at run time, or is that of one of these methods and properties. */
+  /** Returns a type by its name, even if one of these methods has that name. */
   readonly entities: <T extends keyof EntitiesOf<S> & string>(type: T) => LiveType<EntitiesOf<S>[T]>;
-  /** As `saved` of a live object, for all entities. */
+  /** Like `saved` of a live object, for all entities. */
   readonly saved: () => Promise<void>;
   /**
    * For signing out: deletes the user's values, pending changes and rejections in all tabs. The tabs are then `denied` and

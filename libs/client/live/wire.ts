@@ -72,7 +72,7 @@ export interface EntityVersion {
   /** `null` if the entity does not exist. */
   readonly value: JsonObject | null;
   readonly seen: Seen;
-  /** The places of open conflicts that a user decides; at most 100. */
+  /** The fields and paths with an open conflict that a user must decide; at most 100. */
   readonly conflicts: readonly ConflictPlace[];
 }
 

@@ -48,7 +48,10 @@ export interface Note {
 }
 
 export interface Restoring {
-  /** The change writes stored data again: required fields may be missing or `null`, as a concurrent delete can leave them. Undeclared properties are kept. */
+  /**
+   * Set it when you write back a value that you have read. Required fields may then be missing or `null`, and undeclared
+   * properties are kept.
+   */
   readonly restoring?: boolean;
 }
 
@@ -90,9 +93,8 @@ export interface Written {
   /** Id of the event, as histories and conflicts show it. After `reserve`, it is the id of the reservation. */
   readonly dot: string;
   /**
-   * False if the entity had the same values before: someone else was first, or there was nothing to do. A retried request
-   * gets the answer of its first attempt. For an eventual type, it can be true for two concurrent writes in different
-   * regions; for a strong type, only for the first.
+   * False if the entity already had these values. A retry gets the result of the first attempt. For an eventual type, it can
+   * be true for two concurrent writes in different regions; for a strong type, only for the first.
    */
   readonly changed: boolean;
   readonly mutationId: string;

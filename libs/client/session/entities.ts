@@ -104,10 +104,10 @@ export interface Changed<E> {
   readonly erased?: true;
   /** The change is the delete of an entity that had expired. */
   readonly expired?: true;
-  /** As the write has sent them, unless it was erased. */
+  /** The named event of the write. An erasure removes it, and `metadata` too. */
   readonly event?: EntityEvent<E>;
   readonly metadata?: Readonly<Record<string, string>>;
-  /** A session with this as its `token` follows the changes after this change. */
+  /** To resume after this change, pass it to `follow` as `after`, or to a session as `token`. */
   readonly position: string;
 }
 
@@ -156,10 +156,10 @@ export interface EntityApi<E, All = unknown> {
     options?: LocalReadOptions & PageSize & Select<Names> & Include<E, With>,
   ): AsyncIterableIterator<Found<Selected<E, Names>> & Included<E, All, With>>;
   /**
-   * A page of the entities that an index finds. The next page can come from any region. With a `filter`, an `offset`, or more than
-   * 100 values in `in`, the call may take several requests, and its page is no snapshot.
+   * A page of the entities that an index finds. The next page can come from any region. With a `filter`, an `offset`, or
+   * more than 100 values in `in`, the call may take several requests, so the page is not a consistent snapshot.
    *
-   * @throws AtollError `unknown_index`; `index_not_ready` if no region in reach has built the index in time; `too_large`
+   * @throws AtollError `unknown_index`; `index_not_ready` if no reachable region has built the index in time; `too_large`
    */
   query<
     I extends IndexName<E>,
@@ -175,7 +175,10 @@ export interface EntityApi<E, All = unknown> {
       QueryOptions<E, Counts> & Select<Names> & Include<E, With> & { readonly in?: Lists }
     >
   ): Promise<QueryPage<Selected<E, Names>, Counts, Included<E, All, With>, Lists>>;
-  /** All entities that an index finds, as `listAll`. An entity whose indexed fields change meanwhile can come twice, or not at all. */
+  /**
+   * Like `listAll`, for the entities that an index finds. If the indexed fields of an entity change meanwhile, it can appear
+   * twice or be missed.
+   */
   queryAll<
     I extends IndexName<E>,
     const Names extends FieldList<E> = undefined,
@@ -192,8 +195,8 @@ export interface EntityApi<E, All = unknown> {
     >
   ): AsyncIterableIterator<Found<Selected<E, Names>> & Included<E, All, With>>;
   /**
-   * The first page of a query, and the whole page again whenever it differs, at most five times a second. It waits while no region
-   * serves, and throws errors that are not `retryable`. All lists of a type share one feed.
+   * Yields the first page of a query, and yields it again whenever it changes, at most five times a second. It throws only
+   * errors that are not `retryable`, and otherwise waits for a region.
    */
   followQuery<I extends IndexName<E>, const Names extends FieldList<E> = undefined>(
     index: I,
@@ -217,7 +220,7 @@ export interface EntityApi<E, All = unknown> {
     fields: EntityUpdate<E, NoInfer<B>>,
     options?: ChangeOptions<E, B> & Returning<R>,
   ): Promise<WrittenWith<E, R>>;
-  /** As `update`, with the operations of the API: for tools, and for several operations on one field in an order of your own. */
+  /** Like `update`, but takes a list of operations of the HTTP API, which are applied in order. */
   change<const R extends ReturnedFields<E> = undefined>(
     id: string,
     operations: Operations<E>,
@@ -226,8 +229,8 @@ export interface EntityApi<E, All = unknown> {
   /** Deletes the entity. Its history stays. `onDelete` of the type decides the effect of concurrent changes. */
   delete(id: string, options?: DeleteOptions<E>): Promise<Written>;
   /**
-   * Follows the changes of one entity or of the whole type, from what the session has seen; in a new session, from now. It
-   * continues in another region without a gap when a region fails. A change can come more than once.
+   * Yields the changes of one entity or of the whole type, at least once each. It starts after what the session has seen, or
+   * now in a new session. If a region fails, it continues in another without a gap.
    */
   follow(id?: string, options?: FollowOptions): AsyncIterableIterator<Changed<E>>;
   /**

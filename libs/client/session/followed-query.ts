@@ -20,7 +20,7 @@ export interface ListSnapshot<E> extends Source {
   readonly position: string;
 }
 
-/** Yields the result of a query, and again whenever it differs. A reader that is slow gets only the latest one. */
+/** The result of `followQuery`. A slow reader gets only the latest page. */
 export interface LiveList<E> extends AsyncIterableIterator<ListSnapshot<E>> {
   /**
    * Raises the limit, to at most 1,000.

@@ -13,8 +13,8 @@ export interface StrongInput extends EntityRef {
 export interface Inputs {
   /**
    * The reads that the change was computed from. Each must have been made at level `strong`, or the change fails with
-   * `unvalidated_input` before it is sent. A read of the changed entity also acts as `ifUnchanged`. Give a weaker read of
-   * that entity as `ifUnchanged` instead: the leader then validates it.
+   * `unvalidated_input` before it is sent. A read of the changed entity also acts as `ifUnchanged`. If you have only a
+   * weaker read of that entity, pass it as `ifUnchanged` instead.
    */
   readonly inputs: readonly StrongInput[];
 }

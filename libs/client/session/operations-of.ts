@@ -5,8 +5,8 @@ import type { ServerTime } from '@atoll/schema';
 import { invalidRequest } from '../errors.js';
 
 /**
- * Stands for the time at which the region executes the write, as `2026-05-01T09:30:00.000Z`. Unlike a time of your own, it is the
- * same write when a request is retried. Only registers accept it.
+ * Stands for the time at which the region executes the write, as `2026-05-01T09:30:00.000Z`. Unlike your own clock, it does
+ * not change the write when a request is retried. Only registers accept it.
  */
 export function serverTime(): ServerTime {
   // No body of a request can contain a symbol, and the client rejects one inside a value.

@@ -36,16 +36,16 @@ export interface Read<E> extends Source {
   /** `null` if the entity does not exist. */
   readonly value: EntityValue<E> | null;
   readonly version: string;
-  /** The places of open conflicts that a user decides; at most 100. */
+  /** The fields and paths with an open conflict that a user must decide; at most 100. */
   readonly conflicts: readonly api.ConflictPlace[];
-  /** Only if the entity was erased, and not for strong reads. A value whose version does not cover this version is erased. */
+  /** Set if the entity was erased, except in strong reads. Delete any copy whose version does not include this version. */
   readonly erasureVersion?: string;
 }
 
 /** A read at level `strong`. It can be one of the `inputs` of a change. */
 export type StrongRead<E> = Read<E> & StrongInput;
 
-/** Either `at`, for the value at a time, or `before`, for the value that the event with this `dot` had seen. */
+/** Either `at`, for the value at a time, or `before`, for the value just before the event with this id (`dot`). */
 export type PointInTimeOptions = ReadOptions<Exclude<Consistency, 'strong'>> &
   (
     { readonly at: Date | string; readonly before?: never } | { readonly before: string; readonly at?: never }
@@ -117,7 +117,10 @@ export interface ConflictFilter<E> {
   /** Only conflicts of this entity. */
   readonly id?: string;
   readonly field?: FieldOf<E> | '*';
-  /** Who decides: a `user`, because the field keeps all values or an edit brought a deleted entity back, or a `rule`. */
+  /**
+   * `user`: conflicts that a user must decide, because the field keeps all values or an edit brought a deleted entity back.
+   * `rule`: all others.
+   */
   readonly decision?: 'user' | 'rule';
 }
 

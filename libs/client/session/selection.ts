@@ -14,14 +14,17 @@ export type Selected<E, Names> = Names extends readonly (infer Name)[]
   ? { readonly [P in keyof E]: P extends 'fields' ? Pick<E[P], Name & keyof E[P]> : E[P] }
   : E;
 
-/** `in` has values for one field in `by` of the index, and `where` has the other fields. A live list takes up to 100 values. */
+/**
+ * A query for several values of one indexed field: `{ in: { customer: ['c17', 'c18'] } }`. `where` has the other fields of
+ * the index. A live list takes up to 100 values.
+ */
 export type AnyOf<Where> = {
   [Field in keyof Where]: {
     readonly in: { readonly [F in Field]: readonly Where[F][] };
   } & (keyof Where extends Field ? { readonly where?: undefined } : { readonly where: Omit<Where, Field> });
 }[keyof Where];
 
-/** Which entities of the index `I` are wanted, and in which order. `E` is the schema of their type. */
+/** Which entities of an index a query returns, and in which order. `E` is the schema of their type. */
 export type Selection<E, I> = ([IndexFields<E, I>] extends [never]
   ? { readonly where?: IndexWhere<E, I> }
   : | AnyOf<IndexWhere<E, I>>

@@ -25,8 +25,8 @@ export interface SessionOptions {
   /** `token` of a session that this session continues, for example from an HTTP header. */
   readonly token?: string | undefined;
   /**
-   * The request that is being handled. The ids of all commands are derived from it, so a retried request takes effect
-   * once, in any region and process. Without it, a retried request writes again.
+   * The request that your service is handling. It makes a retry of that request take effect exactly once, in any region and
+   * process. Without it, a retried request writes again.
    */
   readonly request?: RetryableRequest | undefined;
   /** The W3C trace context of that request. Histories and published records show it. */

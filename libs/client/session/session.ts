@@ -60,13 +60,13 @@ type ReservedUnitsOf<S> = unknown extends S
         [T in NamesOf<S>]: { readonly type: T; readonly field: BoundedCountersOf<EntitiesOf<S>[T]> };
       }[NamesOf<S>];
 
-/** Methods and properties of a session that are not entity types. Types with these names are reached with `entities`. */
+/** What a session has besides its entity types. If a type has one of these names, use `entities(type)` for it. */
 interface SessionApi<S, Guarded> {
-  /** Covers everything that this session has seen. Pass it on with the response, and continue with it in the next request. */
+  /** The session token. Return it with your response, and pass it to the session of the next request. */
   readonly token: string | undefined;
   /**
-   * A UUID for a new entity. Each attempt of a request with an idempotency key gets the same ids, in the order of the
-   * calls. The sender of the request can compute them, so they are no secrets. Without a key, they are random.
+   * A UUID for a new entity. Each attempt of a request with an idempotency key gets the same ids, in the order of the calls.
+   * The sender of the request can compute them, so do not use them as secrets. Without a key, they are random.
    *
    * @param purpose distinguishes calls that a retried request can make in another order, for example in `Promise.all`
    */
@@ -93,25 +93,25 @@ interface SessionApi<S, Guarded> {
     changes: readonly TransactionChange<S, Guarded>[],
     options?: WaitOptions & Note,
   ): Promise<readonly Written[]>;
-  /** The entities of a strong type, for writes that keep the values of some fields unique. */
+  /** Returns methods that write a strong type, and keep the values of some fields unique. */
   unique<T extends StrongNamesOf<S>, Field extends keyof EntityValue<EntitiesOf<S>[T]> & string>(
     options: UniqueOptions<T, Field, StrongNamesOf<S>>,
   ): UniqueApi<EntitiesOf<S>[T], Field>;
   /**
-   * Takes units of bounded counters, all or none, and does the work that needs them. If the work throws, the units are
-   * given back. A retried request takes them only once. If they were given back, the retry fails without doing the work,
-   * so a new try needs a new idempotency key.
+   * Takes units of bounded counters, all or none, and does the work that needs them. If the work throws, the units are given
+   * back. A retried request takes them only once. If they were given back, the retry fails without doing the work, so a new
+   * try needs a new idempotency key.
    *
-   * If the work throws an AtollError that is `retryable`, it may have been done. The units then stay taken until the
-   * request is retried, if it has an idempotency key.
+   * If the work throws a `retryable` AtollError, it may have succeeded. The units then stay taken until the request is
+   * retried, if it has an idempotency key.
    *
-   * A retried request does the work again, also after it had completed or while an earlier attempt runs. So the work must
-   * be idempotent: if it throws because it was already done, units that were sold are given back.
+   * The work must be idempotent, because a retry runs it again, even if an earlier attempt has completed or is still
+   * running. If it throws because it was already done, units that were sold are given back.
    *
    * @param purpose what the units are for, for example `order 17`: it distinguishes this call from others of the same
    *   request, and appears in the history
-   * @throws AtollError `insufficient_escrow` if there are not enough; `mutation_reused` if the request took other units
-   *   for the same purpose before; `earlier_attempt_failed`; also what `work` throws
+   * @throws AtollError `insufficient_escrow` if there are not enough; `mutation_reused` if the request took other units for
+   *   the same purpose before; `earlier_attempt_failed`; also what `work` throws
    */
   take<T>(purpose: string, units: readonly Units[], work: () => Promise<T>): Promise<T>;
   /**

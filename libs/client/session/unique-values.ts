@@ -22,7 +22,7 @@ import type { SessionContext } from './session-context.js';
 export interface UniqueOptions<Type = string, Field = string, Claims = string> {
   /** The strong type of the owners. */
   readonly type: Type;
-  /** Its registers whose strings are unique, each field by itself. `null` claims nothing. */
+  /** The string fields that must each be unique. `null` claims nothing. */
   readonly fields: readonly Field[];
   /** A strong type with the register `owner`, and the same `partitionBy`. */
   readonly claims: Claims;
@@ -30,7 +30,10 @@ export interface UniqueOptions<Type = string, Field = string, Claims = string> {
   readonly prefix: string;
   /** The key of the hash in the id of a claim: at least 32 characters, the same in all services and regions. */
   readonly secret: string;
-  /** Values with the same result are equal. It must include what the value schema changes. Default: trimmed, NFC, in lower case. */
+  /**
+   * Two values are equal if it returns the same result for them. It must repeat any transform of the value schema. Default:
+   * trimmed, NFC, in lower case.
+   */
   readonly normalize?: (value: string, field: string) => string;
 }
 
@@ -48,7 +51,7 @@ export interface UniqueApi<E, Field> {
   ): Promise<void>;
   /** Deletes the entity, and releases its values. */
   delete(id: string, options?: UniqueWriteOptions<E>): Promise<void>;
-  /** The owner of a value, or `null`. Below the levels `quorum` and `strong`, it needs no majority. */
+  /** The owner of a value, or `null`. Only the levels `quorum` and `strong` need a majority. */
   find(
     field: Field,
     value: string,
@@ -56,7 +59,7 @@ export interface UniqueApi<E, Field> {
   ): Promise<(Read<E> & { readonly value: EntityValue<E> }) | null>;
 }
 
-/** Other entities have the values of these `fields`. Nothing was written. Its code is `value_taken`. */
+/** The values of these `fields` already belong to other entities. Nothing was written. Its code is `value_taken`. */
 export class ValueTaken extends AtollError {
   constructor(readonly fields: readonly string[]) {
     super('value_taken', `already taken: ${fields.join(', ')}`, { retryable: false });

@@ -3,7 +3,7 @@ import type { Metadata } from './annotations.js';
 /** The `dataschema` of a published record. Its number changes only if a property is removed or gets another meaning. */
 export const publishedFormat = 'urn:atoll:published-event:1';
 
-/** A record of a public topic: a CloudEvent in JSON (PROTOCOL §19). */
+/** A record of a public topic: a CloudEvent in JSON. */
 export interface PublishedRecord<Name = string, Data = unknown, Value = unknown> {
   readonly specversion: '1.0';
   /** For a write, it is the same in all regions and for all attempts. Deduplicate side effects by it. */
@@ -21,7 +21,7 @@ export interface PublishedRecord<Name = string, Data = unknown, Value = unknown>
 }
 
 export interface PublishedChange<Data = unknown, Value = unknown> {
-  /** `correction`: the value has changed without a new write. `snapshot`: of `atoll publish`. */
+  /** `correction`: the value has changed without a new write. `snapshot`: `atoll publish` has sent the record. */
   readonly cause: 'write' | 'correction' | 'snapshot';
   /** The region that has executed the write; `null` for other causes. */
   readonly origin: string | null;
