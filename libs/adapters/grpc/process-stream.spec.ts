@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
-import { afterEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { PeerUnavailable } from '@atoll/engine/ports/peers.js';
 import { startPeerServer } from '@atoll/test/contracts/start-peer-server.js';
@@ -16,10 +16,13 @@ import { unsentBytesMax, waitingRequestsMax } from './process-stream.js';
 
 const secrets = () => ({ regions: new Map(), processes: [Buffer.from('of us')] });
 const closers: (() => unknown)[] = [];
+// No pulse arrives during a large response. On a busy machine, that can take so long that a real timer would end the stream.
+beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] }));
 afterEach(() => {
-  vi.useRealTimers();
-  vi.restoreAllMocks();
   for (const close of closers.splice(0)) close();
+  // In this order, because a test spies on the fake `setTimeout`.
+  vi.restoreAllMocks();
+  vi.useRealTimers();
 });
 
 const echo: PeerHandlers['forward'] = (payload) => Promise.resolve(payload);
@@ -154,7 +157,6 @@ describe('the stream to another process of the region', () => {
   });
 
   it('fails the waiting requests when the process hangs, and connects again', async () => {
-    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
     const { link, send } = await startPeerProcesses(echo);
     await send('first');
     for (const socket of link.sockets) socket.pause();
