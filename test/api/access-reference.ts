@@ -38,17 +38,14 @@ export function renderAccessReference(
   rows: readonly AccessRow[],
   peerRows: readonly PeerAccessRow[],
 ): string {
-  const clients = grouped(rows, ({ letIn }) =>
+  const byRoles = Map.groupBy(rows, ({ letIn }) =>
     letIn.length === callers.length ? 'No token needed' : `Roles: ${letIn.join(', ')}`,
-  ).flatMap(([title, group]) => [`## ${title}`, '', ...group.map(itemOf), '']);
-  const peers = grouped(peerRows, describePeers).map(
+  );
+  const clients = [...byRoles].flatMap(([title, group]) => [`## ${title}`, '', ...group.map(itemOf), '']);
+  const peers = [...Map.groupBy(peerRows, describePeers)].map(
     ([who, group]) => `- ${who}: ${group.map(({ name }) => `\`${name}\``).join(', ')}`,
   );
   return [intro, ...clients, peersIntro, ...peers, ''].join('\n');
-}
-
-function grouped<Row>(rows: readonly Row[], keyOf: (row: Row) => string): readonly [string, Row[]][] {
-  return [...new Set(rows.map(keyOf))].map((key) => [key, rows.filter((row) => keyOf(row) === key)]);
 }
 
 function itemOf({ name, http }: AccessRow): string {

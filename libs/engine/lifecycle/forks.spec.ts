@@ -226,7 +226,7 @@ it.each(['us', 'ap'])(
     await book(world, 'us', 1);
     await world.run(world.region(leader).leaderAdmin.handover(0, leader, false));
     const leadAndBook = async (region: string, count: number): Promise<void> => {
-      await world.run(world.region(region).leaderAdmin.handover(0, region, true));
+      await makeLeader(world, region);
       await book(world, region, count);
     };
     await fork(world, { lost: () => leadAndBook('us', 10), second: () => leadAndBook('ap', 100) });
@@ -243,11 +243,10 @@ it.each(['us', 'ap'])(
 it('reports an applied strong write until its shard has had 32 further leaders', async () => {
   const world = await started(withSeats);
   await book(world, 'us', 1);
-  const lead = (region: string) => world.run(world.region(region).leaderAdmin.handover(0, region, true));
-  const leadAndBook = (region: string) => lead(region).then(() => book(world, region, 1));
+  const leadAndBook = (region: string) => makeLeader(world, region).then(() => book(world, region, 1));
   await fork(world, { lost: () => leadAndBook('us'), second: () => leadAndBook('ap') });
   expect(await reportOf(world, 'us')).toEqual(['applied-discarded']);
-  for (let count = 0; count < 32; count += 1) await lead(regions[count % regions.length]!);
+  for (let count = 0; count < 32; count += 1) await makeLeader(world, regions[count % regions.length]!);
   await world.converged();
   expect(await reportOf(world, 'us')).toEqual([]);
 });
@@ -271,14 +270,12 @@ describe('an eventual write after a move of its type that a fork has discarded',
     await book(world, 'us', 1);
     await fork(world, {
       async lost() {
-        await world.run(world.region('us').leaderAdmin.handover(0, 'us', true));
+        await makeLeader(world, 'us');
         if (hasSeenDiscarded) await book(world, 'us', 10);
         await move(world, 'us');
         await book(world, 'us', 100);
       },
-      async second() {
-        await world.run(world.region('ap').leaderAdmin.handover(0, 'ap', true));
-      },
+      second: () => makeLeader(world, 'ap'),
     });
     await empty(world, 'us');
     await join(world, 'us');
@@ -303,17 +300,25 @@ describe('an eventual write after a move of its type that a fork has discarded',
   });
 });
 
-it('reports an applied strong write that it had checked before the other branch arrived', async () => {
+/** In one branch, us leads, decides a strong write, and then does `afterWrite`. In the other branch, ap leads. */
+async function forkedAtStrongWrite(afterWrite: (world: MemoryWorld) => Promise<void>): Promise<MemoryWorld> {
   const world = await started(withSeats);
   await book(world, 'us', 1);
   await fork(world, {
     async lost() {
       await makeLeader(world, 'us');
       await book(world, 'us', 10);
-      await makeLeader(world, 'us');
-      expect(await reportOf(world, 'us')).toEqual([]);
+      await afterWrite(world);
     },
     second: () => makeLeader(world, 'ap'),
+  });
+  return world;
+}
+
+it('reports an applied strong write that it had checked before the other branch arrived', async () => {
+  const world = await forkedAtStrongWrite(async (world) => {
+    await makeLeader(world, 'us');
+    expect(await reportOf(world, 'us')).toEqual([]);
   });
   expect(await reportOf(world, 'us')).toEqual(['applied-discarded']);
   await rebuild(world, 'us');
@@ -321,17 +326,8 @@ it('reports an applied strong write that it had checked before the other branch 
 });
 
 it('reports no fork if regions have only discarded writes of the winning branch, but a verification finds it', async () => {
-  const world = await started(withSeats);
-  await book(world, 'us', 1);
-  await fork(world, {
-    async lost() {
-      await makeLeader(world, 'us');
-      await book(world, 'us', 10);
-      // Each epoch of the next membership is above those of the other branch.
-      await changeVoters(world);
-    },
-    second: () => makeLeader(world, 'ap'),
-  });
+  // Each epoch of the next membership is above those of the other branch.
+  const world = await forkedAtStrongWrite(changeVoters);
   for (const region of regions) expect(await reportOf(world, region)).toEqual([]);
   expect(regions.map((region) => world.databases.get(region)!.shard(0).discarded.size)).toEqual([0, 2, 2]);
   expect((await verifyIn(world, 'us', { isDeep: true })).found).toMatchObject({ 'us a': 'result' });
