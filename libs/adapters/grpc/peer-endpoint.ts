@@ -34,7 +34,10 @@ export interface EndpointOptions {
   /** Absent: connections without TLS. */
   readonly certificates?: TlsCertificates | undefined;
   readonly use: EndpointUse;
-  /** Gives the first connection the full time for its handshake. For a caller that makes no further attempt. */
+  /**
+   * Gives the first connection the full time for its handshake, for a caller that makes no further attempt. Default: true only for the
+   * use `process`, where no load balancer can pass another connection to another process.
+   */
   readonly isPatient?: boolean;
 }
 
@@ -83,7 +86,7 @@ export class PeerEndpoint {
   statedProtocol: ProtocolRange | undefined;
   private readonly options: EndpointOptions;
   private client: Client;
-  /** Runs from a call that finds the client without a connection. */
+  /** Started by a call that finds no connection. The client is replaced if it has none at the end of this time. */
   private handshakeTimer: NodeJS.Timeout | undefined;
   /** Clients that were replaced since the last connection. */
   private stuckClients = 0;
