@@ -79,6 +79,12 @@ x-region: &region
   image: ${ATOLL_REGION_IMAGE:-localhost/atoll-region:local}
   restart: unless-stopped
   configs: [{ source: schema, target: /etc/atoll/atoll.config.js }]
+  # The image checks only that the process lives. `up --wait` must also wait until the region accepts writes.
+  healthcheck:
+    test: [CMD, node, /app/apps/region/dist/bundle/health-check.js, /readyz]
+    interval: 2s
+    timeout: 3s
+    start_period: 60s
 
 x-region-environment: &region-environment
   ATOLL_CONFIG: /etc/atoll/atoll.config.js

@@ -70,6 +70,8 @@ it('Docker Compose runs three regions, which converge after a partition and keep
   });
 
   await run(commandsOf('Start'));
+  const readiness = [7410, 7411, 7412].map((port) => fetch(`http://127.0.0.1:${port}/readyz`));
+  expect((await Promise.all(readiness)).map(({ status }) => status)).toEqual([200, 200, 200]);
   expect(await run(commandsOf('Use'))).toMatch(/tea\W+2/);
 
   await run(commandsOf('Partition'));
