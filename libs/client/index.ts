@@ -14,10 +14,10 @@ export type { RetryableRequest } from './request-ids.js';
 export type { BatchOutcome } from './session/batch.js';
 export type { Written, WrittenValue } from './session/changes.js';
 export type { Changed, EntityApi, Restored } from './session/entities.js';
-export type { ListSnapshot, LiveList } from './session/followed-query.js';
+export type { ListSnapshot, LiveList } from './session/query/followed-query.js';
 export type { StrongInput } from './session/guard.js';
 export { serverTime } from './session/operations-of.js';
-export type { QueryPage, ValueCount } from './session/queries.js';
+export type { QueryPage, ValueCount } from './session/query/queries.js';
 export type {
   Conflict,
   ConflictPage,
@@ -37,7 +37,7 @@ export {
   type Session,
   type TransactionChange,
 } from './session/session.js';
-export type { Units } from './session/take-units.js';
+export type { Units } from './session/stock/take-units.js';
 export { ValueTaken, type UniqueApi, type UniqueOptions } from './session/unique-values.js';
-export type { ReservationOutcome } from './session/with-reservation.js';
+export type { ReservationOutcome } from './session/stock/with-reservation.js';
 export type { ConflictPlace, ConflictSide, IncompleteWrite, Problem } from '@atoll/api/types.js';

@@ -22,7 +22,7 @@ export { pagesOf, readAllConflicts } from './pages.js';
 export { backoffMillis, classifyFailure, retryCall } from './retry.js';
 export type { Failover } from './failover.js';
 export type { RegionClient } from './region-client.js';
-export { FollowedQuery, type RowFilter } from './session/followed-query.js';
+export { FollowedQuery, type RowFilter } from './session/query/followed-query.js';
 export { SessionContext, type ClientContext } from './session/session-context.js';
 export type { SharedFeeds } from './feeds/shared-feeds.js';
 export { isAboutBody } from './session/batch.js';

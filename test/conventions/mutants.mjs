@@ -509,19 +509,19 @@ export const mutants = [
   {
     rule: 'INV-12',
     name: 'an attempt to take units ignores the shortage that another attempt has announced',
-    file: 'libs/client/session/take-units.ts',
+    file: 'libs/client/session/stock/take-units.ts',
     find: ' && !announced.earlier',
     replace: '',
-    spec: 'libs/client/session/take-units.spec.ts',
+    spec: 'libs/client/session/stock/take-units.spec.ts',
     test: 'sells each unit once',
   },
   {
     rule: 'INV-12',
     name: 'an attempt to take units ignores the proposal that another attempt has stored for another item',
-    file: 'libs/client/session/take-units.ts',
+    file: 'libs/client/session/stock/take-units.ts',
     find: ', ...others]) }',
     replace: ']) }',
-    spec: 'libs/client/session/take-units.spec.ts',
+    spec: 'libs/client/session/stock/take-units.spec.ts',
     test: 'gives no sold unit back',
   },
   {

@@ -28,7 +28,7 @@ import {
   type WrittenWith,
 } from './changes.js';
 import { followChanges } from '../feeds/follow-changes.js';
-import { FollowedQuery, type LiveList } from './followed-query.js';
+import { FollowedQuery, type LiveList } from './query/followed-query.js';
 import { checkedOptions, checkText, checkConditions, markAsStrong, type Inputs } from './guard.js';
 import { readIncluding, type AnyInclude, type Include, type Included, type Includes } from './include.js';
 import {
@@ -39,7 +39,7 @@ import {
   type QueryLoop,
   type QueryOptions,
   type QueryPage,
-} from './queries.js';
+} from './query/queries.js';
 import {
   checkedPageOptions,
   readEntities,
@@ -65,7 +65,7 @@ import { relist } from '../feeds/relist.js';
 import type { WriteStep } from './request-steps.js';
 import type { FieldList, QueryArguments, Select, Selected } from './selection.js';
 import type { SessionContext } from './session-context.js';
-import { regionOfReservation } from './with-reservation.js';
+import { regionOfReservation } from './stock/with-reservation.js';
 
 type ChangeOptions<E, B = Basis> = Conditions<B> & WaitOptions & Note & Restoring & Annotated<EventInput<E>>;
 type CreateOptions<E> = Partial<Inputs> & WaitOptions & Note & Annotated<EventInput<E>>;

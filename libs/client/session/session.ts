@@ -11,14 +11,14 @@ import {
 import { Entities, type EntityApi, type GuardedEntityApi } from './entities.js';
 import type { Inputs } from './guard.js';
 import { SessionContext, type ClientContext, type SessionOptions } from './session-context.js';
-import { takeUnits, type Units } from './take-units.js';
+import { takeUnits, type Units } from './stock/take-units.js';
 import { UniqueValues, type UniqueApi, type UniqueOptions } from './unique-values.js';
 import {
   withReservation,
   type ReservationOutcome,
   type ReservationSteps,
   type ReservedUnits,
-} from './with-reservation.js';
+} from './stock/with-reservation.js';
 
 type EntitiesOf<S> = S extends Atoll<infer E> ? E : never;
 type NamesOf<S> = keyof EntitiesOf<S> & string;

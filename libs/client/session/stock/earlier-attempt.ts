@@ -2,8 +2,8 @@
 import type { WriteStatus } from '@atoll/api/types.js';
 import { messageOf } from '@atoll/core/errors.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
-import { AtollError } from '../errors.js';
-import type { Failover } from '../failover.js';
+import { AtollError } from '../../errors.js';
+import type { Failover } from '../../failover.js';
 
 /** Regions reject a mutation id 24 hours after the time in it, at the earliest. The last hour is for the steps of a request. */
 const firstAttemptAgeMillisMax = 23 * 3_600_000;

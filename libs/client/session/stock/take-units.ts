@@ -1,8 +1,8 @@
 import type { WriteResult, WriteStatus } from '@atoll/api/types.js';
 import { messageOf } from '@atoll/core/errors.js';
-import { AtollError, invalidRequest, RequestRejected } from '../errors.js';
-import { digestOf } from '../request-ids.js';
-import { checkedOptions } from './guard.js';
+import { AtollError, invalidRequest, RequestRejected } from '../../errors.js';
+import { digestOf } from '../../request-ids.js';
+import { checkedOptions } from '../guard.js';
 import {
   checkKeyAge,
   checkPurpose,
@@ -12,7 +12,7 @@ import {
   noteOf,
   otherUnits,
 } from './earlier-attempt.js';
-import type { SessionContext } from './session-context.js';
+import type { SessionContext } from '../session-context.js';
 
 /** Units of a bounded counter, for example of a stock item. */
 export interface Units {

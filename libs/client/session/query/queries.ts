@@ -2,10 +2,10 @@ import { pageSizeDefault, pageSizeMax } from '@atoll/api/limits.js';
 import type * as api from '@atoll/api/types.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { EntityFilter } from '@atoll/schema';
-import { AtollError, invalidRequest } from '../errors.js';
-import type { CallOptions } from '../api-call.js';
-import type { RegionClient } from '../region-client.js';
-import { checkedOptions } from './guard.js';
+import { AtollError, invalidRequest } from '../../errors.js';
+import type { CallOptions } from '../../api-call.js';
+import type { RegionClient } from '../../region-client.js';
+import { checkedOptions } from '../guard.js';
 import { keysInAnyShape } from './may-match.js';
 import { MergedPages, partsOf, scanBudget, type Send } from './merged-pages.js';
 import {
@@ -16,8 +16,8 @@ import {
   type Found,
   type PageOptions,
   type ReadOptions,
-} from './reads.js';
-import type { SessionContext } from './session-context.js';
+} from '../reads.js';
+import type { SessionContext } from '../session-context.js';
 
 export interface QueryOptions<E, Counts extends boolean = boolean>
   extends ReadOptions<Exclude<Consistency, 'strong'>>, Pick<PageOptions, 'after'> {

@@ -1,15 +1,15 @@
 import { isDeepStrictEqual } from 'node:util';
 import { pageBytesMax, pageSizeDefault, pageSizeMax } from '@atoll/api/limits.js';
 import type * as api from '@atoll/api/types.js';
-import { sleep, type Clock } from '../clock.js';
-import { AtollError } from '../errors.js';
-import type { CallOptions } from '../api-call.js';
-import type { RegionClient } from '../region-client.js';
+import { sleep, type Clock } from '../../clock.js';
+import { AtollError } from '../../errors.js';
+import type { CallOptions } from '../../api-call.js';
+import type { RegionClient } from '../../region-client.js';
 import { mayMatch } from './may-match.js';
 import { entitiesOf, sendQuery, type AnySelection } from './queries.js';
-import type { EntityPage, Source } from './reads.js';
-import { SessionContext } from './session-context.js';
-import type { FeedListener } from '../feeds/shared-feeds.js';
+import type { EntityPage, Source } from '../reads.js';
+import { SessionContext } from '../session-context.js';
+import type { FeedListener } from '../../feeds/shared-feeds.js';
 
 /** The result of a query at one moment. */
 export interface ListSnapshot<E> extends Source {

@@ -1,9 +1,9 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import type { EntityRef, FieldOperation } from '@atoll/api/types.js';
-import { combineRegions } from '../connect-atoll.js';
-import { NoResponse, RequestRejected, type AtollError } from '../errors.js';
-import type { RegionClient } from '../region-client.js';
+import { combineRegions } from '../../connect-atoll.js';
+import { NoResponse, RequestRejected, type AtollError } from '../../errors.js';
+import type { RegionClient } from '../../region-client.js';
 
 const regions = ['us', 'eu'] as const;
 type Region = (typeof regions)[number];

@@ -1,9 +1,9 @@
 import type { FieldOperation, WriteResult } from '@atoll/api/types.js';
 import { parseDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
-import { AtollError, invalidRequest } from '../errors.js';
-import { digestOf } from '../request-ids.js';
-import { checkedOptions } from './guard.js';
+import { AtollError, invalidRequest } from '../../errors.js';
+import { digestOf } from '../../request-ids.js';
+import { checkedOptions } from '../guard.js';
 import {
   checkKeyAge,
   checkPurpose,
@@ -13,7 +13,7 @@ import {
   noteOf,
   otherUnits,
 } from './earlier-attempt.js';
-import type { SessionContext } from './session-context.js';
+import type { SessionContext } from '../session-context.js';
 import { unitNames, type Units } from './take-units.js';
 
 export interface ReservedUnits extends Units {
