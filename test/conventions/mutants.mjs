@@ -1067,6 +1067,15 @@ export const mutants = [
     test: 'that two regions executed in the opposite order',
   },
   {
+    rule: '§5',
+    name: 'a write that crosswise writes have replaced returns',
+    file: 'libs/core/crdt/writes.ts',
+    find: 'sawOnlyTwin(write, twin, other.dot)',
+    replace: 'twin !== undefined',
+    spec: 'libs/core/entity/merge-rules.spec.ts',
+    test: 'stays replaced if the writes that replaced it',
+  },
+  {
     rule: '§4',
     name: 'an increment carries no running total',
     file: 'libs/core/crdt/collections/counter.ts',

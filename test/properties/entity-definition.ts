@@ -99,7 +99,8 @@ export type Replaces<Change> = (write: DefinedChange<Change>, other: DefinedChan
  * The writes at one place that are not removed, replaced or hidden.
  *
  * Attempts of one command that wrote the place are twins. A write is hidden if a twin is gone, unless it is crosswise with another
- * write. The other write has lost a twin too, is not hidden, and had seen the gone twin but not the first write.
+ * write. The other write has lost a twin too, is not hidden, and had seen the gone twin but not the first write. The first write
+ * must in turn have seen only the gone twin of such a write.
  */
 export function survivingWrites<Change>(
   writes: readonly DefinedChange<Change>[],
@@ -117,11 +118,12 @@ export function survivingWrites<Change>(
     );
   const bereft = left.filter((write) => goneTwinsOf(write).length > 0);
   const hidden = new Set<Position>();
+  const sawOnly = (write: Position, twin: Position, other: Position): boolean =>
+    !hidden.has(write) && !hidden.has(other) && isAfter(write, twin) && !isAfter(write, other);
   const mustHide = (write: Position): boolean =>
     !hidden.has(write) &&
-    goneTwinsOf(write).some(
-      (twin) => !bereft.some((other) => !hidden.has(other) && isAfter(other, twin) && !isAfter(other, write)),
-    );
+    (goneTwinsOf(write).some((twin) => !bereft.some((other) => sawOnly(other, twin, write))) ||
+      !bereft.some((other) => goneTwinsOf(other).some((twin) => sawOnly(write, twin, other))));
   for (let next = bereft.find(mustHide); next; next = bereft.find(mustHide)) hidden.add(next);
   return left.filter((write) => !hidden.has(write));
 }

@@ -185,16 +185,17 @@ function withoutReplaced(attempts: readonly Attempt[]): readonly Attempt[] {
   let crosswise = left.filter((write) => goneTwinsOf(write).length > 0 && !does(write.step, 'contribute'));
   for (let before: readonly Attempt[] = []; before.length !== crosswise.length;) {
     before = crosswise;
-    crosswise = before.filter((write) =>
-      goneTwinsOf(write).every((twin) =>
-        before.some(
-          ({ event: { context } }) =>
-            includesEvent(context, twin.event) && !includesEvent(context, write.event),
-        ),
-      ),
+    crosswise = before.filter(
+      (write) =>
+        goneTwinsOf(write).every((twin) => before.some((other) => sawOnly(other, twin, write))) &&
+        before.some((other) => goneTwinsOf(other).some((twin) => sawOnly(write, twin, other))),
     );
   }
   return left.filter((write) => goneTwinsOf(write).length === 0 || crosswise.includes(write));
+}
+
+function sawOnly({ event: { context } }: Attempt, seen: Attempt, unseen: Attempt): boolean {
+  return includesEvent(context, seen.event) && !includesEvent(context, unseen.event);
 }
 
 function replaces({ step, event: { context, observed = context } }: Attempt, write: Attempt): boolean {

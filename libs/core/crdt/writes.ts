@@ -85,11 +85,14 @@ export function withoutHidden<One extends Write>(writes: readonly One[]): readon
     twins?.dots.filter((twin) => !isStored(twin)) ?? [];
   const stale = writes.filter((write) => goneTwinsOf(write).length > 0);
   // us executed A and then B, and eu B and then A. The two writes that are left have replaced each other's twins: they are concurrent.
+  // A third write whose twin they have replaced stays hidden, because it has replaced no twin itself.
   let crosswise: readonly One[] = stale;
   for (let before: readonly One[] = []; before.length !== crosswise.length;) {
     before = crosswise;
-    crosswise = before.filter((write) =>
-      goneTwinsOf(write).every((twin) => before.some((other) => sawOnlyTwin(other, twin, write.dot))),
+    crosswise = before.filter(
+      (write) =>
+        goneTwinsOf(write).every((twin) => before.some((other) => sawOnlyTwin(other, twin, write.dot))) &&
+        before.some((other) => goneTwinsOf(other).some((twin) => sawOnlyTwin(write, twin, other.dot))),
     );
   }
   const hidden = new Set(stale);

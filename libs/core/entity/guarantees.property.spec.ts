@@ -96,6 +96,10 @@ const isSameCommand = (a: Event, b: Event): boolean => a.mutation.id === b.mutat
 const isAfter = (b: Change, a: Change, seen = b.event.context): boolean =>
   a.event === b.event ? b.index > a.index : includes(seen, a.event.dot);
 
+/** Whether an event has recorded a conflict in which one of the attempts lost. */
+const recordsAsLost = ({ met = [] }: Event, attempts: readonly Change[]): boolean =>
+  met.some(({ lost }) => lost.some((dot) => attempts.some(({ event }) => sameDot(event.dot, dot))));
+
 /** The facts of a history, and what the entity shows after it. */
 function outcomeOf(type: EntityType, events: readonly Event[]) {
   const { code } = type.fields.get('it')?.policy as AnyPolicy;
@@ -213,7 +217,8 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
           if (!counts(write.event)) {
             // A write that has seen the conflict has ended it.
             const isMet = writes.some(
-              ({ event }) => counts(event) && includes(event.context, write.event.dot),
+              ({ event }) =>
+                counts(event) && (includes(event.context, write.event.dot) || recordsAsLost(event, twins)),
             );
             expect(isMet || twins.some(({ event }) => counts(event)) || isInConflict(write)).toBe(true);
           } else if (write.op === 'add')

@@ -25,7 +25,7 @@ const raise = (value: number): Operation => ({ op: 'raise', value });
 const atTea = (then: Operation): Operation => ({ op: 'at', key: 'tea', then });
 const removeTea: Operation = { op: 'remove', key: 'tea' };
 const like: Operation = { field: 'likes', ...increment(1) };
-const [a, b] = [{ as: 'a' }, { as: 'b' }];
+const [a, b, c] = [{ as: 'a' }, { as: 'b' }, { as: 'c' }];
 
 const post = (): Scenario => new Scenario(entityTypeOf({ it: lastWriterWins(), likes: counter() }));
 
@@ -70,6 +70,33 @@ describe('a write that was retried in another region', () => {
       .thenEverywhere('A')
       .thenConflicts('it: kept eu:2, lost eu:1')
       .thenSameBytes();
+  });
+
+  it('stays replaced if the writes that replaced it were executed in opposite orders', () => {
+    scenario(lastWriterWins())
+      .write('us', set('old'), c)
+      .write('us', set('A'), a)
+      .write('us', set('B'), b)
+      .write('eu', set('B'), b)
+      .write('eu', set('A'), a)
+      .write('ap', set('old'), c)
+      .heal()
+      .thenEverywhere('A')
+      .thenConflicts('it: kept eu:2, lost eu:1')
+      .thenSameBytes();
+  });
+
+  it('has one conflict with a delete, which a write after either attempt records and ends', () => {
+    scenario(counter(), 'delete-wins')
+      .write('us', increment(2), a)
+      .write('eu', increment(2), a)
+      .delete('ap')
+      .send('us', 'ap')
+      .write('ap', increment(4))
+      .thenMet('ap', '*: kept ap:1, lost us:1')
+      .heal()
+      .thenEverywhere(4)
+      .thenConflicts();
   });
 
   it('is not hidden by an attempt that lost against a delete', () => {
@@ -244,6 +271,20 @@ describe('the limits of merging without the log', () => {
       addFirst(deleteFirst(scenario(addWinsSet(), onDelete))),
     ])
       regions.heal().thenEverywhere(value).thenConflicts().thenSameBytes();
+  });
+
+  it('a retried write between two crosswise writes is concurrent with both', () => {
+    scenario(multiValue())
+      .write('us', set('A'), a)
+      .send('us', 'ap')
+      .write('ap', set('between'), c)
+      .write('us', set('between'), c)
+      .write('us', set('B'), b)
+      .write('eu', set('B'), b)
+      .write('eu', set('A'), a)
+      .heal()
+      .thenEverywhere({ siblings: ['A', 'B', 'between'] })
+      .thenSameBytes();
   });
 
   it('delete-wins: a write is lost, with a conflict, if each attempt had seen only one of two deletes', () => {

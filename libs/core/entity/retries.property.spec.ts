@@ -55,6 +55,24 @@ function withoutEarlierAttempt(events: readonly Event[], attempt: Event): readon
   return isEarlier && hasSeenLess ? known : undefined;
 }
 
+/**
+ * Whether an attempt has seen a command that retries have put both before and after another one. The attempt can then be
+ * concurrent with both, which is one of the limits in merge-rules.spec.ts.
+ */
+function followsCrosswiseCommand(events: readonly Event[], attempt: Event): boolean {
+  const commandsSeenBy = (some: readonly Event[]): readonly string[] =>
+    events
+      .filter(({ dot }) => some.some(({ context }) => includes(context, dot)))
+      .map(({ mutation }) => mutation.id);
+  const commandsBefore = (id: string): readonly string[] =>
+    commandsSeenBy(events.filter(({ mutation }) => mutation.id === id));
+  return commandsSeenBy([attempt]).some((id) => {
+    const earlier = new Set(commandsBefore(id));
+    for (const one of earlier) for (const other of commandsBefore(one)) earlier.add(other);
+    return earlier.has(id);
+  });
+}
+
 const typeWith = (name: string, policy: AnyPolicy, onDelete: EntityType['onDelete']): EntityType => ({
   name: 'law',
   schemaVersion: 1,
@@ -82,7 +100,7 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
           const events = playHistory(type, steps);
           for (const attempt of events) {
             const known = withoutEarlierAttempt(events, attempt);
-            if (known === undefined) continue;
+            if (known === undefined || followsCrosswiseCommand(events, attempt)) continue;
             met.lateAttempts += 1;
             const before = entityValue(type, replayLog(type, known));
             expect(entityValue(type, replayLog(type, [...known, attempt]))).toEqual(before);
