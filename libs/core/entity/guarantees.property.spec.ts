@@ -215,7 +215,7 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
           if (twins.some(isGone)) continue;
           const [shown, values] = [shownAt(write), twins.map(({ value }) => value)];
           if (!counts(write.event)) {
-            // A write that has seen the conflict has ended it.
+            // A later write ends the conflict if it has seen this attempt, or has recorded another attempt as lost.
             const isMet = writes.some(
               ({ event }) =>
                 counts(event) && (includes(event.context, write.event.dot) || recordsAsLost(event, twins)),

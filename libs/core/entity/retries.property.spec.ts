@@ -56,8 +56,8 @@ function withoutEarlierAttempt(events: readonly Event[], attempt: Event): readon
 }
 
 /**
- * Whether an attempt has seen a command that retries have put both before and after another one. The attempt can then be
- * concurrent with both, which is one of the limits in merge-rules.spec.ts.
+ * True if the attempt has seen a command in a cycle: us executed A and then B, and eu executed B and then A.
+ * Such an attempt can be concurrent with A and B. merge-rules.spec.ts tests this limit.
  */
 function followsCrosswiseCommand(events: readonly Event[], attempt: Event): boolean {
   const commandsSeenBy = (some: readonly Event[]): readonly string[] =>
