@@ -146,7 +146,10 @@ export interface Increment {
   readonly by: number;
 }
 
-/** A counter without bounds. A retried increment takes effect once. For stock and quotas, use `boundedCounter`. */
+/**
+ * A counter without bounds. Count with `increment`: concurrent increments add up, and a retried one takes effect once. If two regions set
+ * it to different numbers, the later number wins, with a conflict. For stock and quotas, use `boundedCounter`.
+ */
 export function counter(): FieldSchema<
   number,
   Increment,

@@ -243,13 +243,13 @@ describe('an object as a write', () => {
       /needs the read/,
     );
 
-    await card.update('whole', { labels: { add: ['d'] }, votes: { increment: 1 } });
+    await card.update('whole', { labels: { add: ['d'] }, lines: { at: { cup: { increment: 1 } } } });
     await card.update('whole', { ...whole, rank: 1 }, { basedOn });
     const ifUnchanged = await card.read('whole');
     expect(ifUnchanged.value).toMatchObject({
       labels: ['b', 'c', 'd'],
-      votes: 1,
-      lines: { tea: 1, jar: 0 },
+      votes: 0,
+      lines: { tea: 1, jar: 0, cup: 1 },
       body: 'new',
       rank: 1,
     });

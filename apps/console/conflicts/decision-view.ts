@@ -124,13 +124,13 @@ export class DecisionView {
 
   private choicesAfterDelete({ conflict, entity }: Loaded): readonly Choice[] {
     const deletion = conflict.sides.find(({ kind }) => kind === 'delete');
-    const [edit, ...otherEdits] = conflict.sides.filter(({ kind }) => kind === 'update');
+    const edit = conflict.sides.find(({ kind }) => kind === 'update');
     if (deletion === undefined || edit === undefined) return [];
     const restoring = (side: ConflictSide): Restoration => restoreSide(this.type, conflict, side, entity);
     const isOpen = this.decided.value === undefined;
     const remnant = formatSet(entity.value ?? {});
-    const edited = otherEdits.length === 0 ? edit.value : undefined;
-    const whole = edited ? formatSet(edited) : 'the edits and what was deleted';
+    const edited = edit.kept ? conflict.withoutDelete : edit.value;
+    const whole = edited ? formatSet(edited) : remnant;
     const choices: Choice[] = [
       { text: 'deleted', action: 'Delete it', restoration: restoring(deletion), side: deletion },
       {
@@ -140,7 +140,7 @@ export class DecisionView {
         side: edit,
       },
     ];
-    if ((edited ?? conflict.removed) && whole !== remnant)
+    if (whole !== remnant)
       choices.push({
         text: whole,
         action: 'Bring back what was deleted',

@@ -92,6 +92,10 @@ const conflict = z
       description:
         'Only for an open conflict at `*`, if the query names the entity: the value that the delete removed. Null if that is unknown, or if the entity was written again after the delete',
     }),
+    withoutDelete: z.record(z.string(), json).nullable().optional().meta({
+      description:
+        'Only where `removed` is present: the value that the kept edits give without the delete. Null if that is unknown, or if no edit was kept',
+    }),
   })
   .meta({ id: 'Conflict', description: 'Concurrent writes at one place of an entity' });
 

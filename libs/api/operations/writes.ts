@@ -46,7 +46,7 @@ const missingField =
 const fieldOperation = z.looseObject({ field: text(256, missingField).min(1), op: text(64).min(1) }).meta({
   id: 'Operation',
   description:
-    'One operation on one field: `{ field, op, … }`; the merge policy of the field defines `op` and its arguments. Registers: `set` value, `serverTime`. Counters: `increment` by. Sets: `add`, `remove` element. Flag: `enable`, `disable`. Max, min: `raise`, `lower` value. Ordered status: `advance` to. Map: `at` key then `{ op, … }`, `remove` key. Text: `splice` index, delete, insert; `update` update (base64). `set` also writes the whole value of the other built-in policies, except bounded counters. `clear` removes what the release does not declare: the field, or properties in its value.',
+    'One operation on one field: `{ field, op, … }`; the merge policy of the field defines `op` and its arguments. Registers: `set` value, `serverTime`. Counters: `increment` by. Only a `counter`: `reset` to, and optionally from, the value that was read. Sets: `add`, `remove` element. Flag: `enable`, `disable`. Max, min: `raise`, `lower` value. Ordered status: `advance` to. Map: `at` key then `{ op, … }`, `remove` key. Text: `splice` index, delete, insert; `update` update (base64). `set` also writes the whole value of the other built-in policies, except bounded counters. `clear` removes what the release does not declare: the field, or properties in its value.',
   example: { field: 'lines', op: 'at', key: 'sku-1', then: { op: 'increment', by: 2 } },
 });
 

@@ -36,7 +36,12 @@ function side(region: string, own: Partial<ConflictSide> = {}): ConflictSide {
 }
 
 /** Restores the first of the edits that were concurrent with a delete. */
-function restore(edits: readonly ConflictSide[], removed: Conflict['removed'], value: JsonObject | null) {
+function restore(
+  edits: readonly ConflictSide[],
+  removed: Conflict['removed'],
+  value: JsonObject | null,
+  withoutDelete: JsonObject | null = null,
+) {
   const { kept } = edits[0]!;
   const conflict: Conflict = {
     type: 'doc',
@@ -49,20 +54,24 @@ function restore(edits: readonly ConflictSide[], removed: Conflict['removed'], v
     metBy: null,
     version: 'v',
     removed,
+    withoutDelete,
   };
   return restoreSide(type, conflict, edits[0]!, { value, version: 'v' });
 }
 
 const tea = (by: number) => ({ field: 'lines', op: 'at', key: 'tea', then: { op: 'increment', by } });
 
-it('adds what a delete removed to the edits of several regions, and replaces none of them', () => {
-  const removed = { title: 'old', owner: 'Ada', lines: { tea: 5 }, body: 'old', slot: { siblings: [1, 2] } };
-  const edits = [side('eu', { value: { ...removed, lines: { tea: 6 } } }), side('ap')];
+it('gives the edits of several regions the value that they have without the delete', () => {
+  const present = { title: 'ap', owner: 'none', lines: { tea: 3, jam: 2 } };
+  const withoutDelete = { title: 'ap', owner: 'Ada', lines: { tea: 8, jam: 2 }, slot: { siblings: [1, 2] } };
   expect(
-    restore(edits, removed, { title: 'ap', owner: 'none', lines: { tea: 3 }, body: 'ap' }),
+    restore([side('eu'), side('ap')], { lines: { tea: 5, jam: 5 } }, present, withoutDelete),
   ).toMatchObject({
-    operations: [{ field: 'owner', op: 'set', value: 'Ada' }, tea(5)],
-    left: [{ field: 'body' }, { field: 'slot' }],
+    operations: [
+      { field: 'owner', op: 'set', value: 'Ada' },
+      { key: 'tea', then: { op: 'reset', from: 3, to: 8 } },
+    ],
+    left: [{ field: 'slot' }],
   });
 });
 

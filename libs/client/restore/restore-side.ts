@@ -7,16 +7,13 @@ import type {
 } from '@atoll/api/types.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { propertyOf, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
-import { atEachKey } from '@atoll/core/policies/collections.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import {
-  isRegister,
   operationIn,
   type Operation,
   type PolicyDefinition,
-  type Step,
-  type StepsBetween,
 } from '@atoll/core/policies/policy-definition.js';
+import { atKeys, innermost, valueAt } from '@atoll/core/policies/resolve-operation.js';
 import { stepsBetween, type LeftField } from '@atoll/core/policies/steps-between.js';
 import { UnreachableValue } from '@atoll/core/policies/unreachable-value.js';
 
@@ -34,8 +31,8 @@ interface Write extends Plan {
   /** If present, use it instead of a new id. The same restore by the same caller is then a retry. */
   readonly mutationId?: string;
   /**
-   * If present, send the write only to this region. It has increments or text, which would add up with those of a concurrent
-   * restore. `If-Match` prevents that only within one region.
+   * If present, send the write only to this region. It writes a counter or a text, which a concurrent restore could replace or
+   * double. `If-Match` prevents that only within one region.
    */
   readonly region?: string;
 }
@@ -64,6 +61,8 @@ export function restoreSide(
     return { kind: 'delete', operations: [], left: [] };
   }
   if (isOpen && conflict.field === '*') return restoreEntity(type, conflict, side, present);
+  const reset = conflict.field === '*' ? undefined : restoreCounter(type, conflict, side, present);
+  if (reset) return { kind: 'update', operations: [reset], left: [] };
   // The write that met a past conflict may have brought the increment back.
   return updateOf(type, conflict, writeAgain(type, side, present.value === null));
 }
@@ -99,6 +98,40 @@ export function fieldsOfPastRestore(
   if (metBy === null || kind === 'delete' || value === null) return undefined;
   const fields = [...new Set(operations.map((operation) => operation.field))];
   return fields.every((name) => Object.hasOwn(value, name)) ? fields : undefined;
+}
+
+/**
+ * Sets a counter to the number that a side gave it. If that side is the present base, the counter keeps its value, with the later
+ * increments. Increments do not change a conflict, so the reset has its own condition.
+ *
+ * @returns `undefined` if the side has set no counter
+ */
+function restoreCounter(
+  { fields }: EntityTypeDescription,
+  { field, path, metBy }: Conflict,
+  { changes, kept }: ConflictSide,
+  present: Present,
+): FieldOperation | undefined {
+  const definition = definitionOf(propertyOf(fields, field)?.policy);
+  const operations = changes.flatMap(({ change }) => definition.operationOf(change) ?? []);
+  if (!operations.some((operation) => isReset(definition, operation))) return undefined;
+  const written = operations.reduce<Json>(
+    (value, operation) => operationIn(definition, operation)?.preview(value, operation) ?? value,
+    definition.initial,
+  );
+  const from = valueAt(present.value, [field, ...path]) ?? 0;
+  const to = kept && metBy === null ? from : valueAt(written, path);
+  return { field, ...atKeys(path, { op: 'reset', from, to }) };
+}
+
+function isReset(definition: PolicyDefinition, operation: Operation): boolean {
+  return innermost(definition, operation).operation.op === 'reset';
+}
+
+/** Whether writing the operation twice has twice its effect. */
+function canCountTwice(definition: PolicyDefinition, operation: Operation): boolean {
+  if (!definition.addsUp || isReset(definition, operation)) return false;
+  return operationIn(definition, operation)?.onlyRemoves?.(operation) !== true;
 }
 
 /** For an edit in an open conflict with a delete. */
@@ -166,14 +199,13 @@ export function keepPresent(type: EntityTypeDescription, { value }: Present): Re
 /** @returns `undefined` if only the edit can come back */
 function planEntity(
   type: EntityTypeDescription,
-  { sides, removed }: Conflict,
+  { withoutDelete }: Conflict,
   edit: ConflictSide,
   present: Present,
 ): Plan | undefined {
-  const isOnlyEdit = sides.filter(({ kind }) => kind === 'update').length === 1;
-  const replacesNoOtherEdit = edit.kept ? isOnlyEdit : present.value === null;
-  if (replacesNoOtherEdit && edit.value) return planValue(type, present, edit.value, stepsBetween);
-  return edit.kept && removed ? planValue(type, present, removed, addValue) : undefined;
+  if (edit.kept) return withoutDelete ? planValue(type, present, withoutDelete) : undefined;
+  // The value of a lost edit would replace an entity that was created after the delete.
+  return edit.value && present.value === null ? planValue(type, present, edit.value) : undefined;
 }
 
 function writeAgain(type: EntityTypeDescription, side: ConflictSide, mayCount: boolean): Plan {
@@ -181,8 +213,8 @@ function writeAgain(type: EntityTypeDescription, side: ConflictSide, mayCount: b
   return planFields(type, changes, (definition, change) => {
     const operation = definition.operationOf(change);
     if (operation === undefined) throw new UnreachableValue('its policy cannot write this change again');
-    const counts = definition.addsUp && !operationIn(definition, operation)?.onlyRemoves?.(operation);
-    if (counts && !mayCount) throw new UnreachableValue('the increment could count twice');
+    if (!mayCount && canCountTwice(definition, operation))
+      throw new UnreachableValue('the increment could count twice');
     return [operation];
   });
 }
@@ -208,18 +240,13 @@ function planFields(
   return { operations, left };
 }
 
-/** Combines each field of an earlier value with the present one. */
-function planValue(
-  type: EntityTypeDescription,
-  present: Present,
-  earlier: JsonObject,
-  combine: StepsBetween,
-): Plan {
+/** The operations that give each field its earlier value. */
+function planValue(type: EntityTypeDescription, present: Present, earlier: JsonObject): Plan {
   return planFields(type, Object.entries(earlier), (definition, value, field) => {
     const from = writtenValue(type, field, present.value?.[field] ?? null);
     // A required field cannot be left out or cleared, so its default is written.
     const to = type.fields[field]?.required ? (value ?? from) : writtenValue(type, field, value);
-    const steps = combine(definition, from, to);
+    const steps = stepsBetween(definition, from, to);
     if (steps.length > 0 && definition.kind === 'units')
       throw new UnreachableValue('it is a bounded counter');
     if (steps.some(({ round }) => round > 0))
@@ -231,18 +258,4 @@ function planValue(
 /** Reads show the default of a register that has no value. */
 function writtenValue({ fields }: EntityTypeDescription, field: string, shown: Json): Json {
   return sameValue(shown, fields[field]?.fallback ?? null) ? null : shown;
-}
-
-/** Registers and texts keep a present value. The operations of the other policies add to it. */
-function addValue(definition: PolicyDefinition, present: Json | undefined, earlier: Json): readonly Step[] {
-  const { entry, initial, kind } = definition;
-  if (sameValue(present ?? initial, initial)) return stepsBetween(definition, present, earlier);
-  if (isRegister(definition) || earlier === null) return [];
-  if (entry)
-    return atEachKey(earlier as JsonObject, (value, key) =>
-      addValue(entry, propertyOf(present as JsonObject, key), value),
-    );
-  const steps = stepsBetween(definition, null, earlier);
-  if (steps.length > 0 && kind === 'text') throw new UnreachableValue('it has newer text');
-  return steps;
 }

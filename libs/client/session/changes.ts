@@ -248,7 +248,7 @@ export function isBasedOnSyncing({ basedOn, ifUnchanged }: AnyChange): boolean {
 }
 
 /**
- * The difference to a read that is syncing would add to the changes of the session that the read is missing.
+ * A read that is syncing can be missing increments or insertions of the session. They would later add to the new value.
  *
  * @param changes are based on such reads
  * @returns for each change, the error `not_caught_up` if it replaces a whole counter or text

@@ -97,7 +97,7 @@ export interface HistoryPage<E> extends Page {
   readonly compactedUntil: string | null;
 }
 
-export interface Conflict<E> extends Omit<api.Conflict, 'field' | 'removed'> {
+export interface Conflict<E> extends Omit<api.Conflict, 'field' | 'removed' | 'withoutDelete'> {
   /** `*` for a delete of the whole entity. */
   readonly field: FieldOf<E> | '*';
   /**
@@ -105,6 +105,8 @@ export interface Conflict<E> extends Omit<api.Conflict, 'field' | 'removed'> {
    * the entity was written again after the delete.
    */
   readonly removed?: EntityValue<E> | null;
+  /** Only beside `removed`: the value that the kept edits give without the delete. `restore` of a kept edit writes it. */
+  readonly withoutDelete?: EntityValue<E> | null;
 }
 
 export interface ConflictPage<E> extends Page, Pick<api.ConflictPage, 'skipped'> {

@@ -9,14 +9,22 @@
 import { compareDots, sameDot, type Dot } from '../clocks/dot.js';
 import type { VersionVector } from '../clocks/version-vector.js';
 import { canonicalDotOf, includesAttemptOf } from '../crdt/attempts.js';
-import { policyOf, scopeOfChange } from '../crdt/field-key.js';
+import { policyOf } from '../crdt/field-key.js';
+import type { RegisterWrite } from '../crdt/policy.js';
 import { compareUtf8 } from '../encoding/canonical-json.js';
 import { getOrPut } from '../encoding/collections.js';
 import type { EntityState } from '../entity/entity-state.js';
 import { addsSomething } from '../entity/entity-type.js';
 import { isErased } from '../entity/erasure.js';
 import { headsInConflict, type Head } from '../entity/heads.js';
-import { metDotsMax, type Conflict, type Event, type Place, type TypeOptions } from '../events/event.js';
+import {
+  metDotsMax,
+  type Conflict,
+  type Event,
+  type FieldChange,
+  type Place,
+  type TypeOptions,
+} from '../events/event.js';
 
 /** The field of a conflict between a delete and an update. */
 export const everyField = '*';
@@ -128,10 +136,11 @@ export function conflictsMetBy(
 /** The places of an update that can have conflicts. No place is below another, so no part of the state is visited twice. */
 function changedPlaces(state: EntityState, { changes }: Pick<Event, 'changes'>): readonly Place[] {
   const places: Place[] = [];
-  for (const change of changes) {
-    const { fieldKey } = change;
-    if (policyOf(fieldKey).conflictsAt && state.fields.has(fieldKey))
-      places.push({ fieldKey, path: scopeOfChange(change).path });
+  for (const { fieldKey, change: json } of changes) {
+    const policy = policyOf(fieldKey);
+    if (!policy.conflictsAt || !state.fields.has(fieldKey)) continue;
+    const change: unknown = policy.readChange(json);
+    if (!policy.leavesConflictOpen?.(change)) places.push({ fieldKey, path: policy.scopeOf(change).path });
   }
   const outermost: Place[] = [];
   for (const place of places.sort(comparePlaces)) {
@@ -197,6 +206,20 @@ export function conflictWithSide(type: TypeOptions, state: EntityState, event: E
 
 export function sidesOf({ kept, lost }: Conflict): readonly Dot[] {
   return [...kept, ...lost];
+}
+
+/** The writes that a state has of the last-writer-wins register at a place. Other places have none. */
+export function registerWritesAt(
+  { fields }: EntityState,
+  { fieldKey, path }: Place,
+): readonly RegisterWrite<FieldChange>[] {
+  if (fieldKey === everyField || !fields.has(fieldKey)) return [];
+  const policy = policyOf(fieldKey);
+  const writes = policy.writesAt?.(fields.get(fieldKey), path) ?? [];
+  return writes.map((write) => ({
+    ...write,
+    change: { fieldKey, change: policy.writeChange(write.change) },
+  }));
 }
 
 /** Orders by field, with `*` first, and then by path. A place comes directly before those below it. */

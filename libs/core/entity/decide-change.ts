@@ -1,8 +1,9 @@
+import { attemptsOf } from '../crdt/attempts.js';
 import { checkValue } from '../crdt/check-value.js';
 import { assert } from '../encoding/assert.js';
 import { getOrPut } from '../encoding/collections.js';
 import type { Json, JsonObject } from '../encoding/json.js';
-import type { Dot } from '../clocks/dot.js';
+import { sameDot, type Dot } from '../clocks/dot.js';
 import type { HybridTimestamp } from '../clocks/hybrid-timestamp.js';
 import { covers, includes, type VersionVector } from '../clocks/version-vector.js';
 import { eventDataLengthMax, type DomainEvent } from '../events/annotations.js';
@@ -49,6 +50,8 @@ export interface EntityStamp {
   /** The entity's `seen`. */
   readonly context: VersionVector;
   readonly observed?: VersionVector;
+  /** Whether the client knew an event when it made the command. Default: whether `observed` has it. */
+  readonly isKnown?: (dot: Dot) => boolean;
   /** Default: `noClusterView`. */
   readonly cluster?: ClusterView;
 }
@@ -93,6 +96,7 @@ export function decideChange(
   const { operations } = plan;
   const { dot, time, cluster = noClusterView } = stamp;
   const unread = stamp.observed && findUnread(state, stamp.observed);
+  const wasRead = findReadWrites(state, command, stamp);
   const isStrong = type.consistency === 'strong';
   const decisionStamp: DecisionStamp = {
     dot,
@@ -108,6 +112,10 @@ export function decideChange(
   /** Field states after the previous operations, for later operations on the same field. */
   let newStates: Map<FieldKey, unknown> | undefined;
   const changes: FieldChange[] = [];
+  // Values that are sent back as they were read write nothing, so they must not bring back an entity that was deleted since.
+  const isSentBack =
+    command.operations.length > 0 && unread?.hasDelete === true && command.ifMatch === undefined;
+  if (operations.length === 0 && isSentBack) return { kind: 'accepted', changes, hasEffect: false };
   let hasEffect = operations.length === 0 && !exists;
   let steps = 0;
   for (const [index, { field, operation, at, isAsSent, isClearing }] of operations.entries()) {
@@ -124,6 +132,7 @@ export function decideChange(
       ...decisionStamp,
       hasObserved: command.hasObserved || isClearing === true,
       unreadEvents: unread && { ...unread, fieldState },
+      wasRead: isClearing ? undefined : wasRead,
     });
     if (decided.kind === 'rejected') {
       const detail = `Field '${name}': ${decided.detail}`;
@@ -175,6 +184,17 @@ function findUnread(
   if (covers(observed, writtenVersion(state))) return undefined;
   const isUnread = (dot: Dot): boolean => !includes(observed, dot);
   return { includes: isUnread, hasDelete: state.deletes.some(isUnread) };
+}
+
+/** Makes `wasRead` of a `DecisionStamp`. A client that knows one attempt of a retried command has read its write. */
+function findReadWrites(
+  { attempts }: EntityState,
+  { ifMatch }: EntityCommand,
+  { dot: own, observed, isKnown = observed && ((dot) => includes(observed, dot)) }: EntityStamp,
+): DecisionStamp['wasRead'] {
+  // A client that requires the present version has read all writes.
+  if (!isKnown || typeof ifMatch === 'object') return undefined;
+  return (dot) => sameDot(dot, own) || attemptsOf(dot, attempts).some(isKnown);
 }
 
 /** An operation that a policy decides. */
@@ -245,6 +265,7 @@ function planOperations(
         earlier.field.fieldKey === fieldKey ? [earlier.operation] : [],
       ),
       basis: basisOf(command),
+      exists: state.exists,
       wallMillis: time.wallMillis,
     });
     if ('code' in resolved) return reject(resolved.code, resolved.path, resolved.detail);

@@ -177,7 +177,7 @@ function attemptsOfCommands(attempts: AttemptsByDot): readonly (readonly Dot[])[
  * Version of what `encodeEntity` returns. A verification compares only regions with the same one. `decodeEntity` must
  * read all released forms: base snapshots cannot be computed again.
  */
-export const storedFormat = 8;
+export const storedFormat = 9;
 
 /** Decodes a state that this region encoded itself. Malformed data throws an `InvariantViolation`. */
 export function decodeEntity(json: Json): EntityState {
@@ -232,7 +232,7 @@ function decodeDependencies(json: Json): Dependencies {
 
 /**
  * Whether the value no longer shows any of these applied changes, because other writes or a delete replaced
- * them. Changes of counters, sets and text accumulate and are never superseded.
+ * them. Increments, and changes of sets and text, accumulate and are never superseded.
  */
 export function isSuperseded(state: EntityState, changes: readonly FieldChange[]): boolean {
   // Each comparison with a register encodes its value. Its last change has replaced the others.

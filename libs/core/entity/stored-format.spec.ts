@@ -33,7 +33,7 @@ test('the stored form of states changes only together with its version', () => {
   addStates(type, operationsOnFewFields.chain(historiesOf));
   addStates({ ...type, fields: new Map([['text', { policy: text() }]]) }, historiesOf(typing));
   expect({ storedFormat, hash: hash.digest('hex').slice(0, 16) }, advice).toEqual({
-    storedFormat: 8,
+    storedFormat: 9,
     hash: 'a0586853616b4ccf',
   });
 });

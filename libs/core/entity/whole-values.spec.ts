@@ -64,13 +64,13 @@ describe('a whole value that one request writes in two partitioned regions', () 
     regions.heal().thenEverywhere([]).thenConflicts('it/"a": kept eu:1 us:1, lost eu:2');
   });
 
-  it('counts the increment of an attempt if the other attempt had nothing to add', () => {
+  it('stays in a counter if one attempt had nothing to write', () => {
     const regions = replace(scenario(counter()), 'eu', 2);
     replace(regions, 'us', 2, 'retried');
-    replace(regions, 'eu', 2, 'retried').heal().thenEverywhere(4);
+    replace(regions, 'eu', 2, 'retried').heal().thenEverywhere(2);
   });
 
-  it('removes the keys that either attempt removed, and adds up only the latest attempt', () => {
+  it('removes the keys that either attempt removed, and sets a counter once', () => {
     const regions = replace(scenario(addWinsMap(counter())), 'us', { cup: 1 });
     replace(regions, 'eu', { tea: 1 });
     replace(regions, 'us', { tea: 2 }, 'retried');
@@ -88,7 +88,7 @@ describe('a whole value that one request writes in two partitioned regions', () 
   it.each([
     ['an add-wins set', addWinsSet(), [['a'], [], ['a', 'b'], ['b']]],
     ['a remove-wins set', removeWinsSet(), [['a'], [], ['a', 'b'], ['b']]],
-    ['a map of counters', addWinsMap(counter()), [{ a: 1 }, {}, { a: 3 }, { a: 2 }]],
+    ['a map of counters', addWinsMap(counter()), [{ a: 1 }, {}, { a: 3 }, { a: 3 }]],
     ['a map of texts', addWinsMap(text()), [{ a: 'x' }, {}, { a: 'xy' }, { a: 'y' }]],
     ['a flag', flag({ concurrent: 'disable-wins' }), [true, false, true, false]],
   ])('is the same from a checkpoint of %s, if the retry has another value', (_, policy, values) => {
@@ -138,9 +138,9 @@ describe('two whole values that two partitioned regions write in opposite orders
 
   // An attempt that finds the wanted value changes nothing, so it is no twin of the attempt that added something.
   it.each<[string, AnyPolicy, Json, Json, Json, Json[]]>([
-    ['equal counters', counter(), 1, 5, 5, [9]],
-    ['different counters', counter(), 1, 5, 7, [5, 1, 1, 1, 1, 7]],
-    ['equal maps of counters', addWinsMap(counter()), { cup: 1 }, { tea: 2 }, { tea: 2 }, [{ tea: 4 }]],
+    ['equal counters', counter(), 1, 5, 5, [5]],
+    ['different counters', counter(), 1, 5, 7, [5, 5, 7, 5, 7, 7]],
+    ['equal maps of counters', addWinsMap(counter()), { cup: 1 }, { tea: 2 }, { tea: 2 }, [{ tea: 2 }]],
     ['equal texts', text(), 'Dear Bob', 'Dear Ada', 'Dear Ada', ['Dear AdaAda']],
     ['different texts', text(), 'Dear Bob', 'Dear Ada', 'Dear Eve', ['Dear ']],
     ['equal maps of texts', addWinsMap(text()), {}, { a: 'tea' }, { a: 'tea' }, [{ a: 'teatea' }]],

@@ -180,7 +180,7 @@ function mapDetails(entry: PolicyDefinition): PolicyDetails {
 }
 
 /** The steps of all entries, as steps of their map. @throws UnreachableValue that names the key */
-export function atEachKey(
+function atEachKey(
   entries: JsonObject,
   stepsOf: (value: Json, key: string) => readonly Step[],
 ): readonly Step[] {

@@ -18,11 +18,16 @@ export const counters = {
 
 export const counterPreviews: Record<keyof typeof counters, DefinePreview> = {
   counter: counterPreview,
-  'grow-only-counter': counterPreview,
+  'grow-only-counter': incrementsPreview,
   'bounded-counter': boundedCounterPreview,
 };
 
 function counterPreview(): PolicyPreview {
+  const preview = incrementsPreview();
+  return { ...preview, operations: { ...preview.operations, reset: { preview: (_present, { to }) => to } } };
+}
+
+function incrementsPreview(): PolicyPreview {
   return {
     kind: 'scalar',
     initial: 0,
@@ -35,7 +40,7 @@ function counterPreview(): PolicyPreview {
   };
 }
 
-function counterDetails(): PolicyDetails {
+function growOnlyCounterDetails(): PolicyDetails {
   return {
     summary: 'Changes add up',
     forms: { increment: { label: 'Add', argument: 'by' } },
@@ -43,20 +48,26 @@ function counterDetails(): PolicyDetails {
     column: 'bigint',
     index: { by: 'value', orderBy: 'value' },
     addsUp: true,
-    difference: (from, to) => incrementSteps(from as number, wholeNumber(to)),
+    difference(from, to) {
+      const by = wholeNumber(to) - (from as number);
+      if (by < 0) throw onlyMoves('grows', from);
+      return [step({ op: 'increment', by })];
+    },
     touch: () => ({ op: 'increment', by: 0 }),
     sample: () => 0,
     operationOf: fromArgument('increment', 'by'),
   };
 }
 
-function growOnlyCounterDetails(): PolicyDetails {
+function counterDetails(): PolicyDetails {
   return {
-    ...counterDetails(),
+    ...growOnlyCounterDetails(),
+    writesInitial: true,
     difference(from, to) {
-      if (wholeNumber(to) < (from as number)) throw onlyMoves('grows', from);
-      return incrementSteps(from as number, to as number);
+      checkExact(from);
+      return [step({ op: 'reset', from, to: wholeNumber(to) })];
     },
+    operationOf: (change) => fromArgument('increment', 'by')(change) ?? fromArgument('reset', 'to')(change),
   };
 }
 
@@ -65,12 +76,6 @@ function checkExact(present: Json): void {
   throw new UnreachableValue(
     'its value is beyond ±(2^53−1), and may be rounded; change it with an operation',
   );
-}
-
-function incrementSteps(from: number, to: number): readonly Step[] {
-  checkExact(from);
-  const increments = Number.isSafeInteger(to - from) ? [to - from] : [-from, to];
-  return increments.map((by) => step({ op: 'increment', by }));
 }
 
 function boundedCounterPreview(description: JsonObject): PolicyPreview {

@@ -31,11 +31,13 @@ export interface PolicyDetails {
   readonly column: ColumnType | 'from-value-schema';
   /** How an index can use the field. */
   readonly index: { readonly by?: KeyShape; readonly orderBy?: KeyShape };
-  /** True if two equal writes have twice the effect of one. */
+  /** True if two equal operations can have twice the effect of one. */
   readonly addsUp: boolean;
+  /** True if a new field writes even its initial value, so that it conflicts with another first value. */
+  readonly writesInitial?: true;
 
   /**
-   * The steps between two different values. Call it through `stepsBetween`.
+   * The steps between two values, which differ unless the policy `writesInitial`. Call it through `stepsBetween`.
    *
    * @param to any JSON, for example from an import
    * @throws UnreachableValue

@@ -21,6 +21,8 @@ export interface ResolutionContext {
   readonly earlier: readonly Operation[];
   /** What the command requires of the entity: that it does not exist, that it has a version, or that its texts are unchanged. */
   readonly basis: 'absent' | 'version' | 'observed' | 'none';
+  /** Whether the entity exists before the command. */
+  readonly exists: boolean;
   readonly wallMillis: number;
 }
 
@@ -51,9 +53,7 @@ export function resolveOperation(
   try {
     const operations = operationsFor(inner, context);
     if (operations === undefined) return { code: 'unknown_operation', path: `${path}/op`, detail: needsRead };
-    return operations.map((operation) =>
-      inner.keys.reduceRight((then, key) => ({ op: 'at', key, then }), operation),
-    );
+    return operations.map((operation) => atKeys(inner.keys, operation));
   } catch (error) {
     if (!(error instanceof UnreachableValue)) throw error;
     return { code: 'invalid_value', path: `${path}/value`, detail: `${error.message}.` };
@@ -76,6 +76,7 @@ export function equivalentOperation(definition: PolicyDefinition, outer: Operati
     present: () => null,
     earlier: [],
     basis: 'none',
+    exists: false,
     wallMillis: 0,
   });
   return 'code' in resolved ? undefined : resolved[0];
@@ -115,8 +116,10 @@ function operationsFor(
     throw new UnreachableValue('a whole value must be the first operation at its place');
   // A difference checks only the wanted value.
   if (!isPresentKnown) stepsBetween(definition, null, from);
-  const isNewKey = from === null && keys.length > 0;
-  return inOneChange(stepsBetween(definition, isNewKey ? undefined : from, value));
+  const isAbsent = from === null || (isPresentKnown && !context.exists);
+  // The event creates the entity also without a step, but not the key of a map.
+  const mustWrite = isAbsent && (keys.length > 0 || definition.writesInitial === true);
+  return inOneChange(stepsBetween(definition, mustWrite ? undefined : from, value));
 }
 
 /** True for a flag, a status, a maximum and a minimum: the same operation leads to a value from any other. */
@@ -129,7 +132,12 @@ function inOneChange(steps: readonly Step[]): readonly Operation[] {
   return steps.map(({ operation }) => operation);
 }
 
-function innermost(
+/** The operation of nested maps that applies an operation at these keys. */
+export function atKeys(keys: readonly string[], operation: Operation): Operation {
+  return keys.reduceRight((then, key) => ({ op: 'at', key, then }), operation);
+}
+
+export function innermost(
   definition: PolicyDefinition,
   operation: Operation,
   keys: readonly string[] = [],
@@ -154,6 +162,7 @@ function overlaps({ key, then }: JsonObject, keys: readonly string[]): boolean {
   return key === keys[0] && (!isObject(then) || overlaps(then, keys.slice(1)));
 }
 
-function valueAt(value: Json, keys: readonly string[]): Json {
+/** The value at these keys of nested maps; `null` if a key is missing. */
+export function valueAt(value: Json, keys: readonly string[]): Json {
   return keys.reduce((outer, key) => propertyOf(outer as JsonObject | null, key) ?? null, value);
 }

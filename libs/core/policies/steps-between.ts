@@ -24,7 +24,8 @@ export function stepsBetween(
   wanted: Json,
 ): readonly Step[] {
   const [from, to] = [present ?? definition.initial, wanted ?? definition.initial];
-  const steps = sameValue(from, to) ? [] : definition.difference(from, to, stepsBetween);
+  const isFirstValue = present === undefined && definition.writesInitial === true;
+  const steps = sameValue(from, to) && !isFirstValue ? [] : definition.difference(from, to, stepsBetween);
   if (steps.length > 0 || present !== undefined) return steps;
   const creating = creationOf(definition);
   if (creating.length === 0) throw new UnreachableValue(cannotCreate);

@@ -1,7 +1,7 @@
-import type { Dot } from '../clocks/dot.js';
+import { sameDot, type Dot } from '../clocks/dot.js';
 import { emptyVector, includes } from '../clocks/version-vector.js';
-import { openConflicts, sidesOf } from '../conflicts/conflicts.js';
-import { attemptsOf } from '../crdt/attempts.js';
+import { openConflicts, registerWritesAt, sidesOf } from '../conflicts/conflicts.js';
+import { attemptsOf, canonicalDotOf } from '../crdt/attempts.js';
 import { policyOf } from '../crdt/field-key.js';
 import { storedNumber, storedObject } from '../crdt/state-codec.js';
 import type { Json, JsonObject } from '../encoding/json.js';
@@ -52,4 +52,17 @@ export function keptEvents(
   const erased = present.erased?.events ?? emptyVector;
   const sides = [...open, ...met, ...values].flatMap((dot) => attemptsOf(dot, present.attempts));
   return [...erasures, ...sides.filter((dot) => includes(state.seen, dot) && !includes(erased, dot))];
+}
+
+/**
+ * The sides of open conflicts whose events must be in the log. Compaction keeps all sides. But an unread value of a register becomes
+ * a side only through a later write, and its event may be compacted by then.
+ */
+export function requiredSides(type: TypeOptions, present: EntityState): readonly Dot[] {
+  return openConflicts(type, present).flatMap((conflict) => {
+    const unread = registerWritesAt(present, conflict)
+      .filter(({ isUnread }) => isUnread)
+      .map(({ dot }) => canonicalDotOf(dot, present.attempts));
+    return sidesOf(conflict).filter((side) => !unread.some((dot) => sameDot(dot, side)));
+  });
 }

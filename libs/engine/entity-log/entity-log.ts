@@ -18,14 +18,13 @@ import {
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
-import { openConflicts, sidesOf } from '@atoll/core/conflicts/conflicts.js';
 import { findPolicy } from '@atoll/core/crdt/field-key.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { decodeEntity, emptyEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { isErased } from '@atoll/core/entity/erasure.js';
 import { entityKey, type EntityRef, type Event, type StoredEvent } from '@atoll/core/events/event.js';
-import type { BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
+import { requiredSides, type BaseSnapshot } from '@atoll/core/retention/base-snapshot.js';
 import { canReach, outlineOf, Replay, type LogOutline } from '@atoll/core/retention/replay.js';
 import type { LoggedVersion } from '../ports/stores/entity-store.js';
 import type { ArrivalPage, EntityEventRange, EventRow, PageSize } from '../ports/stores/event-store.js';
@@ -349,7 +348,7 @@ export class EntityLog {
       if (isStored || run.range.from > seqOf(found.baseSnapshot.state.seen, run.range.actor))
         return this.faulty.report(logged, checked);
       // Compaction keeps the events of open conflicts (PROTOCOL §16), so a missing one is damage.
-      openSides ??= new Set(openConflicts(logged.type, logged.present).flatMap(sidesOf).map(dotKey));
+      openSides ??= new Set(requiredSides(logged.type, logged.present).map(dotKey));
       const dot = { actor: run.range.actor, seq: run.range.from };
       if (openSides.has(dotKey(dot))) return this.faulty.report(logged, damagedEvent(logged, dot, 'missing'));
     }

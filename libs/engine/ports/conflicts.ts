@@ -59,6 +59,8 @@ export interface ListedConflict extends Named<Place> {
    * update has seen the delete.
    */
   readonly removed?: JsonObject | undefined;
+  /** Only beside `removed`, if edits were kept: the value that these edits give without the delete. */
+  readonly withoutDelete?: JsonObject | undefined;
 }
 
 /** Ordered by type and id, and within an entity in the same way in all regions. */

@@ -5,14 +5,16 @@ import {
   everyField,
   isWithin,
   openConflicts,
+  registerWritesAt,
   sidesOf,
 } from '@atoll/core/conflicts/conflicts.js';
-import { attemptsOf, compareEvents, includesAttemptOf } from '@atoll/core/crdt/attempts.js';
+import { attemptsOf, canonicalDotOf, compareEvents, includesAttemptOf } from '@atoll/core/crdt/attempts.js';
 import { policyOf, scopeOfChange } from '@atoll/core/crdt/field-key.js';
 import type { ChangeScope } from '@atoll/core/crdt/policy.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
 import { declaredName, named, type Named } from '@atoll/core/entity/declared-fields.js';
+import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { withoutErased } from '@atoll/core/entity/erasure.js';
 import type { Conflict, Event, FieldChange, Place } from '@atoll/core/events/event.js';
 import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
@@ -89,11 +91,19 @@ export class EntityConflicts {
     for await (const page of eventsWithMet({ log: this.context.log, entityLog }, logged, above)) {
       if (page.kind !== 'events') return yield page;
       for (const event of page.events)
-        yield* this.metBy(event, after && sameDot(after, event.dot) ? after.index + 1 : 0);
+        yield* this.metBy(
+          event,
+          after && sameDot(after, event.dot) ? after.index + 1 : 0,
+          found.baseSnapshot.state,
+        );
     }
   }
 
-  private async *metBy({ dot, met = [] }: Event, from: number): AsyncGenerator<Step | LogFault, void> {
+  private async *metBy(
+    { dot, met = [] }: Event,
+    from: number,
+    compacted: EntityState,
+  ): AsyncGenerator<Step | LogFault, void> {
     for (const [index, entry] of [...met.entries()].slice(from)) {
       const step = { kind: 'step', position: { entry: { ...dot, index } } } as const;
       if (!this.fields.has(entry.fieldKey)) {
@@ -102,7 +112,7 @@ export class EntityConflicts {
       }
       const fault = await this.readSides(entry);
       if (fault) return yield fault;
-      const conflict = { ...this.listed(entry), metBy: dot };
+      const conflict = { ...this.listed(entry, compacted), metBy: dot };
       if (conflict.sides.length < sidesOf(entry).length) {
         // A compaction may have deleted the event meanwhile, with only some of its sides.
         const found = await this.entityLog.baseSnapshot(this.logged);
@@ -127,14 +137,15 @@ export class EntityConflicts {
     return undefined;
   }
 
-  private listed(conflict: Conflict): ListedConflict {
+  /** @param state has the values of sides whose events are compacted */
+  private listed(conflict: Conflict, state = this.logged.present): ListedConflict {
     const { type, entity, shard } = this.logged;
     const { fieldKey, path } = conflict;
     const sides = sidesOf(conflict).flatMap((dot, at): readonly ConflictSide[] => {
       const event = this.attemptOfSide(conflict, dot);
-      if (!event) return [];
-      const { time, kind, caller, note } = event;
       const kept = at < conflict.kept.length;
+      if (!event) return this.compactedSide(state, conflict, dot, kept);
+      const { time, kind, caller, note } = event;
       const isWritable =
         fieldKey !== everyField ||
         !(this.wasDeleted(conflict, event) || (!kept && this.mayBeRestored(event)));
@@ -153,8 +164,27 @@ export class EntityConflicts {
     };
   }
 
+  /**
+   * An unread value of a register can become a side after its event was compacted. The present state has that value while the
+   * conflict is open, and the base snapshot has it afterwards. Neither has the caller or the note.
+   */
+  private compactedSide(state: EntityState, place: Place, dot: Dot, kept: boolean): readonly ConflictSide[] {
+    const { type, present } = this.logged;
+    const write = registerWritesAt(state, place)
+      .filter((stored) =>
+        sameDot(canonicalDotOf(stored.dot, present.attempts), canonicalDotOf(dot, present.attempts)),
+      )
+      .sort(compareEvents)
+      .at(-1);
+    if (!write || (present.erased && includes(present.erased.events, write.dot))) return [];
+    const changes = named(type, [write.change]);
+    return [{ dot, kept, time: write.time, kind: 'update', caller: undefined, note: undefined, changes }];
+  }
+
   /** What a user needs to bring back an entity after a delete. */
-  private async valuesOf(conflict: Conflict): Promise<Pick<ListedConflict, 'sides' | 'removed'>> {
+  private async valuesOf(
+    conflict: Conflict,
+  ): Promise<Pick<ListedConflict, 'sides' | 'removed' | 'withoutDelete'>> {
     const { entityLog, logged } = this;
     const events = sidesOf(conflict).flatMap((dot) => this.attemptOfSide(conflict, dot) ?? []);
     const isWrittenAgain = this.isWrittenAfterDelete(sidesOf(conflict).flatMap((dot) => this.attempts(dot)));
@@ -168,7 +198,17 @@ export class EntityConflicts {
     }
     const deletion = events.sort(compareEvents).findLast(({ kind }) => kind === 'delete');
     if (!deletion || isWrittenAgain) return { sides };
-    return { sides, removed: await valueAtVersion(entityLog, logged, deletion.context) };
+    const removed = await valueAtVersion(entityLog, logged, deletion.context);
+    const edits = sides.filter(({ kind, kept }) => kind === 'update' && kept);
+    if (edits.length < 2) return { sides, removed, withoutDelete: edits[0]?.value };
+    const attempts = edits
+      .flatMap(({ dot }) => this.attempts(dot))
+      .filter((attempt) => this.isMissedHead(attempt));
+    return {
+      sides,
+      removed,
+      withoutDelete: await valueWithoutDelete(entityLog, logged, attempts, deletion.context),
+    };
   }
 
   /** Such a write may have brought back the removed value. A second restore would count its increments twice. */

@@ -1,7 +1,14 @@
 import { describe, expect, it, vi } from 'vitest';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import { counter, defineAtoll, entity as entityOf, multiValue } from '@atoll/schema';
+import {
+  addWinsMap,
+  counter,
+  defineAtoll,
+  entity as entityOf,
+  lastWriterWins,
+  multiValue,
+} from '@atoll/schema';
 import type { ShardTable } from '@atoll/adapters/memory/memory-database.js';
 import { MemoryWorld, type MemoryWorldOptions } from '@atoll/test/simulation/harness/memory-world.js';
 import { MemoryEventStore } from '@atoll/adapters/memory/stores/memory-event-store.js';
@@ -9,7 +16,7 @@ import { removeEvents } from '@atoll/adapters/memory/stores/table-rows.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
 import { LogUnavailable } from '../ports/event-log.js';
 
-const fields = { count: counter(), name: multiValue() };
+const fields = { count: counter(), name: multiValue(), titles: addWinsMap(lastWriterWins()) };
 const { entityTypes: types } = defineAtoll({
   entities: {
     note: entityOf({ fields, historyDays: 7 }),
@@ -51,8 +58,8 @@ async function apart(world: MemoryWorld, inRegion: (region: string) => Promise<u
   await world.converged();
 }
 
-async function conflictsIn(world: MemoryWorld, region: string) {
-  return (await world.run(world.region(region).conflicts.page({ state: 'open', limit: 9 }))).conflicts;
+async function conflictsIn(world: MemoryWorld, region: string, state: 'open' | 'past' = 'open') {
+  return (await world.run(world.region(region).conflicts.page({ state, limit: 9 }))).conflicts;
 }
 
 describe('retention', () => {
@@ -218,6 +225,35 @@ describe('retention', () => {
     await conflictsIn(world, 'eu');
     expect(await problemsOf(world, 'eu')).toMatch(/note\/a is damaged/);
     await write(world, 'eu', increment, { entity: { type: 'note', id: 'b' } });
+  });
+});
+
+describe('a side of a conflict in a register, below the base snapshot,', () => {
+  const title = (value: string) => ({ field: 'titles', op: 'at', key: 'en', then: { op: 'set', value } });
+  const side = (value: string) => ({ changes: [{ field: 'titles', change: { at: 'en', then: { value } } }] });
+
+  it('has its value if a write that had not read it comes after its compaction', async () => {
+    const world = await start();
+    await write(world, 'us', title('Bob'));
+    await world.clock.advance(historyMillis);
+    expect(storedIn(world, 'eu')).toBe(0);
+    await write(world, 'eu', title('Ann'), { observed: emptyVector });
+    const conflicts = [{ sides: [side('Ann'), { ...side('Bob'), kept: false }] }];
+    await world.clock.advance(historyMillis);
+    for (const region of regions) expect(await conflictsIn(world, region)).toMatchObject(conflicts);
+    await write(world, 'eu', title('Eve'));
+    expect(await conflictsIn(world, 'eu', 'past')).toMatchObject(conflicts);
+    expect(await problemsOf(world, 'eu')).toBe('');
+  });
+
+  it.each(regions)('is damage if it is a missing concurrent write: of %s', async (missing) => {
+    const world = await start();
+    await apart(world, (region) => write(world, region, title(region)));
+    await world.clock.advance(historyMillis);
+    expect(world.databases.get('eu')!.baseSnapshots.size).toBe(1);
+    removeEvents(world.databases.get('eu')!.shard(0), note, ({ actor }) => actor.startsWith(missing));
+    await conflictsIn(world, 'eu');
+    expect(await problemsOf(world, 'eu')).toMatch(/note\/a is damaged/);
   });
 });
 

@@ -69,6 +69,9 @@ function conflictResponse(context: ApiContext, conflict: ListedConflict, query: 
     })),
     metBy: metBy ? formatDot(metBy, shard) : null,
     version: version ? encodeVersion(version) : null,
-    ...(hasValues && { removed: valueForClients(context, entity, conflict.removed) }),
+    ...(hasValues && {
+      removed: valueForClients(context, entity, conflict.removed),
+      withoutDelete: valueForClients(context, entity, conflict.withoutDelete),
+    }),
   };
 }

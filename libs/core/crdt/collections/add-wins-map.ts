@@ -130,6 +130,11 @@ export function addWinsMap<Inner, InnerChange>(
       conflictsAt: (state: State, path: readonly string[]) =>
         conflictsOfEntries(state, path, (entry, below) => conflictsAt.call(inner, entry.inner, below)),
     }),
+    leavesConflictOpen: (change) => change.kind === 'at' && inner.leavesConflictOpen?.(change.then) === true,
+    writesAt(state, [key = '', ...below]) {
+      const writes = inner.writesAt?.((state.get(key) ?? entries.initial).inner, below) ?? [];
+      return writes.map((write) => ({ ...write, change: { kind: 'at', key, then: write.change } }));
+    },
 
     value(state) {
       const shown = [...state].filter(([, entry]) => entries.isPresent(entry));

@@ -1,15 +1,18 @@
 import type { Dot } from '../../clocks/dot.js';
-import type { Json } from '../../encoding/json.js';
+import { isObject, type Json } from '../../encoding/json.js';
 import { addExactly, toNearestNumber, type ExactSum } from '../exact-sum.js';
-import type { Decision, MergePolicy, Operation } from '../policy.js';
+import type { Attempt, Decision, MergePolicy, Operation, Rejection } from '../policy.js';
+import { lastWriterWins, type LastWriterWins } from '../registers/last-writer-wins.js';
 import {
   hasExactly,
   invalidValue,
   outOfRange,
+  pointer,
   readInteger,
   unknownOperation,
   wrongArguments,
 } from '../validation.js';
+import { linkTwins } from '../writes.js';
 import {
   decodeCounter,
   emptyCounter,
@@ -24,33 +27,108 @@ import {
   type CounterChange,
 } from './counter-state.js';
 
+export interface ResettableCounter {
+  /** The increments that no reset and no removal had seen. */
+  readonly increments: Counter;
+  /** The numbers that resets have written. Empty stands for 0. */
+  readonly base: LastWriterWins;
+}
+
+export interface ResetChange {
+  readonly to: number;
+}
+
+const register = lastWriterWins();
+const initial: ResettableCounter = { increments: emptyCounter, base: register.initial() };
+
 /**
- * A counter: the sum of all increments. An increment counts once, also if its command was retried. There are no bounds,
- * because clamping does not commute; see `boundedCounter` for a counter with bounds.
+ * A counter: a base plus increments. An increment counts once, also if its command was retried. There are no bounds, because clamping
+ * does not commute; see `boundedCounter` for a counter with bounds.
  *
- * A region rejects an increment with which the sum would leave ±(2^53−1). Concurrent increments can still exceed this range
+ * Setting a counter must not store a difference: two users who both change 5 to 2 would subtract 3 twice. So `reset` removes the
+ * increments that it has seen, and writes the base, which is a last-writer-wins register (PROTOCOL §4):
+ *
+ *     the counter is 5    us resets to 2,  eu resets to 2   ─► 2
+ *                         us resets to 2,  eu adds 1        ─► 3
+ *                         us resets to 11, eu resets to 21  ─► the later base, and a conflict
+ *
+ * A region rejects an increment with which the sum would leave ±(2^53−1). Concurrent changes can still exceed this range
  * together. The sum then stays exact internally, and the value is rounded until the sum is back within the range.
  *
  * Source: Shapiro et al., "A comprehensive study of Convergent and Commutative Replicated Data Types", 2011, §3.1.3.
  */
-export function counter(): MergePolicy<Counter, CounterChange> {
-  return counterOf('counter', 'counter', -Number.MAX_SAFE_INTEGER);
+export function counter(): MergePolicy<ResettableCounter, CounterChange | ResetChange> {
+  return {
+    name: 'counter',
+    code: 'counter',
+    description: { name: 'counter' },
+    replacesObserved: false,
+
+    initial: () => initial,
+    isInitial: ({ increments, base }) => increments.runs.size === 0 && base.length === 0,
+    decide(state, operation, { dot }) {
+      if (operation.op === 'increment') return decideIncrement(state, operation, dot);
+      if (operation.op === 'reset') return decideReset(state, operation, dot);
+      return unknownOperation('counter', operation, ['increment', 'reset']);
+    },
+    readChange: (json) => readIncrement(json) ?? readReset(json),
+    writeChange: (change): Json => ('by' in change ? { by: change.by } : { to: change.to }),
+
+    evolve({ increments, base }, { change, event, carried }) {
+      if ('by' in change) return { increments: withIncrement(increments, { change, event, carried }), base };
+      return {
+        increments: withoutIncrements(increments, { event, carried }),
+        base: register.evolve(base, { change: { value: change.to }, event }),
+      };
+    },
+    link,
+    remove: ({ increments, base }, removal) => ({
+      increments: withoutIncrements(increments, removal),
+      base: register.remove(base, removal),
+    }),
+    carriedByRemoval: ({ increments }, actor) => totalsSeenBy(increments, actor),
+    showsWrite: ({ increments, base }) => sumOf(increments) !== 0 || register.showsWrite(base),
+    scopeOf: () => ({ path: [], removes: 'nothing' }),
+
+    isNoop: (state, { change }) => ('by' in change ? change.by === 0 : change.to === exactValue(state)),
+    conflictsAt: ({ base }, path) => register.conflictsAt?.(base, path) ?? [],
+    leavesConflictOpen: (change) => 'by' in change,
+
+    value: (state) => toNearestNumber(exactValue(state)),
+    isVisible: ({ base }, change) => 'by' in change || register.value(base) === change.to,
+    // A counter that was never reset is stored as its increments. No actor has the name `base`.
+    encode: ({ increments, base }) =>
+      base.length === 0
+        ? encodeCounter(increments)
+        : { base: register.encode(base), increments: encodeCounter(increments) },
+    decode: (json) =>
+      isObject(json) && json.base !== undefined && json.increments !== undefined
+        ? { increments: decodeCounter(json.increments), base: register.decode(json.base) }
+        : { increments: decodeCounter(json), base: initial.base },
+  };
 }
 
-/** @param incrementMin the smallest valid increment */
-function counterOf(name: string, code: string, incrementMin: number): MergePolicy<Counter, CounterChange> {
+/** A counter without `reset`. It rejects negative increments, also from peers. */
+export function growOnlyCounter(): MergePolicy<Counter, CounterChange> {
+  const name = 'grow-only-counter';
   return {
     name,
-    code,
+    code: 'gcounter',
     description: { name },
     replacesObserved: false,
 
     initial: () => emptyCounter,
     isInitial: ({ runs }) => runs.size === 0,
-    decide: (state, operation, { dot }) => decideIncrement(state, operation, { name, incrementMin, dot }),
+    decide(increments, operation, { dot }) {
+      if (operation.op !== 'increment') return unknownOperation(name, operation, ['increment']);
+      const decision = decideIncrement({ increments, base: initial.base }, operation, dot);
+      return decision.kind === 'accepted' && decision.change.by < 0
+        ? invalidValue('/by', `A ${name} does not accept negative increments.`)
+        : decision;
+    },
     readChange(json) {
-      const by = hasExactly(json, ['by']) ? readInteger(json.by) : 'invalid';
-      return typeof by === 'number' && by >= incrementMin ? { by } : undefined;
+      const change = readIncrement(json);
+      return change && change.by >= 0 ? change : undefined;
     },
     writeChange: ({ by }) => ({ by }),
 
@@ -69,21 +147,15 @@ function counterOf(name: string, code: string, incrementMin: number): MergePolic
   };
 }
 
-function decideIncrement(
-  state: Counter,
-  operation: Operation,
-  { name, incrementMin, dot }: { readonly name: string; readonly incrementMin: number; readonly dot: Dot },
-): Decision<CounterChange> {
-  if (operation.op !== 'increment') return unknownOperation(name, operation, ['increment']);
-  const wrong = wrongArguments(operation, ['by']);
-  if (wrong) return wrong;
-  const by = readInteger(operation.by as Json);
-  if (by === 'invalid') return invalidValue('/by', 'An increment must be an integer.');
-  if (by === 'out of range') return outOfRange('/by', 'Integers must be within ±(2^53−1).');
-  if (by < incrementMin) return invalidValue('/by', `A ${name} does not accept negative increments.`);
-  const sum = sumOf(state);
-  if (leavesRange(sum, by)) return outOfRange('/by', 'The sum would leave ±(2^53−1).');
-  return { kind: 'accepted', change: { by }, carried: totalBefore(state, dot) };
+function exactValue({ increments, base }: ResettableCounter): ExactSum {
+  return addExactly((register.value(base) as number | null) ?? 0, sumOf(increments));
+}
+
+function decideIncrement(state: ResettableCounter, operation: Operation, dot: Dot): Decision<CounterChange> {
+  const by = wrongArguments(operation, ['by']) ?? integerArgument(operation, 'by', 'An increment');
+  if (typeof by !== 'number') return by;
+  if (leavesRange(exactValue(state), by)) return outOfRange('/by', 'The sum would leave ±(2^53−1).');
+  return { kind: 'accepted', change: { by }, carried: totalBefore(state.increments, dot) };
 }
 
 /** True if the new sum is outside of ±(2^53−1) and not closer to the range than the current one. */
@@ -92,7 +164,62 @@ function leavesRange(sum: ExactSum, by: number): boolean {
   return sum > 0 ? by >= 0 : by <= 0;
 }
 
-/** A counter that rejects negative increments, also from peers. */
-export function growOnlyCounter(): MergePolicy<Counter, CounterChange> {
-  return counterOf('grow-only-counter', 'gcounter', 0);
+/** A reset also removes increments that its client has not read. The optional `from`, the value that was read, prevents this. */
+function decideReset(state: ResettableCounter, operation: Operation, dot: Dot): Decision<ResetChange> {
+  const hasFrom = operation.from !== undefined;
+  const to =
+    wrongArguments(operation, hasFrom ? ['to', 'from'] : ['to']) ??
+    integerArgument(operation, 'to', 'The new value');
+  if (typeof to !== 'number') return to;
+  if (hasFrom) {
+    const from = integerArgument(operation, 'from', 'The value that was read');
+    if (typeof from !== 'number') return from;
+    const present = exactValue(state);
+    if (present !== from && present !== to) return changedSinceRead;
+  }
+  return { kind: 'accepted', change: { to }, carried: totalsSeenBy(state.increments, dot.actor) };
+}
+
+const changedSinceRead: Rejection = {
+  kind: 'rejected',
+  code: 'precondition_failed',
+  detail: "The counter has changed since it was read. Read it again, or use 'increment'.",
+  path: '/from',
+};
+
+function integerArgument(operation: Operation, name: string, subject: string): number | Rejection {
+  const read = readInteger(operation[name]);
+  if (read === 'invalid') return invalidValue(pointer(name), `${subject} must be an integer.`);
+  return read === 'out of range' ? outOfRange(pointer(name), 'Integers must be within ±(2^53−1).') : read;
+}
+
+function readIncrement(json: Json): CounterChange | undefined {
+  const by = hasExactly(json, ['by']) ? readInteger(json.by) : undefined;
+  return typeof by === 'number' ? { by } : undefined;
+}
+
+function readReset(json: Json): ResetChange | undefined {
+  const to = hasExactly(json, ['to']) ? readInteger(json.to) : undefined;
+  return typeof to === 'number' ? { to } : undefined;
+}
+
+/** Links the attempts that wrote the base, and separately those that left increments. */
+function link(
+  { increments, base }: ResettableCounter,
+  attempts: readonly Attempt<CounterChange | ResetChange>[],
+): ResettableCounter {
+  const resetting: Attempt<unknown>[] = [];
+  const adding: Attempt<CounterChange>[] = [];
+  for (const attempt of attempts) {
+    const lastReset = attempt.changes.findLastIndex((change) => 'to' in change);
+    if (lastReset >= 0) resetting.push(attempt);
+    // A reset has removed the earlier increments of its own event.
+    const changes = attempt.changes.slice(lastReset + 1) as CounterChange[];
+    if (changes.length > 0) adding.push({ ...attempt, changes });
+  }
+  const hasNewTwin = adding.length > 1 && adding.some(({ isAdded }) => isAdded);
+  return {
+    increments: hasNewTwin ? linkIncrements(increments, adding) : increments,
+    base: linkTwins(base, resetting),
+  };
 }

@@ -1,9 +1,9 @@
-import type { Dot } from '../../clocks/dot.js';
+import { dotKey, sameDot, type Dot } from '../../clocks/dot.js';
 import { compareTimes, type HybridTimestamp } from '../../clocks/hybrid-timestamp.js';
-import { sameValue } from '../../encoding/canonical-json.js';
-import type { Json } from '../../encoding/json.js';
-import type { MergePolicy, ValueSchema } from '../policy.js';
-import { decodeTime, encodeTime } from '../state-codec.js';
+import { canonicalText, sameValue } from '../../encoding/canonical-json.js';
+import { isObject, type Json } from '../../encoding/json.js';
+import { hasSeen, type MergePolicy, type Stamp, type ValueSchema } from '../policy.js';
+import { decodeTime, encodeTime, storedArray } from '../state-codec.js';
 import {
   decodeWrites,
   encodeWrite,
@@ -19,6 +19,8 @@ import { decideSet, readSet, type RegisterChange } from './register-change.js';
 interface TimedWrite extends Write {
   readonly time: HybridTimestamp;
   readonly value: Json;
+  /** A later write has left this one in place, because its client had not read it. */
+  readonly isUnread?: true;
 }
 
 /** The writes that no later write replaced and no delete removed, in order of dots. Usually one. */
@@ -27,6 +29,9 @@ export type LastWriterWins = readonly TimedWrite[];
 /**
  * A last-writer-wins register. A write replaces the writes it has seen. Of concurrent writes, the one with the greatest
  * hybrid timestamp is the value.
+ *
+ * A client may know less than its region: Ann reads a title, Bob changes it, and Ann saves another title. If Ann says what she had
+ * read, her write leaves Bob's in place, as if the two were concurrent. The change carries the dots of such unread writes.
  *
  * The state keeps all concurrent writes, and timestamps are compared only when the value is read. Keeping just the winner
  * would not converge: "later by causality, else by timestamp" is not transitive (PROTOCOL §4).
@@ -45,13 +50,24 @@ export function lastWriterWins(schema?: ValueSchema): MergePolicy<LastWriterWins
     replacesObserved: false,
 
     initial: () => [],
-    decide: (state, operation, { isRestoring }) =>
-      decideSet('last-writer-wins', operation, { schema, stored: isRestoring ? 'all' : state }),
+    decide(state, operation, { isRestoring, wasRead }) {
+      const stored = isRestoring ? 'all' : state;
+      const decision = decideSet('last-writer-wins', operation, { schema, stored });
+      if (decision.kind === 'rejected' || !wasRead) return decision;
+      const unread = chooseUnread(state, decision.change.value, wasRead);
+      if (unread.length === 0) return decision;
+      return {
+        ...decision,
+        // Replacing one attempt of a retried write would hide the others.
+        carried: unread.flatMap(({ write }) => write.twins?.dots ?? [write.dot]).map(dotKey),
+        steps: unread.reduce((sum, { text }) => sum + text.length, 0),
+      };
+    },
     readChange: readSet,
     writeChange: ({ value }) => ({ value }),
 
-    evolve: (state, { change: { value }, event }) =>
-      withWrite(unseenBy(state, event), { dot: event.dot, time: event.time, value }),
+    evolve: (state, { change: { value }, event, carried }) =>
+      withWrite(withoutReplaced(state, { event, carried }), { dot: event.dot, time: event.time, value }),
     link: linkTwins,
     remove: (state, { event }) => unseenBy(state, event),
     showsWrite: hasShownWrite,
@@ -67,16 +83,74 @@ export function lastWriterWins(schema?: ValueSchema): MergePolicy<LastWriterWins
       for (const { dot, value } of writes) (sameValue(value, shown) ? kept : lost).push(dot);
       return lost.length === 0 ? [] : [{ path: [], kept, lost }];
     },
+    writesAt: (state) =>
+      state.map(({ dot, time, value, isUnread = false }) => ({ dot, time, change: { value }, isUnread })),
 
     value: (state) => latestOf(state)?.value ?? null,
     isVisible(state, { value }) {
       const latest = latestOf(state);
       return latest !== undefined && sameValue(latest.value, value);
     },
-    encode: (state) => state.map((write) => encodeWrite(write, encodeTime(write.time), write.value)),
-    decode: (json) => decodeWrites(json, 2, (time, value = null) => ({ time: decodeTime(time), value })),
+    encode,
+    decode,
   };
   return policy;
+}
+
+/**
+ * A client that keeps writing with one old version has read none of its own values. These limits keep it from filling the entity.
+ * Beyond them, a write replaces the oldest unread values. Those had already lost, so its event lists them as a past conflict.
+ */
+const unreadValuesMax = 8;
+const unreadLengthMax = 16_000;
+
+/** The latest write of each unread value that differs from the new value. The first is chosen at any length. */
+function chooseUnread(
+  state: LastWriterWins,
+  value: Json,
+  wasRead: (dot: Dot) => boolean,
+): readonly { readonly write: TimedWrite; readonly text: string }[] {
+  const latestFirst = shownWrites(state)
+    .filter((write) => !wasRead(write.dot) && !sameValue(write.value, value))
+    .sort((a, b) => compareTimes(b.time, a.time));
+  const chosen: { write: TimedWrite; text: string }[] = [];
+  let length = 0;
+  for (const write of latestFirst) {
+    const text = canonicalText(write.value);
+    if (chosen.some((other) => other.text === text)) continue;
+    length += text.length;
+    if (chosen.length === unreadValuesMax || (chosen.length > 0 && length > unreadLengthMax)) break;
+    chosen.push({ write, text });
+  }
+  return chosen;
+}
+
+/** A write replaces the writes that its event has seen, except the unread ones that it carries. */
+function withoutReplaced(state: LastWriterWins, { event, carried }: Stamp): LastWriterWins {
+  if (!Array.isArray(carried)) return unseenBy(state, event);
+  const unread = new Set(carried);
+  return state.flatMap((write): TimedWrite | [] => {
+    if (!hasSeen(event, write.dot)) return write;
+    return unread.has(dotKey(write.dot)) && !sameDot(write.dot, event.dot)
+      ? { ...write, isUnread: true }
+      : [];
+  });
+}
+
+/** The list of the writes. If some are unread, an object with that list and with their positions in it. */
+function encode(state: LastWriterWins): Json {
+  const writes = state.map((write) => encodeWrite(write, encodeTime(write.time), write.value));
+  if (!state.some(({ isUnread }) => isUnread)) return writes;
+  return { unread: state.flatMap(({ isUnread }, at) => (isUnread ? at : [])), writes };
+}
+
+function decode(json: Json): LastWriterWins {
+  if (!isObject(json))
+    return decodeWrites(json, 2, (time, value = null) => ({ time: decodeTime(time), value }));
+  const unread = storedArray(json.unread);
+  return decode(storedArray(json.writes)).map((write, at) =>
+    unread.includes(at) ? { ...write, isUnread: true } : write,
+  );
 }
 
 function latestOf(state: LastWriterWins): TimedWrite | undefined {
