@@ -13,7 +13,7 @@ const cart = entity({
     lines: addWinsMap(counter()),
   },
 });
-const { servers, client, everywhere } = useTwoRegions(defineAtoll({ entities: { cart } }));
+const { servers, client, everywhere, atoll } = useTwoRegions(defineAtoll({ entities: { cart } }));
 
 type Carts = EntityApi<typeof cart>;
 /** A slow response on a busy machine must not cause a failover. */
@@ -135,6 +135,25 @@ describe('setting a counter', () => {
     const restore = await prepareRestore(carts, side, side === 'kept');
     await restore();
     expect(await outcomeOf(side)).toMatchObject({ value: { lines: { tea } }, open: [] });
+  });
+
+  it('is not restored by the CLI over an increment after the version that the user saw', async () => {
+    const carts = cartsIn('us');
+    await apart('cli', setTea('cli', 11), setTea('cli', 21));
+    const { sides, version } = (await carts.conflicts({ id: 'cli' })).conflicts[0]!;
+    await addTea('cli')(carts);
+    const result = await atoll(
+      'conflicts',
+      'resolve',
+      'cart',
+      'cli',
+      '--keep',
+      sides[1]!.dot,
+      '--observed',
+      version!,
+    );
+    expect(JSON.stringify(result)).toContain('The counter has changed since it was read');
+    expect((await outcomeOf('cli')).value?.lines).toEqual({ tea: 22 });
   });
 });
 

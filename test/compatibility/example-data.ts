@@ -90,10 +90,15 @@ export async function writeExampleData({ us, eu, cut, heal }: TwoRegions) {
   for (const name of deleted) await write(us, update(name, like));
   for (const name of deleted) await write(eu, { ...update(name), kind: 'delete' });
   for (const region of [us, eu]) await write(region, annotatedCommand);
+  for (const [to, region] of [us, eu].entries())
+    await write(region, update('item/reset', { field: 'likes', op: 'reset', to }, like));
   heal();
   await replicate();
   const { seen: observed } = await eu.reader.read(entityOf('item/resolved'), wait);
   await write(eu, { ...update('item/resolved', { field: 'slot', op: 'set', value: 'agreed' }), observed });
+
+  for (const value of ['unread', 'later'])
+    await write(us, { ...update('item/unread', { field: 'title', op: 'set', value }), observed: new Map() });
 
   const { session } = await write(us, update('visit/1', like));
   await write(us, { ...update('item/causal', like), session, consistency: 'causal' });

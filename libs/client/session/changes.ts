@@ -26,7 +26,10 @@ export interface Conditions<B = Basis> extends Partial<Inputs> {
   readonly ifUnchanged?: B;
   /** Fails with `precondition_failed` unless the entity exists. Default: a change creates the entity. */
   readonly ifExists?: boolean;
-  /** The read that the change is based on. It is needed for a field with `merge`, and to replace concurrent values, or a whole set, counter, text or map. */
+  /**
+   * The read that the change is based on. A newer `lastWriterWins` value that the change replaces stays as a conflict. It is needed for a
+   * field with `merge`, and to replace concurrent values, or a whole set, counter, text or map.
+   */
   readonly basedOn?: B;
 }
 

@@ -1,7 +1,7 @@
 import type { Dot } from '../../clocks/dot.js';
 import { isObject, type Json } from '../../encoding/json.js';
 import { addExactly, toNearestNumber, type ExactSum } from '../exact-sum.js';
-import type { Attempt, Decision, MergePolicy, Operation, Rejection } from '../policy.js';
+import type { Attempt, Decision, DecisionStamp, MergePolicy, Operation, Rejection } from '../policy.js';
 import { lastWriterWins, type LastWriterWins } from '../registers/last-writer-wins.js';
 import {
   hasExactly,
@@ -66,9 +66,9 @@ export function counter(): MergePolicy<ResettableCounter, CounterChange | ResetC
 
     initial: () => initial,
     isInitial: ({ increments, base }) => increments.runs.size === 0 && base.length === 0,
-    decide(state, operation, { dot }) {
-      if (operation.op === 'increment') return decideIncrement(state, operation, dot);
-      if (operation.op === 'reset') return decideReset(state, operation, dot);
+    decide(state, operation, stamp) {
+      if (operation.op === 'increment') return decideIncrement(state, operation, stamp.dot);
+      if (operation.op === 'reset') return decideReset(state, operation, stamp);
       return unknownOperation('counter', operation, ['increment', 'reset']);
     },
     readChange: (json) => readIncrement(json) ?? readReset(json),
@@ -165,18 +165,26 @@ function leavesRange(sum: ExactSum, by: number): boolean {
 }
 
 /** A reset also removes increments that its client has not read. The optional `from`, the value that was read, prevents this. */
-function decideReset(state: ResettableCounter, operation: Operation, dot: Dot): Decision<ResetChange> {
+function decideReset(
+  state: ResettableCounter,
+  operation: Operation,
+  { dot, isRestoring, wasRead }: DecisionStamp,
+): Decision<ResetChange> {
   const hasFrom = operation.from !== undefined;
   const to =
     wrongArguments(operation, hasFrom ? ['to', 'from'] : ['to']) ??
     integerArgument(operation, 'to', 'The new value');
   if (typeof to !== 'number') return to;
+  const present = exactValue(state);
   if (hasFrom) {
     const from = integerArgument(operation, 'from', 'The value that was read');
     if (typeof from !== 'number') return from;
-    const present = exactValue(state);
     if (present !== from && present !== to) return changedSinceRead;
   }
+  // A tool that restores a side has only the version that its user saw, so its `from` can be newer.
+  if (isRestoring && wasRead && present !== to)
+    for (const [actor, { seq }] of state.increments.runs)
+      if (!wasRead({ actor, seq })) return changedSinceRead;
   return { kind: 'accepted', change: { to }, carried: totalsSeenBy(state.increments, dot.actor) };
 }
 
@@ -184,7 +192,7 @@ const changedSinceRead: Rejection = {
   kind: 'rejected',
   code: 'precondition_failed',
   detail: "The counter has changed since it was read. Read it again, or use 'increment'.",
-  path: '/from',
+  path: '',
 };
 
 function integerArgument(operation: Operation, name: string, subject: string): number | Rejection {
