@@ -8,7 +8,7 @@ import { encodeVector, includes, type VersionVector } from '@atoll/core/clocks/v
 import { everyField, sidesOf } from '@atoll/core/conflicts/conflicts.js';
 import { commandKey, compareEvents, comparePrecedence } from '@atoll/core/crdt/attempts.js';
 import { fieldKeyOf, nameInKey, policyOf, scopeOfChange } from '@atoll/core/crdt/field-key.js';
-import { addWinsMap, addWinsSet } from '@atoll/core/crdt/policies.js';
+import { addWinsMap, addWinsSet, lastWriterWins } from '@atoll/core/crdt/policies.js';
 import { onlyRemoves, type AnyPolicy } from '@atoll/core/crdt/policy.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
@@ -90,7 +90,7 @@ export function judgeConflicts(
       ({ dot }) => !onLostBranch.some(({ context }) => includesCommand(context, byDot.get(dotKey(dot))!)),
     );
   const lost = writes.filter(({ fate }) => fate === 'lost silently');
-  const invented = conflicts.filter((one) => !hasConcurrentSides(one));
+  const invented = conflicts.filter((one) => !hasConcurrentSides(type, one));
   return {
     writes,
     violations: [
@@ -133,7 +133,8 @@ function isRetried({ attempts }: ExecutedCommand): boolean {
 
 /** One change of a field. */
 interface Change extends Place {
-  /** `contribution`: an increment, or a change of another policy that merges all changes into one value. */
+  readonly fieldKey: FieldKey;
+  /** `contribution`: an increment, or a change of another policy that merges all changes into one value. The base of a counter is a `value`. */
   readonly kind: 'value' | 'element' | 'flag' | 'contribution' | 'removal';
   /** The keys of the maps around the changed value. */
   readonly keys: readonly string[];
@@ -175,8 +176,7 @@ function judgeField(
     command.attempts.some((attempt) =>
       attempt.changes.some(({ fieldKey: other }) => {
         if (other === fieldKey || nameInKey(other) !== nameInKey(fieldKey)) return false;
-        const value = read(other, before);
-        return changesOf(other, attempt).some((one) => shows(value, command, one));
+        return changesOf(other, attempt).some((one) => shows(read(one, before), command, one));
       }),
     );
 
@@ -189,11 +189,26 @@ function judgeField(
         ? command.attempts.flatMap((attempt) => changes.get(attempt)![at] ?? [])
         : [write];
     const isShown = (before?: Event): boolean =>
-      (before ? variants : [write]).some((one) => shows(read(fieldKey, before), command, one));
+      (before ? variants : [write]).some((one) => shows(read(one, before), command, one));
     if (isShown()) return 'shown';
+    const hasSameValue = (other: Change): boolean =>
+      samePlace(other, write) && variants.some(({ inner }) => sameValue(inner, other.inner));
+    // Of several writes with one value, only the latest stays as a side.
+    const mustKeep = (event: Event, later: Change): boolean =>
+      later.kind === 'value' &&
+      keepsUnread(type, fieldKey, event, command) &&
+      !hasSameValue(later) &&
+      !events.some(
+        (other) =>
+          !command.attempts.includes(other) &&
+          includes(event.context, other.dot) &&
+          command.attempts.some((attempt) => compareEvents(other, attempt) > 0) &&
+          changes.get(other)!.some(hasSameValue),
+      );
     const replacesWhileShown = (event: Event): boolean =>
       includesCommand(event.context, command) &&
-      (event.kind === 'delete' || changes.get(event)!.some((later) => replaces(later, write))) &&
+      (event.kind === 'delete' ||
+        changes.get(event)!.some((later) => replaces(later, write) && !mustKeep(event, later))) &&
       (isShown(event) || (event.kind === 'delete' && isShownUnderOtherKey(command, event)));
     if (events.some(replacesWhileShown)) return 'replaced while shown';
     const here = conflicts.filter((one) =>
@@ -242,6 +257,22 @@ function judgeField(
   );
 }
 
+/** Whether a write of the event to a last-writer-wins register treats the command as concurrent, because its client had not read it. */
+function keepsUnread(
+  type: EntityType,
+  fieldKey: Place['fieldKey'],
+  { observed }: Event,
+  command: ExecutedCommand,
+): boolean {
+  return (
+    type.consistency === 'eventual' &&
+    fieldKey !== everyField &&
+    shapeOf(policyOf(fieldKey).description).name === 'last-writer-wins' &&
+    observed !== undefined &&
+    !includesCommand(observed, command)
+  );
+}
+
 function commandsOf(fieldKey: FieldKey, all: readonly ExecutedCommand[]): readonly ExecutedCommand[] {
   const concernsField = ({ kind, changes }: Event): boolean =>
     kind === 'delete' || changes.some((change) => change.fieldKey === fieldKey);
@@ -262,7 +293,7 @@ function replaces(later: Change, write: Change): boolean {
 
 function changesOf(fieldKey: FieldKey, event: Pick<Event, 'changes'>): readonly Change[] {
   const policy = policyOf(fieldKey);
-  const { kind, maps } = shapeOf(policy.description);
+  const { name, kind, maps } = shapeOf(policy.description);
   return event.changes.flatMap((one): Change[] => {
     if (one.fieldKey !== fieldKey) return [];
     const json = one.change;
@@ -273,6 +304,8 @@ function changesOf(fieldKey: FieldKey, event: Pick<Event, 'changes'>): readonly 
     const change: unknown = policy.readChange(json);
     if (policy.isBookkeeping?.(change)) return [];
     const { path, removes } = policy.scopeOf(change);
+    if (name === 'counter' && isObject(inner) && 'to' in inner)
+      return [{ fieldKey, path, kind: 'value', keys, inner: { value: inner['to']! } }];
     if (!onlyRemoves(policy, change)) return [{ fieldKey, path, kind, keys, inner }];
     // An edit that only deletes characters names them, so its client had read them.
     return removes === 'nothing' ? [] : [{ fieldKey, path, kind: 'removal', keys, inner }];
@@ -288,59 +321,69 @@ const kindOfPolicy = new Map<Json | undefined, Change['kind']>([
 ]);
 
 /** What the writes of a policy are, and how many maps are around them. */
-function shapeOf(description: Json, maps = 0): { readonly kind: Change['kind']; readonly maps: number } {
+function shapeOf(
+  description: Json,
+  maps = 0,
+): { readonly name: Json | undefined; readonly kind: Change['kind']; readonly maps: number } {
   const { name, of } = description as JsonObject;
   if (name === 'add-wins-map') return shapeOf(of!, maps + 1);
-  return { kind: kindOfPolicy.get(name) ?? 'contribution', maps };
+  return { name, kind: kindOfPolicy.get(name) ?? 'contribution', maps };
 }
 
-/** Reads a field as the region of an event showed it just before the event, or without one at the end. */
-type Reader = (fieldKey: FieldKey, before?: Event) => Json | undefined;
+/** Reads the field of a change as the region of an event showed it just before the event, or without one at the end. */
+type Reader = (change: Change, before?: Event) => Json | undefined;
 
 /**
  * A sum or a text does not say which contributions it has. So such a field is read as the set of the contributing commands, within
- * the same maps and under the same deletes.
+ * the same maps and under the same deletes. The set is in a further map, from which a reset removes it. A base is read as a register.
  */
 function readerOf(
   type: EntityType,
   events: readonly Event[],
   byDot: ReadonlyMap<string, ExecutedCommand>,
 ): Reader {
-  const keys = new Map<FieldKey, FieldKey>();
-  const readKeyOf = (fieldKey: FieldKey): FieldKey =>
-    getOrPut(keys, fieldKey, () => {
-      const { kind, maps } = shapeOf(policyOf(fieldKey).description);
-      return kind === 'contribution' ? fieldKeyOf(`set${keys.size}`, setWithin(maps)) : fieldKey;
-    });
-  function readChangeOf(one: FieldChange, { dot }: Event): FieldChange {
-    const fieldKey = readKeyOf(one.fieldKey);
-    if (fieldKey === one.fieldKey) return one;
+  const keys = new Map<FieldKey, Record<'set' | 'base', FieldKey>>();
+  function readKeysOf(fieldKey: FieldKey) {
+    const { kind, maps } = shapeOf(policyOf(fieldKey).description);
+    if (kind !== 'contribution') return undefined;
+    return getOrPut(keys, fieldKey, () => ({
+      set: fieldKeyOf(`set${keys.size}`, within(maps + 1, addWinsSet())),
+      base: fieldKeyOf(`base${keys.size}`, within(maps, lastWriterWins())),
+    }));
+  }
+  function readChangesOf(one: FieldChange, { dot }: Event): readonly FieldChange[] {
+    const readKeys = readKeysOf(one.fieldKey);
+    if (!readKeys) return [one];
+    const { set, base } = readKeys;
     const [found] = changesOf(one.fieldKey, { changes: [one] });
-    if (found?.kind === 'removal') return { fieldKey, change: one.change };
-    const withinMaps = (path: readonly string[], inner: Json): FieldChange => ({
-      fieldKey,
-      change: path.reduceRight<Json>((then, at) => ({ at, then }), inner),
-    });
-    if (found) return withinMaps(found.keys, { add: dotKey(byDot.get(dotKey(dot))?.canonical.dot ?? dot) });
     // An update without changes would make the entity exist.
-    return withinMaps([], { remove: '\u0001' });
+    if (!found) return [{ fieldKey: set, change: { remove: '\u0001' } }];
+    const withinMaps = (fieldKey: FieldKey, inner: Json): FieldChange => ({
+      fieldKey,
+      change: found.keys.reduceRight<Json>((then, at) => ({ at, then }), inner),
+    });
+    if (found.kind === 'removal') return [withinMaps(set, found.inner), withinMaps(base, found.inner)];
+    if (found.kind === 'value') return [withinMaps(set, { remove: 'set' }), withinMaps(base, found.inner)];
+    return [
+      withinMaps(set, { at: 'set', then: { add: dotKey(byDot.get(dotKey(dot))?.canonical.dot ?? dot) } }),
+    ];
   }
   const log = events.map((event) => ({
     ...event,
-    changes: event.changes.map((one) => readChangeOf(one, event)),
+    changes: event.changes.flatMap((one) => readChangesOf(one, event)),
   }));
   const reads = new Map<string, JsonObject>();
-  return (fieldKey, before) => {
+  return ({ fieldKey, kind }, before) => {
     const onDelete = policyOf(fieldKey).alwaysLosesToDeletes ? 'delete-wins' : type.onDelete;
     return getOrPut(reads, `${onDelete} ${before && dotKey(before.dot)}`, () => {
       const applied = log.filter(({ dot }) => !before || includes(before.context, dot));
       return storedValue(replayLog({ ...type, onDelete }, applied)) ?? {};
-    })[readKeyOf(fieldKey)];
+    })[readKeysOf(fieldKey)?.[kind === 'value' ? 'base' : 'set'] ?? fieldKey];
   };
 }
 
-function setWithin(maps: number): AnyPolicy {
-  return maps === 0 ? addWinsSet() : addWinsMap(setWithin(maps - 1));
+function within(maps: number, policy: AnyPolicy): AnyPolicy {
+  return maps === 0 ? policy : addWinsMap(within(maps - 1, policy));
 }
 
 function shows(
@@ -354,7 +397,7 @@ function shows(
   );
   if (shown === undefined) return false;
   if (kind === 'flag') return shown === true;
-  if (kind === 'contribution') return contains(shown, dotKey(canonical.dot));
+  if (kind === 'contribution') return contains((shown as JsonObject)['set'], dotKey(canonical.dot));
   const { add, value } = inner as JsonObject;
   if (kind === 'element') return contains(shown, add!);
   return sameValue(shown, value!) || (isObject(shown) && contains(shown['siblings'], value!));
@@ -377,7 +420,8 @@ function isRemovalAt(place: Place, { attempts }: ExecutedCommand): boolean {
 function withCommands(conflict: Conflict, byDot: ReadonlyMap<string, ExecutedCommand>): ConflictOfCommands {
   const sides = sidesOf(conflict).map((dot) => byDot.get(dotKey(dot))!);
   const isRegister =
-    conflict.fieldKey !== everyField && shapeOf(policyOf(conflict.fieldKey).description).kind === 'value';
+    conflict.fieldKey !== everyField &&
+    ['value', 'contribution'].includes(shapeOf(policyOf(conflict.fieldKey).description).kind);
   return {
     ...conflict,
     sides,
@@ -385,13 +429,18 @@ function withCommands(conflict: Conflict, byDot: ReadonlyMap<string, ExecutedCom
   };
 }
 
-function hasConcurrentSides({ fieldKey, sides, removals }: ConflictOfCommands): boolean {
+function hasConcurrentSides(type: EntityType, { fieldKey, sides, removals }: ConflictOfCommands): boolean {
   // A command that removes an element and adds it again stands for the removals that only one of its attempts had seen.
   if (new Set(sides).size < 2) return fieldKey !== everyField && removals.some(hasUnequalAttempts);
   // A multi-value write also keeps the values in its context that its client had not read.
   if (fieldKey !== everyField && policyOf(fieldKey).replacesObserved) return true;
+  const keeps = (a: ExecutedCommand, b: ExecutedCommand): boolean =>
+    a.attempts.some((event) => includesCommand(event.context, b) && keepsUnread(type, fieldKey, event, b));
   const isInConflict = (a: ExecutedCommand, b: ExecutedCommand): boolean =>
-    areConcurrent(a, b) || (haveConcurrentAttempts(a, b) && [a, b].some(hasUnequalAttempts));
+    areConcurrent(a, b) ||
+    keeps(a, b) ||
+    keeps(b, a) ||
+    (haveConcurrentAttempts(a, b) && [a, b].some(hasUnequalAttempts));
   return sides.every((side) => removals.includes(side) || sides.some((other) => isInConflict(side, other)));
 }
 

@@ -277,7 +277,12 @@ function createEvent(
   const decided = decideChange(
     type,
     state,
-    { kind, operations, hasObserved: read !== undefined, ifMatch: [context] },
+    {
+      kind,
+      operations,
+      hasObserved: read !== undefined,
+      ifMatch: 'observed' in basis ? undefined : [context],
+    },
     basis,
   );
   if (decided.kind === 'rejected') return undefined;

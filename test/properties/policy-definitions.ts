@@ -6,6 +6,7 @@
  */
 
 import fc from 'fast-check';
+import { dotKey } from '@atoll/core/clocks/dot.js';
 import { compareTimes } from '@atoll/core/clocks/hybrid-timestamp.js';
 import type { MapChange } from '@atoll/core/crdt/collections/add-wins-map.js';
 import type { CounterChange } from '@atoll/core/crdt/collections/counter-state.js';
@@ -27,6 +28,8 @@ import type { AnyPolicy, Operation } from '@atoll/core/crdt/policy.js';
 import type { ExtremumChange } from '@atoll/core/crdt/registers/min-max-register.js';
 import type { StatusChange } from '@atoll/core/crdt/registers/ordered-status.js';
 import type { RegisterChange } from '@atoll/core/crdt/registers/register-change.js';
+import { sameValue } from '@atoll/core/encoding/canonical-json.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { FieldOperation } from '@atoll/core/entity/decide-change.js';
@@ -34,6 +37,7 @@ import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import type { DeleteRule } from '@atoll/core/events/event.js';
 import {
   countedOnce,
+  includesCommand,
   isAfter,
   ofLatestAttempts,
   showsWrite,
@@ -41,6 +45,7 @@ import {
   takesAway,
   withRemovals,
   type DefinedChange,
+  type DefinedCommand,
   type FieldDefinition,
   type Replaces,
 } from './entity-definition.js';
@@ -51,11 +56,47 @@ function shownWrites<Change>(writes: Changes<Change>, replaces?: Replaces<Change
   return ofLatestAttempts(survivingWrites(writes, replaces));
 }
 
-/** The write with the greatest hybrid timestamp among those that no other write had seen. */
-const latestWrite: FieldDefinition = (changes) =>
-  shownWrites(changes as Changes<RegisterChange>)
-    .toSorted((a, b) => compareTimes(a.attempt.time, b.attempt.time))
-    .at(-1)?.change.value ?? null;
+function latestFirst<Change>(writes: Changes<Change>): Changes<Change> {
+  return writes.toSorted((a, b) => compareTimes(b.attempt.time, a.attempt.time));
+}
+
+/** The writes as the region of `write` had them when it decided that write. */
+function pastOf<Change>(write: DefinedChange, writes: Changes<Change>): Changes<Change> {
+  return writes
+    .filter((other) => isAfter(write, other))
+    .map((other) => ({ ...other, removedBy: other.removedBy.filter((removal) => isAfter(write, removal)) }));
+}
+
+/**
+ * The writes of a last-writer-wins register, with the winner first. A write replaces those that it had seen, but keeps other values
+ * that its client had not read: the latest write of each value, and at most eight. Large values have a lower limit, which this omits.
+ */
+export function registerWrites(changes: readonly DefinedChange[]): Changes<RegisterChange> {
+  const writes = changes as Changes<RegisterChange>;
+  const keptBy = new Map<string, readonly DefinedCommand[]>();
+  const replaces: Replaces<RegisterChange> = (write, other) =>
+    isAfter(write, other) &&
+    !getOrPut(keptBy, `${dotKey(write.attempt.dot)} ${write.index}`, () => kept(write)).includes(
+      other.command,
+    );
+  function kept(write: DefinedChange<RegisterChange>): readonly DefinedCommand[] {
+    const { observed } = write.attempt;
+    if (!observed) return [];
+    const unread = latestFirst(shownWrites(pastOf(write, writes), replaces)).filter(
+      ({ command }) => command !== write.command && !includesCommand(observed, command),
+    );
+    return unread
+      .filter(
+        ({ change }, at) =>
+          ![write, ...unread.slice(0, at)].some((one) => sameValue(one.change.value, change.value)),
+      )
+      .slice(0, 8)
+      .map(({ command }) => command);
+  }
+  return latestFirst(shownWrites(writes, replaces));
+}
+
+const latestWrite: FieldDefinition = (changes) => registerWrites(changes)[0]?.change.value ?? null;
 
 /** The values of the writes that the client of no other write had observed. */
 const unobservedValues: FieldDefinition = (changes) => {
@@ -83,6 +124,25 @@ const sumOfIncrements = withUnwritten(
     countedOnce(changes as Changes<CounterChange>).reduce((sum, { change }) => sum + change.by, 0) || null,
 );
 
+const isReset = (one: DefinedChange): one is DefinedChange<{ readonly to: number }> =>
+  'to' in (one.change as object);
+
+/** The resets of a counter that no other reset had seen, with the winner first. */
+export function baseWrites(changes: readonly DefinedChange[]): Changes<RegisterChange> {
+  return latestFirst(shownWrites(changes.filter(isReset))).map((one) => ({
+    ...one,
+    change: { value: one.change.to },
+  }));
+}
+
+/** The latest base, plus the increments that no reset had seen. A reset removes them even if its base has lost. */
+const baseAndIncrements = withUnwritten(0, (changes) => {
+  const resets = changes.filter(isReset);
+  const sum = sumOfIncrements(changes.filter((one) => !isReset(one)).map((one) => withRemovals(one, resets)));
+  const [base] = baseWrites(changes);
+  return base ? Number(base.change.value) + Number(sum) : sum;
+});
+
 /** The change with the greatest rank. A write replaces those that are not greater, and those made below eight greater ones. */
 function greatest<Change>(
   changes: readonly DefinedChange[],
@@ -94,14 +154,11 @@ function greatest<Change>(
     isAfter(write, other) &&
     (rankOf(write.change) >= rankOf(other.change) ||
       spare.some(({ attempt, index }) => attempt === other.attempt && index === other.index));
-  const pastOf = (write: DefinedChange): Changes<Change> => writes.filter((other) => isAfter(write, other));
-  for (const write of writes.toSorted((a, b) => pastOf(a).length - pastOf(b).length)) {
+  const countSeen = (write: DefinedChange): number => writes.filter((other) => isAfter(write, other)).length;
+  for (const write of writes.toSorted((a, b) => countSeen(a) - countSeen(b))) {
     const hasEightGreater = (others: Changes<Change>): boolean =>
       others.filter(({ change }) => rankOf(change) > rankOf(write.change)).length >= 8;
-    const past = pastOf(write).map((other) => ({
-      ...other,
-      removedBy: other.removedBy.filter((removal) => isAfter(write, removal)),
-    }));
+    const past = pastOf(write, writes);
     if (hasEightGreater(past) && hasEightGreater(shownWrites(past, replaces))) spare.push(write);
   }
   return shownWrites(writes, replaces)
@@ -183,6 +240,7 @@ interface PolicyCase {
 
 const set = fc.record({ op: fc.constant('set'), value: fc.constantFrom('a', 'b', 'c') });
 const increment = fc.record({ op: fc.constant('increment'), by: fc.integer({ min: -2, max: 9 }) });
+const reset = fc.record({ op: fc.constant('reset'), to: fc.constantFrom(0, 2, 100) });
 const grow = fc.record({ op: fc.constant('increment'), by: fc.nat(9) });
 const number = fc.integer({ min: -3, max: 9 });
 const move = fc.record({ op: fc.constantFrom('add', 'add', 'remove'), element: fc.constantFrom('x', 'y') });
@@ -207,7 +265,11 @@ function mapOf({ policy, definition, operation }: PolicyCase): PolicyCase {
 export const simpleCases = {
   register: { policy: lastWriterWins(), definition: latestWrite, operation: set },
   siblings: { policy: multiValue(), definition: unobservedValues, operation: set },
-  counter: { policy: counter(), definition: sumOfIncrements, operation: increment },
+  counter: {
+    policy: counter(),
+    definition: baseAndIncrements,
+    operation: fc.oneof(increment, increment, reset),
+  },
   grown: { policy: growOnlyCounter(), definition: sumOfIncrements, operation: grow, isOneWay: true },
   highest: {
     policy: maxRegister(),

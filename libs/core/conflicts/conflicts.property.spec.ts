@@ -66,8 +66,12 @@ test.each(['update-wins', 'delete-wins'] as const)(
           const isCounted = own.every(
             ({ fieldKey, fate }) => fate === 'shown' && fieldKey.endsWith('counter'),
           );
-          const changes = left.find((event) => sameDot(event.dot, dot))!.changes.length;
-          expect(own.length === changes && isCounted, 'a marked increment counts').toBe(false);
+          const { changes } = left.find((event) => sameDot(event.dot, dot))!;
+          const increments = changes.filter(({ change }) => JSON.stringify(change).includes('"by"'));
+          expect(
+            [own, increments].every(({ length }) => length === changes.length) && isCounted,
+            'a marked increment counts',
+          ).toBe(false);
         }
         counts.open += open.length;
         counts.past += past.length;

@@ -54,12 +54,16 @@ function casesOf<Steps>(
   );
 }
 
+/** Bases are multiples of this, and sums of increments are less. So the value of a counter shows both. */
+const baseUnit = 2 ** 44;
+
 /** Gives each new command its own values and amounts, so that a result shows which commands it has. */
 function withOwnValues(steps: readonly HistoryStep[]): readonly HistoryStep[] {
   let count = 0;
   const own = <One extends Operation>(operation: One): One => {
     if (operation.op === 'at') return { ...operation, then: own(operation.then as Operation) };
     if (operation.op === 'set') return { ...operation, value: `value ${(count += 1)}` };
+    if (operation.op === 'reset') return { ...operation, to: (count += 1) * baseUnit };
     return operation.op === 'increment' ? { ...operation, by: 2 ** ((count += 1) % 40) } : operation;
   };
   const ownIn = <Step extends HistoryStep | NewCommand>(step: Step): Step => {
@@ -74,12 +78,13 @@ interface Change {
   readonly index: number;
   /** The keys of maps, and then the element of a set. */
   readonly path: readonly string[];
+  /** The reset of a counter is a `set` of its base. */
   readonly op: 'set' | 'raise' | 'increment' | 'add' | 'remove';
   readonly value?: Json | undefined;
 }
 
 function readChange(json: Json, code: string): Pick<Change, 'path' | 'op' | 'value'> {
-  const { at, then, add, remove, by, value } = json as Record<string, Json | undefined>;
+  const { at, then, add, remove, by, to, value = to } = json as Record<string, Json | undefined>;
   if (then !== undefined) {
     const inner = readChange(then, code);
     return { ...inner, path: [at as string, ...inner.path] };
@@ -91,7 +96,9 @@ function readChange(json: Json, code: string): Pick<Change, 'path' | 'op' | 'val
 }
 
 const isBelow = ({ path }: Change, outer: Change): boolean => outer.path.every((key, at) => key === path[at]);
-const isSamePlace = (a: Change, b: Change): boolean => isBelow(a, b) && isBelow(b, a);
+/** The base of a counter and its increments are two places. */
+const isSamePlace = (a: Change, b: Change): boolean =>
+  isBelow(a, b) && isBelow(b, a) && (a.op === 'increment') === (b.op === 'increment');
 const isSameCommand = (a: Event, b: Event): boolean => a.mutation.id === b.mutation.id;
 const isAfter = (b: Change, a: Change, seen = b.event.context): boolean =>
   a.event === b.event ? b.index > a.index : includes(seen, a.event.dot);
@@ -117,9 +124,17 @@ function outcomeOf(type: EntityType, events: readonly Event[]) {
   );
   const writes = changes.filter(({ op }) => op !== 'remove');
   const removals = changes.filter(({ op, event }) => op === 'remove' && counts(event));
-  const removalsOf = (write: Change) => removals.filter((one) => isBelow(write, one) && isAfter(one, write));
+  const resets = writes.filter(({ op, event }) => op === 'set' && counts(event));
+  const removalsOf = (write: Change) =>
+    [...removals, ...(write.op === 'increment' ? resets : [])].filter(
+      (one) => isBelow(write, one) && isAfter(one, write),
+    );
   const isRemoved = (write: Change): boolean =>
     removalsOf(write).length > 0 || deletes.some(({ context }) => includes(context, write.event.dot));
+  const isKeptUnread = (write: Change, { event }: Change): boolean =>
+    code.includes('lww') &&
+    event !== write.event &&
+    !attemptsOf(write.event).some(({ dot }) => includes(event.observed ?? event.context, dot));
   const isReplaced = (write: Change): boolean =>
     write.op !== 'increment' &&
     writes.some(
@@ -127,6 +142,7 @@ function outcomeOf(type: EntityType, events: readonly Event[]) {
         isSamePlace(other, write) &&
         counts(other.event) &&
         isAfter(other, write, code.includes('mv') ? other.event.observed : undefined) &&
+        !isKeptUnread(write, other) &&
         (write.op !== 'raise' || (other.value as number) >= (write.value as number)),
     );
   return {
@@ -150,11 +166,13 @@ function outcomeOf(type: EntityType, events: readonly Event[]) {
       );
     },
     /** The values at the place of a write: several for siblings, and `true` for an element. */
-    shownAt({ path }: Change): readonly Json[] {
+    shownAt({ path, op }: Change): readonly Json[] {
       const found = path.reduce<Json | undefined>((part, key) => {
         if (Array.isArray(part)) return part.includes(key) || undefined;
         return isObject(part) ? part[key] : undefined;
       }, value);
+      if (typeof found === 'number' && code.includes('counter'))
+        return [op === 'increment' ? found % baseUnit : found - (found % baseUnit)];
       if (isObject(found)) return found.siblings as readonly Json[];
       return found === undefined || found === null ? [] : [found];
     },

@@ -56,11 +56,11 @@ function cases(onDelete: EntityType['onDelete'], names: readonly string[], execu
   );
 }
 
-/** Gives each increment and vote its own amount or candidate, so that equal values contain the same commands. */
+/** Gives each increment and reset its own amount, so that equal values contain the same commands. */
 function withOwnAmounts(step: Reordering): Reordering {
   const own = <One extends Operation>(operation: One, at: number): One => {
     if (operation.op === 'at') return { ...operation, then: own(operation.then as Operation, at) };
-    if (operation.op === 'vote') return { ...operation, for: `candidate ${at}` };
+    if (operation.op === 'reset') return { ...operation, to: 100 * (at + 1) };
     return operation.op === 'increment' ? { ...operation, by: 2 ** at } : operation;
   };
   const commands = step.commands.map((command, at) =>

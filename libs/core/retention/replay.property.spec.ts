@@ -143,6 +143,7 @@ const wrongNumbers: readonly Json[] = [
     [1, 'x'],
   ],
   { 'us~1': [1, 9], 'eu~1': [2, 9], 'ap~1': [99, 9] },
+  [dotKey({ actor: 'us~1', seq: 1 }), dotKey({ actor: 'eu~1', seq: 2 }), dotKey({ actor: 'ap~1', seq: 99 })],
 ];
 
 /** Changes, drops or invents some of the numbers that an event carries, as a faulty region can. */

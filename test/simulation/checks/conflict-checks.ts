@@ -3,6 +3,7 @@ import { covers, includes, type VersionVector } from '@atoll/core/clocks/version
 import { everyField, isLeftToUsers, openConflicts, sidesOf } from '@atoll/core/conflicts/conflicts.js';
 import { commandKey } from '@atoll/core/crdt/attempts.js';
 import { policyOf, scopeOfChange } from '@atoll/core/crdt/field-key.js';
+import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { named as withNames, type Named } from '@atoll/core/entity/declared-fields.js';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { isErased } from '@atoll/core/entity/erasure.js';
@@ -21,6 +22,7 @@ import {
   withoutErased,
 } from './commit-checks.js';
 import { baseSnapshotVersion, compactedFrom } from './compacted-events.js';
+import { checkCounters } from './counter-checks.js';
 import { logOf } from './erasure-checks.js';
 import type { EventOrigins } from './event-origins.js';
 import type { ObservedWorld } from './observed-world.js';
@@ -78,6 +80,7 @@ export class ConflictChecks {
       );
       const { writes, violations } = judgeConflicts(type, events, replayed, { onLostBranch });
       check(violations.length === 0, `§4: in ${entityKey(entity)}, ${violations.join('; ')}`);
+      if (onLostBranch.length === 0) checkCounters(this.world, replayed);
       for (const { fate } of writes) this.world.tally(`write ${fate}`);
       for (const situation of situationsOf(replayed)) this.world.tally(situation);
       const behind = writes.filter(({ fate }) => fate === 'behind a named write');
@@ -126,6 +129,20 @@ export class ConflictChecks {
       for (const text of listed) check(allowed.delete(text), `${name} have ${key} ${text} too often`);
       for (const text of logged.filter(isInHistory).map(textOf))
         check(!allowed.has(text), `${name} are missing ${key} ${text}`);
+      for (const { sides } of all.filter((one) => entityKey(one.entity) === key))
+        for (const { dot, changes } of sides) {
+          const side = events.find((event) => sameDot(event.dot, dot))!;
+          if (!sources.every((database) => compactedFrom(database).events.has(formatDot(dot, side.shard))))
+            continue;
+          const written = events.flatMap((event) =>
+            commandKey(event) === commandKey(side) ? event.changes : [],
+          );
+          check(
+            changes.some(({ change }) => written.some((one) => sameValue(one.change, change))),
+            `${name} do not have the value of the compacted ${dotKey(dot)} of ${key}`,
+          );
+          this.world.tally(`${state} conflict listed with a compacted side`);
+        }
       if (listed.length > 0) this.world.tally(`${state} conflict listed`);
     }
   }
@@ -150,6 +167,7 @@ export class ConflictChecks {
 
 /**
  * An event stays, with its duplicates, while an open conflict or an event above the base snapshot names it (PROTOCOL §16).
+ * Only an unread value of a register can be compacted before it becomes a side.
  *
  * @param entities default: all
  */
@@ -167,17 +185,32 @@ export function checkSidesStored(
       .map(({ bytes }) => readEvent(bytes))
       .flatMap((event) => (isErased(event, state.erased?.by) ? [] : (event.met ?? [])));
     for (const [kind, conflicts] of Object.entries({ open: openConflicts(type, state), past }))
-      for (const dot of conflicts
-        .flatMap(sidesOf)
-        .flatMap((side) => state.attempts.get(dotKey(side)) ?? side)) {
-        const gone = compactedFrom(database).events.get(formatDot(dot, shard));
-        check(
-          !gone || entityKey(gone.record.entity) !== entityKey(entity),
-          `§16: ${database.identity.region} has compacted ${dotKey(dot)}, which ${kind} conflicts of ${entityKey(entity)} name`,
-        );
-        if (includes(compacted, dot)) tally(`${kind} conflict with a side below the base snapshot`);
-      }
+      for (const conflict of conflicts)
+        for (const dot of sidesOf(conflict).flatMap((side) => state.attempts.get(dotKey(side)) ?? side)) {
+          const gone = compactedFrom(database).events.get(formatDot(dot, shard));
+          check(
+            !gone ||
+              entityKey(gone.record.entity) !== entityKey(entity) ||
+              logOf(database, entity).some((event) => overwritesUnread(event, conflict, dot)),
+            `§16: ${database.identity.region} has compacted ${dotKey(dot)}, which ${kind} conflicts of ${entityKey(entity)} name`,
+          );
+          if (includes(compacted, dot)) tally(`${kind} conflict with a side below the base snapshot`);
+        }
   }
+}
+
+/** Whether the event writes the last-writer-wins register of a conflict, and only its region had seen the side. */
+function overwritesUnread(
+  { context, observed = context, changes }: Event,
+  { fieldKey, path }: Conflict,
+  side: Dot,
+): boolean {
+  return (
+    fieldKey.includes('lww') &&
+    includes(context, side) &&
+    !includes(observed, side) &&
+    changes.some((change) => change.fieldKey === fieldKey && sameValue(scopeOfChange(change).path, path))
+  );
 }
 
 /** Lists show only events of the same entity. After a fork, `met` can name the numbers of others. */
@@ -214,6 +247,15 @@ function* situationsOf({ type, events, open, past }: Replayed): Iterable<string>
     if (events.some((other) => other !== event && other.mutation.id === event.mutation.id))
       yield 'conflict met by a retried command';
   }
+  for (const conflict of [...open, ...events.flatMap(({ met = [] }) => met)])
+    for (const event of events.filter(({ dot }) => conflict.kept.some((side) => sameDot(side, dot)))) {
+      if (!conflict.lost.some((side) => overwritesUnread(event, conflict, side))) continue;
+      yield left.includes(event) ? 'unread value kept' : 'unread value erased';
+      if (events.some((other) => other !== event && other.mutation.id === event.mutation.id))
+        yield 'unread value kept by a retried command';
+      if (left.some(({ kind, met }) => kind === 'delete' && met?.includes(conflict)))
+        yield 'unread value deleted';
+    }
   yield* retriesAmong(left);
   const withDeletes = [...open, ...past].filter(({ fieldKey }) => fieldKey === everyField);
   const sides = new Set(withDeletes.flatMap(sidesOf).map(dotKey));

@@ -178,7 +178,8 @@ export class Client {
     if (known?.owner !== undefined && random.chance(0.5))
       return this.submit({ ...part, ifMatch: [known.seen] }, known.owner);
     const hasSiblings = entity.type === 'slot' || entity.type === 'note';
-    return this.submit(known && hasSiblings ? { ...part, observed: known.seen } : part);
+    const sendsVersion = hasSiblings || (swarm.has('versions') && random.chance(0.5));
+    return this.submit(known && sendsVersion ? { ...part, observed: known.seen } : part);
   }
 
   /** Moves coins between two or three entities with the same partition key. */

@@ -43,6 +43,14 @@ const element: Draw = (random) => ({
   element: random.pick(elements),
 });
 const increment: Draw = (random) => ({ op: 'increment', by: random.between(1, 9) });
+/** Half of the resets are sent as whole values. Some are rejected, because the counter is not at `from`. */
+const incrementOrReset: Draw = (random, unique): ReturnType<Draw> => {
+  if (random.chance(0.6)) return increment(random, unique);
+  const to = random.between(0, 5) * 100;
+  if (random.chance(0.5)) return { op: 'set', value: to };
+  return { op: 'reset', to, ...(random.chance(0.3) && { from: 0 }) };
+};
+const score: SimField = { policy: counter(), draw: incrementOrReset };
 const toggle: Draw = (random) => ({ op: random.chance(0.5) ? 'enable' : 'disable' });
 
 /** Changes the value at a key of a map, or removes the key. */
@@ -164,6 +172,7 @@ const fieldsByType: Readonly<
     onDelete: 'update-wins',
     fields: {
       count: { policy: counter(), draw: (random) => ({ op: 'increment', by: random.between(-5, 9) }) },
+      score,
     },
   },
   cart: {
@@ -171,11 +180,12 @@ const fieldsByType: Readonly<
     fields: {
       lines: {
         policy: addWinsMap(counter()),
-        draw: (random) =>
+        draw: (random, unique) =>
           random.chance(0.75)
-            ? { op: 'at', key: random.pick(elements), then: { op: 'increment', by: random.between(1, 5) } }
+            ? { op: 'at', key: random.pick(elements), then: incrementOrReset(random, unique) as Json }
             : { op: 'remove', key: random.pick(elements) },
       },
+      score,
       coupon: { policy: lastWriterWins(), draw: set },
       labels: { policy: addWinsMap(lastWriterWins()), draw: atKey(set) },
       gifts: { policy: addWinsMap(flag({ concurrent: 'disable-wins' })), draw: atKey(toggle) },
@@ -186,6 +196,7 @@ const fieldsByType: Readonly<
     fields: {
       ...browserFields,
       name: { policy: lastWriterWins(), draw: set },
+      score,
       [addressField]: addressWith(['street']),
       tags: { policy: addWinsSet(), draw: element },
       blocked: { policy: removeWinsSet(), draw: element },
@@ -359,7 +370,7 @@ function addedFieldOf(type: string, release: Release): SimField | undefined {
 type FieldsByType = Readonly<Record<string, Readonly<Record<string, SimField>>>>;
 
 const withFloor = { [addressField]: addressWith(['street', 'floor']) };
-const tallies: SimField = { policy: addWinsMap(counter()), draw: atKey(increment) };
+const tallies: SimField = { policy: addWinsMap(counter()), draw: atKey(incrementOrReset) };
 const longest = (words: readonly Json[]): Json =>
   (words as readonly string[]).reduce((a, b) => (b.length > a.length ? b : a));
 

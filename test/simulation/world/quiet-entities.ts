@@ -46,7 +46,7 @@ export class QuietEntities {
     }
   }
 
-  /** Two commands that have a conflict, or one that is executed twice. */
+  /** One or two writes of the register, or a command that is executed twice. */
   private async writeInTwoRegions(entity: EntityRef, register: string, random: SeededRandom): Promise<void> {
     const { world, client } = this;
     const first = random.pick(world.regions);
@@ -56,13 +56,14 @@ export class QuietEntities {
       if (hasRested) world.tally('retry in a quiet entity with a base snapshot');
       return client.sendAtOnce(update(entity, { field: visitsField, op: 'increment', by: 1 }), regions);
     }
-    const isUnread = entity.type === 'slot' && random.chance(0.5);
+    const isUnread = random.chance(0.5);
     if (hasRested && isUnread) world.tally('old value overwritten unread');
     const set = (region: string): Promise<void> => {
       const command = update(entity, { field: register, op: 'set', value: this.unique() });
       return client.sendAtOnce(isUnread ? { ...command, observed: emptyVector } : command, [region]);
     };
-    await Promise.all(regions.map(set));
+    // A single write leaves no conflict, so its event can be compacted before a later write makes it a side.
+    await Promise.all(regions.slice(0, random.between(1, 2)).map(set));
   }
 
   /** A migration: when a release adds the field, its region writes it in each entity. */

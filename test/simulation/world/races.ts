@@ -1,3 +1,4 @@
+import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityRef } from '@atoll/core/events/event.js';
 import type { Command } from '@atoll/engine/ports/commands.js';
 import type { SeededRandom } from '../harness/seeded-random.js';
@@ -49,7 +50,13 @@ export class Races {
       if (random.chance(0.12)) return { entity, kind: 'delete', operations: [] };
       this.writes += 1;
       const operation = drawFieldOperation({ ...written, field }, random, `raced${this.writes}`);
-      return { entity, kind: 'update', operations: [operation] };
+      const hasReadNothing = swarm.has('versions') && random.chance(0.3);
+      return {
+        entity,
+        kind: 'update',
+        operations: [operation],
+        ...(hasReadNothing && { observed: emptyVector }),
+      };
     };
     await Promise.all(
       Array.from({ length: commandsPerRace }, (_, at) => {

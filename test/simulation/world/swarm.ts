@@ -14,6 +14,8 @@ const featureShares = {
   causal: 0.5,
   levels: 0.6,
   deletes: 0.5,
+  // Writes of all types have the version that their client had read.
+  versions: 0.6,
   // Two regions write, remove and delete the same things at the same moment.
   races: 0.5,
   // A client sends its recent commands again in another region.
