@@ -233,12 +233,17 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
           if (twins.some(isGone)) continue;
           const [shown, values] = [shownAt(write), twins.map(({ value }) => value)];
           if (!counts(write.event)) {
+            // In a conflict with a delete, a counter is one place, even if only one attempt has reset it.
+            const atPath = writes.filter(
+              (one) => isSameCommand(one.event, write.event) && isBelow(one, write),
+            );
+            if (atPath.some(isGone)) continue;
             // A later write ends the conflict if it has seen this attempt, or has recorded another attempt as lost.
             const isMet = writes.some(
               ({ event }) =>
-                counts(event) && (includes(event.context, write.event.dot) || recordsAsLost(event, twins)),
+                counts(event) && (includes(event.context, write.event.dot) || recordsAsLost(event, atPath)),
             );
-            expect(isMet || twins.some(({ event }) => counts(event)) || isInConflict(write)).toBe(true);
+            expect(isMet || atPath.some(({ event }) => counts(event)) || isInConflict(write)).toBe(true);
           } else if (write.op === 'add')
             expect(shown.length > 0 || (hasMissedRemoval(write) && isInConflict(write))).toBe(true);
           else if (write.op === 'raise')

@@ -45,7 +45,7 @@ const element: Draw = (random) => ({
 const increment: Draw = (random) => ({ op: 'increment', by: random.between(1, 9) });
 /** Half of the resets are sent as whole values. Some are rejected, because the counter is not at `from`. */
 const incrementOrReset: Draw = (random, unique): ReturnType<Draw> => {
-  if (random.chance(0.6)) return increment(random, unique);
+  if (random.chance(0.4)) return increment(random, unique);
   const to = random.between(0, 5) * 100;
   if (random.chance(0.5)) return { op: 'set', value: to };
   return { op: 'reset', to, ...(random.chance(0.3) && { from: 0 }) };

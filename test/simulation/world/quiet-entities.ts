@@ -32,6 +32,7 @@ export class QuietEntities {
   async run(): Promise<void> {
     await Promise.all([
       ...quiet.map(({ entity, register }) => this.writeAndRest(entity, register)),
+      ...(['cart', 'profile'] as const).map((type) => this.overwriteCompacted(type)),
       ...this.world.regions.map((region) => this.fillAddedField(region)),
     ]);
   }
@@ -46,7 +47,7 @@ export class QuietEntities {
     }
   }
 
-  /** One or two writes of the register, or a command that is executed twice. */
+  /** Two commands that have a conflict, or one that is executed twice. */
   private async writeInTwoRegions(entity: EntityRef, register: string, random: SeededRandom): Promise<void> {
     const { world, client } = this;
     const first = random.pick(world.regions);
@@ -62,8 +63,26 @@ export class QuietEntities {
       const command = update(entity, { field: register, op: 'set', value: this.unique() });
       return client.sendAtOnce(isUnread ? { ...command, observed: emptyVector } : command, [region]);
     };
-    // A single write leaves no conflict, so its event can be compacted before a later write makes it a side.
-    await Promise.all(regions.slice(0, random.between(1, 2)).map(set));
+    await Promise.all(regions.map(set));
+  }
+
+  /** Makes a compacted write the side of a conflict. The last writes come at the end of the run, so the lists still have them. */
+  private async overwriteCompacted(type: 'cart' | 'profile'): Promise<void> {
+    const { world, client } = this;
+    const random = this.random.branch(`compacted ${type}`);
+    const write = (basis: Pick<Command, 'observed'>): Promise<void> => {
+      const set = { op: 'set', value: this.unique() };
+      const operation: FieldOperation =
+        type === 'cart' ? { field: 'coupon', ...set } : { field: 'links', op: 'at', key: 'left', then: set };
+      const first = random.pick(world.regions);
+      const regions = random.chance(0.3) ? [first, random.pick(world.others(first))] : [first];
+      return client.sendAtOnce({ ...update({ type, id: 'unread' }, operation), ...basis }, regions);
+    };
+    await write({});
+    for (const part of [random.pick([0.6, 1]), 1]) {
+      await world.pause(Math.max(0, this.untilMillis - world.now) * part);
+      await write(random.chance(0.8) ? { observed: emptyVector } : {});
+    }
   }
 
   /** A migration: when a release adds the field, its region writes it in each entity. */

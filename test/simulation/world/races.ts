@@ -44,7 +44,12 @@ export class Races {
     const regions = [first, random.pick(world.others(first))];
     const written = { type: entity.type, release: world.releaseOf(first) };
     const isAdded = swarm.has('deploys') && hasAddedField(written.release) && random.chance(0.3);
-    const field = isAdded ? addedField : drawOperations(written, random, '')[0]!.field;
+    // A drawn field is rarely the counter, whose conflicts need two resets.
+    const drawn =
+      entity.type === 'profile' && random.chance(0.2)
+        ? 'score'
+        : drawOperations(written, random, '')[0]!.field;
+    const field = isAdded ? addedField : drawn;
     const drawCommand = (): Command => {
       if (swarm.has('erasures') && random.chance(0.02)) return { entity, kind: 'erase', operations: [] };
       if (random.chance(0.12)) return { entity, kind: 'delete', operations: [] };

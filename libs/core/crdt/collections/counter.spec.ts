@@ -108,3 +108,26 @@ describe('grow-only counter', () => {
     expect(growOnlyCounter().readChange({ by: 0 })).toEqual({ by: 0 });
   });
 });
+
+describe('the reset of a counter', () => {
+  it('removes only the increments that it had seen, in either order of arrival', () => {
+    scenario(counter())
+      .write('eu', { op: 'increment', by: 5 })
+      .heal()
+      .write('us', { op: 'reset', to: 2 })
+      .write('eu', { op: 'increment', by: 1 })
+      .heal()
+      .thenEverywhere(3)
+      .thenSameBytes();
+  });
+
+  it('does not return through a late attempt after another reset has replaced it', () => {
+    scenario(counter())
+      .write('eu', { op: 'reset', to: 2 }, { as: 'retried' })
+      .write('eu', { op: 'reset', to: 7 })
+      .write('us', { op: 'reset', to: 2 }, { as: 'retried' })
+      .heal()
+      .thenEverywhere(7)
+      .thenConflicts();
+  });
+});

@@ -155,3 +155,29 @@ const shortText: ValueSchema = {
       ? { kind: 'valid', value: value.trim() }
       : { kind: 'invalid', path: '', message: 'at most four characters' },
 };
+
+describe('a value that the client of a later write had not read', () => {
+  it('stays as a conflict, also if its command was retried', () => {
+    scenario(lastWriterWins())
+      .write('eu', set('red'), { as: 'retried' })
+      .write('us', set('red'), { as: 'retried' })
+      .heal()
+      .write('ap', set('blue'), { observed: 'nothing' })
+      .heal()
+      .thenEverywhere('blue')
+      .thenConflicts('it: kept ap:1, lost eu:1')
+      .thenSameBytes();
+  });
+
+  it('is replaced if the client had read another attempt of it', () => {
+    const regions = scenario(lastWriterWins()).write('eu', set('red'), { as: 'retried' });
+    const observed = regions.versionAt('eu');
+    regions
+      .write('us', set('red'), { as: 'retried' })
+      .heal()
+      .write('ap', set('blue'), { observed })
+      .heal()
+      .thenEverywhere('blue')
+      .thenConflicts();
+  });
+});
