@@ -76,6 +76,14 @@ describe('a conflict must name', () => {
     expect(check(twoTitles().heal().delete('us'))).toEqual([lost('us1')]);
   });
 
+  it('the earlier of two concurrent resets of a counter', () => {
+    const story = scenario(counter())
+      .write('us', { op: 'reset', to: 11 })
+      .write('eu', { op: 'reset', to: 21 });
+    expect(check(story)).toEqual([lost('us1', 'it/base')]);
+    expect(check(story, conflict('it', 'us1', 'eu1'))).toEqual([]);
+  });
+
   it('a lost value at each key of a map', () => {
     const atBoth = (value: string) => ['a', 'b'].map((key) => ({ op: 'at', key, then: set(value) }));
     const story = scenario(addWinsMap(lastWriterWins())).write('us', atBoth('A')).write('eu', atBoth('B'));
@@ -95,8 +103,8 @@ describe('a conflict must name', () => {
       .delete('us')
       .write('eu', increment)
       .write('eu', increment);
-    expect(check(story)).toEqual([lost('eu1'), lost('eu2')]);
-    expect(check(story, conflict('*', 'us1', 'eu1'))).toEqual([lost('eu2')]);
+    expect(check(story)).toEqual([lost('eu1', 'it/increments'), lost('eu2', 'it/increments')]);
+    expect(check(story, conflict('*', 'us1', 'eu1'))).toEqual([lost('eu2', 'it/increments')]);
     expect(check(story, conflict('*', 'us1', 'eu2'))).toEqual([]);
   });
 });

@@ -108,13 +108,17 @@ function stepsAt(commands: readonly Step[], place: readonly string[]): readonly 
   });
 }
 
-/** Two writes can also conflict after each other, if a client had not read a sibling. */
+/** Two writes can also conflict after each other, if a client had not read the earlier value. */
 function canConflict(sides: readonly Step[]): boolean {
-  const needsNoConcurrency = (side: Step): boolean =>
-    side.attempts.some(({ observed }) => observed !== undefined && does(side, 'set-sibling'));
+  const needsNoConcurrency = (side: Step, other: Step): boolean =>
+    side.attempts.some(
+      ({ observed }) =>
+        observed !== undefined &&
+        (does(side, 'set-sibling') || (does(side, 'set') && saw(side, other) && !hasSeen(observed, other))),
+    );
   // A retried command can remove an element and add it again. It is then the last removal too, and is listed once.
   if (sides.length === 1) return sides.some((side) => side.attempts.length > 1 && does(side, 'remove-wins'));
-  return sides.some((a) => sides.some((b) => a !== b && (areConcurrent(a, b) || needsNoConcurrency(a))));
+  return sides.some((a) => sides.some((b) => a !== b && (areConcurrent(a, b) || needsNoConcurrency(a, b))));
 }
 
 /** The last two cases of the promise. */

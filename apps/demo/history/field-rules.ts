@@ -3,7 +3,7 @@ import { stableText } from './stable-json.js';
 
 /** What a change does at a place. It is defined again here, independently of the code under test. */
 export interface Effect {
-  /** The field, then keys of maps, then an element as JSON. */
+  /** The field, then keys of maps, then an element as JSON or the part of a counter. */
   readonly place: readonly string[];
   /**
    * - `set` replaces the values that its region had seen. Reads show the latest of concurrent values.
@@ -20,11 +20,15 @@ export interface Effect {
 
 /**
  * @param policy the description of the merge policy at `place`
- * @returns `undefined` if the change only deletes characters of a text
+ * @returns two effects for the reset of a counter, and `undefined` if the change only deletes characters of a text
  */
-export function effectOf(policy: Json, place: readonly string[], change: Json): Effect | undefined {
+export function effectOf(
+  policy: Json,
+  place: readonly string[],
+  change: Json,
+): Effect | readonly Effect[] | undefined {
   const { name, of = null, concurrent } = policy as JsonObject;
-  const { value = null, add, remove = null, at, then, update } = (change ?? {}) as JsonObject;
+  const { value = null, add, remove = null, at, then, to, update } = (change ?? {}) as JsonObject;
   switch (name) {
     case 'last-writer-wins':
       return { place, kind: 'set', value: stableText(value) };
@@ -40,6 +44,12 @@ export function effectOf(policy: Json, place: readonly string[], change: Json): 
     case 'flag':
       if (change === 'enable') return { place, kind: 'add' };
       return { place, kind: concurrent === 'enable-wins' ? 'remove' : 'remove-wins' };
+    case 'counter':
+      if (to === undefined) return { place: [...place, 'increments'], kind: 'contribute' };
+      return [
+        { place: [...place, 'increments'], kind: 'remove' },
+        { place: [...place, 'base'], kind: 'set', value: stableText(to) },
+      ];
     case 'add-wins-map':
       if (then !== undefined) return effectOf(of, [...place, String(at)], then);
       return { place: [...place, String(remove)], kind: 'remove' };
