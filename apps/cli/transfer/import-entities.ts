@@ -1,7 +1,8 @@
 import { batchChangesMax } from '@atoll/api/limits.js';
-import type { ListedEntity } from '@atoll/api/types.js';
+import type { JsonObject, ListedEntity } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
 import { digestOf } from '@atoll/client/internal';
+import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { describeLeft } from './difference.js';
 import { hasMissingEvents } from './history-gaps.js';
@@ -92,8 +93,10 @@ function targetOf({ id, value }: EntityLine, { region, updates, creates }: Impor
   const note = `import ${digestOf(value)}`;
   return {
     id,
-    value,
+    // The order of the keys decides that of the operations, from which the mutation ids are derived.
+    value: JSON.parse(canonicalText(value)) as JsonObject,
     creates,
+    derivesMutationIds: true,
     note,
     async findObjection(present, { changes, left }) {
       if (left.length > 0) return left.map(describeLeft).join('; ');

@@ -3,6 +3,7 @@ import { open, stat, type FileHandle } from 'node:fs/promises';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
 import { isDeclarableName } from '@atoll/core/crdt/field-key.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { chooseRegion, connectRegion, connectRegions, type EndpointFlags } from '../commands/endpoints.js';
 import { exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js';
@@ -106,6 +107,7 @@ export async function runImport(
         output.warn(`stopped after ${summary()}${advice}`);
         throw error;
       });
+    if (counts.created + counts.changed > 0) warnOfStock(type, isAlone, output);
     if (objection !== undefined) output.warn(`no entity is deleted: ${objection}`);
     const mirrored = mirror && { ...mirror.counts, applied: !isDryRun, objection: objection ?? null };
     output.answer({ ...counts, ...mirrored }, () => output.say(summary()));
@@ -115,6 +117,22 @@ export async function runImport(
   } finally {
     await Promise.all([file?.close(), rejectedFile?.close()]);
   }
+}
+
+/** Another region may have imported the same line. Its units count once, so no region can use them before all know the attempts. */
+function warnOfStock(
+  { name, fields, consistency }: EntityTypeDescription,
+  isAlone: boolean,
+  output: Output,
+): void {
+  const bounded = Object.entries(fields)
+    .filter(([, { policy }]) => definitionOf(policy).kind === 'units')
+    .map(([field]) => `${name}.${field}`);
+  if (bounded.length === 0 || consistency === 'strong') return;
+  const advice = isAlone ? '. While a region is unreachable, they cannot be spent here either' : '';
+  output.warn(
+    `units imported into ${bounded.join(', ')} can be spent only when all regions have received them${advice}`,
+  );
 }
 
 function checkMirrorFlags({ mirror, apply, expectRows, existing }: ImportFlags): void {

@@ -27,7 +27,10 @@ export function addTransferCommands(cli: Command, invocation: Invocation): void 
     )
     .option('--ignore <names>', 'columns or keys that are not imported, separated by commas', readNames)
     .option('--rejected <file>', 'write the rejected lines to this file')
-    .option('--alone', 'do not wait for the writes of other regions; counters may then count twice')
+    .option(
+      '--alone',
+      'do not wait for the writes of other regions; imported stock can still be spent only when all regions have it',
+    )
     .option('--max-wait <millis>', 'how long to wait while there is no progress', readCount, 60_000)
     .action((type: string, file: string | undefined, flags: ImportFlags) =>
       invocation.run(async (output) => (await load()).runImport(type, file, flags, output)),

@@ -6,7 +6,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } 
 import { z } from 'zod';
 import type { FieldOperation, Json, JsonObject } from '@atoll/api/types.js';
 import { newMutationId, NoResponse } from '@atoll/client';
-import { awaitConvergence, createRegionClient, type RegionClient } from '@atoll/client/admin';
+import { awaitConvergence, createRegionClient, eraseEntity, type RegionClient } from '@atoll/client/admin';
 import { retryCall } from '@atoll/client/internal';
 import * as schema from '@atoll/schema';
 import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
@@ -74,6 +74,19 @@ const types = schema.defineAtoll({
       },
     }),
     row: entity({ fields: { name: lastWriterWins(z.string()), own: lastWriterWins(), sold: counter() } }),
+    product: entity({
+      fields: {
+        counter: counter(),
+        grown: schema.growOnlyCounter(),
+        units: boundedCounter({ min: 0 }),
+        text: schema.text(),
+        lines: addWinsMap(counter()),
+        siblings: multiValue(z.string()),
+        addWins: addWinsSet(),
+      },
+    }),
+    stock: entity({ fields: { units: boundedCounter({ min: 0 }) } }),
+    room: entity({ fields: { units: boundedCounter({ min: 0, max: 9 }) } }),
     hit: entity({ fields: { count: counter() } }),
   },
 });
@@ -450,6 +463,93 @@ describe('atoll import', () => {
       err: expect.stringContaining(message),
     });
     expect(readFileSync(inputPath, 'utf8')).toBe('{"id":"kept"}');
+  });
+});
+
+describe('one file that two regions import at once', () => {
+  /** The network partition decides the race: each import reads before the write of the other arrives. */
+  async function importInBoth(inUs: JsonObject, inEu = inUs, flags = '') {
+    const { servers, us, eu } = deployment;
+    await converge();
+    servers.cut();
+    for (const [region, line] of [
+      [us, inUs],
+      [eu, inEu],
+    ] as const)
+      expect(await importInto('product', [line], `--alone ${flags}`, region)).toMatchObject({
+        code: 0,
+        bad: [],
+      });
+    servers.heal();
+    await converge();
+    return Promise.all([us, eu].map((region) => valueOf('product', inUs.id as string, region)));
+  }
+  const tea = { counter: 10, grown: 10, text: 'Tea', lines: { cup: 1, pot: 2 } };
+
+  it('takes effect once', async () => {
+    const once = { ...tea, units: { value: 10 } };
+    expect(await importInBoth({ id: 'once', ...tea, units: 10 })).toMatchObject([once, once]);
+  });
+
+  it('takes effect once if the keys have another order', async () => {
+    const reordered = { lines: { pot: 2, cup: 1 }, text: 'Tea', grown: 10, counter: 10, id: 'order' };
+    expect(await importInBoth({ id: 'order', ...tea }, reordered)).toMatchObject([tea, tea]);
+  });
+
+  it('takes effect once if a line needs several changes', async () => {
+    const value = { ...tea, siblings: { siblings: ['a', 'b'] } };
+    const once = { ...value, addWins: { length: 1_100 } };
+    expect(await importInBoth({ id: 'several', ...value, addWins: numbers(1_100) })).toMatchObject([
+      once,
+      once,
+    ]);
+  });
+
+  it('takes effect once with --update', async () => {
+    await importInto('product', [{ id: 'updated', ...tea }]);
+    const value = { counter: 4, grown: 15, text: 'Teapot', lines: { cup: 3 } };
+    expect(await importInBoth({ id: 'updated', ...value }, undefined, '--update')).toMatchObject([
+      value,
+      value,
+    ]);
+  });
+});
+
+describe('one file that is imported again', () => {
+  const type = 'card';
+  it.each([
+    ['an edit', (id: string) => change(deployment.us, type, id, { field: 'votes', op: 'increment', by: -5 })],
+    ['a delete', (id: string) => deployment.us.remove({ type, id }, { mutationId: newMutationId('us') })],
+    ['an erasure', (id: string) => eraseEntity(deployment.us, { type, id, reason: 'asked', dryRun: false })],
+  ])('writes after %s, each time', async (id, undo) => {
+    for (const region of [deployment.us, deployment.eu, deployment.us]) {
+      await importInto(type, [{ id, votes: 5 }], '--update', region);
+      await converge();
+      expect(await valueOf(type, id)).toMatchObject({ votes: 5 });
+      await undo(id);
+    }
+  });
+});
+
+describe('imported stock', () => {
+  it.each(['stock', 'room'])('can have no units: %s', async (type) => {
+    expect(await importInto(type, [{ id: 'none', units: 0 }], '--max-wait 5000')).toMatchObject({
+      code: 0,
+      bad: [],
+    });
+    expect(await valueOf(type, 'none')).toMatchObject({ units: { value: 0 } });
+  });
+
+  it('is sold only when all regions have it, and the command says so', async () => {
+    const { servers, us } = deployment;
+    const imported = () => importInto('stock', [{ id: 'tea', units: 10 }], '--alone');
+    servers.cut();
+    expect((await imported()).err).toMatch(/stock\.units .* only when all regions .*unreachable/);
+    expect(await valueOf('stock', 'tea')).toEqual({ units: { value: 10, escrowHere: 0 } });
+    expect((await imported()).err).toBe('');
+    servers.heal();
+    await converge();
+    await change(us, 'stock', 'tea', { field: 'units', op: 'spend', by: 10 });
   });
 });
 

@@ -5,6 +5,7 @@ import type {
   BatchChange,
   DryRunEntity,
   EntityTypeDescription,
+  FieldOperation,
   JsonObject,
   ListedEntity,
   Problem,
@@ -174,7 +175,7 @@ export class ValueWriter {
       ...(value === null ? { kind: 'delete' } : { operations: change, observed: version }),
       ...(isRestoring && { restoring: true }),
       ifMatch: version,
-      mutationId: key ? `${key}:${index}` : newMutationId(region.region),
+      mutationId: key && !spendsOwnIncrement(change) ? `${key}:${index}` : newMutationId(region.region),
       note,
     }));
   }
@@ -241,6 +242,15 @@ export class ValueWriter {
       this.waitingFor = undefined;
     }
   }
+}
+
+/**
+ * An empty bounded counter is created by adding a unit and spending it. Under a derived mutation id, that unit could not be spent in
+ * the same change. Such a change needs no derived id, because it also leaves 0 if it takes effect twice.
+ */
+function spendsOwnIncrement(change: readonly FieldOperation[]): boolean {
+  const [first, second] = change;
+  return change.length === 2 && first?.field === second?.field && change.some(({ op }) => op === 'spend');
 }
 
 class BatchTooLarge extends Error {}
