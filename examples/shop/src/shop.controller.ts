@@ -15,9 +15,24 @@ interface Checkout {
   readonly customer?: string;
 }
 
-/** A deleted product takes no units back. */
-function ignoreDeleted(error: unknown): void {
+function ignoreFailedPrecondition(error: unknown): void {
   if (!(error instanceof AtollError) || error.code !== 'precondition_failed') throw error;
+}
+
+/** A line is negative if one region lowered it while another lowered or removed it. The shop treats it as absent. */
+function positiveLines(lines: Readonly<Record<string, number>> = {}): Record<string, number> {
+  return Object.fromEntries(Object.entries(lines).filter(([, quantity]) => quantity > 0));
+}
+
+/** Otherwise one more tea would turn −1 into 0. `ifUnchanged` keeps the units that another request adds meanwhile. */
+async function removeNegativeLine(shopper: Session<Shop>, id: string, sku: string): Promise<void> {
+  let cart = await shopper.cart.read(id);
+  while ((cart.value?.lines[sku] ?? 0) < 0) {
+    await shopper.cart
+      .update(id, { lines: { removeKeys: [sku] } }, { ifUnchanged: cart })
+      .catch(ignoreFailedPrecondition);
+    cart = await shopper.cart.read(id);
+  }
 }
 
 @Controller()
@@ -25,14 +40,19 @@ export class ShopController {
   constructor(@InjectAtoll() private readonly atoll: AtollClient<Shop>) {}
 
   @Post('carts/:id/lines')
-  add(@Param('id') id: string, @Body() { sku, quantity }: Line, @AtollSession() shopper: Session<Shop>) {
+  async add(
+    @Param('id') id: string,
+    @Body() { sku, quantity }: Line,
+    @AtollSession() shopper: Session<Shop>,
+  ) {
+    await removeNegativeLine(shopper, id, sku);
     return shopper.cart.update(id, { lines: { at: { [sku]: { increment: quantity } } } });
   }
 
   @Get('carts/:id')
   async cart(@Param('id') id: string, @AtollSession() shopper: Session<Shop>) {
     const { value, syncing } = await shopper.cart.read(id);
-    return { lines: value?.lines ?? {}, syncing };
+    return { lines: positiveLines(value?.lines), syncing };
   }
 
   /**
@@ -41,8 +61,7 @@ export class ShopController {
    */
   @Post('carts/:id/checkout')
   async checkout(@Param('id') id: string, @AtollSession() shopper: Session<Shop>, @Body() body?: Checkout) {
-    const cart = (await shopper.cart.read(id)).value?.lines ?? {};
-    const lines = Object.fromEntries(Object.entries(cart).filter(([, quantity]) => quantity > 0));
+    const lines = positiveLines((await shopper.cart.read(id)).value?.lines);
     if (Object.keys(lines).length === 0) throw new ConflictException('The cart is empty.');
     const units = Object.entries(lines).map(([sku, by]) => ({ type: 'stock', id: sku, field: 'units', by }));
     const customer = body?.customer ?? null;
@@ -70,8 +89,9 @@ export class ShopController {
     const { changed } = await clerk.order.update(id, { status: 'refunded' }, { ifExists: true });
     if (changed) {
       const lines = (await clerk.order.read(id)).value?.lines ?? {};
+      // A deleted product takes no units back.
       for (const [sku, by] of Object.entries(lines))
-        await clerk.stock.update(sku, { units: { refund: by } }).catch(ignoreDeleted);
+        await clerk.stock.update(sku, { units: { refund: by } }).catch(ignoreFailedPrecondition);
     }
     return { refunded: changed };
   }

@@ -66,6 +66,21 @@ test('carts that are filled on both sides of a partition are merged', async () =
   expect(lines).toEqual(Array(3).fill({ cup: 1, tea: 3 }));
 });
 
+test('a line that was lowered in one region and removed in another is hidden, and starts again at 0', async () => {
+  const shown = async () => (await fetch(`${await services.get('eu')?.getUrl()}/carts/lowered`)).json();
+  await add('us', 'lowered', 'tea', 2);
+  await atoll.converged();
+  await atoll.cut('eu');
+  await add('us', 'lowered', 'tea', -1);
+  await atoll.in.eu.cart.update('lowered', { lines: { removeKeys: ['tea'] } });
+  await atoll.heal();
+  await atoll.converged();
+  expect((await atoll.in.eu.cart.read('lowered')).value?.lines).toEqual({ tea: -1 });
+  expect(await shown()).toHaveProperty('lines', {});
+  expect(await Promise.all([1, 2].map((count) => add('eu', 'lowered', 'tea', count)))).toEqual([201, 201]);
+  expect(await shown()).toHaveProperty('lines', { tea: 3 });
+});
+
 test('a checkout that is retried in another region, because the first one died, takes its units once', async () => {
   for (const region of ['us', 'eu'] as const)
     await atoll.in[region].stock.update('tea', { units: { increment: 10 } });
