@@ -196,7 +196,7 @@ function createEvent(batch: CreationContext, part: PreparedCommand, position: St
   if (stateLength > context.limits.entityBytesMax && !fitsFullEntity(state, event))
     return reject(
       'too_large',
-      `the entity has ${stateLength} bytes; with more than ${context.limits.entityBytesMax} it accepts only deletes, removals of what it contains, and changes that make it smaller`,
+      `the entity has ${stateLength} bytes; with more than ${context.limits.entityBytesMax} it accepts only deletes, removals of what it contains, and changes that make it smaller${describeAttempts(state, stateLength)}`,
     );
   const tooCostly = checkOrderedSets(type, state, event);
   if (tooCostly) return tooCostly;
@@ -233,6 +233,16 @@ function createEvent(batch: CreationContext, part: PreparedCommand, position: St
     );
   }
   return { kind: 'created', stored };
+}
+
+/** Names the attempts of retried commands as a cause of a full entity, if their dots alone take about 10% of it or more. */
+function describeAttempts({ attempts }: EntityState, stateLength: number): string {
+  const [anyDot = ''] = attempts.keys();
+  if (attempts.size * anyDot.length < stateLength / 10) return '';
+  return (
+    `. It stores ${attempts.size} attempts of writes that ran in several regions with the same idempotency key, and no delete frees them. ` +
+    'Send such writes to one region. Then continue under a new id, or save the value, run atoll erase (which also removes the history), and write the value again'
+  );
 }
 
 function rejectionOf({ code, detail, path, properties = {} }: RejectedCommand): RejectedDecision {

@@ -21,12 +21,47 @@ it('does not let an entity grow beyond its limit, but deletes it', async () => {
   const increment = { operations: [{ field: 'count', op: 'increment', by: 1 }] };
   await submit(increment);
   await submit({ operations: [{ field: 'title', op: 'set', value: 'x'.repeat(1_000) }] });
-  await expect(submit(increment)).rejects.toMatchObject({ code: 'too_large' });
+  await expect(submit(increment)).rejects.toMatchObject({
+    code: 'too_large',
+    message: expect.not.stringContaining('attempts'),
+  });
   await submit({ kind: 'delete' });
   await submit(increment);
   await world.converged();
   const { value } = await world.run(world.region('eu').reader.read(entity, { maxWaitMillis: 5_000 }));
   expect(value).toEqual({ count: 1, title: null });
+});
+
+it('names commands that ran in several regions as the cause of a full entity, which an erasure frees', async () => {
+  const regions = ['us', 'eu'];
+  const world = await MemoryWorld.started({ regions, limits: { entityBytesMax: 1_000 } });
+  const entity = { type: 'likes', id: 'job' };
+  const submit = (region: string, command: object) =>
+    world.run(
+      world
+        .region(region)
+        .commands.handle({ entity, kind: 'update', operations: [], ...command }, { maxWaitMillis: 5_000 }),
+    );
+  const increment = { operations: [{ field: 'count', op: 'increment', by: 1 }] };
+  world.links.isolate('us', ['eu']);
+  for (let key = 0; key < 60; key += 1)
+    for (const region of regions) await submit(region, { ...increment, mutationId: `job-${key}` });
+  world.links.healAll();
+  await world.converged();
+  const full = {
+    code: 'too_large',
+    message: expect.stringMatching(/120 attempts.*idempotency key.*atoll erase/),
+  };
+  await expect(submit('us', increment)).rejects.toMatchObject(full);
+  await submit('us', { kind: 'delete' });
+  await expect(submit('us', increment)).rejects.toMatchObject(full);
+
+  await submit('us', { kind: 'erase', note: 'full' });
+  await world.converged();
+  for (const region of regions) await submit(region, increment);
+  await world.converged();
+  const { value } = await world.run(world.region('eu').reader.read(entity, { maxWaitMillis: 5_000 }));
+  expect(value).toEqual({ count: 2, title: null });
 });
 
 it('rejects a delete whose totals do not fit into an event, until keys are removed', async () => {
@@ -92,9 +127,15 @@ const startWithLimit = () =>
 
 describe('an entity above its limit', () => {
   it('lets its text be shortened, also by one character, and then accepts text again', async () => {
-    const { write } = await startWithLimit();
-    const splice = (index: number, count: number, insert = '') =>
-      write('a', { field: 'body', op: 'splice', index, delete: count, insert });
+    const { world } = await startWithLimit();
+    const { reader, commands } = world.region('us');
+    const entity = { type: 'post', id: 'a' };
+    const wait = { maxWaitMillis: 5_000 };
+    const splice = async (index: number, count: number, insert = '') => {
+      const { seen: observed } = await world.run(reader.read(entity, wait));
+      const operations = [{ field: 'body', op: 'splice', index, delete: count, insert }];
+      return world.run(commands.handle({ entity, kind: 'update', operations, observed }, wait));
+    };
     await splice(0, 0, 'x'.repeat(entityBytesMax));
     await expect(splice(5, 0, 'y')).rejects.toMatchObject(tooLarge);
     await splice(5, 1);
