@@ -97,7 +97,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, ErrorEntry>> = {
     grpcStatus: 'FAILED_PRECONDITION',
     title: 'The write must name the version that it is based on',
     meaning:
-      'The field has several concurrent values (siblings) or a `merge` function, and the write does not say which version you have read. The version in the response to a write may not be enough, because it can include values that you have not read.',
+      'The write does not say which version you have read. A field with several concurrent values (siblings) or a `merge` function needs that version, and so does a `splice` that deletes. The version in the response to a write may not be enough, because it can include values that you have not read.',
     whatToDo:
       'Read the entity, choose a value, and send the `ETag` of that read as `observed`. In TypeScript, pass the read as `basedOn`.',
   },

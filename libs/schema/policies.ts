@@ -381,6 +381,7 @@ type TextOperation =
   | { readonly op: 'update'; readonly update: string };
 
 type TextUpdate = {
+  /** If it deletes, the write needs the read that `index` refers to, as `basedOn` or `ifUnchanged`. */
   readonly splice: { readonly index: number; readonly delete: number; readonly insert: string };
 };
 

@@ -85,9 +85,9 @@ describe('a splice with an observed version', () => {
 describe('a read with texts', () => {
   it('returns only what the document is missing, and the state vector of the region', async () => {
     const doc = new Doc();
-    await change('long', splice(0, 0, 'a'.repeat(3_000)));
+    const { version } = await change('long', splice(0, 0, 'a'.repeat(3_000)));
     await catchUp('long', doc);
-    await change('long', splice(1, 2_998, 'tea'));
+    await change('long', splice(1, 2_998, 'tea'), version);
 
     const { update, stateVector, value } = await catchUp('long', doc);
     expect([doc.getText('text').toString(), value?.body]).toEqual(['ateaa', 'ateaa']);

@@ -86,7 +86,10 @@ export async function writeExampleData({ us, eu, cut, heal }: TwoRegions) {
   await replicate();
   cut();
   for (const name of contested) await write(us, update(name, ...writeEachField('second', 2)));
-  for (const name of contested) await write(eu, update(name, ...opposingWrites));
+  for (const name of contested) {
+    const { seen } = await eu.reader.read(entityOf(name), wait);
+    await write(eu, { ...update(name, ...opposingWrites), ifMatch: [seen] });
+  }
   for (const name of deleted) await write(us, update(name, like));
   for (const name of deleted) await write(eu, { ...update(name), kind: 'delete' });
   for (const region of [us, eu]) await write(region, annotatedCommand);

@@ -209,6 +209,8 @@ export class Scenario {
       kind,
       operations: operations.map((operation) => ({ field: 'it', ...operation })),
       hasObserved: observed !== undefined,
+      // The positions of a splice refer to the text that the region has.
+      ...(JSON.stringify(operations).includes('"op":"splice"') && { ifMatch: [context] }),
     };
     const decided: AcceptedChanges | RejectedCommand = decideChange(
       this.entityType,

@@ -83,7 +83,7 @@ export function addEntityCommands(cli: Command, invocation: Invocation): void {
     .option('--mutation-id <id>', 'retry an earlier attempt of the same command')
     .option(
       '--observed <version>',
-      'the version that was read; a write to a multi-value field replaces only what it contained',
+      'the version that was read; a write to a multi-value field replaces only what it contained, and a splice that deletes needs it',
     )
     .option(...ifMatchOption)
     .option('--create', 'reject the write if the entity exists')

@@ -91,7 +91,7 @@ const changeRequest = z
   .meta({
     id: 'ChangeRequest',
     description:
-      'One atomic change. `observed` is the version that the client read; a field with siblings or `merge` requires it. A `splice` is rejected if its text has changed since. For a strong type the leader rejects the change if the entity has changed since that version.',
+      'One atomic change. `observed` is the version that the client read; a field with siblings or `merge` requires it. A `splice` is rejected if its text has changed since. One that deletes requires `observed` or `If-Match`. For a strong type the leader rejects the change if the entity has changed since that version.',
   });
 
 const patchRequest = z

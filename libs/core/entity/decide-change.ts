@@ -108,6 +108,7 @@ export function decideChange(
     isDryRun: command.isDryRun === true,
     isRestoring: command.isRestoring === true,
     isCreation: command.ifMatch === 'absent',
+    matchesVersion: typeof command.ifMatch === 'object',
   };
   /** Field states after the previous operations, for later operations on the same field. */
   let newStates: Map<FieldKey, unknown> | undefined;

@@ -43,10 +43,13 @@ it.each<readonly [string, string, Json, FieldOperation, readonly (FieldOperation
     const mutationId = world.newMutationId('us');
     const send = async (region: string, operation: FieldOperation | 'retry'): Promise<unknown> => {
       await world.clock.advance(50);
+      const { seen } = await world.run(world.region(region).reader.read(entity, wait));
       const isRetried = operation === 'retry';
       const command = { entity, kind: 'update', operations: [isRetried ? retried : operation] } as const;
       return world.run(
-        world.region(region).commands.handle({ ...command, ...(isRetried && { mutationId }) }, wait),
+        world
+          .region(region)
+          .commands.handle({ ...command, ...(isRetried ? { mutationId } : { ifMatch: [seen] }) }, wait),
       );
     };
     const shown = async (region: string): Promise<Json | undefined> =>

@@ -120,7 +120,7 @@ describe('a text in which two regions accepted different characters with the sam
     const { state } = [first, x, y].reduce(receive, emptyReplica(type));
     const operations = many(2, () => ({ field: 'body', op: 'splice', index: 0, delete: 1, insert: 'c' }));
     const { dot, time } = eventOf('us:3');
-    const command = { kind: 'update', operations, hasObserved: false } as const;
+    const command = { kind: 'update', operations, hasObserved: true } as const;
     expect(decideChange(type, state, command, { dot, time, context: state.seen }).kind).toBe('accepted');
   });
 });

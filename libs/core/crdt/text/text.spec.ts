@@ -45,7 +45,7 @@ function write(
 ): TextState {
   const dot = { actor: 'eu~1', seq };
   const time = { wallMillis: 1, counter: 0, actor: 'eu~1' };
-  const decided = policy.decide(state, operation, { dot, time, hasObserved: false });
+  const decided = policy.decide(state, operation, { dot, time, hasObserved: true });
   if (decided.kind === 'rejected') throw new Error(decided.detail);
   const change = policy.readChange(policy.writeChange(decided.change));
   if (change === undefined) throw new Error('a change that was written can be read');

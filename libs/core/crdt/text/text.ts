@@ -34,7 +34,8 @@ import { readTextUpdate, textRoot } from './text-update.js';
  * A plain text for concurrent editing: a yjs document with the root `getText('text')`.
  *
  * Clients without yjs send `splice`, which the region turns into a yjs update with a client id of its own. Its index means
- * another place in a changed text, so it is rejected if the text has changed since the observed version. Clients with a
+ * another place in a changed text, so it is rejected if the text has changed since the observed version. A splice that
+ * deletes must have a version, because it could delete other characters after a failover. Clients with a
  * yjs document send `update` (version 1, base64). The event always carries the update, so all regions apply the same items.
  *
  * A field has one document for ever. So two regions that write the first characters at the same time keep both, one after
@@ -119,10 +120,15 @@ function isRegionClient(client: number): boolean {
 function decideSplice(
   state: TextState,
   operation: Operation,
-  { dot, unreadEvents }: DecisionStamp,
+  { dot, unreadEvents, hasObserved, matchesVersion, isCreation }: DecisionStamp,
 ): Decision<TextChange> {
   const splice = readSplice(operation, dot.actor);
   if ('code' in splice) return splice;
+  if (splice.remove > 0 && !hasObserved && !matchesVersion && !isCreation) {
+    const detail =
+      "A splice that deletes needs the version that its positions refer to. Send it as 'observed' or If-Match. In the client, pass the read as 'basedOn' or 'ifUnchanged'.";
+    return { kind: 'rejected', code: 'observed_required', detail, path: '/delete' };
+  }
   if (unreadEvents && hasUnreadChange(unreadEvents.fieldState as TextState, unreadEvents)) {
     const detail =
       'The text has changed since the observed version. Read it again, and compute the splice from that.';
