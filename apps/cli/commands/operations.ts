@@ -22,7 +22,7 @@ export function addOperations(command: Command): Command {
   return command
     .option(
       '--set <field=value...>',
-      'set a register; field/key=value for a map. The value has the declared type of the field',
+      'set a register, or a counter with --if-match or --create; field/key=value for a map. The value has the declared type of the field',
     )
     .option('--clear <field...>', 'remove the value of a register; field/key for a map')
     .option('--increment <field=by...>', 'add to a counter; field/key=by for a map of counters')

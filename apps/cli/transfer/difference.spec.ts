@@ -124,7 +124,7 @@ describe('the difference', () => {
 
   it('crosses the whole range of a counter', () => {
     const end = Number.MAX_SAFE_INTEGER;
-    expect(between(policies.counter(), -end, end).changes.flat()).toMatchObject([{ by: end }, { by: end }]);
+    expect(between(policies.counter(), -end, end).changes.flat()).toMatchObject([{ op: 'reset', to: end }]);
   });
 
   it('splits large values into changes that a region accepts', () => {

@@ -79,7 +79,9 @@ function stepsOfField(
   const [from, to] = [present?.[name] ?? null, wanted[name] ?? null];
   // Reads show the default of a register that has no value.
   if (present !== null && to === null && sameValue(from, field.fallback)) return [];
-  const steps = stepsBetween(definition, from, to);
+  // As with `create`, the 0 of a new counter competes with a value that another region sets.
+  const mustWrite = present === null && to !== null && definition.writesInitial === true;
+  const steps = stepsBetween(definition, mustWrite ? undefined : from, to);
   if (steps.length === 0) return steps;
   // The rank of that status is unknown here, so the write could have no effect.
   const { statuses } = field.policy as { readonly statuses?: readonly Json[] };

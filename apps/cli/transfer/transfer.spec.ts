@@ -505,6 +505,12 @@ describe('one file that two regions import at once', () => {
     ]);
   });
 
+  it.each([21, 0])('gives a counter the later value if the lines differ: %i', async (count) => {
+    const later = { counter: count, lines: { cup: count } };
+    const earlier = { id: `differs${count}`, counter: 11, lines: { cup: 3 } };
+    expect(await importInBoth(earlier, { ...earlier, ...later })).toMatchObject([later, later]);
+  });
+
   it('takes effect once with --update', async () => {
     await importInto('product', [{ id: 'updated', ...tea }]);
     const value = { counter: 4, grown: 15, text: 'Teapot', lines: { cup: 3 } };

@@ -452,6 +452,21 @@ describe('atoll undo', () => {
     expect(await valueOf(`${type}/twice`)).toMatchObject(value);
   });
 
+  it('reverts a counter once if two regions undo different versions of it', async () => {
+    await write(client('app'), 'card/versions', [vote, vote]);
+    const since = await now();
+    await write(client('script'), 'card/versions', [vote, vote, vote]);
+    await converged();
+    servers.cut();
+    await write(client('script', 'eu'), 'card/versions', [vote]);
+    for (const region of ['us', 'eu'] as const)
+      expect((await atoll(`undo card versions --since ${since} --apply --alone`, region)).out).toContain(
+        '1 reverted',
+      );
+    servers.heal();
+    expect(await valueOf('card/versions')).toMatchObject({ votes: 2 });
+  });
+
   it('rejects times without a zone, and a period that ends before it begins', async () => {
     for (const time of ['15m', '2026-03-01', '2026-03-01T14:30', '2026-02-30T14:30Z', '2026-03-01T25:00Z'])
       await expect(atoll(`undo card --since ${time}`)).rejects.toThrow('a time with a zone');

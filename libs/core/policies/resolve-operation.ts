@@ -61,7 +61,7 @@ export function resolveOperation(
 }
 
 const needsRead =
-  "Replacing its whole value needs the read that it is based on. In the client, pass the read as 'basedOn'. Or change a part, as with 'add' or 'increment'.";
+  "Replacing its whole value needs the read that it is based on. In the client, pass the read as 'basedOn'. Elsewhere, send its version as If-Match (--if-match). Or change a part, as with 'add' or 'increment'.";
 
 /**
  * The operation as a rule for browsers must see it: `enable` instead of `set` of a flag, and so on.
