@@ -28,7 +28,7 @@ export interface Conditions<B = Basis> extends Partial<Inputs> {
   readonly ifExists?: boolean;
   /**
    * The read that the change is based on. A newer `lastWriterWins` value that the change replaces stays as a conflict. It is needed for a
-   * field with `merge`, and to replace concurrent values, or a whole set, counter, text or map.
+   * field with `merge`, for a `splice` that deletes, and to replace concurrent values, or a whole set, counter, text or map.
    */
   readonly basedOn?: B;
 }
