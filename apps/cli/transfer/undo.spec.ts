@@ -254,7 +254,8 @@ describe('atoll undo', () => {
     const line = `card --since ${since} --caller script --apply`;
     expect((await atoll(`undo ${line}`)).code).toBe(4);
     vi.restoreAllMocks();
-    expect((await valueOf('card/large'))?.tags).toHaveLength(1_000);
+    // One operation of the first change sets the counter.
+    expect((await valueOf('card/large'))?.tags).toHaveLength(999);
 
     expect(await resultsOf(line)).toEqual({ large: 'reverted' });
     expect(await valueOf('card/large')).toEqual(before);
