@@ -3,6 +3,7 @@ import type { JsonObject, ListedEntity } from '@atoll/api/types.js';
 import type { RegionClient } from '@atoll/client/admin';
 import { digestOf } from '@atoll/client/internal';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
 import { describeLeft } from './difference.js';
 import { hasMissingEvents } from './history-gaps.js';
@@ -94,7 +95,7 @@ function targetOf({ id, value }: EntityLine, { region, updates, creates }: Impor
   return {
     id,
     // The order of the keys decides that of the operations, from which the mutation ids are derived.
-    value: JSON.parse(canonicalText(value)) as JsonObject,
+    value: parseJson(canonicalText(value)) as JsonObject,
     creates,
     derivesMutationIds: true,
     note,
