@@ -55,7 +55,10 @@ export class QuietEntities {
     const hasRested = world.database(first).memory.baseSnapshots.has(entityKey(entity));
     if (random.chance(0.5)) {
       if (hasRested) world.tally('retry in a quiet entity with a base snapshot');
-      return client.sendAtOnce(update(entity, { field: visitsField, op: 'increment', by: 1 }), regions);
+      const retried = random.chance(0.5)
+        ? update(entity, { field: visitsField, op: 'increment', by: 1 })
+        : { ...update(entity, { field: register, op: 'set', value: this.unique() }), observed: emptyVector };
+      return client.sendAtOnce(retried, regions);
     }
     const isUnread = random.chance(0.5);
     if (hasRested && isUnread) world.tally('old value overwritten unread');
@@ -66,7 +69,7 @@ export class QuietEntities {
     await Promise.all(regions.map(set));
   }
 
-  /** Makes a compacted write the side of a conflict. The last writes come at the end of the run, so the lists still have them. */
+  /** Makes a compacted write the side of a conflict. */
   private async overwriteCompacted(type: 'cart' | 'profile'): Promise<void> {
     const { world, client } = this;
     const random = this.random.branch(`compacted ${type}`);
