@@ -6,6 +6,13 @@ export type Boards = typeof schema;
 export type Card = EntityValue<Boards['entities']['card']>;
 export type User = (typeof users)[number];
 
+/** A value that a user has replaced without having seen it. */
+export interface Overwritten {
+  readonly dot: string;
+  readonly field: 'title' | 'column' | 'assignee';
+  readonly value: string | null;
+}
+
 export const users = [
   { id: 'ada', name: 'Ada', team: 'acme', isAdmin: true },
   { id: 'bob', name: 'Bob', team: 'acme', isAdmin: false },

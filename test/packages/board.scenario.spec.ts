@@ -324,6 +324,43 @@ describe('the board', () => {
       expect((await region.read({ type: 'card', id: 'acme:6' })).value).toBeNull();
   });
 
+  it('shows both users a title that an offline change has overwritten', async (context) => {
+    const open = async (user: string) =>
+      new Screen((await openPage(context, `${new URL(services.us).origin}?user=${user}`)).mainFrame());
+    const [ada, bob] = [await open('ada'), await open('bob')];
+    const title = 'Fix the sign-up form';
+    const notices = ({ frame }: Screen) => frame.getByText('was overwritten').allTextContents();
+    for (const screen of [ada, bob]) await screen.button(title).click();
+    // An open input follows the other user, so these edits replace only what their users have seen.
+    await bob.field('Title').fill('Fix');
+    await expect.poll(() => ada.field('Title').inputValue()).toBe('Fix');
+    await ada.field('Title').press('End');
+    await ada.field('Title').pressSequentially(' the form');
+    await bob.button('Fix the form').waitFor();
+    await ada.says('Saved');
+    for (const state of ['open', 'past'] as const)
+      expect((await regions[0]!.conflicts({ type: 'card', state })).conflicts).toEqual([]);
+
+    await ada.frame.page().context().setOffline(true);
+    await ada.says('Offline');
+    await bob.field('Title').fill(title);
+    await bob.says('Saved');
+    await ada.field('Title').pressSequentially(' today');
+    await ada.frame.page().context().setOffline(false);
+    const notice = [`The title “${title}” was overwritten.`];
+    for (const screen of [ada, bob]) await expect.poll(() => notices(screen)).toEqual(notice);
+    await ada.expectAccessible();
+
+    await ada.button('Dismiss').click();
+    expect(await notices(ada)).toEqual([]);
+    await ada.field('Title').fill('Typed on');
+    await bob.frame.page().reload();
+    await bob.button('Typed on').click();
+    await bob.button('Restore title').click();
+    await ada.button(title).waitFor();
+    expect(await notices(bob)).toEqual([]);
+  });
+
   it('is equal for two users in two regions after they have worked through a partition', async (context) => {
     const page = await openPage(context, url);
     const [ada, bob] = [new Screen(page.frame('us')!), new Screen(page.frame('eu')!)];
@@ -406,6 +443,7 @@ describe('the board', () => {
       // Bob has moved it later.
       await expect.poll(async () => (await screen.titlesIn('Done'))[0]).toBe(notes);
       for (const name of ['Vote (3)', 'Mar 8', 'Mar 12']) await screen.button(name).waitFor();
+      await screen.frame.getByText('The column “Doing” was overwritten.').waitFor();
       await screen.frame.getByText('12 of 12 cards').waitFor();
     }
     await expect.poll(async () => (await ada.content()) === (await bob.content())).toBe(true);

@@ -32,6 +32,7 @@ function conflictOf(...sides: readonly ConflictSide[]): Conflict {
 
 it.each([
   [{ value: 'A' }, { value: 'B' }, ['A', 'B'], 'The last write wins, by 3 s'],
+  [{ to: 0 }, { to: 21 }, ['set to 0', 'set to 21'], 'The last write wins, by 3 s'],
   [{ add: 'x' }, { remove: 'x' }, ['x added', 'x removed'], 'A removal wins over an add'],
   ['enable', 'disable', ['enabled', 'disabled'], 'Off wins over on'],
 ])('says why %j lost against %j at a key of a map', (lost, kept, texts, reason) => {
@@ -41,6 +42,11 @@ it.each([
   );
   expect(sidesOf(conflict, ['us', 'eu']).map((one) => describeSide(one, conflict))).toEqual(texts);
   expect(describeReason(conflict)).toBe(reason);
+});
+
+it('shows the value that a side has set a counter to, and not its later increment', () => {
+  const changes = [{ to: 5 }, { by: 1 }].map((change) => ({ field: 'f', change: change as Json }));
+  expect(describeSide({ ...side('us', null, true), changes }, conflictOf())).toBe('set to 5');
 });
 
 it('names no time difference if a past conflict has only its lost side', () => {

@@ -44,7 +44,7 @@ export function describeReason({ field, decision, sides }: Conflict): string {
   if (decision === 'user') return 'The field keeps all values';
   const change = innerChange(sides[0]);
   if (!isObject(change)) return 'Off wins over on';
-  if (change['value'] === undefined) return 'A removal wins over an add';
+  if (change['value'] === undefined && change['to'] === undefined) return 'A removal wins over an add';
   const latest = (isKept: boolean): number =>
     Math.max(...sides.filter(({ kept }) => kept === isKept).map(({ time }) => time.wallMillis));
   const millis = latest(true) - latest(false);
@@ -52,9 +52,12 @@ export function describeReason({ field, decision, sides }: Conflict): string {
   return `The last write wins${Number.isFinite(millis) ? `, by ${formatAge(millis)}` : ''}`;
 }
 
-/** The last change of a side, without the keys of the maps around it. */
+/** The last change of a side, without the keys of the maps around it. An increment is never the cause of a conflict. */
 function innerChange(side: ConflictSide | undefined): Json {
-  let change = side?.changes.at(-1)?.change ?? null;
-  while (isObject(change) && change['then'] !== undefined) change = change['then'];
-  return change;
+  const changes = side?.changes.map(({ change }) => withoutKeys(change));
+  return changes?.findLast((change) => !isObject(change) || change['by'] === undefined) ?? null;
+}
+
+function withoutKeys(change: Json): Json {
+  return isObject(change) && change['then'] !== undefined ? withoutKeys(change['then']) : change;
 }

@@ -20,6 +20,8 @@ export function describeChange(field: string, change: Json): string {
   if (typeof by === 'number') return `${field} ${signed(by)}`;
   if (update !== undefined) return `${field} edited`;
   if (value !== undefined) return `${field} ${formatValue(value)}`;
+  // Without the words, a counter that is set to -3 would look like a decrement.
+  if (typeof to === 'number') return `${field} set to ${to}`;
   if (to !== undefined) return `${field} ${formatValue(to)}`;
   return `${field} ${JSON.stringify(change)}`;
 }

@@ -5,6 +5,7 @@ import type { Row } from '@atoll/client/live';
 import { liveText } from '@atoll/client/live-text';
 import { users, type Card } from '../model.js';
 import { formatDay } from './controls.js';
+import { OverwrittenValues } from './overwritten-values.js';
 import { live, me, useLive, type Send } from './session.js';
 
 const allLabels: Card['labels'] = ['bug', 'design', 'docs', 'urgent'];
@@ -84,6 +85,7 @@ export function CardDetails({ card: { id, value }, columns, close, send }: Props
           </fieldset>
         )}
       </div>
+      <OverwrittenValues id={id} />
       <Description id={id} saved={value.description} />
       <div className="row">
         {allLabels.map((element) => (

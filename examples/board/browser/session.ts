@@ -3,7 +3,7 @@ import { connectLive, type Subscribable } from '@atoll/client/live';
 import { findUser, type Boards } from '../model.js';
 
 export const me = findUser(new URLSearchParams(location.search).get('user'))!;
-const token = { Authorization: `Bearer ${me.id}` };
+export const token = { Authorization: `Bearer ${me.id}` };
 
 export const live = connectLive<Boards>({ url: '/live', user: me.id, headers: () => token });
 export const useLive = <T>(source: Subscribable<T>) => useSyncExternalStore(source.subscribe, source.current);

@@ -1,12 +1,13 @@
-import { Body, Controller, HttpException, Inject, Param, Post, Req } from '@nestjs/common';
+import { Body, Controller, Get, HttpException, Inject, Param, Post, Req } from '@nestjs/common';
 import { z } from 'zod';
-import type { AtollClient, Session } from '@atoll/client';
+import type { AtollClient, ConflictPage, Session } from '@atoll/client';
 import { eraseEntity, type RegionClient } from '@atoll/client/admin';
 import { AtollSession, InjectAtoll } from '@atoll/nestjs';
-import { isDeleted, isOfTeam, type Boards, type User } from '../model.js';
+import { isDeleted, isOfTeam, type Boards, type Overwritten, type User } from '../model.js';
 
 export const REGION_CLIENT = Symbol('region client');
 
+type CardConflicts = ConflictPage<Boards['entities']['card']>;
 type SignedIn = { readonly user: User };
 const newCard = z.object({
   id: z.string(),
@@ -20,7 +21,7 @@ const oneCard = ({ team }: User) => [{ type: 'team', id: team, field: 'cardsLeft
 const toggle = (session: Session<Boards>, id: string, toggles: number) =>
   session.card.update(id, { toggles: { raise: toggles } }, { ifExists: true });
 
-/** What browsers cannot do by themselves: all that changes the quota, and erasing. Each request can be retried. */
+/** What browsers cannot do by themselves: all that changes the quota, erasing, and reading conflicts. Each request can be retried. */
 @Controller('cards')
 export class CardsController {
   constructor(
@@ -63,6 +64,35 @@ export class CardsController {
     if (!isDeleted(await this.read(id, user))) throw new HttpException('Delete the card first.', 409);
     const erasure = { type: 'card', id, reason: 'erased on the board', dryRun: false };
     await eraseEntity(this.region, erasure, { user: user.id });
+  }
+
+  /** The last overwritten value of each field. A lost `rank` would mean nothing to a user. */
+  @Get(':id/overwritten')
+  async overwritten(
+    @Param('id') id: string,
+    @Req() { user }: SignedIn,
+    @AtollSession() session: Session<Boards>,
+  ): Promise<Overwritten[]> {
+    await this.read(id, user);
+    const conflicts = [...(await session.card.conflicts({ id })).conflicts];
+    // Each keystroke writes the title, and so ends its conflict before the user can see it.
+    let after: string | null = null;
+    do {
+      const page: CardConflicts = await session.card.conflicts({ id, field: 'title', state: 'past', after });
+      conflicts.push(...page.conflicts);
+      after = page.next;
+    } while (after !== null);
+    return (['title', 'column', 'assignee'] as const).flatMap((field) =>
+      conflicts
+        .flatMap((conflict) => (conflict.field === field ? conflict.sides.filter(({ kept }) => !kept) : []))
+        .sort((a, b) => a.time.wallMillis - b.time.wallMillis)
+        .slice(-1)
+        .map(({ dot, changes }) => ({
+          dot,
+          field,
+          ...(changes.at(-1)!.change as Pick<Overwritten, 'value'>),
+        })),
+    );
   }
 
   private async read(id: string, user: User) {

@@ -35,7 +35,7 @@ import { firstMissing, includes } from '@atoll/core/clocks/version-vector.js';
 import { isUnchangedSince, type EntityState } from '@atoll/core/entity/entity-state.js';
 import { defaultOptions, differingOption, optionsOf } from '@atoll/core/events/type-options.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
-import { pathOfExistence } from '@atoll/core/sessions/conditions.js';
+import { isKnownBy, pathOfExistence } from '@atoll/core/sessions/conditions.js';
 import type { MutationRow } from '../ports/stores/mutation-store.js';
 import { boundedFields, escrowFields, isAmong } from '../shard/escrow-fields.js';
 
@@ -185,6 +185,7 @@ function createEvent(batch: CreationContext, part: PreparedCommand, position: St
     context: state.seen,
   };
   if (part.observed) at.observed = part.observed;
+  if (part.conditions?.known && consistency === 'eventual') at.isKnown = isKnownBy(part.conditions.known);
   if (escrowFields(type).length > 0) at.cluster = clusterViewOf(context, part.mutationId);
   const decision = decideChange(type, state, part, at);
   if (decision.kind === 'rejected') return rejectionOf(decision);

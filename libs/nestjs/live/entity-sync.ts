@@ -238,6 +238,9 @@ export class EntitySync {
       const { field, op } = operation;
       // It reaches data that no rule can see.
       if (op === 'clear') return rejection('permission_denied', `Only the service can clear '${field}'.`);
+      // A rule that limits `by` would allow any value.
+      if (innermostOp(operation) === 'reset')
+        return rejection('permission_denied', `Only the service can set the counter '${field}'.`);
       const shown = equivalentOperation(definitionOf(fields[field]?.policy), operation);
       if (shown === undefined)
         return rejection('unknown_operation', `A browser cannot set '${field}' to this value.`);
@@ -312,14 +315,18 @@ export class EntitySync {
 
   private write(
     change: SyncChange,
-    { region, signal, session, fields }: Attempt,
+    { region, signal, session, fields, recent, seen: present }: Attempt,
     { unchanged, seen }: WriteConditions,
   ) {
     const { entity, traceparent } = this;
     const { key, kind, operations } = change;
     const content = [entity.type, entity.id, kind, operations, change.observed];
     const mutationId = RequestIds.of({ key, user: this.request.user, content })?.idOf('live') ?? key;
-    const conditions = { ...(unchanged && { unchanged }), ...(seen && { seen }) };
+    const observed = observedBy(change, fields);
+    // Without `known`, the region uses `observed`, which can be missing the browser's own changes.
+    const read = (change.isBlind ? undefined : change.version) ?? observed;
+    const known = read && operations.some(replacesValue) && recent.knownAt(read, present);
+    const conditions = { ...(unchanged && { unchanged }), ...(seen && { seen }), ...(known && { known }) };
     const options = {
       mutationId,
       conditions,
@@ -330,7 +337,6 @@ export class EntitySync {
       signal,
     };
     if (kind === 'delete') return region.remove(entity, options);
-    const observed = observedBy(change, fields);
     const version = observed && encodeVersion(new Map(Object.entries(observed)));
     return region.change(entity, { operations, observed: version }, options);
   }
@@ -370,6 +376,16 @@ function observedBy(
   fields: FieldDescriptions,
 ): Seen | undefined {
   return observed ?? (isBasedOnRead(fields, operations) ? version : undefined);
+}
+
+/** The name of the operation inside nested maps. */
+function innermostOp({ op, then }: JsonObject): Json | undefined {
+  return op === 'at' && then ? innermostOp(then as JsonObject) : op;
+}
+
+function replacesValue(operation: JsonObject): boolean {
+  const op = innermostOp(operation);
+  return op === 'set' || op === 'serverTime';
 }
 
 function ruleFailure(error: unknown): LiveError {

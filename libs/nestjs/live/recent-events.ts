@@ -3,6 +3,7 @@ import type { HistoryPage, Json, JsonObject, Seen } from '@atoll/api/types.js';
 import {
   covers,
   originOf,
+  ownEventsMax,
   parseJson,
   propertyOf,
   union,
@@ -37,12 +38,12 @@ interface PageQuery {
 
 /**
  * Tells the events of one browser from those of others. A queued change has seen the earlier changes of its queue, but a version
- * vector cannot say so. A list of their dots would not help the region either: in its state, "add tea" has replaced the earlier
+ * vector cannot say so. A list of their dots is enough only for registers: in the state of a set, "add tea" has replaced the earlier
  * "add tea" of another user. The history has both.
  */
 export class RecentEvents {
   private readonly events = new Map<string, RecentEvent>();
-  private readonly ownKeys = new Set<string>();
+  private readonly ownDots = new Map<string, Dot>();
   private readonly ownVersion: Record<string, number> = {};
   private spentBytes = 0;
 
@@ -57,8 +58,26 @@ export class RecentEvents {
   }
 
   addOwn(dot: Dot): void {
-    this.ownKeys.add(keyOf(dot));
+    this.ownDots.set(keyOf(dot), dot);
     this.ownVersion[dot.actor] = Math.max(dot.seq, this.ownVersion[dot.actor] ?? 0);
+  }
+
+  /**
+   * The condition `known` of a change with this version. A full queue has 1,000 changes, and a failover adds 100 attempts. They take
+   * 2 to 5 KB of the header. An event beyond the limit can cause a needless conflict, but no loss.
+   *
+   * @param present the version of the entity. A browser can send any dots, so only those of its actors are used
+   */
+  knownAt(version: Seen, present: Seen): JsonObject {
+    const dots = [...this.ownDots.values()]
+      .filter(({ actor, seq }) => Object.hasOwn(present, actor) && seq > (version[actor] ?? 0))
+      .slice(-ownEventsMax)
+      .sort((a, b) => a.seq - b.seq);
+    const own = [...Map.groupBy(dots, ({ actor }) => actor)].map(([actor, ofActor]) => [
+      actor,
+      ofActor.map(({ seq }, at) => seq - (ofActor[at - 1]?.seq ?? 0)),
+    ]);
+    return { version, own };
   }
 
   /**
@@ -101,7 +120,7 @@ export class RecentEvents {
   ): Effect | undefined {
     // The browser knows the dot of only one attempt of a retried change.
     const known = [...this.events].filter(
-      ([key, { actor, seq }]) => this.ownKeys.has(key) || seq <= (above[actor] ?? 0),
+      ([key, { actor, seq }]) => this.ownDots.has(key) || seq <= (above[actor] ?? 0),
     );
     const knownCommands = new Set(known.map(([, { command }]) => command));
     const ofOthers = { write: new Map<string, Seen>(), removal: new Map<string, Seen>() };

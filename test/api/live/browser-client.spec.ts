@@ -20,7 +20,7 @@ import { useTwoRegions } from '../two-regions.js';
 import { like, liveSchema, type LiveSchema } from './live-schema.js';
 import { startBrowserService } from './browser-service.js';
 
-const { servers, doors, client } = useTwoRegions(liveSchema);
+const { servers, doors, client, regionOf, everywhere } = useTwoRegions(liveSchema);
 /** A slow response on a busy machine must not cause a failover. */
 const steady = { connectMillis: 30_000 };
 const items = () => client('us', steady).session().item;
@@ -166,6 +166,16 @@ describe('an update with an object', () => {
     item.change({ field: 'tags', op: 'set', value: [], basedOn: ['a'] } as never);
     item.change({ field: 'lines', op: 'at', key: 'tea', then: { op: 'set', value: 0, basedOn: 1 } } as never);
     expect((await item.saved()).rejections).toMatchObject(Array(2).fill({ code: 'unknown_operation' }));
+  });
+
+  it('cannot set a counter, although the rule allows everything', async () => {
+    const item = startBrowser().open().item('reset');
+    item.change({ field: 'likes', op: 'reset', to: 9 } as never);
+    item.change({ field: 'lines', op: 'at', key: 'tea', then: { op: 'reset', to: 9 } } as never);
+    item.change(set('likes', 9) as never);
+    const codes = (await item.saved()).rejections.map(({ code }) => code);
+    expect(codes).toEqual(['permission_denied', 'permission_denied', 'unknown_operation']);
+    expect(await stored('reset')).toBeNull();
   });
 
   it('shows no entity without its required field', async () => {
@@ -1018,6 +1028,120 @@ describe('a change that was made offline', () => {
     live.item('left').delete();
     expect([(await live.item('left').saved()).rejections, await stored('left')]).toEqual([[], null]);
   });
+});
+
+describe('a last-writer-wins field', () => {
+  /** Expects these lost values in the conflicts of both regions. */
+  async function expectLost(
+    id: string,
+    values: readonly string[],
+    state: 'open' | 'past' = 'open',
+    type = 'item',
+  ) {
+    for (const { conflicts } of await everywhere((session) =>
+      session[type as 'item'].conflicts({ id, state }),
+    )) {
+      const lost = conflicts.flatMap(({ sides }) => sides.filter(({ kept }) => !kept));
+      expect(lost.map(({ changes }) => changes[0]?.change)).toEqual(values.map((value) => ({ value })));
+    }
+  }
+
+  it.each([1, 3])('keeps the value that %i offline changes had not seen as a conflict', async (count) => {
+    const id = `unread-${count}`;
+    await items().create(id, { list: 'read' });
+    const browser = startBrowser();
+    const { item } = await browser.openOffline(id);
+    await items().update(id, { list: 'unread' });
+    for (let at = 1; at <= count; at += 1) item.change([set('list', `own ${at}`), like]);
+    browser.setOnline(true);
+    await item.saved();
+    expect((await stored(id))?.list).toBe(`own ${count}`);
+    await expectLost(id, ['unread']);
+    item.update({ list: 'decided' });
+    await item.saved();
+    await expectLost(id, []);
+  });
+
+  it('keeps a value that arrived between two merged changes as a conflict', async () => {
+    const browser = startBrowser();
+    const { live, item } = await browser.openOffline('between');
+    item.update({ list: 'first' });
+    await items().update('between', { list: 'hidden' });
+    live.close();
+    const { seen } = await regionOf(client('us'), 'us').read({ type: 'item', id: 'between' });
+    const value = await stored('between');
+    await browser.alter('between', () => ({ seen, value }));
+    const reloaded = browser.open().item('between');
+    keep(reloaded);
+    await expect.poll(() => reloaded.current().value?.list).toBe('first');
+    reloaded.update({ list: 'second' });
+    browser.setOnline(true);
+    await reloaded.saved();
+    expect(browser.sentOperations()).toEqual([[set('list', 'second')]]);
+    await expectLost('between', ['hidden']);
+  });
+
+  it('has no conflict if the browser had not loaded the entity', async () => {
+    await items().create('blind', { list: 'old' });
+    const item = startBrowser().open().item('blind');
+    item.update({ list: 'new' });
+    await item.saved();
+    await expectLost('blind', []);
+  });
+
+  it('has no conflict in a strong type', async () => {
+    const browser = startBrowser();
+    const { live } = await browser.openOffline('unread', 'contract');
+    await client('us', steady).session().contract.update('unread', { city: 'Oslo' });
+    live.contract('unread').update({ city: 'Rome' });
+    browser.setOnline(true);
+    expect((await live.contract('unread').saved()).rejections).toEqual([]);
+    await expectLost('unread', [], 'open', 'contract');
+  });
+
+  it.each(['lost', 'received'])(
+    'has no conflict among 30 offline changes of two tabs, with a failover after a %s response',
+    async (response) => {
+      const id = `failover-${response}`;
+      const browser = startBrowser();
+      const { item } = await browser.openOffline(id);
+      const tabs = [item, browser.open().item(id)];
+      keep(...tabs);
+      for (let at = 1; at <= 30; at += 1) {
+        tabs[at % 2]!.change([set('list', `own ${at}`), like]);
+        for (const tab of tabs) await expect.poll(() => tab.current().pending).toBe(at);
+      }
+      await browser.alter(id, () => ({ size: { changesMax: 10, evidence: 0 } }));
+      servers.cut();
+      browser.onResponse = () => {
+        browser.onResponse = () => undefined;
+        browser.moveTo('eu');
+        if (response === 'lost') throw new TypeError('network error');
+      };
+      browser.setOnline(true);
+      await item.saved();
+      expect((await stored(id))?.likes).toBe(10);
+      servers.heal();
+      for (const state of ['open', 'past'] as const) await expectLost(id, [], state);
+      expect(await stored(id)).toMatchObject({ list: 'own 30', likes: 30 });
+    },
+  );
+
+  it(
+    'has no conflict between the first and the last change of a full queue',
+    { tags: ['long'] },
+    async () => {
+      const browser = startBrowser();
+      const { item } = await browser.openOffline('full');
+      item.update({ list: 'first' });
+      for (let count = 0; count < 998; count += 1) item.change(like);
+      item.update({ list: 'last' });
+      browser.setOnline(true);
+      await item.saved();
+      expect((await stored('full'))?.list).toBe('last');
+      await expectLost('full', []);
+    },
+  );
 });
 
 describe('a stored value that differs at an equal version', () => {

@@ -230,6 +230,7 @@ export function add(stored: EntityRecord, addition: Addition, textSync?: TextSyn
   const record = withRow(stored, addition);
   const { origin } = addition;
   const change = { ...addition.change, version: addition.change.version ?? record.seen };
+  if (!addition.change.version && record.value === undefined) change.isBlind = true;
   const field = textUpdateOf(change)?.field ?? '';
   // The edit was made in a `Y.Doc` that has been replaced. It may refer to characters that were taken back.
   if (origin?.resets !== undefined && origin.resets !== (record.resets[field] ?? 0)) {
@@ -269,6 +270,7 @@ function enqueue({ changes, fields }: EntityRecord, change: Change, textSync?: T
     if (others.join() !== places.join()) break;
     const operations = mergedOperations(fields, earlier, change, textSync);
     if (!operations) break;
+    // The earlier version stays: the earlier change has hidden the values that arrived since.
     return [...changes.toSpliced(at, 1), { ...earlier, operations }];
   }
   return [...changes, change];

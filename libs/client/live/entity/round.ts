@@ -156,12 +156,12 @@ function nextBatch(record: EntityRecord, newKey: () => string): ReadonlyMap<Chan
   let bytes = 0;
   for (const change of record.changes) {
     if (isInRegion(change)) continue;
-    const { kind, operations, version } = change;
+    const { kind, operations, version, isBlind } = change;
     const needsObserved = change.state === 'waiting' && isBasedOnRead(fields, operations);
     const observed = needsObserved ? observedBy(record, change) : change.observed;
     // A retry has the key of the first attempt, so the region stores the change only once.
     const key = change.key ?? newKey();
-    const onWire = { key, kind, operations, version, ...(observed && { observed }) };
+    const onWire = { key, kind, operations, version, isBlind, ...(observed && { observed }) };
     bytes += new TextEncoder().encode(JSON.stringify(onWire)).length;
     const isFull = batch.size >= size.changesMax || bytes > requestBytesMax;
     // `observed` must contain the user's earlier changes. So a change that needs it waits for their response.

@@ -1,0 +1,52 @@
+import { useEffect, useState } from 'react';
+import { findUser, type Overwritten } from '../model.js';
+import { live, me, token, useLive } from './session.js';
+
+/** A user who types causes no request per keystroke. */
+const pauseMillis = 500;
+const keyOf = ({ dot, field }: Overwritten) => `dismissed ${me.id} ${dot} ${field}`;
+
+/** Shows the values of a card that a later write has replaced unseen, and lets the user restore them. */
+export function OverwrittenValues({ id }: { id: string }) {
+  const { value: card, state } = useLive(live.card(id));
+  const [values, setValues] = useState<Overwritten[]>([]);
+  // A losing write of another region changes no value, but the state is `syncing` while it arrives.
+  useEffect(() => {
+    if (state !== 'fresh') return;
+    const request = new AbortController();
+    let timer = setTimeout(async function load() {
+      const loaded = await readOverwritten(id, request.signal).catch(() => undefined);
+      if (loaded) setValues(loaded.filter((lost) => !localStorage.getItem(keyOf(lost))));
+      else if (!request.signal.aborted) timer = setTimeout(load, 10 * pauseMillis);
+    }, pauseMillis);
+    return () => {
+      clearTimeout(timer);
+      request.abort();
+    };
+  }, [id, card, state]);
+  function dismiss(lost: Overwritten) {
+    localStorage.setItem(keyOf(lost), 'true');
+    setValues(values.filter((other) => other !== lost));
+  }
+
+  return values
+    .filter(({ field, value }) => card?.[field] !== value)
+    .map((lost) => {
+      const { field, value } = lost;
+      const text = field === 'assignee' ? (findUser(value)?.name ?? 'Nobody') : value;
+      return (
+        <div key={field} className="row conflict overwritten">
+          <span>{`The ${field} “${text}” was overwritten.`}</span>
+          <button onClick={() => live.card(id).update({ [field]: value })}>Restore {field}</button>
+          <button onClick={() => dismiss(lost)}>Dismiss</button>
+        </div>
+      );
+    });
+}
+
+async function readOverwritten(id: string, signal: AbortSignal): Promise<Overwritten[] | undefined> {
+  const { session = '' } = await live.card(id).saved();
+  const headers = { ...token, 'Atoll-Session': session };
+  const response = await fetch(`/cards/${id}/overwritten`, { headers, signal });
+  return response.ok ? response.json() : undefined;
+}
