@@ -106,6 +106,8 @@ const situations = [
   'delete of a browser',
   'unseen_write',
   'unseen_removal',
+  'browser overwrites an unread value',
+  'browser overwrites its queued value',
   'key of a browser expired',
   'lock stolen',
   'browser goes back',

@@ -274,6 +274,7 @@ export class Browsers {
       { field: 'marks', op: 'at', key: name, then: { op: 'increment', by } },
       { field: 'cells', op: 'remove', key: user.name },
       { field: 'cells', op: 'at', key: user.name, then: { op: 'add', element: name } },
+      ...(random.chance(0.6) ? [{ field: 'heading', op: 'set', value: name }] : []),
       ...(isChoice ? [{ field: 'choice', op: 'set', value: name }] : []),
     ] as never);
   }

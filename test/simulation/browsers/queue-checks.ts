@@ -17,6 +17,7 @@ interface QueuedChange {
   readonly seenMin: Seen;
   readonly seenMax: Seen;
   readonly steps: readonly string[];
+  readonly isBlind: boolean;
   /** A browser recognises the events of a change only if it got a dot for it. */
   hasDot?: true;
   isRejected?: true;
@@ -25,6 +26,8 @@ interface QueuedChange {
 /**
  * Checks with the logs that no change of a browser has overridden something unseen that wins over it, and that no other change was
  * rejected for that. A step is `+path` for a write, and `-path` for a removal. The path of the entity is `/`.
+ *
+ * It also checks that a write of `heading` leaves an unread value as a conflict, and no value that the browser knew.
  */
 export class QueueChecks {
   private readonly type: EntityType;
@@ -42,11 +45,21 @@ export class QueueChecks {
   recordWritten(user: string, { seen, changes, rejections }: EntityRecord): void {
     const seenMax = union(this.versions.get(user) ?? {}, seen);
     this.versions.set(user, seenMax);
-    for (const { id, key, kind, operations, observed, version: seenMin = {}, state, dot } of changes) {
+    for (const {
+      id,
+      key,
+      kind,
+      operations,
+      observed,
+      version: seenMin = {},
+      isBlind = false,
+      state,
+      dot,
+    } of changes) {
       if (dot) Object.assign(this.byId.get(id) ?? {}, { hasDot: true });
       if (state === 'saved') continue;
       const steps = kind === 'delete' ? ['-/'] : ['+/', ...operations.map((one) => stepOf(one.field, one))];
-      const change = this.byId.get(id) ?? { user, seenMin, seenMax, steps };
+      const change = this.byId.get(id) ?? { user, seenMin, seenMax, steps, isBlind };
       this.byId.set(id, change);
       const content = [this.entity.type, this.entity.id, kind, operations, observed];
       if (key) this.byMutationId.set(RequestIds.of({ key, user, content })!.idOf('live'), change);
@@ -68,7 +81,41 @@ export class QueueChecks {
         this.fail(`${dotKey(event.dot)} of ${change.user} names the user ${event.user}`);
       const winner = change && this.findOverridden(event, change, log);
       if (winner) this.fail(`${dotKey(event.dot)} has overridden ${dotKey(winner.dot)} unseen`);
+      if (change && this.headingOf(event)) this.checkHeading(event, change, log);
     }
+  }
+
+  private checkHeading(event: Event, change: QueuedChange, log: readonly Event[]): void {
+    const name = dotKey(event.dot);
+    const left = (this.headingOf(event)?.carried ?? []) as readonly string[];
+    if (event.epoch !== undefined) {
+      if (left.length > 0) this.fail(`the strong write ${name} has left a conflict`);
+      return;
+    }
+    // A late request can store a rejected change after later ones.
+    if (change.isBlind || change.isRejected) return;
+    const past = withoutErased(log).filter(({ dot }) => includes(event.context, dot));
+    const writes = past.filter((one) => this.headingOf(one) || one.kind === 'delete');
+    for (const write of writes.filter(({ kind }) => kind === 'update')) {
+      const author = this.byMutationId.get(write.mutation.id);
+      const isLeft = left.includes(dotKey(write.dot));
+      const isOwn = author?.user === change.user;
+      const isKnown = isIn(change.seenMin, write) || (isOwn && author.hasDot && !author.isRejected);
+      if (isKnown && isLeft) this.fail(`${name} conflicts with ${dotKey(write.dot)}, which it knew`);
+      // A write is certainly the value if all its attempts follow all other writes and deletes.
+      const attempts = log.filter(({ mutation }) => mutation.id === write.mutation.id);
+      const isValue = writes.every(
+        (other) => attempts.includes(other) || attempts.every(({ context }) => includes(context, other.dot)),
+      );
+      if (!isValue || attempts.some((one) => isIn(change.seenMax, one))) continue;
+      this.world.tally(isOwn ? 'browser overwrites its queued value' : 'browser overwrites an unread value');
+      if (!isOwn && !isLeft)
+        this.fail(`${name} has replaced ${dotKey(write.dot)} unread, without a conflict`);
+    }
+  }
+
+  private headingOf({ changes }: Event): Event['changes'][number] | undefined {
+    return changes.find(({ fieldKey }) => declaredName(this.type, fieldKey) === 'heading');
   }
 
   /** At once, because a later event would excuse nearly every rejection. */

@@ -141,6 +141,7 @@ const browserFields: Readonly<Record<string, SimField>> = {
   marks: { policy: addWinsMap(counter()) },
   cells: { policy: addWinsMap(addWinsSet()) },
   bans: { policy: removeWinsSet() },
+  heading: { policy: lastWriterWins() },
   choice: { policy: multiValue() },
   body: { policy: text() },
 };
