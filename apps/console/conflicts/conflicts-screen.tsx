@@ -222,7 +222,7 @@ function Listed({ types, regions, counts, canWrite, source, part: type, field }:
   if (conflicts === undefined) return <Waiting problem={list.problem.value} />;
   const lead = isPast
     ? 'A later write or a decision has followed them. Open an entity to see its present value, and to restore a lost write.'
-    : 'Regions wrote without seeing each other. Restoring a lost write is an ordinary change, and ends its conflict in every region.';
+    : 'One write had not seen the other. Restoring a lost write is an ordinary change, and ends its conflict in every region.';
   const without = isPast
     ? 'No past conflicts. A conflict appears here after a later write or a decision has ended it.'
     : 'No open conflicts.';
