@@ -257,13 +257,28 @@ function judgeField(
   );
 }
 
+/**
+ * The dots that a write of `heading` has left unread; `undefined` for other fields. Only the browsers of the simulation write that
+ * field, and their events do not say what they knew. `QueueChecks` compares these dots with the browser's record.
+ */
+export function leftByBrowser(
+  { changes }: Event,
+  fieldKey: Place['fieldKey'],
+): readonly string[] | undefined {
+  if (fieldKey !== 'heading:lww') return undefined;
+  return (changes.find((change) => change.fieldKey === fieldKey)?.carried ?? []) as readonly string[];
+}
+
 /** Whether a write of the event to a last-writer-wins register treats the command as concurrent, because its client had not read it. */
 function keepsUnread(
   type: EntityType,
   fieldKey: Place['fieldKey'],
-  { observed }: Event,
+  event: Event,
   command: ExecutedCommand,
 ): boolean {
+  const { observed } = event;
+  const left = leftByBrowser(event, fieldKey);
+  if (left) return command.attempts.some(({ dot }) => left.includes(dotKey(dot)));
   return (
     type.consistency === 'eventual' &&
     fieldKey !== everyField &&

@@ -11,7 +11,7 @@ import { entityKey, type Conflict, type EntityRef, type Event } from '@atoll/cor
 import type { ConflictQuery, ListedConflict } from '@atoll/engine/ports/conflicts.js';
 import type { HistoryEntry } from '@atoll/engine/reads/event-history.js';
 import type { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
-import { judgeConflicts, type JudgedWrite } from '@atoll/test/properties/conflict-promise.js';
+import { judgeConflicts, leftByBrowser, type JudgedWrite } from '@atoll/test/properties/conflict-promise.js';
 import { replayLog } from '../../properties/replay-log.js';
 import {
   check,
@@ -200,11 +200,10 @@ export function checkSidesStored(
 }
 
 /** Whether the event writes the last-writer-wins register of a conflict, and only its region had seen the side. */
-function overwritesUnread(
-  { context, observed = context, changes }: Event,
-  { fieldKey, path }: Conflict,
-  side: Dot,
-): boolean {
+function overwritesUnread(event: Event, { fieldKey, path }: Conflict, side: Dot): boolean {
+  const { context, observed = context, changes } = event;
+  const left = leftByBrowser(event, fieldKey);
+  if (left) return left.includes(dotKey(side));
   return (
     fieldKey.includes('lww') &&
     includes(context, side) &&
