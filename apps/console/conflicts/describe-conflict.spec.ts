@@ -45,7 +45,10 @@ it.each([
 });
 
 it('shows the value that a side has set a counter to, and not its later increment', () => {
-  const changes = [{ to: 5 }, { by: 1 }].map((change) => ({ field: 'f', change: change as Json }));
+  const changes: ConflictSide['changes'] = [
+    { field: 'f', change: { to: 5 } },
+    { field: 'f', change: { by: 1 } },
+  ];
   expect(describeSide({ ...side('us', null, true), changes }, conflictOf())).toBe('set to 5');
 });
 

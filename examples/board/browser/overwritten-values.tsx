@@ -14,11 +14,12 @@ export function OverwrittenValues({ id }: { id: string }) {
   useEffect(() => {
     if (state !== 'fresh') return;
     const request = new AbortController();
-    let timer = setTimeout(async function load() {
+    let timer = setTimeout(() => void load(), pauseMillis);
+    async function load() {
       const loaded = await readOverwritten(id, request.signal).catch(() => undefined);
       if (loaded) setValues(loaded.filter((lost) => !localStorage.getItem(keyOf(lost))));
-      else if (!request.signal.aborted) timer = setTimeout(load, 10 * pauseMillis);
-    }, pauseMillis);
+      else if (!request.signal.aborted) timer = setTimeout(() => void load(), 10 * pauseMillis);
+    }
     return () => {
       clearTimeout(timer);
       request.abort();

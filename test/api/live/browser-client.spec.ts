@@ -1068,8 +1068,7 @@ describe('a last-writer-wins field', () => {
     item.update({ list: 'first' });
     await items().update('between', { list: 'hidden' });
     live.close();
-    const { seen } = await regionOf(client('us'), 'us').read({ type: 'item', id: 'between' });
-    const value = await stored('between');
+    const { seen, value } = await regionOf(client('us'), 'us').read({ type: 'item', id: 'between' });
     await browser.alter('between', () => ({ seen, value }));
     const reloaded = browser.open().item('between');
     keep(reloaded);
