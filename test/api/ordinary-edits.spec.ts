@@ -98,7 +98,7 @@ describe('setting a counter', () => {
   it('keeps a concurrent increment, and survives a concurrent removal of its key', async () => {
     await setTea('beside', 5)(cartsIn('us'));
     expect((await apart('beside', addTea('beside'), setTea('beside', 2))).value?.lines).toEqual({ tea: 3 });
-    const remove = (carts: Carts) => carts.update('beside', { lines: { removeKeys: 'tea' } });
+    const remove = (carts: Carts) => carts.update('beside', { lines: { removeKeys: ['tea'] } });
     expect((await apart('beside', setTea('beside', 1), remove)).value?.lines).toEqual({ tea: 1 });
   });
 
@@ -186,7 +186,8 @@ describe('a value that was not read', () => {
     const { carts, basedOn } = await readNew('none');
     await carts.update('none', { title: 'Bob' });
     await carts.update('none', { title: 'Bob' }, { basedOn });
-    const ifUnchanged = await carts.update('none', { title: 'Eve' });
+    await carts.update('none', { title: 'Eve' });
+    const ifUnchanged = await carts.read('none');
     await carts.update('none', { title: 'Ann' }, { basedOn, ifUnchanged });
     expect(await outcomeOf('none')).toMatchObject({ open: [], past: [] });
   });
