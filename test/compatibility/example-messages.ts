@@ -264,6 +264,7 @@ export const localMessages: {
       conditions: {
         unchanged: { fields: ['state'], digest: 'd' },
         seen: vector,
+        known: { version: vector, own: [['us~1', [4, 2]]] },
         open: { field: 'state', path: ['a'] },
       },
     },

@@ -29,7 +29,7 @@ export function addTransferCommands(cli: Command, invocation: Invocation): void 
     .option('--rejected <file>', 'write the rejected lines to this file')
     .option(
       '--alone',
-      'do not wait for the writes of other regions; imported stock can still be spent only when all regions have it',
+      'do not wait for the writes of other regions; texts and stock may then count twice, and imported stock can be spent only when all regions have it',
     )
     .option('--max-wait <millis>', 'how long to wait while there is no progress', readCount, 60_000)
     .action((type: string, file: string | undefined, flags: ImportFlags) =>

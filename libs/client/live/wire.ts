@@ -46,6 +46,8 @@ export interface SyncChange {
   readonly observed?: Seen;
   /** The version that the browser had when the change was made. Absent: the change counts as having seen everything. */
   readonly version?: Seen | undefined;
+  /** The version whose register values the user saw, if a pending change hid those of `version`. */
+  readonly readVersion?: Seen | undefined;
   /** True if the browser had not loaded the entity. Like a write without `basedOn`, the change replaces values without a conflict. */
   readonly isBlind?: boolean | undefined;
 }

@@ -114,9 +114,12 @@ export function decideChange(
   let newStates: Map<FieldKey, unknown> | undefined;
   const changes: FieldChange[] = [];
   // Values that are sent back as they were read write nothing, so they must not bring back an entity that was deleted since.
-  const isSentBack =
-    command.operations.length > 0 && unread?.hasDelete === true && command.ifMatch === undefined;
-  if (operations.length === 0 && isSentBack) return { kind: 'accepted', changes, hasEffect: false };
+  const isUnchangedAfterDelete =
+    operations.length === 0 &&
+    command.operations.length > 0 &&
+    unread?.hasDelete === true &&
+    command.ifMatch === undefined;
+  if (isUnchangedAfterDelete) return { kind: 'accepted', changes, hasEffect: false };
   let hasEffect = operations.length === 0 && !exists;
   let steps = 0;
   for (const [index, { field, operation, at, isAsSent, isClearing }] of operations.entries()) {

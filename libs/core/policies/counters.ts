@@ -6,7 +6,6 @@ import {
   type DefinePreview,
   type PolicyDetails,
   type PolicyPreview,
-  type Step,
 } from './policy-definition.js';
 import { expected, onlyMoves, UnreachableValue } from './unreachable-value.js';
 

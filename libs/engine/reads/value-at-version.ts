@@ -44,15 +44,15 @@ export async function valueAtVersion(
  * The value after some attempts of an update that missed a delete, and after the later updates that missed it too. Those that only remove are no
  * sides of the conflict, but a restore must not undo them. Results and errors are those of `valueAtVersion`.
  *
- * @param also further events that the value must have
+ * @param minimumVersion further events that the value must have
  */
 export async function valueWithoutDelete(
   entityLog: EntityLog,
   logged: LoggedEntity,
   attempts: readonly Event[],
-  also = emptyVector,
+  minimumVersion = emptyVector,
 ): Promise<JsonObject | undefined> {
-  const above = attempts.reduce((all, { context, dot }) => union(all, withDot(context, dot)), also);
+  const above = attempts.reduce((all, { context, dot }) => union(all, withDot(context, dot)), minimumVersion);
   const firstDeletes = new Map<Actor, Dot>();
   const laterVersions: VersionVector[] = [];
   let count = 0;

@@ -324,7 +324,7 @@ export class EntitySync {
     const mutationId = RequestIds.of({ key, user: this.request.user, content })?.idOf('live') ?? key;
     const observed = observedBy(change, fields);
     // Without `known`, the region uses `observed`, which can be missing the browser's own changes.
-    const read = (change.isBlind ? undefined : change.version) ?? observed;
+    const read = (change.isBlind ? undefined : (change.readVersion ?? change.version)) ?? observed;
     const known = read && operations.some(replacesValue) && recent.knownAt(read, present);
     const conditions = { ...(unchanged && { unchanged }), ...(seen && { seen }), ...(known && { known }) };
     const options = {

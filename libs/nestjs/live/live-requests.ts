@@ -33,6 +33,7 @@ const syncRequest = z.object({
         operations: z.array(z.unknown()),
         observed: seen.optional(),
         version: version.optional(),
+        readVersion: version.optional(),
         isBlind: z.boolean().optional(),
       }),
     )

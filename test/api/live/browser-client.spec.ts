@@ -1080,6 +1080,23 @@ describe('a last-writer-wins field', () => {
     await expectLost('between', ['hidden']);
   });
 
+  it('keeps a value that a rejected change had hidden as a conflict', async () => {
+    const browser = startBrowser();
+    const { live, item } = await browser.openOffline('hidden');
+    item.change([set('list', 'rejected'), { field: 'likes', op: 'reset', to: 9 } as never]);
+    await items().update('hidden', { list: 'hidden' });
+    live.close();
+    const { seen, value } = await regionOf(client('us'), 'us').read({ type: 'item', id: 'hidden' });
+    await browser.alter('hidden', () => ({ seen, value }));
+    const reloaded = browser.open().item('hidden');
+    keep(reloaded);
+    await expect.poll(() => reloaded.current().value?.list).toBe('rejected');
+    reloaded.update({ list: 'second' });
+    browser.setOnline(true);
+    expect((await reloaded.saved()).rejections).toHaveLength(1);
+    await expectLost('hidden', ['hidden']);
+  });
+
   it('has no conflict if the browser had not loaded the entity', async () => {
     await items().create('blind', { list: 'old' });
     const item = startBrowser().open().item('blind');

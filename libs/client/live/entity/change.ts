@@ -28,7 +28,7 @@ export interface Dot {
   readonly seq: number;
 }
 
-interface ChangeDetails extends Edit, Pick<SyncChange, 'isBlind'> {
+interface ChangeDetails extends Edit, Pick<SyncChange, 'readVersion' | 'isBlind'> {
   /** The version at which the browser last showed the fields of the change without a pending change. */
   readonly seen: Seen;
   /** The version of the record when the change was made; `undefined` if the tab had no value yet. */

@@ -133,7 +133,9 @@ export function begin(record: EntityRecord, start: RoundStart): { record: Entity
 
 /** These changes have seen the earlier changes of the browser, also where their version does not say so. */
 function ownDotsFor({ ownDots }: EntityRecord, changes: readonly Change[]): readonly Dot[] {
-  return ownDots.filter((dot) => changes.some(({ version }) => !includes(version, dot)));
+  return ownDots.filter((dot) =>
+    changes.some(({ version, readVersion = version }) => !includes(readVersion, dot)),
+  );
 }
 
 /** There can be 1,000, which must not make a request too large for firewalls. */
@@ -156,12 +158,12 @@ function nextBatch(record: EntityRecord, newKey: () => string): ReadonlyMap<Chan
   let bytes = 0;
   for (const change of record.changes) {
     if (isInRegion(change)) continue;
-    const { kind, operations, version, isBlind } = change;
+    const { kind, operations, version, readVersion, isBlind } = change;
     const needsObserved = change.state === 'waiting' && isBasedOnRead(fields, operations);
     const observed = needsObserved ? observedBy(record, change) : change.observed;
     // A retry has the key of the first attempt, so the region stores the change only once.
     const key = change.key ?? newKey();
-    const onWire = { key, kind, operations, version, isBlind, ...(observed && { observed }) };
+    const onWire = { key, kind, operations, version, readVersion, isBlind, ...(observed && { observed }) };
     bytes += new TextEncoder().encode(JSON.stringify(onWire)).length;
     const isFull = batch.size >= size.changesMax || bytes > requestBytesMax;
     // `observed` must contain the user's earlier changes. So a change that needs it waits for their response.
@@ -401,7 +403,7 @@ function afterDenial(record: EntityRecord, reason: string, end: RoundEnd): Entit
   let next = record;
   for (const change of record.changes) {
     // An edit of a text may have been rejected together with an earlier edit.
-    if (isInRegion(change) || !next.changes.includes(change)) continue;
+    if (isInRegion(change) || !next.changes.some(({ id }) => id === change.id)) continue;
     next = reject(next, change, { reason, code: 'permission_denied' }, end);
   }
   return { ...cleared(next), rejections: next.rejections, status: { name: 'denied', reason } };
@@ -431,9 +433,21 @@ function rejectTogether(
   rejected: readonly [Change, ...Change[]],
   reason: Reason,
 ): EntityRecord {
-  const [{ id, kind }] = rejected;
+  const [{ id, kind, version, readVersion = version }] = rejected;
   const operations = rejected.flatMap((change) => change.operations);
   const rejection = { id, kind, operations, ...reason, isUndecided: rejected.some(isInDoubt) };
-  const changes = record.changes.filter((change) => !rejected.includes(change));
+  const placeOf = (operation: Change['operations'][number]) =>
+    JSON.stringify(targetOf(record.fields, operation).path);
+  const hidden = operations
+    .filter((operation) => targetOf(record.fields, operation).definition.kind === 'register')
+    .map(placeOf);
+  // The rejected value has hidden the values that arrived after it was set. So a later change of its register has not seen them either.
+  const changes = record.changes
+    .filter((change) => !rejected.some((other) => other.id === change.id))
+    .map((change) =>
+      !isInRegion(change) && change.operations.some((operation) => hidden.includes(placeOf(operation)))
+        ? { ...change, readVersion }
+        : change,
+    );
   return withRejection({ ...record, changes }, rejection);
 }

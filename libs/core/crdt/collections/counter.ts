@@ -181,7 +181,7 @@ function decideReset(
     if (typeof from !== 'number') return from;
     if (present !== from && present !== to) return changedSinceRead;
   }
-  // A tool that restores a side has only the version that its user saw, so its `from` can be newer.
+  // A restore can take `from` from a newer read than its user saw. So its `observed` version must have all increments.
   if (isRestoring && wasRead && present !== to)
     for (const [actor, { seq }] of state.increments.runs)
       if (!wasRead({ actor, seq })) return changedSinceRead;
