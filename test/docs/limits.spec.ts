@@ -39,6 +39,7 @@ const constants: Readonly<Record<string, string>> = {
   'Name of the `user`': 'core/events/event userLengthMax',
   'Mutation id': 'core/events/mutation-id mutationIdLengthMax',
   'Window for retries': 'engine/ports/limits mutationRetentionMillis',
+  'Unread values that a write keeps open': 'core/crdt/registers/last-writer-wins unreadValuesMax',
   'Conflicting writes that an event lists': 'core/events/event metDotsMax',
   'Ids of one request': 'api/limits getManyIdsMax',
   'Values of one read': 'engine/reads/values-limit valuesLengthMax',

@@ -90,7 +90,7 @@ export function judgeConflicts(
       ({ dot }) => !onLostBranch.some(({ context }) => includesCommand(context, byDot.get(dotKey(dot))!)),
     );
   const lost = writes.filter(({ fate }) => fate === 'lost silently');
-  const invented = conflicts.filter((one) => !hasConcurrentSides(type, one));
+  const invented = conflicts.filter((one) => !hasConcurrentSides(one));
   return {
     writes,
     violations: [
@@ -196,7 +196,7 @@ function judgeField(
     // Of several writes with one value, only the latest stays as a side.
     const mustKeep = (event: Event, later: Change): boolean =>
       later.kind === 'value' &&
-      keepsUnread(type, fieldKey, event, command) &&
+      keepsUnread(fieldKey, event, command) &&
       !hasSameValue(later) &&
       !events.some(
         (other) =>
@@ -270,17 +270,13 @@ export function leftByBrowser(
 }
 
 /** Whether a write of the event to a last-writer-wins register treats the command as concurrent, because its client had not read it. */
-function keepsUnread(
-  type: EntityType,
-  fieldKey: Place['fieldKey'],
-  event: Event,
-  command: ExecutedCommand,
-): boolean {
+function keepsUnread(fieldKey: Place['fieldKey'], event: Event, command: ExecutedCommand): boolean {
   const { observed } = event;
   const left = leftByBrowser(event, fieldKey);
   if (left) return command.attempts.some(({ dot }) => left.includes(dotKey(dot)));
   return (
-    type.consistency === 'eventual' &&
+    // A type can be moved, so only the epoch shows a strong write.
+    event.epoch === undefined &&
     fieldKey !== everyField &&
     shapeOf(policyOf(fieldKey).description).name === 'last-writer-wins' &&
     observed !== undefined &&
@@ -444,13 +440,13 @@ function withCommands(conflict: Conflict, byDot: ReadonlyMap<string, ExecutedCom
   };
 }
 
-function hasConcurrentSides(type: EntityType, { fieldKey, sides, removals }: ConflictOfCommands): boolean {
+function hasConcurrentSides({ fieldKey, sides, removals }: ConflictOfCommands): boolean {
   // A command that removes an element and adds it again stands for the removals that only one of its attempts had seen.
   if (new Set(sides).size < 2) return fieldKey !== everyField && removals.some(hasUnequalAttempts);
   // A multi-value write also keeps the values in its context that its client had not read.
   if (fieldKey !== everyField && policyOf(fieldKey).replacesObserved) return true;
   const keeps = (a: ExecutedCommand, b: ExecutedCommand): boolean =>
-    a.attempts.some((event) => includesCommand(event.context, b) && keepsUnread(type, fieldKey, event, b));
+    a.attempts.some((event) => includesCommand(event.context, b) && keepsUnread(fieldKey, event, b));
   const isInConflict = (a: ExecutedCommand, b: ExecutedCommand): boolean =>
     areConcurrent(a, b) ||
     keeps(a, b) ||

@@ -29,6 +29,10 @@ export function OverwrittenValues({ id }: { id: string }) {
     localStorage.setItem(keyOf(lost), 'true');
     setValues(values.filter((other) => other !== lost));
   }
+  function restore(lost: Overwritten) {
+    live.card(id).update({ [lost.field]: lost.value });
+    dismiss(lost);
+  }
 
   return values
     .filter(({ field, value }) => card?.[field] !== value)
@@ -38,7 +42,7 @@ export function OverwrittenValues({ id }: { id: string }) {
       return (
         <div key={field} className="row conflict overwritten">
           <span>{`The ${field} “${text}” was overwritten.`}</span>
-          <button onClick={() => live.card(id).update({ [field]: value })}>Restore {field}</button>
+          <button onClick={() => restore(lost)}>Restore {field}</button>
           <button onClick={() => dismiss(lost)}>Dismiss</button>
         </div>
       );

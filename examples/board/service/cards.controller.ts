@@ -1,6 +1,6 @@
 import { Body, Controller, Get, HttpException, Inject, Param, Post, Req } from '@nestjs/common';
 import { z } from 'zod';
-import type { AtollClient, ConflictPage, Session } from '@atoll/client';
+import type { AtollClient, ConflictPage, ConflictSide, Session } from '@atoll/client';
 import { eraseEntity, type RegionClient } from '@atoll/client/admin';
 import { AtollSession, InjectAtoll } from '@atoll/nestjs';
 import { isDeleted, isOfTeam, type Boards, type Overwritten, type User } from '../model.js';
@@ -74,25 +74,28 @@ export class CardsController {
     @AtollSession() session: Session<Boards>,
   ): Promise<Overwritten[]> {
     await this.read(id, user);
-    const conflicts = [...(await session.card.conflicts({ id })).conflicts];
+    const latest = new Map<Overwritten['field'], ConflictSide>();
+    const keepLatest = ({ conflicts }: CardConflicts): void => {
+      for (const { field, sides } of conflicts) {
+        if (field !== 'title' && field !== 'column' && field !== 'assignee') continue;
+        for (const side of sides)
+          if (!side.kept && side.time.wallMillis >= (latest.get(field)?.time.wallMillis ?? 0))
+            latest.set(field, side);
+      }
+    };
+    keepLatest(await session.card.conflicts({ id }));
     // Each keystroke writes the title, and so ends its conflict before the user can see it.
     let after: string | null = null;
     do {
       const page: CardConflicts = await session.card.conflicts({ id, field: 'title', state: 'past', after });
-      conflicts.push(...page.conflicts);
+      keepLatest(page);
       after = page.next;
     } while (after !== null);
-    return (['title', 'column', 'assignee'] as const).flatMap((field) =>
-      conflicts
-        .flatMap((conflict) => (conflict.field === field ? conflict.sides.filter(({ kept }) => !kept) : []))
-        .sort((a, b) => a.time.wallMillis - b.time.wallMillis)
-        .slice(-1)
-        .map(({ dot, changes }) => ({
-          dot,
-          field,
-          ...(changes.at(-1)!.change as Pick<Overwritten, 'value'>),
-        })),
-    );
+    return [...latest].map(([field, { dot, changes }]) => ({
+      dot,
+      field,
+      ...(changes.at(-1)!.change as Pick<Overwritten, 'value'>),
+    }));
   }
 
   private async read(id: string, user: User) {

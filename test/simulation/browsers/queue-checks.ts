@@ -18,6 +18,8 @@ interface QueuedChange {
   readonly seenMax: Seen;
   readonly steps: readonly string[];
   readonly isBlind: boolean;
+  /** Older than `seenMin`, if a rejected change had hidden the newer values. */
+  readVersion?: Seen | undefined;
   /** A browser recognises the events of a change only if it got a dot for it. */
   hasDot?: true;
   isRejected?: true;
@@ -52,6 +54,7 @@ export class QueueChecks {
       operations,
       observed,
       version: seenMin = {},
+      readVersion,
       isBlind = false,
       state,
       dot,
@@ -59,7 +62,8 @@ export class QueueChecks {
       if (dot) Object.assign(this.byId.get(id) ?? {}, { hasDot: true });
       if (state === 'saved') continue;
       const steps = kind === 'delete' ? ['-/'] : ['+/', ...operations.map((one) => stepOf(one.field, one))];
-      const change = this.byId.get(id) ?? { user, seenMin, seenMax, steps, isBlind };
+      const change: QueuedChange = this.byId.get(id) ?? { user, seenMin, seenMax, steps, isBlind };
+      change.readVersion = readVersion;
       this.byId.set(id, change);
       const content = [this.entity.type, this.entity.id, kind, operations, observed];
       if (key) this.byMutationId.set(RequestIds.of({ key, user, content })!.idOf('live'), change);
@@ -100,7 +104,8 @@ export class QueueChecks {
       const author = this.byMutationId.get(write.mutation.id);
       const isLeft = left.includes(dotKey(write.dot));
       const isOwn = author?.user === change.user;
-      const isKnown = isIn(change.seenMin, write) || (isOwn && author.hasDot && !author.isRejected);
+      const isKnown =
+        isIn(change.readVersion ?? change.seenMin, write) || (isOwn && author.hasDot && !author.isRejected);
       if (isKnown && isLeft) this.fail(`${name} conflicts with ${dotKey(write.dot)}, which it knew`);
       // A write is certainly the value if all its attempts follow all other writes and deletes.
       const attempts = log.filter(({ mutation }) => mutation.id === write.mutation.id);
