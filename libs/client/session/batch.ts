@@ -39,9 +39,10 @@ export async function batch(
   given: WaitOptions = {},
 ): Promise<readonly BatchOutcome[]> {
   const options = checkedOptions(given, waitOptionNames);
-  const entries = changes.map((change): Entry => {
+  // An invalid change must throw before another one has taken a step.
+  const checked = changes.map((change) => ({ change, encoded: encodeChange(change) }));
+  const entries = checked.map(({ change, encoded }): Entry => {
     const { note } = change;
-    const encoded = encodeChange(change);
     const step = context.steps.nextWrite(subjectOf(encoded), [encoded]);
     const mutationId = context.mutationId(step.name);
     return {
@@ -58,7 +59,7 @@ export async function batch(
     // A change that may still be stored must not be overtaken by a later one of its entity.
     if (request.some(({ outcome }) => outcome?.ok === false && outcome.error.retryable)) break;
   }
-  for (const { step, outcome } of entries) if (outcome?.ok === false) step.failed(outcome.error);
+  for (const { step, outcome } of entries) if (!outcome?.ok) step.failed(outcome?.error ?? notSent());
   return entries.map(({ outcome }, index) => {
     if (outcome?.ok) return outcome;
     const error = outcome ? explainRejection(changes.slice(index, index + 1), outcome.error) : notSent();

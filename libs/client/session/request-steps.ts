@@ -1,7 +1,13 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import type { TransactionChange } from '@atoll/api/types.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
+import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
+import { parseTrustedJson } from '@atoll/core/encoding/parse-json.js';
+import { withoutBasis } from '@atoll/core/policies/resolve-operation.js';
 import { AtollError } from '../errors.js';
+import { digestOf } from '../request-ids.js';
 
 export interface WriteStep {
   readonly name: string;
@@ -9,51 +15,164 @@ export interface WriteStep {
   failed(error: unknown): void;
 }
 
-interface RejectedStep {
+/** A request has one session per deployment. They share `request`, because the work of one can write through another. */
+export interface StepOwner {
+  readonly request: object;
+  readonly deployment: string;
+}
+
+/** One execution of the work of a step. */
+interface Run {
+  readonly request: object;
+  readonly prefix: string;
+  readonly parent: Run | undefined;
+  state: 'running' | 'ended' | 'repeated';
+}
+
+interface Step {
   readonly name: string;
   readonly subject: string;
-  readonly creates: boolean;
+  /** The run that has numbered the step. */
+  readonly run: Run | undefined;
+  readonly creates?: boolean;
+  /** The latest run of the step's own work. */
+  lastRun?: Run;
+}
+
+interface Failure {
+  readonly step: Step;
+  /** The next call with this content takes the step. */
+  readonly content: string | undefined;
+  /** The next conditional write takes the step, with any values. */
+  readonly isRoundOfLoop?: boolean;
 }
 
 /** After these errors, a handler reads again and retries. How often it does so differs between the attempts of a request. */
 const loopCodes: ReadonlySet<string> = new Set(['precondition_failed', 'mutation_reused', 'not_caught_up']);
 
-/** Gives a step the same name in each attempt of a request: what it changes, and how many steps did that before. */
+/** The runs around the calling code, innermost first. */
+const runs = new AsyncLocalStorage<readonly Run[]>();
+
+/**
+ * Gives a step the same name in each attempt of a request: what it changes, and how many steps did that before.
+ *
+ * Attempts fail at different places, so failures must not change the names. A call that repeats a failed one therefore takes its
+ * step. A repeated `take` also repeats the writes of its work that had succeeded. So each run of such work counts from 1, under the
+ * name of its step.
+ */
 export class RequestSteps {
-  private readonly counts = new Map<string, number>();
-  private readonly rejected = new Set<RejectedStep>();
+  private readonly counts = new WeakMap<Run | RequestSteps, Map<string, number>>();
+  private readonly failures = new Map<string, Failure[]>();
 
   /** @param hasKey a session without a key may live as long as its process, and needs no names */
-  constructor(private readonly hasKey: boolean) {}
+  constructor(
+    private readonly hasKey: boolean,
+    private readonly owner: StepOwner = { request: {}, deployment: '' },
+  ) {}
 
   next(...changed: readonly Json[]): string {
-    if (!this.hasKey) return '';
-    const subject = canonicalText(changed);
-    const count = (this.counts.get(subject) ?? 0) + 1;
-    this.counts.set(subject, count);
-    return `${subject} ${count}`;
+    return this.hasKey ? this.newStep(canonicalText(changed)).name : '';
   }
 
-  /** A conditional write takes the name of a rejected one, so all rounds of a loop are one step. */
   nextWrite(changed: readonly Json[], changes: readonly TransactionChange[]): WriteStep {
-    if (!this.hasKey || !changes.some(isConditional))
-      return { name: this.next(...changed), failed: () => undefined };
+    if (!this.hasKey) return { name: '', failed: () => undefined };
     const subject = canonicalText(changed);
+    const canLoop = changes.some(isConditional);
     const creates = changes.some(({ ifNoneMatch }) => ifNoneMatch !== undefined);
+    const isEqual = ({ content }: Failure) => content !== undefined && content === contentOf(changes);
     // If an update took the name of a rejected create, that create would seem to succeed in the next attempt.
-    const earlier = [...this.rejected].find((step) => step.subject === subject && (creates || !step.creates));
-    if (earlier) this.rejected.delete(earlier);
-    const name = earlier?.name ?? this.next(...changed);
+    const isNextRound = ({ isRoundOfLoop = false, step }: Failure) =>
+      canLoop && isRoundOfLoop && step.run === this.currentRun && (creates || !step.creates);
+    const earlier = this.takeFailed(subject, isEqual) ?? this.takeFailed(subject, isNextRound);
+    const step = earlier ?? { ...this.newStep(subject), creates };
     return {
-      name,
+      name: step.name,
       failed: (error) => {
-        if (error instanceof AtollError && loopCodes.has(error.code))
-          this.rejected.add(earlier ?? { name, subject, creates });
+        if (!(error instanceof AtollError)) return;
+        // A session gets `session_lost_writes` only once, so the same write can succeed afterwards.
+        const canPass = error.retryable || error.code === 'session_lost_writes';
+        const isRoundOfLoop = canLoop && loopCodes.has(error.code);
+        if (canPass || isRoundOfLoop)
+          this.addFailure({ step, isRoundOfLoop, content: canPass ? contentOf(changes) : undefined });
       },
     };
+  }
+
+  /**
+   * Runs a step whose work can have steps of its own.
+   *
+   * @param work gets the name of the step
+   * @param shouldRepeat is asked after each retryable error, if the request has a key
+   */
+  async run<T>(
+    { changed, content }: { readonly changed: readonly Json[]; readonly content: string },
+    work: (name: string) => Promise<T>,
+    shouldRepeat?: (failedRuns: number) => Promise<boolean>,
+  ): Promise<T> {
+    if (!this.hasKey) return work('');
+    const subject = canonicalText(changed);
+    const step = this.takeFailed(subject, (failure) => failure.content === content) ?? this.newStep(subject);
+    const { request, deployment } = this.owner;
+    const prefix = `${step.name} in ${deployment}: `;
+    // Without the filter, the list would grow for ever if each job starts the next one.
+    const outer = runs.getStore()?.filter(({ state }) => state === 'running') ?? [];
+    for (let count = 1; ; count += 1) {
+      if (step.lastRun) step.lastRun.state = 'repeated';
+      const run: Run = { request, prefix, parent: this.currentRun, state: 'running' };
+      step.lastRun = run;
+      try {
+        return await runs.run([run, ...outer], work, step.name);
+      } catch (error) {
+        if (!(error instanceof AtollError) || !error.retryable) throw error;
+        if (await shouldRepeat?.(count)) continue;
+        this.addFailure({ step, content });
+        throw error;
+      } finally {
+        run.state = 'ended';
+      }
+    }
+  }
+
+  private get currentRun(): Run | undefined {
+    return runs.getStore()?.find(({ request }) => request === this.owner.request);
+  }
+
+  private newStep(subject: string): Step {
+    const run = this.currentRun;
+    const counts = this.counts.get(run ?? this) ?? new Map<string, number>();
+    const count = (counts.get(subject) ?? 0) + 1;
+    this.counts.set(run ?? this, counts.set(subject, count));
+    return { name: `${run?.prefix ?? ''}${subject} ${count}`, subject, run };
+  }
+
+  private addFailure(failure: Failure): void {
+    getOrPut(this.failures, failure.step.subject, () => []).push(failure);
+  }
+
+  private takeFailed(subject: string, matches: (failure: Failure) => boolean): Step | undefined {
+    const failures = this.failures.get(subject) ?? [];
+    const index = failures.findIndex((failure) => this.canTakeFrom(failure.step.run) && matches(failure));
+    return index < 0 ? undefined : failures.splice(index, 1)[0]?.step;
+  }
+
+  /** A run that has ended leaves its failed steps to its caller, until it is repeated. */
+  private canTakeFrom(run: Run | undefined): boolean {
+    return run === this.currentRun || (run?.state === 'ended' && this.canTakeFrom(run.parent));
   }
 }
 
 function isConditional({ ifMatch, ifNoneMatch, observed }: TransactionChange): boolean {
   return (ifMatch ?? ifNoneMatch ?? observed) !== undefined;
+}
+
+/** A digest of the parts that a region compares to recognise a retry. `undefined` for a malformed write, which no region stores. */
+function contentOf(changes: readonly TransactionChange[]): string | undefined {
+  try {
+    const texts = changes.map(({ type, id, operations = [], event }) =>
+      exactJson({ type, id, event, operations: operations.map(withoutBasis) }),
+    );
+    return digestOf(texts.map((text) => canonicalText(parseTrustedJson(text) as Json)).toSorted());
+  } catch {
+    return undefined;
+  }
 }

@@ -10,6 +10,7 @@ import {
 } from './changes.js';
 import { Entities, type EntityApi, type GuardedEntityApi } from './entities.js';
 import type { Inputs } from './guard.js';
+import { retryWork } from './retry-work.js';
 import { SessionContext, type ClientContext, type SessionOptions } from './session-context.js';
 import { takeUnits, type Units } from './stock/take-units.js';
 import { UniqueValues, type UniqueApi, type UniqueOptions } from './unique-values.js';
@@ -131,6 +132,15 @@ interface SessionApi<S, Guarded> {
     units: ReservedUnitsOf<S>,
     steps: ReservationSteps<T>,
   ): Promise<ReservationOutcome<T>>;
+  /**
+   * Runs the work, and runs it again if it throws a `retryable` AtollError. Each run gets the same ids and keys, so its writes
+   * take effect once. If the request has no idempotency key, the work runs only once.
+   *
+   * @param purpose as for `take`
+   * @param options `attempts` is the maximum number of runs. Default 3
+   * @throws the error of the last run
+   */
+  retry<T>(purpose: string, work: () => Promise<T>, options?: { readonly attempts?: number }): Promise<T>;
 }
 
 /**
@@ -162,6 +172,7 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
     unique: (unique) => new UniqueValues(context, unique) as never,
     take: (purpose, units, work) => takeUnits(context, { purpose, units, work }),
     withReservation: (purpose, units, steps) => withReservation(context, purpose, units, steps),
+    retry: (purpose, work, limits) => retryWork(context, purpose, work, limits),
   };
   return new Proxy(api, {
     get: (target, name, receiver) => {

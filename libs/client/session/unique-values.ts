@@ -1,6 +1,7 @@
 import { createHmac } from 'node:crypto';
 import type { JsonObject, WriteStatus } from '@atoll/api/types.js';
 import type { EntitySchema, EntityUpdate, EntityValue, EventInput, NewEntity } from '@atoll/schema';
+import type { AcksOptions } from '../api-call.js';
 import { AtollError, invalidRequest } from '../errors.js';
 import { unchangedFields } from '../restore/unchanged-fields.js';
 import { checkedOptions } from './guard.js';
@@ -116,7 +117,7 @@ export class UniqueValues {
 
   private async write({ acks, maxWaitMillis, ...change }: OwnerChange): Promise<void> {
     const { context } = this;
-    const { type, id, note } = change;
+    const { type, id } = change;
     if (!id.startsWith(this.options.prefix))
       throw invalidRequest(`the id of a ${type} must begin with "${this.options.prefix}", got "${id}"`);
     const condition = ['ifUnchanged', 'ifExists', 'inputs'].find((name) => name in change);
@@ -124,14 +125,24 @@ export class UniqueValues {
     // A retried request can find other claims, so the id does not depend on them.
     const encoded = encodeChange({ ...change, ifExists: change.update !== undefined });
     const step = context.steps.nextWrite(['unique', ...subjectOf(encoded)], [encoded]);
-    const mutationId = context.mutationId(step.name);
+    try {
+      await this.planAndSend(change, context.mutationId(step.name), { acks, maxWaitMillis });
+    } catch (error) {
+      step.failed(error);
+      throw error;
+    }
+  }
+
+  private async planAndSend(
+    change: AnyChange,
+    mutationId: string,
+    { acks, maxWaitMillis }: Pick<AcksOptions, 'acks' | 'maxWaitMillis'>,
+  ): Promise<void> {
+    const { context } = this;
+    const { type, id, note } = change;
     for (let plans = 0; plans < plansMax; plans += 1) {
       const plan = await this.plan(change, maxWaitMillis);
-      if (plan instanceof AtollError)
-        return this.throwUnlessApplied(change, mutationId, plan).catch((error: unknown) => {
-          step.failed(error);
-          throw error;
-        });
+      if (plan instanceof AtollError) return this.throwUnlessApplied(change, mutationId, plan);
       try {
         await context.write(type, { acks, maxWaitMillis }, (region, call) =>
           region.transact(plan, { ...call, mutationId, note }),

@@ -82,21 +82,32 @@ export async function takeUnits<T>(
   if (!Array.isArray(units)) throw invalidRequest('take: expected an array of units');
   if (typeof work !== 'function')
     throw invalidRequest('take: the work must be a function; pass () => work(), and not its promise');
-  const step = context.steps.next('take', purpose);
   const listed = unitsByCounter(units);
   const digest = digestOf(listed.map(([counter, { by }]) => [counter, by]));
   const note = `units taken for ${purpose} (${digest})`;
-  const parts = listed.map(([counter, unit], index): Part => {
-    const idOf = (name: Step) => context.mutationId(`${step} ${name} ${index === 0 ? 'first' : counter}`);
-    const ids = {
-      spend: idOf('spend'),
-      // One lookup finds the announcement, whichever item has it.
-      announce: context.mutationId(`${step} announce first`),
-      decide: idOf('decide'),
-      return: idOf('return'),
-    };
-    return { ...unit, ids, note };
-  });
+  const partsOf = (step: string) =>
+    listed.map(([counter, unit], index): Part => {
+      const idOf = (name: Step) => context.mutationId(`${step} ${name} ${index === 0 ? 'first' : counter}`);
+      const ids = {
+        spend: idOf('spend'),
+        // One lookup finds the announcement, whichever item has it.
+        announce: context.mutationId(`${step} announce first`),
+        decide: idOf('decide'),
+        return: idOf('return'),
+      };
+      return { ...unit, ids, note };
+    });
+  return context.steps.run({ changed: ['take', purpose], content: digest }, (step) =>
+    takeParts(context, purpose, partsOf(step), work),
+  );
+}
+
+async function takeParts<T>(
+  context: SessionContext,
+  purpose: string,
+  parts: readonly Part[],
+  work: () => Promise<T>,
+): Promise<T> {
   const [first] = parts;
   if (first === undefined) return work();
   await checkKeyAge(context.failover, first.ids.spend);

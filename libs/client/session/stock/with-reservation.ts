@@ -55,7 +55,21 @@ export async function withReservation<T>(
   // A missing `compensate` would show only when a reservation expires, after the work is done.
   if (typeof steps?.work !== 'function' || typeof steps.compensate !== 'function')
     throw invalidRequest('withReservation needs the functions work and compensate');
-  const reservation = new Reservation(context, purpose, checkedOptions(units, [...unitNames, 'forMillis']));
+  const checked = checkedOptions(units, [...unitNames, 'forMillis']);
+  return context.steps.run({ changed: ['reserve', purpose], content: digestOfUnits(checked) }, (step) =>
+    reserveAndWork(context, new Reservation(context, step, purpose, checked), steps),
+  );
+}
+
+function digestOfUnits({ type, id, field, by }: Units): string {
+  return digestOf([type, id, field, String(by)]);
+}
+
+async function reserveAndWork<T>(
+  context: SessionContext,
+  reservation: Reservation,
+  steps: ReservationSteps<T>,
+): Promise<ReservationOutcome<T>> {
   if (await reservation.wasConfirmedBefore()) return { kind: 'confirmed', result: await steps.work() };
   const dot = await reservation.reserve();
   let result: T;
@@ -83,18 +97,16 @@ const endedCodes: ReadonlySet<string> = new Set(['reservation_not_found', 'mutat
 
 /** The writes of one reservation. The region names it by the dot of the reserving event. */
 class Reservation {
-  private readonly step: string;
   /** Tells these units from others for the same purpose. */
   private readonly subject: string;
 
   constructor(
     private readonly context: SessionContext,
+    private readonly step: string,
     private readonly purpose: string,
     private readonly units: ReservedUnits,
   ) {
-    const { type, id, field, by } = units;
-    this.step = context.steps.next('reserve', purpose);
-    this.subject = `${purpose} (${digestOf([type, id, field, String(by)])})`;
+    this.subject = `${purpose} (${digestOfUnits(units)})`;
   }
 
   /** @throws AtollError the failure of an earlier attempt that cancelled; `mutation_reused` if it confirmed other units */

@@ -1,0 +1,293 @@
+import { randomUUID } from 'node:crypto';
+import { describe, expect, it, vi } from 'vitest';
+import { z } from 'zod';
+import { AtollError, newMutationId, NoResponse, serverTime, type Session } from '@atoll/client';
+import { boundedCounter, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
+import signUps, { unique } from '@atoll/test/api/sign-up-schema.js';
+import { useTwoRegions } from '@atoll/test/api/two-regions.js';
+
+const schema = defineAtoll({
+  entities: {
+    ...signUps.entities,
+    item: entity({
+      fields: { sold: counter(), label: lastWriterWins(), units: boundedCounter({ min: 0 }) },
+      events: { Sold: z.object({ to: z.string() }) },
+    }),
+  },
+});
+type Shop = Session<typeof schema>;
+const { servers, client, regionOf, everywhere } = useTwoRegions(schema);
+const steady = { connectMillis: 60_000 };
+const other = () => client('us', steady).session();
+
+/** The fate of a write request: the network loses the request, or its response, or nothing. */
+type Loss = 'request' | 'response' | 'none';
+
+/** Each call of `attempt` is an attempt of one request, in which the client itself retries nothing. */
+async function newRequest() {
+  const [id, key] = [`u:${randomUUID()}`, newMutationId('us')];
+  await other().item.create(id, { units: { increment: 100 } });
+  const attempt = (...losses: Loss[]): Shop => {
+    const atoll = client('us', { ...steady, timeoutMillis: -1 });
+    const us = regionOf(atoll, 'us');
+    for (const method of ['change', 'batch', 'transact'] as const) {
+      const send = us[method] as (...call: unknown[]) => Promise<never>;
+      us[method] = async (...call: unknown[]) => {
+        const loss = losses.shift() ?? 'none';
+        if (loss === 'none') return send(...call);
+        if (loss === 'response') await send(...call);
+        // With the code `unavailable`, the next call would go to eu.
+        throw Object.assign(new NoResponse('lost', true), { code: 'deadline_exceeded' });
+      };
+    }
+    return atoll.session({ user: 'ada', request: { key, user: 'ada', content: null } });
+  };
+  const sell = ({ item }: Shop, increment = 1) => item.update(id, { sold: { increment } });
+  const state = async () => {
+    const { sold, units } = (await other().item.read(id)).value!;
+    return { sold, taken: 100 - units.value };
+  };
+  return { id, attempt, sell, state, unit: { type: 'item', id, field: 'units', by: 1 } as const };
+}
+
+async function untilDone<T>(call: () => Promise<T>): Promise<T> {
+  for (let count = 1; ; count += 1)
+    try {
+      return await call();
+    } catch (error) {
+      if (!(error instanceof AtollError) || !error.retryable || count === 10) throw error;
+    }
+}
+
+const fails = (call: Promise<unknown>) => expect(call).rejects.toMatchObject({ retryable: true });
+const openOutcome = () => new AtollError('unavailable', 'no response', { retryable: true });
+const sale = { sold: { increment: 1 } };
+const edit = { edits: { increment: 1 } };
+const lossesOfAttempts: Loss[][] = [['request', 'response'], [], ['response', 'request', 'response']];
+
+describe('a write that a handler repeats after a retryable error', { timeout: 60_000 }, () => {
+  it.each<[string, 'item' | 'user', string, (session: Shop, id: string) => Promise<unknown>]>([
+    ['update', 'item', '', ({ item }, id) => item.update(id, { ...sale, label: serverTime() })],
+    ['create', 'item', 'new', ({ item }, id) => item.create(id, sale)],
+    ['change', 'item', '', ({ item }, id) => item.change(id, { field: 'sold', op: 'increment', by: 1 })],
+    ['delete', 'item', '', ({ item }, id) => item.delete(id, { ifExists: true })],
+    [
+      'other metadata',
+      'item',
+      '',
+      ({ item }, id) => item.update(id, sale, { metadata: { a: randomUUID() } }),
+    ],
+    [
+      'a new read',
+      'item',
+      '',
+      async ({ item }, id) => item.update(id, { sold: 5 }, { basedOn: await item.read(id) }),
+    ],
+    ['transact', 'user', '', (session, id) => session.transact([{ type: 'user', id, update: edit }])],
+    ['unique create', 'user', 'new', (session, id) => session.unique(unique).create(id, { email: id })],
+    ['unique update', 'user', '', (session, id) => session.unique(unique).update(id, { ...edit, name: id })],
+  ])(
+    'is stored once, however often each attempt of the request fails: %s',
+    async (_, type, suffix, write) => {
+      const { id, attempt } = await newRequest();
+      const reader = other();
+      if (type === 'user') await reader.unique(unique).create(id, { email: id });
+      for (const losses of lossesOfAttempts) {
+        const session = attempt(...losses);
+        await untilDone(() => write(session, id + suffix));
+      }
+      if (type === 'user') await reader.user.read(id + suffix, { consistency: 'strong' });
+      // The history also has the transfers of units between the regions.
+      const { entries } = await reader[type].history(id + suffix);
+      expect(entries.filter(({ user }) => user === 'ada')).toHaveLength(1);
+    },
+  );
+
+  it('restores a side of a conflict once', async () => {
+    const { id, attempt } = await newRequest();
+    servers.cut();
+    for (const label of ['us', 'eu'] as const)
+      await client(label, steady).session().item.update(id, { label });
+    servers.heal();
+    const [basedOn] = await everywhere(({ item }) => item.read(id, { consistency: 'session' }));
+    const conflict = (await other().item.conflicts({ id })).conflicts[0]!;
+    const side = conflict.sides.find(({ kept }) => !kept)!;
+    for (const losses of lossesOfAttempts) {
+      const { item } = attempt(...losses);
+      const restored = await untilDone(() => item.restore(conflict, side, { basedOn: basedOn! }));
+      expect(restored.replayed).toBe(true);
+    }
+  });
+
+  it('keeps the step of each change of a batch, also if it was not sent', async () => {
+    const { id, attempt, state } = await newRequest();
+    for (const losses of lossesOfAttempts) {
+      const session = attempt('none', ...losses);
+      let left = [1, 1, 1, 10].map((increment) => ({
+        type: 'item' as const,
+        id,
+        update: { sold: { increment } },
+      }));
+      for (let round = 0; round <= losses.length; round += 1) {
+        await expect(session.batch([...left, { type: 'item', id } as never])).rejects.toThrow(
+          'expected either',
+        );
+        const outcomes = await session.batch(left);
+        left = left.filter((_, index) => !outcomes[index]?.ok);
+      }
+      expect({ left, ...(await state()) }).toMatchObject({ left: [], sold: 13 });
+    }
+  });
+
+  it('never shares a step with an equal write that runs or has succeeded', async () => {
+    const { attempt, sell, state } = await newRequest();
+    for (const losses of lossesOfAttempts) {
+      const session = attempt(...losses);
+      await Promise.all([1, 2, 3].map(() => untilDone(() => sell(session))));
+      await sell(session);
+      expect(await state()).toMatchObject({ sold: 4 });
+    }
+  });
+
+  it.each<[string, (session: Shop, id: string, variant: number) => Promise<unknown>]>([
+    ['number', ({ item }, id, increment) => item.update(id, { sold: { increment } })],
+    ['date', ({ item }, id, millis) => item.update(id, { label: new Date(millis) as never })],
+    [
+      'event',
+      ({ item }, id, to) => item.update(id, sale, { event: { name: 'Sold', data: { to: `${to}` } } }),
+    ],
+  ])('keeps its step while a write with another %s comes first', async (_, write) => {
+    const { id, attempt } = await newRequest();
+    const [first, second] = [attempt('response'), attempt()];
+    await fails(write(first, id, 1));
+    expect(await write(first, id, 2)).toMatchObject({ replayed: false });
+    expect(await write(first, id, 1)).toMatchObject({ replayed: true });
+    for (const variant of [1, 2]) expect(await write(second, id, variant)).toMatchObject({ replayed: true });
+  });
+
+  it('stays one step in a loop that also gets precondition_failed', async () => {
+    const { id, attempt } = await newRequest();
+    const stale = await other().item.read(id);
+    const fresh = await other().item.update(id, { label: 'new' });
+    const { item } = attempt('request', 'none', 'response');
+    await fails(item.update(id, sale, { ifUnchanged: stale }));
+    await expect(item.update(id, sale, { ifUnchanged: stale })).rejects.toThrow('precondition_failed');
+    await fails(item.update(id, sale, { ifUnchanged: fresh }));
+    for (const items of [item, attempt().item])
+      expect(await items.update(id, sale, { ifUnchanged: fresh })).toMatchObject({ replayed: true });
+  });
+});
+
+type Unit = Awaited<ReturnType<typeof newRequest>>['unit'];
+type Around = (session: Shop, purpose: string, unit: Unit, work: () => Promise<unknown>) => Promise<unknown>;
+
+describe.each<[string, number, Around]>([
+  ['take', 1, (session, purpose, unit, work) => session.take(purpose, [unit], work)],
+  [
+    'withReservation',
+    1,
+    (session, purpose, unit, work) =>
+      session.withReservation(
+        purpose,
+        { ...unit, forMillis: 3_600_000 },
+        { work, compensate: () => expect.unreachable() },
+      ),
+  ],
+  ['retry', 0, (session, purpose, _, work) => session.retry(purpose, work, { attempts: 2 })],
+  [
+    'take inside retry',
+    1,
+    (session, purpose, unit, work) => session.retry(purpose, () => session.take('units', [unit], work)),
+  ],
+])('a repeated %s', { timeout: 60_000 }, (_, taken, around) => {
+  it.each([0, 1, 2, 3])('has the same writes, ids and keys if it fails after %i writes', async (count) => {
+    const { attempt, sell, state, unit } = await newRequest();
+    const ids = new Set<string>();
+    for (const losses of lossesOfAttempts) {
+      const session = attempt(...Array<Loss>(count).fill('none'), ...losses);
+      const work = async () => {
+        ids.add(session.newId());
+        await sell(session);
+        await sell(session);
+      };
+      await untilDone(() => around(session, 'order', unit, work));
+      await untilDone(() => sell(session));
+      ids.add(session.newId());
+      expect({ ...(await state()), ids: ids.size }).toEqual({ sold: 3, taken, ids: 2 });
+    }
+  });
+
+  it('shares no step with a concurrent one, in any order', async () => {
+    const { attempt, sell, state, unit } = await newRequest();
+    const ids = new Set<string>();
+    const purposes = ['a', 'b'];
+    for (const losses of lossesOfAttempts) {
+      const session = attempt('none', 'none', ...losses);
+      const order = (purpose: string) =>
+        around(session, purpose, unit, async () => {
+          ids.add(purpose + session.newId());
+          await sell(session);
+          await sell(session);
+        });
+      await Promise.all(purposes.reverse().map((purpose) => untilDone(() => order(purpose))));
+      expect({ ...(await state()), ids: ids.size }).toEqual({ sold: 4, taken: 2 * taken, ids: 2 });
+    }
+  });
+});
+
+describe('the work of a take', () => {
+  it('leaves its failed write to the handler', async () => {
+    const { attempt, sell, unit } = await newRequest();
+    const session = attempt('none', 'response');
+    await fails(session.take('order', [unit], () => sell(session)));
+    expect(await sell(session)).toMatchObject({ replayed: true });
+  });
+
+  it('is new for other units, and after a success', async () => {
+    const { attempt, sell, state, unit } = await newRequest();
+    const session = attempt('response');
+    const take = (by: number) => session.take('order', [{ ...unit, by }], () => sell(session));
+    await fails(take(1));
+    for (const by of [10, 1, 1]) await take(by);
+    expect(await state()).toEqual({ sold: 3, taken: 12 });
+  });
+
+  it('does not change the steps of another session', async () => {
+    const { attempt, sell, unit } = await newRequest();
+    await attempt().take('order', [unit], () => sell(attempt()));
+    expect(await sell(attempt())).toMatchObject({ replayed: true });
+  });
+});
+
+describe('retry', () => {
+  it('writes once if a branch of a failed run continues after the next run', async () => {
+    const { attempt, sell, state } = await newRequest();
+    const session = attempt('none', 'response');
+    let resume = (): void => undefined;
+    let late: Promise<unknown> | undefined;
+    await session.retry('order', async () => {
+      if (late) return sell(session);
+      late = new Promise<void>((resolve) => (resume = resolve)).then(() => untilDone(() => sell(session)));
+      throw openOutcome();
+    });
+    resume();
+    await late;
+    expect(await state()).toMatchObject({ sold: 1 });
+  });
+
+  it.each([
+    [3, 'a retryable error', 'key', openOutcome()],
+    [1, 'a rejection', 'key', new AtollError('invalid_value', 'no', { retryable: false })],
+    [1, 'a foreign error', 'key', new Error('declined')],
+    [1, 'a retryable error without a key', undefined, openOutcome()],
+  ])('makes %i runs for %s', async (runs, _, key, error) => {
+    const work = vi.fn(() => Promise.reject(error));
+    const session = client('us').session({ request: { key, user: 'ada', content: null } });
+    await expect(session.retry('order', work)).rejects.toBe(error);
+    expect(work).toHaveBeenCalledTimes(runs);
+  });
+
+  it.each([0, 1.5, NaN])('rejects %d attempts', async (attempts) => {
+    await expect(other().retry('order', async () => 1, { attempts })).rejects.toThrow('whole number above 0');
+  });
+});

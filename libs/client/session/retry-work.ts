@@ -1,0 +1,26 @@
+import { sleep } from '../clock.js';
+import { invalidRequest } from '../errors.js';
+import { backoffMillis } from '../retry.js';
+import { checkedOptions, checkText } from './guard.js';
+import type { SessionContext } from './session-context.js';
+
+/** See `Session.retry`. */
+export async function retryWork<T>(
+  { steps, failover: { clock } }: SessionContext,
+  purpose: string,
+  work: () => Promise<T>,
+  options: { readonly attempts?: number } = {},
+): Promise<T> {
+  checkText('purpose', purpose);
+  if (typeof work !== 'function')
+    throw invalidRequest('retry: the work must be a function; pass () => work(), and not its promise');
+  const { attempts = 3 } = checkedOptions(options, ['attempts']);
+  if (!Number.isInteger(attempts) || attempts < 1)
+    throw invalidRequest(`attempts: expected a whole number above 0, got ${attempts}`);
+  const shouldRepeat = async (failedRuns: number): Promise<boolean> => {
+    if (failedRuns === attempts) return false;
+    await sleep(clock, backoffMillis(failedRuns, undefined, clock.fraction()));
+    return true;
+  };
+  return steps.run({ changed: ['retry', purpose], content: '' }, () => work(), shouldRepeat);
+}
