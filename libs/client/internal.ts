@@ -23,7 +23,7 @@ export { backoffMillis, classifyFailure, retryCall } from './retry.js';
 export type { Failover } from './failover.js';
 export type { RegionClient } from './region-client.js';
 export { FollowedQuery, type RowFilter } from './session/query/followed-query.js';
-export { SessionContext, type ClientContext } from './session/session-context.js';
+export { SessionContext, userIdOf, type ClientContext, type Sender } from './session/session-context.js';
 export type { SharedFeeds } from './feeds/shared-feeds.js';
 export { isAboutBody } from './session/batch.js';
 export type { Effect } from '@atoll/core/conflicts/unseen-effects.js';

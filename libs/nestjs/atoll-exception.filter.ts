@@ -1,8 +1,10 @@
+import type { ServerResponse } from 'node:http';
 import { Catch, Inject, Logger, type ArgumentsHost, type ExceptionFilter } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import { throwError, type Observable } from 'rxjs';
 import { errorCatalogue, grpcStatusNumbers, type ErrorEntry } from '@atoll/api/error-catalogue.js';
 import { AtollError, NoResponse, RequestRejected, ValueTaken } from '@atoll/client';
+import { emptyMetadata, grpcCallOf } from './grpc-server-call.js';
 
 /** During an outage each request fails, so not each is logged. */
 const noResponseLogMillis = 10_000;
@@ -23,8 +25,28 @@ const ownFaults: ReadonlySet<string> = new Set([
 const badGateway = { httpStatus: 502, grpcStatus: 'INTERNAL' } as const;
 const conflict = { httpStatus: 409, grpcStatus: 'FAILED_PRECONDITION' } as const;
 
+const ofOtherTransports = new WeakSet<AtollError>();
+
+/** Nest calls only the first filter whose class matches. Other transports must reach the filters of the application. */
+class MappedError extends Error {
+  static override [Symbol.hasInstance](error: unknown): boolean {
+    return error instanceof AtollError && !ofOtherTransports.has(error);
+  }
+}
+
+/** Call it with the error of a handler, before Nest chooses a filter. */
+export function noteTransport(error: unknown, context: ArgumentsHost): void {
+  if (!(error instanceof AtollError)) return;
+  if (isMapped(context)) ofOtherTransports.delete(error);
+  else ofOtherTransports.add(error);
+}
+
+function isMapped(context: ArgumentsHost): boolean {
+  return context.getType() === 'http' || grpcCallOf(context) !== undefined;
+}
+
 /** Answers a request that failed with an `AtollError`: an RFC 9457 problem over HTTP, a status over gRPC. */
-@Catch(AtollError)
+@Catch(MappedError)
 export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
   private readonly logger = new Logger('Atoll');
   private loggedMillis = -Infinity;
@@ -32,21 +54,41 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
   constructor(@Inject(HttpAdapterHost) private readonly host: HttpAdapterHost) {}
 
   catch(error: AtollError, context: ArgumentsHost): Observable<never> | void {
-    const { code, retryable, requestId } = error;
+    // Without a result, Nest handles the error as it handles any other.
+    if (!isMapped(context)) return;
+    const { retryable, requestId } = error;
     const { httpStatus, grpcStatus } = statusOf(error);
-    const isOwnFault = ownFaults.has(code);
+    const isOwnFault = ownFaults.has(error.code);
+    const code = isOwnFault ? 'internal' : error.code;
     if (isOwnFault) this.logger.error(error.message, error.stack);
     if (error instanceof NoResponse) this.logNoResponse(error);
     const detail = isOwnFault ? 'The service could not use its data store.' : detailOf(error);
-    if (context.getType() !== 'http')
-      return throwError(() => ({ code: grpcStatusNumbers[grpcStatus], message: detail, details: detail }));
+    const call = grpcCallOf(context);
+    if (call) {
+      const metadata = emptyMetadata(call);
+      metadata.set('atoll-error-code', code);
+      metadata.set('atoll-retryable', String(retryable));
+      return throwError(() => ({
+        code: grpcStatusNumbers[grpcStatus],
+        message: detail,
+        details: detail,
+        metadata,
+      }));
+    }
     const { httpAdapter } = this.host;
-    const response = context.switchToHttp().getResponse<object>();
+    const response = context.switchToHttp().getResponse<ServerResponse & { readonly raw?: ServerResponse }>();
+    const raw = response.raw ?? response;
+    if (raw.headersSent) {
+      if (!isOwnFault) this.logger.error(error.message, error.stack);
+      // The caller must not take half a response for a whole one.
+      if (!raw.writableEnded) raw.destroy();
+      return;
+    }
     httpAdapter.setHeader(response, 'Content-Type', 'application/problem+json');
     if (retryable) httpAdapter.setHeader(response, 'Retry-After', '1');
     const problem = {
       status: httpStatus,
-      code: isOwnFault ? 'internal' : code,
+      code,
       detail,
       retryable,
       requestId,

@@ -2,21 +2,24 @@ import { randomUUID } from 'node:crypto';
 import {
   Inject,
   Module,
+  Optional,
   type DynamicModule,
   type FactoryProvider,
   type ModuleMetadata,
+  type NestModule,
   type OnApplicationShutdown,
 } from '@nestjs/common';
-import { APP_FILTER, APP_INTERCEPTOR, DiscoveryModule, ModulesContainer } from '@nestjs/core';
+import { APP_FILTER, DiscoveryModule, ModulesContainer } from '@nestjs/core';
 import { connectAtoll, type AtollClient, type AtollOptions } from '@atoll/client';
 import { checkedOptions, invalidRequest } from '@atoll/client/internal';
 import { AtollDeployments } from './atoll-deployments.js';
 import { AtollExceptionFilter } from './atoll-exception.filter.js';
+import { AtollSessions } from './atoll-sessions.js';
 import { AtollHealthIndicator } from './atoll.health.js';
 import { ChangeHandlers } from './change-handlers.js';
 import { ATOLL_CLIENT, ATOLL_OPTIONS } from './inject-atoll.js';
 import { LiveRoutes } from './live/live-routes.js';
-import { SessionInterceptor, type RequestOptions } from './request-session.js';
+import { RequestHooks, type RequestOptions } from './request-hooks.js';
 import { deploymentNamePattern } from './session-header.js';
 
 export interface AtollModuleOptions extends AtollOptions, Pick<RequestOptions, 'user'> {}
@@ -45,8 +48,12 @@ export interface AtollModuleAsyncOptions extends Pick<ModuleMetadata, 'imports'>
  * the handlers of changes.
  */
 @Module({})
-export class AtollModule implements OnApplicationShutdown {
-  constructor(@Inject(AtollDeployments) private readonly deployments: AtollDeployments) {}
+export class AtollModule implements NestModule, OnApplicationShutdown {
+  constructor(
+    @Inject(AtollDeployments) private readonly deployments: AtollDeployments,
+    // An import without `forRoot` has no providers of its own.
+    @Optional() @Inject(RequestHooks) private readonly hooks?: RequestHooks,
+  ) {}
 
   static forRoot(options: Options): DynamicModule {
     return AtollModule.forRootAsync({ useFactory: () => options });
@@ -66,11 +73,17 @@ export class AtollModule implements OnApplicationShutdown {
         ChangeHandlers,
         AtollHealthIndicator,
         LiveRoutes,
-        { provide: APP_INTERCEPTOR, useClass: SessionInterceptor },
+        AtollSessions,
+        RequestHooks,
         { provide: APP_FILTER, useClass: AtollExceptionFilter },
       ],
-      exports: [ATOLL_CLIENT, AtollDeployments, AtollHealthIndicator, LiveRoutes],
+      exports: [ATOLL_CLIENT, AtollDeployments, AtollHealthIndicator, AtollSessions, LiveRoutes],
     };
+  }
+
+  /** Nest calls it after it has added the body parsers, and before it adds middleware and routes. */
+  configure(): void {
+    this.hooks?.hookHttp();
   }
 
   onApplicationShutdown(): void {

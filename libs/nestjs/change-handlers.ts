@@ -96,21 +96,37 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
   private findHandlers(): readonly Handler[] {
     const handlers: Handler[] = [];
     const wrappers = [...this.discovery.getProviders(), ...this.discovery.getControllers()];
+    for (const wrapper of wrappers)
+      if (wrapper.isTransient || !wrapper.isDependencyTreeStatic()) this.rejectHandlersOf(wrapper.instance);
     // A provider with `useExisting` has the instance of another provider.
     for (const instance of new Set<unknown>(wrappers.map((wrapper) => wrapper.instance))) {
-      if (typeof instance !== 'object' || instance === null) continue;
-      for (const property of this.scanner.getAllMethodNames(Object.getPrototypeOf(instance) as object)) {
-        const method = (instance as Readonly<Record<string, Method>>)[property];
-        const subscription = method && this.reflector.get<Subscription | undefined>(subscriptionKey, method);
-        if (method === undefined || subscription === undefined) continue;
+      for (const { name, method, subscription } of this.methodsOf(instance)) {
         for (const deployment of new Set(subscription.deployments)) {
-          const label = `${instance.constructor.name}.${property}${deployment ? ` in ${deployment}` : ''}`;
+          const label = `${name}${deployment ? ` in ${deployment}` : ''}`;
           const call: Method = (change) => method.call(instance, change, deployment);
           handlers.push({ ...subscription, label, atoll: this.clientOf(label, deployment), call });
         }
       }
     }
     return handlers;
+  }
+
+  private methodsOf(instance: unknown) {
+    if (typeof instance !== 'object' || instance === null) return [];
+    return this.scanner.getAllMethodNames(Object.getPrototypeOf(instance) as object).flatMap((property) => {
+      const method = (instance as Readonly<Record<string, Method>>)[property];
+      const subscription = method && this.reflector.get<Subscription | undefined>(subscriptionKey, method);
+      return subscription ? [{ name: `${instance.constructor.name}.${property}`, method, subscription }] : [];
+    });
+  }
+
+  /** For a provider that is not a singleton, Nest has only a placeholder whose constructor never ran. */
+  private rejectHandlersOf(placeholder: unknown): void {
+    const [handler] = this.methodsOf(placeholder);
+    if (handler)
+      throw invalidRequest(
+        `@OnChange at ${handler.name} needs a singleton, but its class is transient, request-scoped, or injects a request-scoped provider; move the method to a singleton`,
+      );
   }
 
   private clientOf(label: string, deployment: string | undefined): AtollClient {

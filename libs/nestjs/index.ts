@@ -11,5 +11,5 @@ export { OnChange, type OnChangeOptions } from './change-handlers.js';
 export { InjectAtoll, ATOLL_CLIENT } from './inject-atoll.js';
 export type { LiveRules } from './live/live-rules.js';
 export { LiveController } from './live/live.controller.js';
-export { AtollSession } from './request-session.js';
+export { AtollSession, AtollSessions, type RunOptions } from './atoll-sessions.js';
 export { sse } from './sse.js';

@@ -1,12 +1,8 @@
-import { AsyncLocalStorage } from 'node:async_hooks';
 import { once } from 'node:events';
-import type { ServerResponse } from 'node:http';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { MessageEvent } from '@nestjs/common';
 import { Observable } from 'rxjs';
-
-/** The response to the HTTP request that is being handled. An observable cannot tell whether its events are being read. */
-export const currentResponse = new AsyncLocalStorage<ServerResponse>();
+import { currentScope } from './request-scope.js';
 
 /** Without probes, a browser that has lost its network would hold an idle feed for ever. */
 const keepAliveMillis = 30_000;
@@ -19,7 +15,8 @@ const keepAliveMillis = 30_000;
  * which a session continues there: `session({ token: lastEventId })`.
  */
 export function sse<T extends object>(items: AsyncIterable<T>): Observable<MessageEvent> {
-  const response = currentResponse.getStore();
+  // An observable cannot tell whether its events are being read.
+  const response = currentScope.getStore()?.source.response;
   response?.socket?.setKeepAlive(true, keepAliveMillis);
   return new Observable((subscriber) => {
     const iterator = items[Symbol.asyncIterator]();

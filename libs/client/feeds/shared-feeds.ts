@@ -1,3 +1,4 @@
+import { AsyncResource } from 'node:async_hooks';
 import type { ChangeNotification } from '@atoll/api/types.js';
 import type { Failover } from '../failover.js';
 import type { RegionClient } from '../region-client.js';
@@ -27,6 +28,8 @@ interface SharedFeed {
 /** One feed per type for all listeners of a client, while there are any. A region allows few feeds, and each reads all events. */
 export class SharedFeeds {
   private readonly feeds = new Map<string, SharedFeed>();
+  /** A feed serves all requests, so it must not run in the async context of the first one. */
+  private readonly clientContext = new AsyncResource('atoll.feeds');
 
   constructor(private readonly failover: Failover) {}
 
@@ -35,7 +38,7 @@ export class SharedFeeds {
     const feed = this.feeds.get(type) ?? { listeners: new Set(), hasValues: false };
     this.feeds.set(type, feed);
     if (feed.notifications === undefined || (listener.needsValues && !feed.hasValues))
-      this.open(type, feed, listener.needsValues);
+      this.clientContext.runInAsyncScope(() => this.open(type, feed, listener.needsValues));
     feed.listeners.add(listener);
     if (feed.region !== undefined) listener.onOpen(feed.region);
     return () => {

@@ -33,6 +33,14 @@ export interface SessionOptions {
   readonly traceparent?: string | undefined;
   /** The user for whom the session writes. Histories show it, so use an opaque id, and no name or e-mail address. */
   readonly user?: string | number | undefined;
+  /** Only for `@atoll/nestjs`, whose guards read before the user is known. It replaces `request` and `user`. */
+  readonly lateSender?: { readonly hasKey: boolean; readonly identify: () => Sender };
+}
+
+/** The user of a session, and the ids of its request if that has a key. */
+export interface Sender {
+  readonly user: string | undefined;
+  readonly ids: RequestIds | undefined;
 }
 
 interface SendOptions extends Pick<AcksOptions, 'consistency' | 'maxWaitMillis' | 'acks'> {
@@ -60,10 +68,11 @@ export class SessionContext {
   readonly failover: Failover;
   readonly tokens: SessionTokens;
   readonly steps: RequestSteps;
-  private readonly ids: RequestIds | undefined;
+  readonly canBeRetried: boolean;
+  private readonly identify: (() => Sender) | undefined;
   private readonly seen = new Map<string, SeenEntities>();
   private readonly firstToken: string | undefined;
-  private readonly user: string | undefined;
+  private sender: Sender | undefined;
   private readonly traceparent: string | undefined;
   private combining: Promise<unknown> | undefined;
 
@@ -71,20 +80,24 @@ export class SessionContext {
     readonly client: ClientContext,
     options: SessionOptions,
   ) {
-    const { token, request, traceparent, user } = checkedOptions(options, [
+    const { token, request, traceparent, user, lateSender } = checkedOptions(options, [
       'token',
       'request',
       'traceparent',
       'user',
+      'lateSender',
     ]);
     this.failover = client.failover;
     this.tokens = new SessionTokens(token, client.failover.clock);
     this.firstToken = this.tokens.all;
-    this.user = user?.toString();
-    if (this.user === '[object Object]')
-      throw invalidRequest('user: expected the id of the user, got an object');
     this.traceparent = traceparent;
-    this.ids = request && RequestIds.of(checkedOptions(request, ['key', 'user', 'content']));
+    this.identify = lateSender?.identify;
+    if (!lateSender)
+      this.sender = {
+        user: userIdOf(user),
+        ids: request && RequestIds.of(checkedOptions(request, ['key', 'user', 'content'])),
+      };
+    this.canBeRetried = lateSender?.hasKey ?? this.ids !== undefined;
     this.steps = new RequestSteps(this.canBeRetried);
   }
 
@@ -92,8 +105,10 @@ export class SessionContext {
     return getOrPut(this.seen, type, () => new SeenEntities(this.firstToken));
   }
 
-  get canBeRetried(): boolean {
-    return this.ids !== undefined;
+  /** The first use fixes a late sender. Later uses throw if the user has changed. */
+  private get ids(): RequestIds | undefined {
+    if (this.identify) this.sender = this.identify();
+    return this.sender?.ids;
   }
 
   newId(purpose: string): string {
@@ -133,13 +148,13 @@ export class SessionContext {
         (region, signal) => {
           const isBehind = session !== undefined && (this.failover.isAnyDown || this.tokens.isIncomplete);
           const wait = maxWaitMillis ?? (isBehind ? catchUpMillis : undefined);
-          const { traceparent, user } = this;
+          const { traceparent, sender } = this;
           return request(region, {
             session,
             consistency,
             acks,
             traceparent,
-            user,
+            user: sender?.user,
             maxWaitMillis: wait,
             signal,
           });
@@ -178,6 +193,7 @@ export class SessionContext {
     options: SendOptions,
     request: Attempt<T>,
   ): Promise<T & { readonly syncing: boolean }> {
+    this.sender ??= this.identify?.();
     const attempts = new WriteAttempts(this.canBeRetried);
     try {
       const { result, syncing } = await this.send(type, options, (region, call) =>
@@ -261,6 +277,12 @@ export class WriteAttempts {
     const detail = `it is unknown whether ${others} executed the request. ${advice} The last error came from ${region}: ${message}`;
     return new AtollError('unavailable', detail, { retryable: true, requestId, region, cause: error });
   }
+}
+
+export function userIdOf(user: string | number | null | undefined): string | undefined {
+  const id = user?.toString();
+  if (id === '[object Object]') throw invalidRequest('user: expected the id of the user, got an object');
+  return id;
 }
 
 /** Any read returns one token that covers those that were sent. */

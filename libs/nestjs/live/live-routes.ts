@@ -4,7 +4,8 @@ import { HttpAdapterHost } from '@nestjs/core';
 import { systemClock } from '@atoll/client/internal';
 import { AtollDeployments } from '../atoll-deployments.js';
 import { ATOLL_OPTIONS } from '../inject-atoll.js';
-import type { RequestOptions } from '../request-session.js';
+import type { RequestOptions } from '../request-hooks.js';
+import { currentScope } from '../request-scope.js';
 import { formatSessionHeader } from '../session-header.js';
 import { LiveError } from './live-error.js';
 import type { Caller } from './live-rules.js';
@@ -63,7 +64,7 @@ export class LiveRoutes implements BeforeApplicationShutdown {
     try {
       const caller = this.callerOf(route.rules, request);
       const { deployment, service } = await this.serviceOf(route, request);
-      const result = await service.sync(caller, request.body);
+      const result = await outsideRequest(() => service.sync(caller, request.body));
       // The browser sends `session` to other routes as `Atoll-Session`.
       const body =
         'session' in result
@@ -79,7 +80,8 @@ export class LiveRoutes implements BeforeApplicationShutdown {
     try {
       const caller = this.callerOf(route.rules, request);
       const { service } = await this.serviceOf(route, request);
-      const sent = send(await service.watch(caller, request.body), response);
+      const stream = await outsideRequest(() => service.watch(caller, request.body));
+      const sent = outsideRequest(() => send(stream, response));
       this.sending.set(rawOf(response), sent);
       await sent.finally(() => this.sending.delete(rawOf(response)));
     } catch (error) {
@@ -150,6 +152,11 @@ export class LiveRoutes implements BeforeApplicationShutdown {
       (error as Error | undefined)?.stack,
     );
   }
+}
+
+/** Browsers share lists and queues, so the request of one user can run the rules for another. */
+function outsideRequest<T>(work: () => T): T {
+  return currentScope.run(undefined, work);
 }
 
 function rawOf(response: LiveResponse): ServerResponse {

@@ -1,0 +1,150 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { ServerResponse } from 'node:http';
+import { defer, finalize, Observable } from 'rxjs';
+import type { Session } from '@atoll/client';
+import { invalidRequest, RequestIds, userIdOf, type Sender } from '@atoll/client/internal';
+import type { AtollDeployments } from './atoll-deployments.js';
+import { formatSessionHeader, parseSessionHeader, type SessionParts } from './session-header.js';
+
+export type DeploymentName = string | undefined;
+
+/** An HTTP request, a gRPC call, or a call of `AtollSessions.run`. */
+export interface RequestSource {
+  readonly kind: 'http' | 'grpc' | 'run';
+  readonly token?: string | undefined;
+  readonly key?: string | undefined;
+  readonly traceparent?: string | undefined;
+  readonly response?: ServerResponse | undefined;
+  user(): string | number | null;
+  deployment(): DeploymentName | Promise<DeploymentName>;
+  /** Distinguishes the request from others with the same key. */
+  content(): readonly unknown[];
+  /** `closed` means that the caller has left before the response was complete. */
+  responseState(): 'open' | 'closed' | 'sent';
+}
+
+/** Never call `enterWith`: the scope would stay on the connection, for the request of the next user. */
+export const currentScope = new AsyncLocalStorage<RequestScope | undefined>();
+
+/**
+ * The sessions of one request. It has one per deployment, because two would give their writes the same ids.
+ *
+ * A timer or socket that is opened during a request keeps its scope for ever, and may later work for other users. So a scope ends.
+ */
+export class RequestScope {
+  /** Set when the guards of a controller have passed. A GraphQL request has no single handler, and ends with its response. */
+  hasReachedHandler = false;
+  private runningHandlers = 0;
+  private readonly sessions = new Map<DeploymentName, Session<unknown>>();
+  private parts: SessionParts | undefined;
+  private choice: { readonly user: unknown; readonly session: Promise<Session<unknown>> } | undefined;
+  private content: string | Error | undefined;
+  private fixed: { readonly user: string | undefined } | undefined;
+
+  constructor(
+    readonly deployments: AtollDeployments,
+    readonly source: RequestSource,
+  ) {}
+
+  get hasEnded(): boolean {
+    const state = this.source.responseState();
+    return this.runningHandlers === 0 && (state === 'sent' || (state === 'closed' && this.hasReachedHandler));
+  }
+
+  /** `Atoll-Session` of the response. Empty if the request has used no session. */
+  get header(): string {
+    for (const [deployment, { token }] of this.sessions) this.parts?.set(deployment, token);
+    return formatSessionHeader(this.parts ?? []);
+  }
+
+  /** Runs a handler in this scope, which does not end meanwhile. */
+  handle<T>(handler: () => Observable<T>): Observable<T> {
+    return new Observable((subscriber) => {
+      this.runningHandlers += 1;
+      const results = defer(handler).pipe(finalize(() => (this.runningHandlers -= 1)));
+      return currentScope.run(this, () => results.subscribe(subscriber));
+    });
+  }
+
+  /** Copies the content once, before the application can change it. An error fails only the writes. */
+  captureContent(): void {
+    if (this.source.key === undefined) return;
+    try {
+      this.content ??= JSON.stringify(this.source.content());
+    } catch (error) {
+      const { message } = error as Error;
+      this.content = invalidRequest(
+        `the content of a request with an idempotency key must be JSON: ${message}`,
+      );
+    }
+  }
+
+  session(deployment: DeploymentName): Session<unknown> {
+    const session = this.sessions.get(deployment) ?? this.open(deployment);
+    this.sessions.set(deployment, session);
+    return session;
+  }
+
+  /** A guard can ask before the user is known. So a choice holds only for its user, and a failure is forgotten. */
+  chosenSession(): Promise<Session<unknown>> {
+    const user = this.knownUser();
+    if (this.choice && (user === null || user === this.choice.user)) return this.choice.session;
+    const session = (async () => this.session(await this.source.deployment()))();
+    this.choice = { user, session };
+    session.catch(() => {
+      if (this.choice?.session === session) this.choice = undefined;
+    });
+    return session;
+  }
+
+  private open(deployment: DeploymentName): Session<unknown> {
+    const { token, key, traceparent } = this.source;
+    const client = this.deployments.client(deployment);
+    this.parts ??= deployment === undefined ? new Map([[undefined, token]]) : parseSessionHeader(token);
+    let sender: Sender | undefined;
+    const identify = (): Sender => {
+      this.assertSameUser();
+      return (sender ??= this.fixSender(deployment));
+    };
+    const lateSender = { hasKey: key !== undefined, identify };
+    return client.session({ token: this.parts.get(deployment), traceparent, lateSender });
+  }
+
+  private assertSameUser(): void {
+    // After a sign-out, the request still writes as its user.
+    const user = userIdOf(this.knownUser()) ?? this.fixed?.user;
+    if (this.fixed && user !== this.fixed.user)
+      throw new Error(
+        'the user of this request has changed after its first write, newId() or outgoing call; authenticate before those, or use AtollSessions.run() for the other user',
+      );
+  }
+
+  private fixSender(deployment: DeploymentName): Sender {
+    const { key } = this.source;
+    const user = this.fixed?.user ?? (key === undefined ? this.knownUser() : this.source.user());
+    const ids =
+      key === undefined ? undefined : RequestIds.of({ key, user, content: this.contentIn(deployment) });
+    this.fixed = { user: userIdOf(user) };
+    return { ...this.fixed, ids };
+  }
+
+  private contentIn(deployment: DeploymentName): readonly unknown[] {
+    if (this.runningHandlers > 0 || this.hasReachedHandler) this.captureContent();
+    if (this.content instanceof Error) throw this.content;
+    if (this.content === undefined)
+      throw new Error(
+        'a request with an idempotency key cannot write before its body is parsed; write in the handler',
+      );
+    // Without the name, `newId` would return the same ids in two sessions of one request.
+    return [...(JSON.parse(this.content) as unknown[]), ...(deployment === undefined ? [] : [deployment])];
+  }
+
+  private knownUser(): string | number | null {
+    try {
+      return this.source.user() ?? null;
+    } catch {
+      // On a public route, `request.user.id` throws. Only an idempotency key needs a user.
+      return null;
+    }
+  }
+}

@@ -1,0 +1,451 @@
+import 'reflect-metadata';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import {
+  Body,
+  Catch,
+  Controller,
+  Injectable,
+  Module,
+  Post,
+  Redirect,
+  Req,
+  Res,
+  Scope,
+  Sse,
+  StreamableFile,
+  UseFilters,
+  UseGuards,
+  UseInterceptors,
+  type ArgumentsHost,
+  type ExecutionContext,
+  type INestApplication,
+  type MiddlewareConsumer,
+} from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { NoFilesInterceptor } from '@nestjs/platform-express';
+import { of } from 'rxjs';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { AtollError, type Session } from '@atoll/client';
+import { contextOf } from '@atoll/client/internal';
+import {
+  ATOLL_CLIENT,
+  AtollModule,
+  AtollSession,
+  AtollSessions,
+  LiveController,
+  OnChange,
+  type AtollDeploymentsOptions,
+  type AtollModuleOptions,
+  type LiveRules,
+} from '@atoll/nestjs';
+import { sendRequest } from '../http-client.js';
+import { like, update, type LiveSchema } from '../live/live-schema.js';
+import { likeRegions } from './like-regions.js';
+import { platforms, serve } from './serve.js';
+
+type Request = IncomingMessage & {
+  raw?: IncomingMessage;
+  user?: { id: string; home: string };
+  body: Record<string, unknown>;
+};
+type Response = ServerResponse & { raw?: ServerResponse };
+
+const europe = likeRegions('europe');
+const america = likeRegions('america');
+const user = (request: Request) => request.user!.id;
+const namesRun = expect.stringContaining('AtollSessions.run(');
+
+let app: INestApplication;
+let base: string;
+let sessions: AtollSessions<LiveSchema>;
+let id: string;
+/** Each test supplies the code of the application. */
+let middleware: (next: () => void) => unknown;
+let beforeSignIn: (request: Request) => unknown;
+let handler: (request: Request, given: Session<LiveSchema>) => unknown;
+let rawHandler: (request: IncomingMessage, response: ServerResponse) => unknown;
+let rule: () => unknown;
+let lastToken: string | undefined;
+
+beforeEach(() => {
+  id = randomUUID();
+  middleware = (next) => next();
+  beforeSignIn = () => true;
+  handler = write;
+  lastToken = undefined;
+});
+
+@Injectable()
+class Likes {
+  constructor(readonly sessions: AtollSessions<LiveSchema>) {}
+
+  async add(): Promise<void> {
+    await this.sessions.current().item.update(id, { likes: { increment: 1 } });
+    lastToken = this.sessions.current().token;
+  }
+}
+
+const write = () => app.get(Likes).add();
+const outcomeOf = (work: () => unknown) => (async () => work())().then(() => 'ok', String);
+
+class SignIn {
+  async canActivate(context: ExecutionContext) {
+    const request = context.switchToHttp().getRequest<Request>();
+    if ((await beforeSignIn(request)) === false) return false;
+    request.user = {
+      id: String(request.headers['x-user'] ?? 'ada'),
+      home: String(request.headers['x-home']),
+    };
+    return true;
+  }
+}
+
+@Catch()
+class WritingFilter {
+  async catch(_: unknown, host: ArgumentsHost) {
+    await write();
+    host.switchToHttp().getResponse().status(418).send();
+  }
+}
+
+const stamp = { transform: (body: object) => Object.assign(body, { stamp: randomUUID() }) };
+
+@Controller()
+@UseGuards(SignIn)
+class Routes {
+  @Post()
+  async plain(@Req() request: Request, @AtollSession() given: Session<LiveSchema>) {
+    return { result: await handler(request, given) };
+  }
+
+  @Post('raw')
+  raw(@Req() request: Request, @Res() response: Response) {
+    return rawHandler(request.raw ?? request, response.raw ?? response);
+  }
+
+  @Post('stamped')
+  stamped(@Body(stamp) _: object) {
+    return write();
+  }
+
+  @Post('upload')
+  @UseInterceptors(NoFilesInterceptor())
+  upload(@Body(stamp) _: object) {
+    return write();
+  }
+
+  @Post('send')
+  async send(@Res() response: { send(): void }) {
+    await write();
+    response.send();
+  }
+
+  @Post('redirect')
+  @Redirect('/elsewhere')
+  redirect() {
+    return write();
+  }
+
+  @Post('file')
+  async file() {
+    await write();
+    return new StreamableFile(Buffer.from('file'));
+  }
+
+  @Post('filter')
+  @UseFilters(WritingFilter)
+  filter() {
+    throw new Error('expected');
+  }
+
+  /** Nest sends the headers of a stream without waiting for its handler. */
+  @Sse('events')
+  @UseGuards({ canActivate: () => write().then(() => true) })
+  events() {
+    return of({ data: 'event' });
+  }
+}
+
+@Controller('live')
+@UseGuards(SignIn)
+class Live extends LiveController<LiveSchema> {
+  readonly rules: LiveRules<LiveSchema> = {
+    item: { read: () => Boolean(rule()), change: () => Boolean(rule()) },
+  };
+}
+
+@Module({ controllers: [Routes, Live], providers: [Likes] })
+class Feature {
+  configure(consumer: MiddlewareConsumer) {
+    consumer
+      .apply((_request: unknown, _response: unknown, next: () => void) => middleware(next))
+      .forRoutes(Routes);
+  }
+}
+
+function useApp(platform: (typeof platforms)[number], options: AtollModuleOptions | AtollDeploymentsOptions) {
+  beforeAll(async () => {
+    const imports = [Feature, AtollModule.forRoot(options)];
+    ({ app, base } = await serve(platform, { imports }, (created) => created.setGlobalPrefix('api')));
+    base += '/api';
+    ({ sessions } = app.get(Likes));
+  });
+  afterAll(() => app?.close());
+}
+
+const post = (url = '', headers = {}, body = {}) =>
+  sendRequest(base, { url, headers: { 'idempotency-key': id, ...headers }, body: JSON.stringify(body) });
+
+describe.each(platforms)('a request on %s', (platform) => {
+  useApp(platform, { ...europe.options, user });
+
+  it('gives a singleton its token, key and user', async () => {
+    await post();
+    expect((await post()).headers.get('atoll-session')).toBe(lastToken);
+    expect(await europe.writersOf(id)).toEqual(['ada']);
+  });
+
+  it('has one session in middleware, guards and the handler', async () => {
+    const seen: unknown[] = [];
+    middleware = (next) => seen.push(sessions.current()) && next();
+    beforeSignIn = () => seen.push(sessions.current());
+    handler = async (_, given) => seen.push(given, sessions.current(), await sessions.resolve());
+    await post();
+    expect([seen.length, new Set(seen).size]).toEqual([5, 1]);
+  });
+
+  it('lets a guard read what the user has just written, before the user is known', async () => {
+    beforeSignIn = async () => (await sessions.current().item.read(`far-${id}`)).value?.likes === 1;
+    expect((await post('', { 'atoll-session': await europe.likeFarAway(`far-${id}`) })).status).toBe(201);
+    expect(await europe.writersOf(id)).toEqual(['ada']);
+  });
+
+  it('forgets that a guard has tried to write without a user', async () => {
+    beforeSignIn = async () => (await outcomeOf(write)) !== 'ok';
+    await post();
+    expect(await europe.writersOf(id)).toEqual(['ada']);
+  });
+
+  it.each([
+    ['a write', write],
+    ['newId', () => sessions.current().newId()],
+  ])('rejects another user after %s', async (_, first) => {
+    handler = async (request) => {
+      await first();
+      request.user!.id = 'bob';
+      return outcomeOf(write);
+    };
+    for (const { body } of [await post(), await sendRequest(base, { url: '' })])
+      expect(body.result).toContain('the user of this request has changed');
+    expect(await europe.writersOf(id)).not.toContain('bob');
+  });
+
+  it('is recognised as a retry after a guard and a pipe have changed its body', async () => {
+    beforeSignIn = ({ body }) => stamp.transform(body);
+    for (const size of [1, 1, 90_000, 90_000]) await post('/stamped', {}, { text: 'x'.repeat(size) });
+    expect(await europe.writersOf(id)).toHaveLength(2);
+  });
+
+  it.each(['send', 'redirect', 'file', 'filter', 'events', 'raw'])(
+    'returns the token of its last write through /%s',
+    async (path) => {
+      rawHandler = (request, response) =>
+        void request.on('end', () => void write().finally(() => response.end())).resume();
+      const response = await fetch(`${base}/${path}`, {
+        method: path === 'events' ? 'GET' : 'POST',
+        redirect: 'manual',
+      });
+      await response.text();
+      expect(response.headers.get('atoll-session')).toBe(lastToken);
+    },
+  );
+
+  it('returns the token of a guard that writes and then denies access', async () => {
+    beforeSignIn = () => write().then(() => false);
+    const { status, headers } = await sendRequest(base, { url: '' });
+    expect([status, headers.get('atoll-session')]).toEqual([403, lastToken]);
+  });
+
+  it('breaks off a response that fails after its headers', async () => {
+    rawHandler = (_, response) => {
+      response.write('half');
+      throw new AtollError('unavailable', 'down', { retryable: true });
+    };
+    await expect(post('/raw')).rejects.toThrow(TypeError);
+  });
+
+  it.each(['has responded', 'has lost its caller'])('continues while a handler that %s runs', async (how) => {
+    const caller = new AbortController();
+    const outcome = new Promise((resolve) => {
+      rawHandler = async (_, response) => {
+        if (how === 'has responded') response.end();
+        else caller.abort();
+        await once(response, 'close');
+        resolve(await outcomeOf(write));
+      };
+    });
+    await fetch(`${base}/raw`, { method: 'POST', signal: caller.signal }).catch(() => undefined);
+    expect(await outcome).toBe('ok');
+  });
+
+  it('has ended for code that it leaves behind, whose own session still works', async () => {
+    const responded = Promise.withResolvers<void>();
+    let outcomes: Promise<string[]> | undefined;
+    handler = (_, held) => {
+      outcomes = responded.promise.then(() =>
+        Promise.all([write, () => held.item.change(id, like)].map(outcomeOf)),
+      );
+    };
+    await post();
+    responded.resolve();
+    expect(await outcomes).toEqual([namesRun, 'ok']);
+    expect(await europe.writersOf(id)).toEqual(['ada']);
+  });
+
+  it('does not lend its session to a shared feed that it opens', async () => {
+    handler = () =>
+      new Promise((resolve) => {
+        const stop = contextOf(app.get(ATOLL_CLIENT)).feeds.listen('room', {
+          needsValues: false,
+          onOpen: () => resolve(outcomeOf(write).finally(stop)),
+          onChangeNotification: () => undefined,
+          onEnd: resolve,
+        });
+      });
+    expect((await post()).body.result).toEqual(namesRun);
+  });
+
+  it('does not lend its session to the rules for browsers', async () => {
+    const outcomes: Promise<string>[] = [];
+    rule = () => outcomes.push(outcomeOf(() => sessions.current()));
+    await post('/live/sync', {}, { user: 'ada', type: 'item', id, after: {}, changes: [update(like)] });
+    expect([...new Set(await Promise.all(outcomes))]).toEqual([namesRun]);
+  });
+});
+
+describe('a multipart request', () => {
+  useApp('express', { ...europe.options, user });
+  const upload = (title: string) => {
+    const body = new FormData();
+    body.set('title', title);
+    return fetch(`${base}/upload`, { method: 'POST', headers: { 'idempotency-key': id }, body });
+  };
+
+  it('has its fields as content, also if a guard has used the session', async () => {
+    beforeSignIn = () => sessions.current().item.read(id);
+    for (const title of ['a', 'a', 'b']) await upload(title);
+    expect(await europe.writersOf(id)).toHaveLength(2);
+  });
+
+  it('cannot write before its fields are known', async () => {
+    let outcome = '';
+    beforeSignIn = async (request) => {
+      request.user = { id: 'ada', home: '' };
+      outcome = await outcomeOf(write);
+    };
+    await upload('a');
+    expect(outcome).toContain('before its body is parsed');
+  });
+});
+
+describe.each(platforms)('several deployments on %s', (platform) => {
+  let homeOf: (request: Request) => string;
+  const deployments = { europe: europe.options, america: america.options };
+  useApp(platform, { deployments, user, deploymentOf: async (request) => homeOf(request) });
+  const writeHome = async () => (await sessions.resolve()).item.change(id, like);
+  const writers = () => Promise.all([europe.writersOf(id), america.writersOf(id)]);
+
+  it('keep 200 concurrent requests apart, although one of them resumes all others', async () => {
+    const callers = Array.from({ length: 200 }, (_, index) => ({
+      'x-user': `${id}-${index}`,
+      'x-home': index % 2 ? 'america' : 'europe',
+    }));
+    const waiting: (() => void)[] = [];
+    const ofGuard = new Map<Request, unknown>();
+    homeOf = (request) => request.user!.home;
+    middleware = (next) => waiting.push(next) === callers.length && waiting.forEach((resume) => resume());
+    beforeSignIn = (request) => ofGuard.set(request, sessions.current(String(request.headers['x-home'])));
+    handler = async (request, given) => {
+      await (await sessions.resolve()).item.change(user(request), like);
+      const isOwn = given === ofGuard.get(request) && given === (await sessions.resolve());
+      return isOwn && `${homeOf(request)}=${given.token}`;
+    };
+    const responses = await Promise.all(callers.map((headers) => post('', headers)));
+    expect(new Set(ofGuard.values()).size).toBe(200);
+    for (const { body, headers } of responses) expect(headers.get('atoll-session')).toBe(body.result);
+    for (const { 'x-user': name, 'x-home': home } of callers)
+      expect(await (home === 'europe' ? europe : america).writersOf(name)).toEqual([name]);
+  });
+
+  it.each(['nowhere', 'europe'])('forget the choice of %s from before the sign-in', async (early) => {
+    homeOf = (request) => request.user?.home ?? early;
+    beforeSignIn = () => outcomeOf(() => sessions.resolve());
+    handler = writeHome;
+    await post('', { 'x-home': 'america' });
+    expect(await writers()).toEqual([[], ['ada']]);
+  });
+
+  it('choose again after a failure', async () => {
+    const homes = ['nowhere', 'america'];
+    homeOf = () => homes.shift()!;
+    rawHandler = (_, response) =>
+      outcomeOf(writeHome)
+        .then(writeHome)
+        .finally(() => response.end());
+    await post('/raw');
+    expect(await writers()).toEqual([[], ['ada']]);
+  });
+
+  it('have no default in a job', async () => {
+    await expect(sessions.run({ user: 'job' }, writeHome)).rejects.toThrow('there is no default');
+    await expect(sessions.run({ user: 'job' }, write)).rejects.toThrow('await resolve()');
+    await sessions.run({ user: 'job', deployment: 'america' }, writeHome);
+    expect(await writers()).toEqual([[], ['job']]);
+  });
+});
+
+describe('a job', () => {
+  useApp('fastify', { ...europe.options, user });
+
+  it('has a session only inside run, and takes effect once per key and content', async () => {
+    expect(await outcomeOf(write)).toEqual(namesRun);
+    for (const content of ['a', 'a', 'b']) await sessions.run({ key: id, user: 'job', content }, write);
+    expect(await europe.writersOf(id)).toEqual(['job', 'job']);
+    const ended = Promise.withResolvers<void>();
+    const [late] = await sessions.run({ user: 'job' }, () => [ended.promise.then(() => outcomeOf(write))]);
+    ended.resolve();
+    expect(await late).toEqual(namesRun);
+  });
+
+  it('continues the session of its token', async () => {
+    const token = await europe.likeFarAway(id);
+    const { value } = await sessions.run({ token, user: null }, () => sessions.current().item.read(id));
+    expect(value?.likes).toBe(1);
+  });
+});
+
+describe('@OnChange', () => {
+  @Injectable({ scope: Scope.REQUEST })
+  class PerRequest {}
+
+  it.each([
+    ['is request-scoped', Scope.REQUEST, { provide: PerRequest, useValue: {} }],
+    ['is transient', Scope.TRANSIENT, { provide: PerRequest, useValue: {} }],
+    ['injects a request-scoped one', Scope.DEFAULT, PerRequest],
+  ])('fails the start in a provider that %s', async (_, scope, dependency) => {
+    @Injectable({ scope })
+    class Cache {
+      constructor(readonly injected: PerRequest) {}
+
+      @OnChange('item')
+      onItem() {}
+    }
+    @Module({ imports: [AtollModule.forRoot({ ...europe.options, user })], providers: [Cache, dependency] })
+    class Root {}
+    const created = await NestFactory.create(Root, { logger: false, abortOnError: false });
+    onTestFinished(() => created.close());
+    expect(await outcomeOf(() => created.init())).toContain('@OnChange at Cache.onItem needs a singleton');
+  });
+});

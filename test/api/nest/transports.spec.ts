@@ -1,0 +1,348 @@
+import 'reflect-metadata';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import type { Readable } from 'node:stream';
+import { fileURLToPath } from 'node:url';
+import * as grpc from '@grpc/grpc-js';
+import { loadSync } from '@grpc/proto-loader';
+import { ApolloDriver } from '@nestjs/apollo';
+import {
+  Catch,
+  Controller,
+  Logger,
+  Post,
+  UseGuards,
+  UseInterceptors,
+  type CallHandler,
+  type ExecutionContext,
+  type INestApplication,
+} from '@nestjs/common';
+import { APP_FILTER } from '@nestjs/core';
+import { GraphQLModule, Mutation, Query, ResolveField, Resolver } from '@nestjs/graphql';
+import {
+  ClientProxyFactory,
+  EventPattern,
+  GrpcMethod,
+  GrpcStreamCall,
+  GrpcStreamMethod,
+  MessagePattern,
+  Transport,
+  type ClientProxy,
+} from '@nestjs/microservices';
+import { WsAdapter } from '@nestjs/platform-ws';
+import { SubscribeMessage, WebSocketGateway } from '@nestjs/websockets';
+import { concatMap, EMPTY, firstValueFrom, type Observable } from 'rxjs';
+import {
+  afterAll,
+  beforeAll,
+  beforeEach,
+  describe,
+  expect,
+  it,
+  onTestFinished,
+  vi,
+  type MockInstance,
+} from 'vitest';
+import { AtollError, type Session } from '@atoll/client';
+import { AtollModule, AtollSession, AtollSessions } from '@atoll/nestjs';
+import { freePort } from '../free-port.js';
+import { sendRequest } from '../http-client.js';
+import { like, type LiveSchema } from '../live/live-schema.js';
+import { likeRegions } from './like-regions.js';
+import { platforms, serve } from './serve.js';
+
+const { options, writersOf, likeFarAway } = likeRegions();
+const protoPath = fileURLToPath(new URL('likes.proto', import.meta.url));
+const typeDefs = `
+  type Item { likes: Int }
+  type Query { item: Item }
+  type Mutation { like: Boolean, reject: Boolean }`;
+
+let app: INestApplication;
+let sessions: AtollSessions<LiveSchema>;
+let id: string;
+let lastToken: string | undefined;
+let caught: unknown[];
+let log: MockInstance;
+const logged = () => String(log.mock.calls);
+
+beforeEach(() => {
+  id = randomUUID();
+  lastToken = undefined;
+  caught = [];
+  log = vi.spyOn(Logger.prototype, 'error');
+  return () => log.mockRestore();
+});
+
+async function write(session = sessions.current()) {
+  await session.item.change(id, like);
+  lastToken = session.token;
+  return { id };
+}
+
+const writeInvalid = () => sessions.current().item.update(id, { list: 5 as never });
+const readLikes = async () => (await sessions.current().item.read(id)).value?.likes;
+const isLiked = { canActivate: async () => (await readLikes()) === 1 };
+const inRun = {
+  intercept: (_: ExecutionContext, next: CallHandler) =>
+    sessions.run({ key: id, user: 'sender' }, () => next.handle()),
+};
+
+@Resolver('Item')
+class Items {
+  @Query('item')
+  @UseGuards(isLiked)
+  item() {
+    return {};
+  }
+
+  @ResolveField('likes')
+  likes() {
+    return readLikes();
+  }
+
+  @Mutation('like')
+  async like(@AtollSession() session: Session<LiveSchema>) {
+    await write(session);
+    return true;
+  }
+
+  @Mutation('reject')
+  reject() {
+    return writeInvalid();
+  }
+}
+
+@WebSocketGateway()
+class Sockets {
+  @SubscribeMessage('bare')
+  bare(@AtollSession() session: Session<LiveSchema>) {
+    return write(session);
+  }
+
+  @SubscribeMessage('run')
+  @UseInterceptors(inRun)
+  run(@AtollSession() session: Session<LiveSchema>) {
+    return write(session);
+  }
+}
+
+@Controller()
+class Messages {
+  @MessagePattern('bare')
+  bare(@AtollSession() session: Session<LiveSchema>) {
+    return write(session);
+  }
+
+  @MessagePattern('injected')
+  injected() {
+    return write();
+  }
+
+  @MessagePattern('run')
+  @UseInterceptors(inRun)
+  run(@AtollSession() session: Session<LiveSchema>) {
+    return write(session);
+  }
+
+  @EventPattern('bare event')
+  bareEvent(@AtollSession() session: Session<LiveSchema>) {
+    return write(session);
+  }
+
+  @EventPattern<string>('rejected event')
+  rejectedEvent() {
+    return sessions.run({ user: 'sender' }, writeInvalid);
+  }
+
+  @Post('consumer')
+  async startConsumer() {
+    const { server, client } = await connectTcp(app);
+    await server.listen();
+    return firstValueFrom(client.send('injected', {}))
+      .catch(() => 'failed')
+      .finally(() => void client.close());
+  }
+}
+
+@Controller()
+class Likes {
+  @GrpcMethod()
+  @UseGuards(isLiked)
+  guarded() {
+    return write();
+  }
+
+  @GrpcMethod()
+  async ownMetadata(item: object, _: unknown, call: grpc.ServerUnaryCall<object, object>) {
+    Object.assign(item, { id: randomUUID() });
+    await write();
+    call.sendMetadata(new grpc.Metadata());
+    return item;
+  }
+
+  @GrpcMethod()
+  async fail() {
+    await write();
+    throw new AtollError('acks_incomplete', 'not yet', { retryable: true });
+  }
+
+  @GrpcMethod()
+  empty() {
+    return write().then(() => EMPTY);
+  }
+
+  @GrpcStreamMethod()
+  each(items: Observable<object>) {
+    return items.pipe(concatMap(() => write()));
+  }
+
+  @GrpcStreamCall()
+  raw(call: Readable, respond: grpc.sendUnaryData<object>) {
+    call.on('end', () => void write().then((item) => respond(null, item), respond)).resume();
+  }
+}
+
+/** Returns nothing, so Nest continues with its default handling. */
+@Catch()
+class ReportingFilter {
+  catch(error: unknown) {
+    caught.push(error);
+  }
+}
+
+async function connectTcp(to: INestApplication) {
+  const tcp = { transport: Transport.TCP, options: { host: '127.0.0.1', port: await freePort() } } as const;
+  return {
+    server: to.connectMicroservice(tcp, { inheritAppConfig: true }),
+    client: ClientProxyFactory.create(tcp),
+  };
+}
+
+describe.each(platforms)('a hybrid application on %s', (platform) => {
+  let base: string;
+  let tcp: ClientProxy;
+  let channel: grpc.Client;
+  beforeAll(async () => {
+    const url = `127.0.0.1:${await freePort()}`;
+    const metadata = {
+      imports: [
+        GraphQLModule.forRoot({ driver: ApolloDriver, typeDefs }),
+        AtollModule.forRoot({ ...options, user: () => 'ada' }),
+      ],
+      controllers: [Messages, Likes],
+      providers: [Items, Sockets, { provide: APP_FILTER, useClass: ReportingFilter }],
+    };
+    ({ app, base } = await serve(platform, metadata, async (created) => {
+      created.useWebSocketAdapter(new WsAdapter(created.getHttpServer()));
+      created.connectMicroservice(
+        { transport: Transport.GRPC, options: { url, protoPath, package: 'likes' } },
+        { inheritAppConfig: true },
+      );
+      tcp = (await connectTcp(created)).client;
+    }));
+    sessions = app.get(AtollSessions);
+    channel = new grpc.Client(url, grpc.credentials.createInsecure());
+  });
+  afterAll(async () => {
+    channel?.close();
+    await tcp?.close();
+    await app?.close();
+  });
+
+  const graphql = (query: string, headers = {}) =>
+    sendRequest(base, { url: '/graphql', headers, body: JSON.stringify({ query }) });
+
+  /** On the wire, every kind of method is a pair of streams. */
+  async function call(method: string, headers = {}) {
+    const { path, requestSerialize, responseDeserialize } = (
+      loadSync(protoPath)['likes.Likes'] as grpc.ServiceDefinition
+    )[method]!;
+    const metadata = grpc.Metadata.fromHttp2Headers({ 'idempotency-key': id, ...headers });
+    const stream = channel.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata);
+    let token: unknown = null;
+    stream.on('metadata', (received: grpc.Metadata) => ([token = null] = received.get('atoll-session')));
+    stream
+      .on('error', () => undefined)
+      .resume()
+      .end({ id });
+    const status = await new Promise<grpc.StatusObject>((resolve) => stream.on('status', resolve));
+    return { code: status.code, token, trailers: status.metadata.getMap() };
+  }
+
+  it('counts two equal GraphQL mutations twice, and their retry not at all', async () => {
+    for (const _ of ['first', 'retry']) {
+      const { body, headers } = await graphql('mutation { a: like b: like }', { 'idempotency-key': id });
+      expect(body).toEqual({ data: { a: true, b: true } });
+      expect(headers.get('atoll-session')).toBe(lastToken);
+      expect(await writersOf(id)).toEqual(['ada', 'ada']);
+    }
+  });
+
+  it('continues the session in GraphQL guards and field resolvers', async () => {
+    const { body } = await graphql('{ item { likes } }', { 'atoll-session': await likeFarAway(id) });
+    expect(body).toEqual({ data: { item: { likes: 1 } } });
+  });
+
+  it('reports a rejected write of a resolver as any other error', async () => {
+    const { body } = await graphql('mutation { reject }');
+    expect(body.errors).toMatchObject([{ message: expect.stringContaining('invalid_value') }]);
+    expect(caught).toMatchObject([{ code: 'invalid_value' }]);
+  });
+
+  it('logs a rejected write of an event handler, and shows it to the filters of the application', async () => {
+    tcp.emit('rejected event', {});
+    await expect.poll(logged).toContain('invalid_value');
+    expect(caught).toMatchObject([{ code: 'invalid_value' }]);
+  });
+
+  it('names run in an event handler', async () => {
+    tcp.emit('bare event', {});
+    await expect.poll(logged).toContain('AtollSessions.run(');
+  });
+
+  it('has a session over TCP only inside run', async () => {
+    await expect(firstValueFrom(tcp.send('bare', {}))).rejects.toMatchObject({ status: 'error' });
+    expect(logged()).toContain('AtollSessions.run(');
+    for (const _ of ['first', 'retry']) await firstValueFrom(tcp.send('run', {}));
+    expect(await writersOf(id)).toEqual(['sender']);
+  });
+
+  it('has a session in a WebSocket only inside run', async () => {
+    const socket = new WebSocket(base.replace('http', 'ws'));
+    onTestFinished(() => socket.close());
+    await once(socket, 'open');
+    for (const _ of ['first', 'retry']) {
+      socket.send(JSON.stringify({ event: 'run' }));
+      await once(socket, 'message');
+    }
+    socket.send(JSON.stringify({ event: 'bare' }));
+    await expect.poll(() => logged() + String(caught)).toContain('AtollSessions.run(');
+    expect(await writersOf(id)).toEqual(['sender']);
+  });
+
+  it('does not lend the session of a request to a consumer that it starts', async () => {
+    expect((await sendRequest(base, { url: '/consumer' })).body).toBe('failed');
+    expect(logged()).toContain('AtollSessions.run(');
+  });
+
+  it('lets a gRPC guard read what the user has just written', async () => {
+    expect(await call('Guarded', { 'atoll-session': await likeFarAway(id) })).toMatchObject({
+      code: grpc.status.OK,
+    });
+  });
+
+  it.each(['OwnMetadata', 'Empty', 'Each', 'Raw'])(
+    'runs the gRPC method %s once, and returns its token',
+    async (method) => {
+      await call(method);
+      expect(await call(method)).toMatchObject({ code: grpc.status.OK, token: lastToken });
+      expect(await writersOf(id)).toEqual(['ada']);
+    },
+  );
+
+  it('keeps the code, retryable and the token of a failed gRPC call', async () => {
+    const trailers = { 'atoll-error-code': 'acks_incomplete', 'atoll-retryable': 'true' };
+    expect(await call('Fail')).toMatchObject({ token: lastToken, trailers });
+  });
+});
