@@ -72,6 +72,17 @@ export class NoResponse extends AtollError {
   }
 }
 
+/**
+ * A call to another service may have taken effect: it timed out, or failed with a status such as 500. The code is `unavailable`,
+ * and it is `retryable`, so `take` and `withReservation` keep their units. The message leaves out `cause`, because users see it.
+ */
+export class OutcomeUnknown extends AtollError {
+  constructor(purpose: string, cause?: unknown) {
+    const message = `it is unknown whether the call for "${purpose}" took effect; retry with the same idempotency key`;
+    super('unavailable', message, { retryable: true, cause });
+  }
+}
+
 /** For the error `acks_incomplete`, returns the details of the stored write. For other errors, returns `undefined`. */
 export function incompleteWrite(error: unknown): IncompleteWrite | undefined {
   if (!(error instanceof RequestRejected) || error.code !== 'acks_incomplete') return undefined;

@@ -5,6 +5,7 @@ export {
   AtollError,
   RequestRejected,
   NoResponse,
+  OutcomeUnknown,
   incompleteWrite,
   isBadGateway,
 } from './errors.js';
@@ -12,6 +13,7 @@ export { newMutationId } from './mutation-id.js';
 export { topicOf, type PublishedEvent } from './published-event.js';
 export type { RetryableRequest } from './request-ids.js';
 export type { BatchOutcome } from './session/batch.js';
+export { callHttp, type CallingSession, type HttpCallOptions } from './session/call-service.js';
 export type { Written, WrittenValue } from './session/changes.js';
 export type { Changed, EntityApi, Restored } from './session/entities.js';
 export type { ListSnapshot, LiveList } from './session/query/followed-query.js';
@@ -29,7 +31,7 @@ export type {
   StrongRead,
 } from './session/reads.js';
 export type { Selected, Selection } from './session/selection.js';
-export type { SessionOptions } from './session/session-context.js';
+export type { CallHeaders, SessionOptions } from './session/session-context.js';
 export {
   guard,
   type BatchChange,

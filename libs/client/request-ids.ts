@@ -66,6 +66,11 @@ export class RequestIds {
     return mutationIdOfStep(this.key, `${this.scope}\n${step}`);
   }
 
+  /** The key of a call to another service. It ends in a UUID, and does not grow along a chain of services. */
+  keyOf(step: string): string {
+    return originOf(this.key) === undefined ? this.entityIdOf(step) : this.idOf(step);
+  }
+
   /** Always the same UUID for the same request and step. */
   entityIdOf(step: string): string {
     return v4({ random: createHash('sha256').update(`${this.key}\n${this.scope}\n${step}`).digest() });

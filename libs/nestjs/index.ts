@@ -7,6 +7,7 @@ export {
 export { AtollDeployments, UnknownDeployment } from './atoll-deployments.js';
 export { AtollExceptionFilter } from './atoll-exception.filter.js';
 export { AtollHealthIndicator } from './atoll.health.js';
+export { callGrpc, type GrpcCallOptions } from './call-grpc.js';
 export { OnChange, type OnChangeOptions } from './change-handlers.js';
 export { InjectAtoll, ATOLL_CLIENT } from './inject-atoll.js';
 export type { LiveRules } from './live/live-rules.js';

@@ -43,6 +43,9 @@ export interface Sender {
   readonly ids: RequestIds | undefined;
 }
 
+/** The HTTP headers or gRPC metadata of a call to another service. */
+export type CallHeaders = { readonly 'idempotency-key': string; readonly 'atoll-session'?: string };
+
 interface SendOptions extends Pick<AcksOptions, 'consistency' | 'maxWaitMillis' | 'acks'> {
   /** The only region that can accept the request. */
   readonly onlyRegion?: string | undefined;
@@ -67,6 +70,8 @@ const shortTokenLength = 2_048;
 export class SessionContext {
   readonly failover: Failover;
   readonly tokens: SessionTokens;
+  /** The tokens that go to other services and come back. A request with several deployments sets those of all its sessions. */
+  exchanged: Pick<SessionTokens, 'all' | 'add'>;
   readonly steps: RequestSteps;
   readonly canBeRetried: boolean;
   private readonly identify: (() => Sender) | undefined;
@@ -89,6 +94,7 @@ export class SessionContext {
     ]);
     this.failover = client.failover;
     this.tokens = new SessionTokens(token, client.failover.clock);
+    this.exchanged = this.tokens;
     this.firstToken = this.tokens.all;
     this.traceparent = traceparent;
     this.identify = lateSender?.identify;
@@ -113,6 +119,17 @@ export class SessionContext {
 
   newId(purpose: string): string {
     return this.ids?.entityIdOf(this.steps.next('new id', purpose)) ?? randomUUID();
+  }
+
+  headersFor(purpose: string): CallHeaders {
+    if (typeof purpose !== 'string' || purpose === '')
+      throw invalidRequest('a call needs a purpose, for example "order 17"');
+    const key = this.ids?.keyOf(this.steps.next('call', purpose));
+    const token = this.exchanged.all;
+    return {
+      'idempotency-key': key ?? newMutationId(this.failover.current.region),
+      ...(token && { 'atoll-session': token }),
+    };
   }
 
   /** @param region named by the id of a request without a key. Default: the region that gets the next call */

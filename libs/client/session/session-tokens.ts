@@ -1,5 +1,6 @@
 import { parseSessionTokens } from '@atoll/api/header-values.js';
 import type { Clock } from '../clock.js';
+import { AtollError } from '../errors.js';
 
 /** A session that has set tokens aside asks for them again after this time. */
 const asideMillis = 10_000;
@@ -59,6 +60,13 @@ export class SessionTokens {
     for (const part of parseSessionTokens(token ?? undefined)) this.tokens.add(part);
   }
 
+  /** Takes in the header of another service's response. */
+  add(header: string, sent: string | undefined): void {
+    const parts = parseSessionTokens(header);
+    checkReturnedTokens(parts, /^[\w-]+\.[\w-]+$/);
+    if (parts.length > 0) this.received(sent, parts.filter((part) => !this.aside.has(part)).join());
+  }
+
   setAside(sent: string): void {
     const parts = parseSessionTokens(sent);
     for (const part of parts) this.tokens.delete(part);
@@ -71,6 +79,17 @@ export class SessionTokens {
     this.tokens = new Set([...this.aside, ...this.tokens]);
     this.aside = new Set();
   }
+}
+
+/**
+ * A malformed token would fail all later requests of the user. The error is retryable because the other service may have written,
+ * so `take` must keep its units.
+ */
+export function checkReturnedTokens(tokens: readonly string[], form: RegExp): void {
+  if (tokens.every((token) => form.test(token))) return;
+  const message =
+    'another service returned a malformed Atoll-Session; if one of the two services has the option deployments, both need it';
+  throw new AtollError('unavailable', message, { retryable: true });
 }
 
 function joined(tokens: readonly string[]): string | undefined {

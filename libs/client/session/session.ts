@@ -11,7 +11,12 @@ import {
 import { Entities, type EntityApi, type GuardedEntityApi } from './entities.js';
 import type { Inputs } from './guard.js';
 import { retryWork } from './retry-work.js';
-import { SessionContext, type ClientContext, type SessionOptions } from './session-context.js';
+import {
+  SessionContext,
+  type CallHeaders,
+  type ClientContext,
+  type SessionOptions,
+} from './session-context.js';
 import { takeUnits, type Units } from './stock/take-units.js';
 import { UniqueValues, type UniqueApi, type UniqueOptions } from './unique-values.js';
 import {
@@ -72,6 +77,22 @@ interface SessionApi<S, Guarded> {
    * @param purpose distinguishes calls that a retried request can make in another order, for example in `Promise.all`
    */
   newId(purpose?: string): string;
+  /**
+   * The session token and an idempotency key, for one call to another service. Send the same headers with each retry of that
+   * call: a second `headersFor` returns the next key. Each attempt of a request with a key gets the same keys. `callHttp` and
+   * `callGrpc` do this for you.
+   *
+   * @param purpose for example `order 17`. Calls are counted per purpose, so concurrent calls need different purposes
+   */
+  headersFor(purpose: string): CallHeaders;
+  /**
+   * Takes in `Atoll-Session` of another service's response, also of an error. Later reads then contain the writes of that
+   * service, which must use the same deployment. A missing token changes nothing.
+   *
+   * @param sent the headers of the call. The new token replaces theirs, so that the session's token stays short
+   * @throws AtollError `unavailable` if the token is malformed
+   */
+  addToken(token: string | null | undefined, sent?: CallHeaders): void;
   /** The entities of a type by its name. `session.entities('cart')` is the same as `session.cart`. */
   entities<T extends NamesOf<S>>(type: T): ApiOf<S, T, Guarded>;
   /**
@@ -103,8 +124,8 @@ interface SessionApi<S, Guarded> {
    * back. A retried request takes them only once. If they were given back, the retry fails without doing the work, so a new
    * try needs a new idempotency key.
    *
-   * If the work throws a `retryable` AtollError, it may have succeeded. The units then stay taken until the request is
-   * retried, if it has an idempotency key.
+   * If the work throws a `retryable` AtollError, such as `OutcomeUnknown`, it may have succeeded. The units then stay
+   * taken. Only a retry with the same idempotency key can give them back.
    *
    * The work must be idempotent, because a retry runs it again, even if an earlier attempt has completed or is still
    * running. If it throws because it was already done, units that were sold are given back.
@@ -121,6 +142,8 @@ interface SessionApi<S, Guarded> {
    * return by themselves if this process dies. Only the region that reserved them can confirm.
    *
    * A retried request takes the units once. It calls `work` and `compensate` again, so both must be idempotent.
+   * After a `retryable` AtollError of the work, the reservation waits for that retry. Without an idempotency key, it is
+   * confirmed instead.
    *
    * @param purpose as for `take`
    * @param units `ReservedUnits` of a bounded counter that the schema has
@@ -159,6 +182,15 @@ export function guard<S>(session: Session<S>): GuardedSession<S> {
   return session as unknown as GuardedSession<S>;
 }
 
+/** The same symbol in the ES module and in the CommonJS bundle: a service can load both. */
+const contextKey = Symbol.for('atoll.session-context');
+
+export function sessionContextOf(session: object): SessionContext {
+  const { [contextKey]: context } = session as { readonly [contextKey]?: SessionContext };
+  if (context === undefined) throw new TypeError('expected a session of Atoll; await it if it is a promise');
+  return context;
+}
+
 export function createSession<S>(client: ClientContext, options: SessionOptions = {}): Session<S> {
   const context = new SessionContext(client, options);
   const api: SessionApi<Atoll, never> = {
@@ -166,6 +198,8 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
       return context.tokens.all;
     },
     newId: (purpose = '') => context.newId(purpose),
+    headersFor: (purpose) => context.headersFor(purpose),
+    addToken: (token, sent) => context.exchanged.add(String(token ?? ''), sent?.['atoll-session']),
     entities: (type) => new Entities(context, type) as never,
     batch: (changes, waits) => batch(context, changes, waits),
     transact: (changes, waits) => transact(context, changes, waits),
@@ -176,6 +210,7 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
   };
   return new Proxy(api, {
     get: (target, name, receiver) => {
+      if (name === contextKey) return context;
       if (typeof name !== 'string' || name in target) return Reflect.get(target, name, receiver) as unknown;
       // A promise would call `then` of a session that it resolves with.
       return name === 'then' ? undefined : new Entities(context, name);

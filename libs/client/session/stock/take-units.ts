@@ -120,6 +120,8 @@ async function takeParts<T>(
   try {
     return await work();
   } catch (failure) {
+    // The work may have been done. Also without a key, lost units are better than units that are sold twice.
+    if (failure instanceof AtollError && failure.retryable) throw failure;
     throw await giveBack(context, taken, failure);
   }
 }

@@ -76,8 +76,10 @@ async function reserveAndWork<T>(
   try {
     result = await steps.work();
   } catch (failure) {
-    const mayBeCompleted = context.canBeRetried && failure instanceof AtollError && failure.retryable;
+    const mayBeCompleted = failure instanceof AtollError && failure.retryable;
     if (!mayBeCompleted) await reservation.cancel(dot, failure);
+    // No retry will confirm the reservation, and its expiry would offer units that may be sold.
+    else if (!context.canBeRetried) await reservation.confirm(dot);
     throw failure;
   }
   const reason = await reservation.confirm(dot);

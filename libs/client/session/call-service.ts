@@ -1,0 +1,109 @@
+/**
+ * Calls to other services. A failed attempt says little: the callee may have written before its 500, and a 401 of a retry says
+ * nothing about the first attempt. So each failure has an unknown outcome, unless the caller has listed its status as a rejection.
+ */
+import { inspect } from 'node:util';
+import { OutcomeUnknown } from '../errors.js';
+import type { CallHeaders } from './session-context.js';
+import { sessionContextOf, type Session } from './session.js';
+
+/** A session of any schema. */
+export type CallingSession = Pick<Session<unknown>, 'headersFor' | 'addToken'>;
+
+export interface HttpCallOptions extends RequestInit {
+  /** The statuses with which the service says that no attempt of this call has taken effect, for example `[412]`. Default: none. */
+  readonly rejections?: readonly number[];
+}
+
+interface ServiceCall<T> {
+  readonly purpose: string;
+  /** Distinguishes a retry from the next call with the same purpose. */
+  readonly content: unknown;
+  readonly rejections: readonly number[];
+  readonly send: (headers: CallHeaders) => Promise<T>;
+}
+
+export interface ServiceResponse {
+  readonly token: string | null | undefined;
+  /** `code`: of the callee's `AtollError`. */
+  readonly failure?: { readonly status: number; readonly code: unknown; readonly cause: unknown };
+}
+
+/** Longer than the 15 seconds for which the callee retries its own calls. */
+export const callTimeoutMillis = 30_000;
+
+/** These errors share their statuses with ordinary rejections, but can follow an attempt that has taken effect. */
+const inconclusiveCodes: ReadonlySet<unknown> = new Set([
+  'mutation_reused',
+  'mutation_expired',
+  'invalid_session',
+  'session_lost_writes',
+]);
+
+/**
+ * Calls another service with `fetch`. It sends `session.headersFor(purpose)`, and adds the token of the response to the session.
+ * Without a `signal`, it waits 30 seconds. It does not retry. In a request with an idempotency key, the next equal call after
+ * `OutcomeUnknown` has the same key.
+ *
+ * @returns the complete response, if its status is 2xx or one of `rejections`
+ * @throws OutcomeUnknown after any other status, or without a response
+ */
+export async function callHttp(
+  session: CallingSession,
+  purpose: string,
+  url: string | URL,
+  { rejections = [], ...init }: HttpCallOptions = {},
+): Promise<Response> {
+  // An invalid URL or option throws here, where it is certain that nothing was sent.
+  const request = new Request(url, init);
+  const { response } = await callService(session, {
+    purpose,
+    content: [request.method, request.url, init.body],
+    rejections,
+    send: async (headers) => {
+      for (const [name, value] of Object.entries(headers)) request.headers.set(name, value);
+      const signal = init.signal ?? AbortSignal.timeout(callTimeoutMillis);
+      return readResponse(await fetch(request, { signal }));
+    },
+  });
+  return response;
+}
+
+/** Buffers the body. If it broke off later, the caller would get an ordinary error, although the callee has written. */
+async function readResponse(streamed: Response): Promise<ServiceResponse & { readonly response: Response }> {
+  const { ok, status, headers, url } = streamed;
+  const response = new Response(streamed.body && (await streamed.arrayBuffer()), streamed);
+  const token = headers.get('atoll-session');
+  if (ok) return { response, token };
+  const problem = (await response
+    .clone()
+    .json()
+    .catch(() => null)) as { readonly code?: unknown } | null;
+  const cause = new Error(`${new URL(url).origin} responded with status ${status}`, { cause: problem });
+  return { response, token, failure: { status, code: problem?.code, cause } };
+}
+
+/** One call over any transport. @throws OutcomeUnknown unless the call has succeeded, or was rejected */
+export async function callService<T extends ServiceResponse>(
+  session: CallingSession,
+  { purpose, content, rejections, send }: ServiceCall<T>,
+): Promise<T> {
+  // Unlike JSON, this shows a bigint and a form.
+  const text = inspect(content, { sorted: true, depth: null, maxArrayLength: null, maxStringLength: null });
+  return sessionContextOf(session).steps.run(
+    { changed: ['call', String(purpose)], content: text },
+    async () => {
+      const headers = session.headersFor(purpose);
+      try {
+        const response = await send(headers);
+        const { token, failure } = response;
+        session.addToken(token, headers);
+        if (failure && (!rejections.includes(failure.status) || inconclusiveCodes.has(failure.code)))
+          throw failure.cause;
+        return response;
+      } catch (cause) {
+        throw new OutcomeUnknown(purpose, cause);
+      }
+    },
+  );
+}
