@@ -1,9 +1,10 @@
 import type { ServerResponse } from 'node:http';
+import { inspect } from 'node:util';
 import { Catch, Inject, Logger, type ArgumentsHost, type ExceptionFilter } from '@nestjs/common';
 import { HttpAdapterHost } from '@nestjs/core';
 import { throwError, type Observable } from 'rxjs';
 import { errorCatalogue, grpcStatusNumbers, type ErrorEntry } from '@atoll/api/error-catalogue.js';
-import { AtollError, NoResponse, RequestRejected, ValueTaken } from '@atoll/client';
+import { AtollError, NoResponse, OutcomeUnknown, RequestRejected, ValueTaken } from '@atoll/client';
 import { emptyMetadata, grpcCallOf } from './grpc-server-call.js';
 
 /** During an outage each request fails, so not each is logged. */
@@ -62,6 +63,8 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
     const code = isOwnFault ? 'internal' : error.code;
     if (isOwnFault) this.logger.error(error.message, error.stack);
     if (error instanceof NoResponse) this.logNoResponse(error);
+    // The response leaves out the cause, which has the address of the other service.
+    if (error instanceof OutcomeUnknown) this.logger.error(error.message, inspect(error.cause));
     const detail = isOwnFault ? 'The service could not use its data store.' : detailOf(error);
     const call = grpcCallOf(context);
     if (call) {

@@ -2,9 +2,15 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import type { ServerResponse } from 'node:http';
 import { defer, finalize, Observable } from 'rxjs';
 import type { Session } from '@atoll/client';
-import { invalidRequest, RequestIds, userIdOf, type Sender } from '@atoll/client/internal';
+import { invalidRequest, RequestIds, sessionContextOf, userIdOf, type Sender } from '@atoll/client/internal';
 import type { AtollDeployments } from './atoll-deployments.js';
-import { formatSessionHeader, parseSessionHeader, type SessionParts } from './session-header.js';
+import {
+  formatSessionHeader,
+  parseReturnedHeader,
+  parseSessionHeader,
+  replaceTokens,
+  type SessionParts,
+} from './session-header.js';
 
 export type DeploymentName = string | undefined;
 
@@ -107,7 +113,20 @@ export class RequestScope {
       return (sender ??= this.fixSender(deployment));
     };
     const lateSender = { hasKey: key !== undefined, identify };
-    return client.session({ token: this.parts.get(deployment), traceparent, lateSender });
+    const session = client.session({ token: this.parts.get(deployment), traceparent, lateSender });
+    if (deployment !== undefined)
+      sessionContextOf(session).header = { read: () => this.header, add: this.addHeader.bind(this) };
+    return session;
+  }
+
+  /** Another service can write in any deployment, also in one that this service does not have. */
+  private addHeader(returned: string, sent: string | undefined): void {
+    const covered = parseSessionHeader(sent);
+    for (const [name, token = ''] of parseReturnedHeader(returned)) {
+      const session = this.sessions.get(name);
+      if (session) sessionContextOf(session).tokens.add(token, covered.get(name));
+      else this.parts?.set(name, replaceTokens(this.parts.get(name), covered.get(name), token));
+    }
   }
 
   private assertSameUser(): void {

@@ -5,6 +5,7 @@
 import { parseSessionTokens } from '@atoll/api/header-values.js';
 import { sessionLengthMax } from '@atoll/api/limits.js';
 import { AtollError } from '@atoll/client';
+import { checkReturnedTokens } from '@atoll/client/internal';
 
 /** As `ATOLL_DEPLOYMENT`. */
 export const deploymentNamePattern = /^[a-z0-9][a-z0-9-]{0,31}$/;
@@ -23,6 +24,19 @@ export function parseSessionHeader(header = ''): SessionParts {
     parts.set(name, parts.has(name) ? `${parts.get(name)},${token}` : token);
   }
   return parts;
+}
+
+/** Parses the header of another service's response. */
+export function parseReturnedHeader(header: string): SessionParts {
+  checkReturnedTokens(parseSessionTokens(header), /^[a-z0-9][a-z0-9-]{0,31}=[\w-]+\.[\w-]+$/);
+  return parseSessionHeader(header);
+}
+
+/** A response covers only the tokens that were sent with its call. Those of concurrent calls stay. */
+export function replaceTokens(held: string | undefined, sent: string | undefined, returned: string): string {
+  const covered = parseSessionTokens(sent);
+  const kept = parseSessionTokens(held).filter((token) => !covered.includes(token));
+  return [...new Set([...kept, ...parseSessionTokens(returned)])].join();
 }
 
 export function formatSessionHeader(

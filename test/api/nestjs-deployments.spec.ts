@@ -17,13 +17,14 @@ import { NestFactory } from '@nestjs/core';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { headerBytesMax, sessionLengthMax } from '@atoll/api/limits.js';
-import type { AtollClient, AtollOptions, Changed, Session } from '@atoll/client';
+import { callHttp, type AtollClient, type AtollOptions, type Changed, type Session } from '@atoll/client';
 import {
   ATOLL_CLIENT,
   AtollDeployments,
   AtollHealthIndicator,
   AtollModule,
   AtollSession,
+  AtollSessions,
   LiveController,
   OnChange,
   sse,
@@ -365,5 +366,33 @@ describe('the start', () => {
 
   it('provides no default client', () => {
     expect(() => app.get<AtollClient>(ATOLL_CLIENT).session()).toThrow('inject AtollDeployments');
+  });
+});
+
+describe('a call to a service with further deployments', () => {
+  it('brings back the tokens of all, and rejects a token without a name', async () => {
+    const caller = await create({
+      imports: [AtollModule.forRoot({ ...optionsOf(), deployments: { global: deployments.global } })],
+    });
+    onTestFinished(() => caller.close());
+    const sessions = caller.get<AtollSessions<LiveSchema>>(AtollSessions);
+    const url = `${await app.getUrl()}/both/${randomUUID()}`;
+    await sessions.run({ user: 'ada' }, async () => {
+      const session = sessions.current('global');
+      const header = () => session.headersFor('look')['atoll-session'];
+      const call = async (purpose: string) => {
+        const response = await callHttp(session, purpose, url, {
+          method: 'POST',
+          headers: { 'x-home': 'europe' },
+        });
+        return String(response.headers.get('atoll-session')).split(',');
+      };
+      const concurrent = await Promise.all([call('first'), call('second')]);
+      expect(new Set(header()?.split(','))).toEqual(new Set(concurrent.flat()));
+      const last = (await call('third')).toSorted();
+      expect(last).toEqual([expect.stringMatching(/^europe=/), `global=${session.token}`]);
+      expect(() => session.addToken(session.token)).toThrow('both need it');
+      expect(header()?.split(',').toSorted()).toEqual(last);
+    });
   });
 });

@@ -70,8 +70,11 @@ const shortTokenLength = 2_048;
 export class SessionContext {
   readonly failover: Failover;
   readonly tokens: SessionTokens;
-  /** The tokens that go to other services and come back. A request with several deployments sets those of all its sessions. */
-  exchanged: Pick<SessionTokens, 'all' | 'add'>;
+  /** `Atoll-Session` of calls to other services. A request with several deployments replaces it with one for all its sessions. */
+  header: { read(): string | undefined; add: SessionTokens['add'] } = {
+    read: () => this.tokens.all,
+    add: (returned, sent) => this.tokens.add(returned, sent),
+  };
   readonly steps: RequestSteps;
   readonly canBeRetried: boolean;
   private readonly identify: (() => Sender) | undefined;
@@ -94,7 +97,6 @@ export class SessionContext {
     ]);
     this.failover = client.failover;
     this.tokens = new SessionTokens(token, client.failover.clock);
-    this.exchanged = this.tokens;
     this.firstToken = this.tokens.all;
     this.traceparent = traceparent;
     this.identify = lateSender?.identify;
@@ -125,7 +127,7 @@ export class SessionContext {
     if (typeof purpose !== 'string' || purpose === '')
       throw invalidRequest('a call needs a purpose, for example "order 17"');
     const key = this.ids?.keyOf(this.steps.next('call', purpose));
-    const token = this.exchanged.all;
+    const token = this.header.read();
     return {
       'idempotency-key': key ?? newMutationId(this.failover.current.region),
       ...(token && { 'atoll-session': token }),

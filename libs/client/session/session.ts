@@ -199,7 +199,7 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
     },
     newId: (purpose = '') => context.newId(purpose),
     headersFor: (purpose) => context.headersFor(purpose),
-    addToken: (token, sent) => context.exchanged.add(String(token ?? ''), sent?.['atoll-session']),
+    addToken: (token, sent) => context.header.add(String(token ?? ''), sent?.['atoll-session']),
     entities: (type) => new Entities(context, type) as never,
     batch: (changes, waits) => batch(context, changes, waits),
     transact: (changes, waits) => transact(context, changes, waits),
