@@ -123,6 +123,9 @@ async function compile(projects) {
  * Bundles the entry points that have a `require` condition for CommonJS. Jest cannot load ES modules in CommonJS tests, not even
  * with `import()`. Only packages that the user installs as well stay outside of the bundle. The entry points of a package share
  * their modules, so that each error class exists once.
+ *
+ * `@opentelemetry/api` must be such a peer: a copy that is newer than that of the application records nothing. It is also a
+ * dependency of the client, for package managers that install no peers.
  */
 async function bundleForCommonJs(folder) {
   const manifest = JSON.parse(await readFile(join(root, folder, 'package.json'), 'utf8'));

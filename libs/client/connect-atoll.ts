@@ -6,6 +6,7 @@ import { createRegionClient, type RegionClient } from './region-client.js';
 import type { ClientContext, SessionOptions } from './session/session-context.js';
 import { createSession, type Session } from './session/session.js';
 import { SharedFeeds } from './feeds/shared-feeds.js';
+import { traceCall } from './tracing.js';
 
 export interface AtollOptions {
   /** Base URL of each region, for example `{ us: 'http://atoll.us:7410', eu: 'http://atoll.eu:7410' }`. The names must be those of the regions. */
@@ -108,7 +109,10 @@ export function combineRegions<S>(
   const context: ClientContext = { failover, feeds, refreshMillis };
   const client: AtollClient<S> = {
     session: (options) => createSession<S>(context, options),
-    barrier: () => failover.call((region, signal) => region.barrier({ signal })),
+    barrier: () =>
+      traceCall({ operation: 'barrier' }, () =>
+        failover.call((region, signal) => region.barrier({ signal })),
+      ),
     async isReady() {
       const ready = await Promise.all(byDistance.map((region) => failover.check(region)));
       return ready.includes(true);

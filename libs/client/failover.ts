@@ -4,6 +4,7 @@ import type { RegionClient } from './region-client.js';
 import { showsRegionDown, wasSentInVain } from './retry-decision.js';
 import { classifyFailure, retryCall, type RetryOptions } from './retry.js';
 import { ProcessFailed } from './routing/process-failed.js';
+import { traceAttempts } from './tracing.js';
 
 /** A region that is down is asked at most this often whether it serves again. */
 const probeIntervalMillis = 1_000;
@@ -137,7 +138,12 @@ export class Failover {
    * @throws AtollError the last error at the deadline; `overloaded` when too many calls were retried
    */
   call<T>(send: Send<T>, { onlyRegion, reservedIn, isFinal }: CallRules = {}): Promise<T> {
-    if (reservedIn !== undefined) return this.settle(send, reservedIn, isFinal);
+    const traced = traceAttempts(send);
+    if (reservedIn !== undefined) return this.settle(traced, reservedIn, isFinal);
+    return this.retry(traced, { onlyRegion, isFinal });
+  }
+
+  private retry<T>(send: Send<T>, { onlyRegion, isFinal }: CallRules): Promise<T> {
     const waits = new AttemptWaits(this.options.connectMillis);
     return retryCall(({ region, deadline }) => this.attempt(this.targetOf(region), send, deadline, waits), {
       timeoutMillis: this.options.timeoutMillis,
@@ -157,7 +163,7 @@ export class Failover {
   /** While the region of a reservation is down, the others accept the call if the type is strong. The client does not know that. */
   private async settle<T>(send: Send<T>, onlyRegion: string, isFinal: CallRules['isFinal']): Promise<T> {
     try {
-      return await this.call(send, {
+      return await this.retry(send, {
         onlyRegion,
         isFinal: (error) => showsRegionDown(error) || isFinal?.(error) === true,
       });
@@ -165,11 +171,11 @@ export class Failover {
       if (!showsRegionDown(classifyFailure(thrown).error)) throw thrown;
     }
     try {
-      return await this.call(send, { isFinal });
+      return await this.retry(send, { isFinal });
     } catch (thrown) {
       if (classifyFailure(thrown).error.code !== 'reservation_in_other_region') throw thrown;
     }
-    return this.call(send, { onlyRegion, isFinal });
+    return this.retry(send, { onlyRegion, isFinal });
   }
 
   private async attempt<T>(target: Target, send: Send<T>, deadline: number, waits: AttemptWaits): Promise<T> {

@@ -4,6 +4,7 @@ import {
   validateHeaderValue,
   type ClientRequest,
   type IncomingMessage,
+  type RequestOptions,
 } from 'node:http';
 import { Agent as TlsAgent, request as httpsRequest } from 'node:https';
 import { isIP, type Socket } from 'node:net';
@@ -13,6 +14,7 @@ import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import { notSent } from './api-call.js';
 import { NoResponse, RequestRejected } from './errors.js';
 import { sendWithToken, type TokenSource } from './token-source.js';
+import { withoutHttpSpan } from './tracing.js';
 
 export interface HttpCall {
   readonly method: 'GET' | 'POST' | 'PATCH' | 'DELETE';
@@ -101,7 +103,8 @@ export function connectHttp(
   const agent = secure
     ? new TlsAgent({ ...pool, ...(target && certifiedAs(hostOf(named))) })
     : new Agent(pool);
-  const send = secure ? httpsRequest : httpRequest;
+  const send = (options: RequestOptions) =>
+    withoutHttpSpan(() => (secure ? httpsRequest : httpRequest)(options));
   const inProgress = new Set<ClientRequest>();
 
   const openWith = async (

@@ -20,6 +20,7 @@ export { digestOf, RequestIds } from './request-ids.js';
 export { unchangedFields } from './restore/unchanged-fields.js';
 export { pagesOf, readAllConflicts } from './pages.js';
 export { backoffMillis, classifyFailure, retryCall } from './retry.js';
+export { outsideTrace, traceCall, traceparentOfCall } from './tracing.js';
 export type { Failover } from './failover.js';
 export type { RegionClient } from './region-client.js';
 export { FollowedQuery, type RowFilter } from './session/query/followed-query.js';

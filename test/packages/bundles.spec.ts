@@ -124,10 +124,11 @@ describe('the bundle of a browser client', () => {
     expect(gzipSync(code).length).toBeLessThanOrEqual(16_000);
   });
 
-  it('has the calls of all operations without zod', async () => {
+  it('has the calls of all operations without zod and OpenTelemetry', async () => {
     const { code, packages, unbundled } = await bundleOf('@atoll/client/admin');
     expect(code).toContain('GET /v1/entities/:type/:id');
     expect(packages).not.toContain('zod');
+    expect(packages).not.toContain('@opentelemetry');
     expect(unbundled).toEqual([]);
   });
 
@@ -138,6 +139,14 @@ describe('the bundle of a browser client', () => {
 });
 
 describe('the CommonJS bundles of the client', () => {
+  it('use the OpenTelemetry API that the application has installed', async () => {
+    const script = `require('@atoll/client'); console.log(require.resolve('@opentelemetry/api') in require.cache ? 'shared' : 'copied')`;
+    const { stdout } = await promisify(execFile)(process.execPath, ['--eval', script], {
+      cwd: repositoryRoot,
+    });
+    expect(stdout.trim()).toBe('shared');
+  });
+
   it.each([
     '@atoll/client',
     '@atoll/client/admin',

@@ -18,6 +18,7 @@ import {
 } from './changes.js';
 import type { WriteStep } from './request-steps.js';
 import { WriteAttempts, type SessionContext } from './session-context.js';
+import { traceFailure } from '../tracing.js';
 
 /** The result of one change of a batch. `error` is what the change would have thrown if it had been sent alone. */
 export type BatchOutcome =
@@ -63,6 +64,7 @@ export async function batch(
   return entries.map(({ outcome }, index) => {
     if (outcome?.ok) return outcome;
     const error = outcome ? explainRejection(changes.slice(index, index + 1), outcome.error) : notSent();
+    if (outcome) traceFailure(error);
     return { ok: false, error };
   });
 }

@@ -370,19 +370,16 @@ export class Entities<E> implements EntityApi<E> {
     return { entities, next: result.next, ...source };
   }
 
-  query<Result>(index: string, query: unknown = {}): Promise<Result> {
-    return this.readPage(index, query) as Promise<Result>;
-  }
-
   queryAll<Entity>(index: string, query: unknown = {}): AsyncIterableIterator<Entity> {
     const loop: QueryLoop = {};
-    return allEntities(query, (page) => this.readPage(index, page, loop)) as AsyncIterableIterator<Entity>;
+    return allEntities(query, (page) => this.query(index, page, loop));
   }
 
-  private readPage(index: string, query: unknown, loop?: QueryLoop): Promise<QueryPage<E>> {
+  query<Result>(index: string, query: unknown = {}, loop?: QueryLoop): Promise<Result> {
     const { context, type } = this;
     const read = (given: AnyQuery) => queryIndex<E>(context, { type, index }, given, loop);
-    return readIncluding(context, type, query as AnyQuery & AnyInclude, read, ({ entities }) => entities);
+    const given = query as AnyQuery & AnyInclude;
+    return readIncluding(context, type, given, read, ({ entities }) => entities) as Promise<Result>;
   }
 
   followQuery<Shown>(index: string, query: unknown = {}): LiveList<Shown> {

@@ -12,6 +12,7 @@ import { checkedOptions } from './guard.js';
 import { RequestSteps } from './request-steps.js';
 import { SessionTokens } from './session-tokens.js';
 import type { SharedFeeds } from '../feeds/shared-feeds.js';
+import { traceparentOfCall, traceRetry } from '../tracing.js';
 
 /** What all sessions of one client share. */
 export interface ClientContext {
@@ -29,7 +30,7 @@ export interface SessionOptions {
    * process. Without it, a retried request writes again.
    */
   readonly request?: RetryableRequest | undefined;
-  /** The W3C trace context of that request. Histories and published records show it. */
+  /** The W3C trace context of that request. Histories and published records show it. An active OpenTelemetry span has priority. */
   readonly traceparent?: string | undefined;
   /** The user for whom the session writes. Histories show it, so use an opaque id, and no name or e-mail address. */
   readonly user?: string | number | undefined;
@@ -81,7 +82,7 @@ export class SessionContext {
   private readonly seen = new Map<string, SeenEntities>();
   private readonly firstToken: string | undefined;
   private sender: Sender | undefined;
-  private readonly traceparent: string | undefined;
+  readonly traceparent: string | undefined;
   private combining: Promise<unknown> | undefined;
 
   constructor(
@@ -167,13 +168,12 @@ export class SessionContext {
         (region, signal) => {
           const isBehind = session !== undefined && (this.failover.isAnyDown || this.tokens.isIncomplete);
           const wait = maxWaitMillis ?? (isBehind ? catchUpMillis : undefined);
-          const { traceparent, sender } = this;
           return request(region, {
             session,
             consistency,
             acks,
-            traceparent,
-            user: sender?.user,
+            traceparent: traceparentOfCall() ?? this.traceparent,
+            user: this.sender?.user,
             maxWaitMillis: wait,
             signal,
           });
@@ -198,6 +198,7 @@ export class SessionContext {
       this.forgetLostWrites(sent, error);
       if (!isNotCaughtUp(error) || sent === undefined || consistency !== undefined) throw error;
       this.tokens.setAside(sent);
+      traceRetry(error, (error as AtollError).region);
       return { result: await attempt(undefined), syncing: true };
     }
   }

@@ -25,6 +25,7 @@ import {
   type ReservationSteps,
   type ReservedUnits,
 } from './stock/with-reservation.js';
+import { traceCall, traceMethods } from '../tracing.js';
 
 type EntitiesOf<S> = S extends Atoll<infer E> ? E : never;
 type NamesOf<S> = keyof EntitiesOf<S> & string;
@@ -191,8 +192,20 @@ export function sessionContextOf(session: object): SessionContext {
   return context;
 }
 
+/** `listAll` and `queryAll` get the spans of their pages. Feeds have no end, and get no span. */
+const entityCalls = [
+  ...(['read', 'readMany', 'readAt', 'list', 'query', 'history', 'conflicts'] as const),
+  ...(['create', 'update', 'change', 'delete', 'restore'] as const),
+];
+const uniqueCalls = ['create', 'update', 'delete', 'find'] as const;
+
 export function createSession<S>(client: ClientContext, options: SessionOptions = {}): Session<S> {
   const context = new SessionContext(client, options);
+  const { traceparent } = context;
+  const traced = <T>(operation: string, call: () => Promise<T>) =>
+    traceCall({ operation, traceparent }, call);
+  const entitiesOf = (type: string) =>
+    traceMethods(new Entities(context, type), entityCalls, { type, traceparent });
   const api: SessionApi<Atoll, never> = {
     get token() {
       return context.tokens.all;
@@ -200,12 +213,17 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
     newId: (purpose = '') => context.newId(purpose),
     headersFor: (purpose) => context.headersFor(purpose),
     addToken: (token, sent) => context.header.add(String(token ?? ''), sent?.['atoll-session']),
-    entities: (type) => new Entities(context, type) as never,
-    batch: (changes, waits) => batch(context, changes, waits),
-    transact: (changes, waits) => transact(context, changes, waits),
-    unique: (unique) => new UniqueValues(context, unique) as never,
-    take: (purpose, units, work) => takeUnits(context, { purpose, units, work }),
-    withReservation: (purpose, units, steps) => withReservation(context, purpose, units, steps),
+    entities: (type) => entitiesOf(type) as never,
+    batch: (changes, waits) => traced('batch', () => batch(context, changes, waits)),
+    transact: (changes, waits) => traced('transact', () => transact(context, changes, waits)),
+    unique: (unique) =>
+      traceMethods(new UniqueValues(context, unique), uniqueCalls, {
+        type: unique.type,
+        traceparent,
+      }) as never,
+    take: (purpose, units, work) => traced('take', () => takeUnits(context, { purpose, units, work })),
+    withReservation: (purpose, units, steps) =>
+      traced('withReservation', () => withReservation(context, purpose, units, steps)),
     retry: (purpose, work, limits) => retryWork(context, purpose, work, limits),
   };
   return new Proxy(api, {
@@ -213,7 +231,7 @@ export function createSession<S>(client: ClientContext, options: SessionOptions 
       if (name === contextKey) return context;
       if (typeof name !== 'string' || name in target) return Reflect.get(target, name, receiver) as unknown;
       // A promise would call `then` of a session that it resolves with.
-      return name === 'then' ? undefined : new Entities(context, name);
+      return name === 'then' ? undefined : entitiesOf(name);
     },
   }) as unknown as Session<S>;
 }

@@ -20,6 +20,8 @@ import {
   type SyncRequest,
   type SyncResponse,
   type SyncResult,
+  traceCall,
+  traceparentOfCall,
 } from '@atoll/client/internal';
 import type { LiveContext } from './live-context.js';
 import { isAboutInput, LiveError, reasonOf } from './live-error.js';
@@ -92,7 +94,10 @@ export class EntitySync {
     const denied = whyInvalidId(this.entity.id) ?? (await this.access.whyNotRead(this.entity));
     if (denied !== undefined) return { denied };
     try {
-      return await this.context.failover.call((region, signal) => this.attempt(region, signal));
+      const call = { operation: 'sync', type: this.entity.type, traceparent: this.traceparent };
+      return await traceCall(call, () =>
+        this.context.failover.call((region, signal) => this.attempt(region, signal)),
+      );
     } catch (error) {
       if (!(error instanceof AtollError)) throw error;
       // The region has checked the state vectors of the texts.
@@ -318,7 +323,7 @@ export class EntitySync {
     { region, signal, session, fields, recent, seen: present }: Attempt,
     { unchanged, seen }: WriteConditions,
   ) {
-    const { entity, traceparent } = this;
+    const { entity } = this;
     const { key, kind, operations } = change;
     const content = [entity.type, entity.id, kind, operations, change.observed];
     const mutationId = RequestIds.of({ key, user: this.request.user, content })?.idOf('live') ?? key;
@@ -332,7 +337,7 @@ export class EntitySync {
       conditions,
       session,
       user: this.request.user,
-      traceparent,
+      traceparent: traceparentOfCall() ?? this.traceparent,
       maxWaitMillis,
       signal,
     };

@@ -1,4 +1,4 @@
-import { contextOf, type SyncResponse } from '@atoll/client/internal';
+import { contextOf, type SyncResponse, outsideTrace } from '@atoll/client/internal';
 import { EntitySync } from './entity-sync.js';
 import type { LiveContext } from './live-context.js';
 import { LiveError } from './live-error.js';
@@ -77,7 +77,7 @@ export class LiveService {
       },
     });
     this.streams.set(user, ofUser.add(stream));
-    stream.start(request);
+    outsideTrace(() => stream.start(request));
     return stream;
   }
 
