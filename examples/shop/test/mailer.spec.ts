@@ -1,13 +1,12 @@
 import 'reflect-metadata';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { NestFactory } from '@nestjs/core';
 import { newMutationId } from '@atoll/client';
 import { startAtoll, type TestAtoll } from '@atoll/testing';
 import type schema from '../atoll.config';
 import type { Confirmation } from '../mailer/mailer.controller';
 import { startMailer } from '../mailer/start-mailer';
-import { ShopModule } from '../src/shop.module';
+import { startServices } from './start-services';
 
 const names = ['us', 'eu', 'ap'] as const;
 const millisMax = 900_000;
@@ -40,12 +39,10 @@ async function addMailer(region: (typeof names)[number], origin = region): Promi
 
 beforeAll(async () => {
   atoll = await startAtoll({ config: join(__dirname, '..', 'atoll.config.ts'), servers: true, processes: 2 });
-  const { regions, token } = atoll;
-  for (const nearest of names) {
-    const shop = await NestFactory.create(ShopModule.with({ nearest, regions, token }), { logger: false });
-    services.add(shop);
-    await shop.listen(0, '127.0.0.1');
-    shops.set(nearest, await shop.getUrl());
+  for (const region of names) {
+    const started = await startServices(atoll, { shop: region, orders: region });
+    services.add(started);
+    shops.set(region, started.shopUrl);
   }
   await Promise.all([...names, ...names].map((region) => addMailer(region)));
   await atoll.everywhere((session) => session.stock.update('tea', { units: { increment: 3_000 } }));

@@ -1,34 +1,34 @@
 import 'reflect-metadata';
 import { join } from 'node:path';
-import type { INestApplication } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
 import { newMutationId } from '@atoll/client';
 import { startAtoll, type TestAtoll } from '@atoll/testing';
 import type schema from '../atoll.config';
-import { ShopModule } from '../src/shop.module';
+import { startServices, type Services } from './start-services';
 
 type Shop = typeof schema;
 type Region = 'us' | 'eu';
 const names: readonly Region[] = ['us', 'eu'];
 
 let atoll: TestAtoll<Shop>;
-/** The same service beside each region. */
-const services = new Map<Region, INestApplication>();
+/** By the region of the shop. Its orders service is in the other region. */
+const services = {} as Record<Region, Services>;
 
 beforeAll(async () => {
   atoll = await startAtoll<Shop>({ config: join(__dirname, '..', 'atoll.config.ts') });
-  for (const nearest of names) {
-    const { regions, token } = atoll;
-    const app = await NestFactory.create(ShopModule.with({ nearest, regions, token }), { logger: false });
-    await app.listen(0, '127.0.0.1');
-    services.set(nearest, app);
-  }
+  services.us = await startServices(atoll, { shop: 'us', orders: 'eu' });
+  services.eu = await startServices(atoll, { shop: 'eu', orders: 'us' });
 });
 
 afterAll(async () => {
-  for (const app of services.values()) await app.close();
+  for (const pair of Object.values(services)) await pair.close();
   await atoll?.[Symbol.asyncDispose]();
 });
+
+function postOnce(region: Region, path: string, key: string, body: object = {}): Promise<Response> {
+  const url = services[region][path.startsWith('/orders') ? 'ordersUrl' : 'shopUrl'];
+  const headers = { 'content-type': 'application/json', 'idempotency-key': key };
+  return fetch(`${url}${path}`, { method: 'POST', headers, body: JSON.stringify(body) });
+}
 
 async function post(
   region: Region,
@@ -36,9 +36,7 @@ async function post(
   key = newMutationId(region),
   body: object = {},
 ): Promise<number> {
-  const url = await services.get(region)?.getUrl();
-  const headers = { 'content-type': 'application/json', 'idempotency-key': key };
-  const { status } = await fetch(`${url}${path}`, { method: 'POST', headers, body: JSON.stringify(body) });
+  const { status } = await postOnce(region, path, key, body);
   // The outcome is unknown, so the caller retries the request with its key. Until then, the units of a checkout stay taken.
   return status === 503 || status === 504 ? post(region, path, key, body) : status;
 }
@@ -67,7 +65,7 @@ test('carts that are filled on both sides of a partition are merged', async () =
 });
 
 test('a line that was lowered in one region and removed in another is hidden, and starts again at 0', async () => {
-  const shown = async () => (await fetch(`${await services.get('eu')?.getUrl()}/carts/lowered`)).json();
+  const shown = async () => (await fetch(`${services.eu.shopUrl}/carts/lowered`)).json();
   await add('us', 'lowered', 'tea', 2);
   await atoll.converged();
   await atoll.cut('eu');
@@ -93,6 +91,44 @@ test('a checkout that is retried in another region, because the first one died, 
   await atoll.start('us');
   await atoll.converged();
   expect(await unitsOf('tea')).toEqual([18, 18, 18]);
+});
+
+test('a checkout that is retried through a partition takes effect once in both services, and the shop reads the order', async () => {
+  for (const region of names) await atoll.in[region].stock.update('urn', { units: { increment: 10 } });
+  await add('us', '70', 'urn', 2);
+  await atoll.handOver('eu');
+  await atoll.converged();
+  const key = newMutationId('us');
+  const checkOut = async () => (await postOnce('us', '/carts/70/checkout', key)).json();
+
+  await atoll.cut('us');
+  // The order is in eu. The shop in us cannot read it yet, and knows that.
+  expect(await checkOut()).toEqual({ order: null, syncing: true });
+  expect(await post('eu', '/carts/70/checkout', key)).toBe(201);
+  await atoll.heal();
+  await atoll.converged();
+
+  expect(await checkOut()).toMatchObject({ order: { lines: { urn: 2 } }, syncing: false });
+  expect(await unitsOf('urn')).toEqual([18, 18, 18]);
+  expect((await atoll.in.eu.order.history('70')).entries).toHaveLength(1);
+});
+
+test('a response that is lost after the other service wrote oversells nothing', async () => {
+  await atoll.in.us.stock.update('vase', { units: { increment: 1 } });
+  for (const cart of ['first-vase', 'second-vase']) await add('us', cart, 'vase', 1);
+  await atoll.converged();
+  const [checkoutKey, refundKey] = [newMutationId('us'), newMutationId('eu')];
+
+  services.us.toOrders.loseResponseWith('first-vase');
+  expect((await postOnce('us', '/carts/first-vase/checkout', checkoutKey)).status).toBe(503);
+  expect(await post('us', '/carts/second-vase/checkout')).toBe(409);
+  expect(await post('us', '/carts/first-vase/checkout', checkoutKey)).toBe(201);
+
+  services.us.toShop.loseResponseWith('201 Created');
+  expect((await postOnce('us', '/orders/first-vase/refund', refundKey)).status).toBe(503);
+  expect(await post('us', '/orders/first-vase/refund', refundKey)).toBe(201);
+  await atoll.converged();
+  expect(await unitsOf('vase')).toEqual([1, 1, 1]);
 });
 
 test('a cart that is checked out twice is sold once, and its order is refunded once', async () => {
@@ -135,15 +171,16 @@ test('a customer finds the own orders, newest first, also in the other region', 
   await atoll.converged();
   let session = '';
   for (const [cart, body] of checkouts) {
-    const response = await fetch(`${await services.get('eu')?.getUrl()}/carts/${cart}/checkout`, {
+    const response = await fetch(`${services.eu.shopUrl}/carts/${cart}/checkout`, {
       method: 'POST',
       headers: { 'content-type': 'application/json', 'atoll-session': session },
       body: JSON.stringify(body),
     });
     expect(response.status).toBe(201);
+    expect(await response.json()).toMatchObject({ order: body, syncing: false });
     session = response.headers.get('atoll-session') ?? '';
   }
-  const url = `${await services.get('us')?.getUrl()}/customers/c17/orders`;
+  const url = `${services.us.ordersUrl}/customers/c17/orders`;
   expect(await (await fetch(url, { headers: { 'atoll-session': session } })).json()).toMatchObject({
     orders: [{ id: '61', status: 'paid', lines: { tin: 1 } }, { id: '63' }],
     next: null,

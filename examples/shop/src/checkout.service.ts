@@ -1,0 +1,47 @@
+import { status, type ServiceError } from '@grpc/grpc-js';
+import {
+  Inject,
+  Injectable,
+  PreconditionFailedException,
+  UnprocessableEntityException,
+} from '@nestjs/common';
+import type { ClientGrpc } from '@nestjs/microservices';
+import { AtollSessions, callGrpc } from '@atoll/nestjs';
+import type schema from '../atoll.config';
+import type { NewOrder, OrdersClient } from '../orders/orders.grpc';
+
+export const ORDERS = Symbol('orders');
+
+/** Only these statuses give the units back. After any other failure the order may exist, so the shop responds with 503. */
+const rejections = [status.FAILED_PRECONDITION, status.INVALID_ARGUMENT];
+
+function throwHttpError(error: ServiceError): never {
+  if (error.code === status.FAILED_PRECONDITION)
+    throw new PreconditionFailedException('The cart was already ordered.');
+  if (error.code === status.INVALID_ARGUMENT) throw new UnprocessableEntityException(error.details);
+  throw error;
+}
+
+@Injectable()
+export class CheckoutService {
+  private readonly orders: OrdersClient;
+
+  constructor(
+    @Inject(AtollSessions) private readonly sessions: AtollSessions<typeof schema>,
+    @Inject(ORDERS) client: ClientGrpc,
+  ) {
+    this.orders = client.getService<OrdersClient>('Orders');
+  }
+
+  /** Of several requests for one cart, one creates the order. The others fail, and give their units back. */
+  async checkOut(order: NewOrder) {
+    const shopper = this.sessions.current();
+    const units = Object.entries(order.lines).map(([id, by]) => ({ type: 'stock', id, field: 'units', by }));
+    await shopper.take(`order ${order.id}`, units, () =>
+      callGrpc(shopper, 'place order', this.orders.place, order, { rejections }).catch(throwHttpError),
+    );
+    // The session has the token of the other service, so this read waits for the order.
+    const { value, syncing } = await shopper.order.read(order.id);
+    return { order: value, syncing };
+  }
+}
