@@ -24,7 +24,7 @@ const slowInMemory = [
   'libs/core/{crdt/text/text-bounds,encoding/parse-json}.*',
   'libs/engine/{batch/large-row,executor/healing,executor/earlier-attempts}.*',
   'libs/engine/{lifecycle/forks,region/rolling-deploy,verification/verification}.*',
-  'libs/client/restore/restore.*',
+  'libs/client/{restore/restore,session/request-steps}.*',
   'apps/cli/{commands/commands.*,init/*,transfer/*}',
   'test/api/{access/jwt,connect-atoll,drill,follow,lists,live-lists,queries,relations,session}.*',
   'test/api/{grpc/strangers.*,http/fairness.*,http/large-responses.*,live/*}',

@@ -112,7 +112,7 @@ export class RequestScope {
       this.assertSameUser();
       return (sender ??= this.fixSender(deployment));
     };
-    const lateSender = { hasKey: key !== undefined, identify };
+    const lateSender = { hasKey: key !== undefined, identify, request: this, deployment };
     const session = client.session({ token: this.parts.get(deployment), traceparent, lateSender });
     if (deployment !== undefined)
       sessionContextOf(session).header = { read: () => this.header, add: this.addHeader.bind(this) };

@@ -525,6 +525,15 @@ export const mutants = [
     test: 'gives no sold unit back',
   },
   {
+    rule: '§5',
+    name: 'a write takes the step of a failed write that a later run of its work has completed',
+    file: 'libs/client/session/request-steps.ts',
+    find: "if (step.lastRun) step.lastRun.state = 'repeated';",
+    replace: '',
+    spec: 'libs/client/session/request-steps.spec.ts',
+    test: 'has the same writes, ids and keys',
+  },
+  {
     rule: '§8',
     name: 'a claim is written although it has changed since it was read',
     file: 'libs/client/session/unique-values.ts',

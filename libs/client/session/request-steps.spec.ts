@@ -206,7 +206,7 @@ describe.each<[string, number, Around]>([
     for (const losses of lossesOfAttempts) {
       const session = attempt(...Array<Loss>(count).fill('none'), ...losses);
       const work = async () => {
-        ids.add(session.newId());
+        ids.add(session.newId() + session.headersFor('payment')['idempotency-key']);
         await sell(session);
         await sell(session);
       };

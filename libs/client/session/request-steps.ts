@@ -18,7 +18,7 @@ export interface WriteStep {
 /** A request has one session per deployment. They share `request`, because the work of one can write through another. */
 export interface StepOwner {
   readonly request: object;
-  readonly deployment: string;
+  readonly deployment?: string | undefined;
 }
 
 /** One execution of the work of a step. */
@@ -67,7 +67,7 @@ export class RequestSteps {
   /** @param hasKey a session without a key may live as long as its process, and needs no names */
   constructor(
     private readonly hasKey: boolean,
-    private readonly owner: StepOwner = { request: {}, deployment: '' },
+    private readonly owner: StepOwner = { request: {} },
   ) {}
 
   next(...changed: readonly Json[]): string {
@@ -112,7 +112,7 @@ export class RequestSteps {
     if (!this.hasKey) return work('');
     const subject = canonicalText(changed);
     const step = this.takeFailed(subject, (failure) => failure.content === content) ?? this.newStep(subject);
-    const { request, deployment } = this.owner;
+    const { request, deployment = '' } = this.owner;
     const prefix = `${step.name} in ${deployment}: `;
     // Without the filter, the list would grow for ever if each job starts the next one.
     const outer = runs.getStore()?.filter(({ state }) => state === 'running') ?? [];

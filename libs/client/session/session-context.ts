@@ -9,7 +9,7 @@ import type { RegionClient } from '../region-client.js';
 import { RequestIds, type RetryableRequest } from '../request-ids.js';
 import { classifyFailure } from '../retry.js';
 import { checkedOptions } from './guard.js';
-import { RequestSteps } from './request-steps.js';
+import { RequestSteps, type StepOwner } from './request-steps.js';
 import { SessionTokens } from './session-tokens.js';
 import type { SharedFeeds } from '../feeds/shared-feeds.js';
 import { traceparentOfCall, traceRetry } from '../tracing.js';
@@ -35,7 +35,7 @@ export interface SessionOptions {
   /** The user for whom the session writes. Histories show it, so use an opaque id, and no name or e-mail address. */
   readonly user?: string | number | undefined;
   /** Only for `@atoll/nestjs`, whose guards read before the user is known. It replaces `request` and `user`. */
-  readonly lateSender?: { readonly hasKey: boolean; readonly identify: () => Sender };
+  readonly lateSender?: StepOwner & { readonly hasKey: boolean; readonly identify: () => Sender };
 }
 
 /** The user of a session, and the ids of its request if that has a key. */
@@ -107,7 +107,7 @@ export class SessionContext {
         ids: request && RequestIds.of(checkedOptions(request, ['key', 'user', 'content'])),
       };
     this.canBeRetried = lateSender?.hasKey ?? this.ids !== undefined;
-    this.steps = new RequestSteps(this.canBeRetried);
+    this.steps = new RequestSteps(this.canBeRetried, lateSender);
   }
 
   seenOf(type: string): SeenEntities {
