@@ -63,7 +63,7 @@ export class AtollExceptionFilter implements ExceptionFilter<AtollError> {
     const code = isOwnFault ? 'internal' : error.code;
     if (isOwnFault) this.logger.error(error.message, error.stack);
     if (error instanceof NoResponse) this.logNoResponse(error);
-    // The response leaves out the cause, which has the address of the other service.
+    // The response leaves out the cause, which can have the address of the other service.
     if (error instanceof OutcomeUnknown) this.logger.error(error.message, inspect(error.cause));
     const detail = isOwnFault ? 'The service could not use its data store.' : detailOf(error);
     const call = grpcCallOf(context);

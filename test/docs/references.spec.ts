@@ -76,6 +76,7 @@ const client: Reference = {
         'libs/client/request-ids.ts': ['RetryableRequest'],
         'libs/client/session/session.ts': ['SessionApi', 'guard'],
         'libs/client/mutation-id.ts': ['newMutationId'],
+        'libs/client/session/call-service.ts': ['callHttp', 'HttpCallOptions'],
       },
     },
     {
@@ -129,7 +130,7 @@ const client: Reference = {
       title: 'Errors',
       names: {
         'libs/client/errors.ts': [
-          ...['AtollError', 'ClientErrorCode', 'RequestRejected', 'NoResponse'],
+          ...['AtollError', 'ClientErrorCode', 'RequestRejected', 'NoResponse', 'OutcomeUnknown'],
           ...['incompleteWrite', 'isBadGateway'],
         ],
       },
@@ -152,7 +153,8 @@ const client: Reference = {
     },
   ],
   leftOut: wordsOf(`
-    AtollErrorOptions BatchChange BatchOutcome Conflict ConflictPage ConflictPlace ConflictSide Found
+    AtollErrorOptions BatchChange BatchOutcome CallHeaders CallingSession
+    Conflict ConflictPage ConflictPlace ConflictSide Found
     GuardedSession HistoryEntry HistoryPage IncompleteWrite ListSnapshot Live LiveText Problem
     PublishedEvent ReservationOutcome Restored Row Saved Selected Session StrongInput StrongRead
     TransactionChange ValueCount WrittenValue

@@ -38,6 +38,8 @@ const inconclusiveCodes: ReadonlySet<unknown> = new Set([
   'mutation_expired',
   'invalid_session',
   'session_lost_writes',
+  'entity_quarantined',
+  'wrong_region',
 ]);
 
 /**
@@ -71,7 +73,7 @@ export async function callHttp(
 
 /** Buffers the body. If it broke off later, the caller would get an ordinary error, although the callee has written. */
 async function readResponse(streamed: Response): Promise<ServiceResponse & { readonly response: Response }> {
-  const { ok, status, headers, url } = streamed;
+  const { ok, status, headers } = streamed;
   const response = new Response(streamed.body && (await streamed.arrayBuffer()), streamed);
   const token = headers.get('atoll-session');
   if (ok) return { response, token };
@@ -79,7 +81,7 @@ async function readResponse(streamed: Response): Promise<ServiceResponse & { rea
     .clone()
     .json()
     .catch(() => null)) as { readonly code?: unknown } | null;
-  const cause = new Error(`${new URL(url).origin} responded with status ${status}`, { cause: problem });
+  const cause = new Error(`the service responded with status ${status}`, { cause: problem });
   return { response, token, failure: { status, code: problem?.code, cause } };
 }
 

@@ -147,7 +147,9 @@ describe.each(platforms)('a call from us to a service on %s in eu', (platform) =
       failures = [
         new Error('a bug'),
         ...[401, 404, 429].map((code) => new HttpException('from a gateway', code)),
-        ...(['internal', 'mutation_expired', 'session_lost_writes'] as const).map(failure),
+        ...(['internal', 'mutation_expired', 'session_lost_writes', 'entity_quarantined'] as const).map(
+          failure,
+        ),
       ];
       for (let left = failures.length; left > 0; left -= 1)
         await expect(checkout()).rejects.toThrow(OutcomeUnknown);
