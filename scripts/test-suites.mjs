@@ -29,7 +29,7 @@ const slowInMemory = [
   'test/api/{access/jwt,connect-atoll,drill,follow,lists,live-lists,queries,relations,session}.*',
   'test/api/{grpc/strangers.*,http/fairness.*,http/large-responses.*,live/*}',
   'test/simulation/{malformed-messages,services/sign-ups}.*',
-  'test/{conventions/planted.*,docs/recipes.*,docs/snippets.*,memory/*}',
+  'test/{conventions/planted.*,docs/microservices.*,docs/recipes.*,docs/snippets.*,memory/*}',
 ];
 
 /** Tests with real servers in `npm test`. They need only Postgres, Java and Maven. */

@@ -1,9 +1,7 @@
 import 'reflect-metadata';
-import { runInThisContext } from 'node:vm';
 import * as nest from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
-import ts from 'typescript';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import * as zod from 'zod';
 import * as atollClient from '@atoll/client';
@@ -11,17 +9,13 @@ import * as atollNest from '@atoll/nestjs';
 import * as atollSchema from '@atoll/schema';
 import { sendRequest } from '../api/http-client.js';
 import { apiServerStartMillisMax, MemoryApiServers } from '../api/memory-api-servers.js';
-import { readText } from '../conventions/repository.js';
 import { useFastClock } from '../fast-clock.js';
-import { codeBlocksOf } from './code-blocks.js';
+import { guideFiles } from './guide-files.js';
 
 /* Runs the files of the guide as two services, in us and eu. Each reaches only its own region of `global`. */
 
 useFastClock();
 
-const blocks = ['data-residency', 'modelling'].flatMap((guide) =>
-  codeBlocksOf(readText(`docs/guides/${guide}.md`)),
-);
 const packages: Readonly<Record<string, unknown>> = {
   '@nestjs/common': nest,
   '@atoll/client': atollClient,
@@ -38,19 +32,8 @@ class SignedIn {
   }
 }
 
-function load<Exports>(name: string): Exports {
-  if (name in packages) return packages[name] as Exports;
-  const { code } = blocks.find(({ file }) => `./${file}` === name.replace(/js$/, 'ts'))!;
-  const compilerOptions = {
-    module: ts.ModuleKind.CommonJS,
-    target: ts.ScriptTarget.ES2024,
-    experimentalDecorators: true,
-  };
-  const exports = {};
-  const { outputText } = ts.transpileModule(code, { compilerOptions });
-  runInThisContext(`(exports, require, SignedIn) => {${outputText}\n}`)(exports, load, SignedIn);
-  return exports as Exports;
-}
+/** Each call evaluates the file again, with the current environment. */
+const load = <Exports>(name: string) => guideFiles('data-residency', packages, { SignedIn })<Exports>(name);
 
 const sites = ['us', 'eu'] as const;
 type Site = (typeof sites)[number];
