@@ -1,4 +1,5 @@
-import { defineConfig, type UserProjectConfigExport } from 'vitest/config';
+import { createRequire } from 'node:module';
+import { defineConfig, type Plugin, type UserProjectConfigExport } from 'vitest/config';
 import { useRecentNode } from './scripts/node.mjs';
 
 // For editors that start Vitest with Node 20.
@@ -10,7 +11,21 @@ const conditions = ['atoll-source', 'node'];
 /** Nest needs decorator metadata for constructor types. */
 const oxc = { decorator: { legacy: true, emitDecoratorMetadata: true } };
 
+/** Gives services the Nest that is installed in a folder. The regions keep their own. */
+function nestFrom(folder: string): Plugin {
+  const require = createRequire(`${folder}/package.json`);
+  const ofRegion = /\/apps\/region\/|\/memory-api-servers\.ts$/;
+  return {
+    name: 'other-nest',
+    enforce: 'pre',
+    resolveId: (name, importer = '') =>
+      name.startsWith('@nestjs/') && !ofRegion.test(importer) ? require.resolve(name) : null,
+  };
+}
+
 const shared = {
+  // test/packages/nest-11.spec.ts sets the variable.
+  plugins: process.env.ATOLL_NEST_11 ? [nestFrom(process.env.ATOLL_NEST_11)] : [],
   resolve: { conditions },
   ssr: { resolve: { conditions, externalConditions: ['node'] } },
   // Vitest loads global setups in a separate environment.

@@ -27,7 +27,7 @@ const slowInMemory = [
   'libs/client/{restore/restore,session/request-steps}.*',
   'apps/cli/{commands/commands.*,init/*,transfer/*}',
   'test/api/{access/jwt,connect-atoll,drill,follow,lists,live-lists,queries,relations,session}.*',
-  'test/api/{grpc/strangers.*,http/fairness.*,http/large-responses.*,live/*}',
+  'test/api/{grpc/strangers.*,http/fairness.*,http/large-responses.*,live/*,nest/request-scope.*}',
   'test/simulation/{malformed-messages,services/sign-ups}.*',
   'test/{conventions/planted.*,docs/microservices.*,docs/recipes.*,docs/snippets.*,memory/*}',
 ];

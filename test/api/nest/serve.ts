@@ -1,8 +1,9 @@
 import 'reflect-metadata';
 import { Module, type INestApplication, type ModuleMetadata } from '@nestjs/common';
-import { NestFactory } from '@nestjs/core';
+import { ApplicationConfig, NestFactory } from '@nestjs/core';
 import { ExpressAdapter } from '@nestjs/platform-express';
 import { FastifyAdapter } from '@nestjs/platform-fastify';
+import { expect } from 'vitest';
 
 export const platforms = ['express', 'fastify'] as const;
 
@@ -15,6 +16,8 @@ export async function serve(
   metadata: ModuleMetadata,
   prepare?: (app: INestApplication) => unknown,
 ): Promise<{ readonly app: INestApplication; readonly base: string }> {
+  const isNest11 = !('registerPreRequestHook' in ApplicationConfig.prototype);
+  expect(isNest11, 'runs on Nest 11').toBe(Boolean(process.env['ATOLL_NEST_11']));
   @Module(metadata)
   class Root {}
   const adapter = platform === 'express' ? new ExpressAdapter() : new FastifyAdapter();
