@@ -46,7 +46,10 @@ export class AtollSessions<S = unknown> {
     return (await this.scope().chosenSession()) as Session<S>;
   }
 
-  /** Runs a job, or the handler of a message, as a request of its own. It ends with the promise or observable of `work`. */
+  /**
+   * Runs a job, or the handler of a message, as a request of its own. It ends with the promise or observable of `work`. It shares
+   * no token with a request that surrounds it.
+   */
   async run<T>(options: RunOptions, work: () => T | Promise<T>): Promise<T> {
     const names = ['user', 'token', 'key', 'content', 'deployment', 'traceparent'] as const;
     const { user, content, deployment, ...headers } = checkedOptions(options, names);

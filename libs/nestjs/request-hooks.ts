@@ -65,6 +65,9 @@ export function scopeOf(context: ArgumentsHost): RequestScope | undefined {
 /** Runs each HTTP request and gRPC call in its scope. An interceptor is not enough, because guards run before it. */
 @Injectable()
 export class RequestHooks {
+  /** A request can pass through several applications on one Express server. */
+  private readonly ownScopes = new WeakMap<ServerResponse, RequestScope>();
+
   constructor(
     @Inject(AtollDeployments) private readonly deployments: AtollDeployments,
     @Inject(ATOLL_OPTIONS) private readonly options: RequestOptions,
@@ -97,14 +100,17 @@ export class RequestHooks {
     for (const name of ['use', 'all', ...METHODS.map((method) => method.toLowerCase())]) {
       const add = server[name]?.bind(server);
       if (add)
-        server[name] = (...args) =>
-          add(...(typeof args.at(-1) === 'function' ? args.toSpliced(-1, 0, enter) : args));
+        server[name] = (...args) => {
+          const first = args.findIndex((arg) => typeof arg === 'function');
+          return add(...(first < 0 ? args : args.toSpliced(first, 0, enter)));
+        };
     }
   }
 
   private httpScope(request: HttpRequest, response: ServerResponse): RequestScope {
     requests.set(response, request);
-    const scope = scopes.get(response) ?? this.openHttp(request, response);
+    const scope = this.ownScopes.get(response) ?? this.openHttp(request, response);
+    scopes.set(response, scope);
     const { 'content-length': length = '0', 'transfer-encoding': encoding } = request.headers;
     // HTTP/2 can send a body without either header.
     const mayHaveBody =
@@ -127,7 +133,7 @@ export class RequestHooks {
       content: () => [method, originalUrl, request().body],
       responseState: () => stateOf(response.writableEnded, isClosed),
     });
-    scopes.set(response, scope);
+    this.ownScopes.set(response, scope);
     emitIn(scope, first.raw ?? first);
     // Every way to respond calls `writeHead`.
     response.writeHead = preceded(response.writeHead.bind(response), () => {

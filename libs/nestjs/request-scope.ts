@@ -2,7 +2,14 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import type { ServerResponse } from 'node:http';
 import { defer, finalize, Observable } from 'rxjs';
 import type { Session } from '@atoll/client';
-import { invalidRequest, RequestIds, sessionContextOf, userIdOf, type Sender } from '@atoll/client/internal';
+import {
+  invalidRequest,
+  parseJson,
+  RequestIds,
+  sessionContextOf,
+  userIdOf,
+  type Sender,
+} from '@atoll/client/internal';
 import type { AtollDeployments } from './atoll-deployments.js';
 import {
   formatSessionHeader,
@@ -155,7 +162,7 @@ export class RequestScope {
         'a request with an idempotency key cannot write before its body is parsed; write in the handler',
       );
     // Without the name, `newId` would return the same ids in two sessions of one request.
-    return [...(JSON.parse(this.content) as unknown[]), ...(deployment === undefined ? [] : [deployment])];
+    return [...(parseJson(this.content) as unknown[]), ...(deployment === undefined ? [] : [deployment])];
   }
 
   private knownUser(): string | number | null {

@@ -6,6 +6,7 @@ import {
   Body,
   Catch,
   Controller,
+  Inject,
   Injectable,
   Module,
   Post,
@@ -24,7 +25,7 @@ import {
   type MiddlewareConsumer,
 } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { NoFilesInterceptor } from '@nestjs/platform-express';
+import { ExpressAdapter, NoFilesInterceptor } from '@nestjs/platform-express';
 import { of } from 'rxjs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { AtollError, type Session } from '@atoll/client';
@@ -79,7 +80,7 @@ beforeEach(() => {
 
 @Injectable()
 class Likes {
-  constructor(readonly sessions: AtollSessions<LiveSchema>) {}
+  constructor(@Inject(AtollSessions) readonly sessions: AtollSessions<LiveSchema>) {}
 
   async add(): Promise<void> {
     await this.sessions.current().item.update(id, { likes: { increment: 1 } });
@@ -217,7 +218,9 @@ describe.each(platforms)('a request on %s', (platform) => {
   });
 
   it('lets a guard read what the user has just written, before the user is known', async () => {
-    beforeSignIn = async () => (await sessions.current().item.read(`far-${id}`)).value?.likes === 1;
+    beforeSignIn = async () =>
+      sessions.current().token !== undefined &&
+      (await sessions.current().item.read(`far-${id}`)).value?.likes === 1;
     expect((await post('', { 'atoll-session': await europe.likeFarAway(`far-${id}`) })).status).toBe(201);
     expect(await europe.writersOf(id)).toEqual(['ada']);
   });
@@ -372,9 +375,14 @@ describe.each(platforms)('several deployments on %s', (platform) => {
       const isOwn = given === ofGuard.get(request) && given === (await sessions.resolve());
       return isOwn && `${homeOf(request)}=${given.token}`;
     };
-    const responses = await Promise.all(callers.map((headers) => post('', headers)));
+    const responses = await Promise.all(
+      callers.map((headers) =>
+        fetch(base, { method: 'POST', headers: { ...headers, 'idempotency-key': id } }),
+      ),
+    );
     expect(new Set(ofGuard.values()).size).toBe(200);
-    for (const { body, headers } of responses) expect(headers.get('atoll-session')).toBe(body.result);
+    for (const response of responses)
+      expect(await response.json()).toEqual({ result: response.headers.get('atoll-session') });
     for (const { 'x-user': name, 'x-home': home } of callers)
       expect(await (home === 'europe' ? europe : america).writersOf(name)).toEqual([name]);
   });
@@ -404,6 +412,23 @@ describe.each(platforms)('several deployments on %s', (platform) => {
     await sessions.run({ user: 'job', deployment: 'america' }, writeHome);
     expect(await writers()).toEqual([[], ['job']]);
   });
+});
+
+it('keeps two applications on one Express server apart', async () => {
+  const server: unknown = new ExpressAdapter().getInstance();
+  for (const [prefix, { options }] of Object.entries({ europe, america })) {
+    @Module({ imports: [Feature, AtollModule.forRoot({ ...options, user })] })
+    class Root {}
+    const created = await NestFactory.create(Root, new ExpressAdapter(server), { logger: false });
+    onTestFinished(() => created.close());
+    // Otherwise the first application responds to all paths.
+    created.getHttpAdapter().setNotFoundHandler = () => undefined;
+    await created.setGlobalPrefix(prefix).listen(0, '127.0.0.1');
+    base = await created.getUrl();
+  }
+  handler = (_, given) => given.item.change(id, like);
+  await post('/america');
+  expect([await europe.writersOf(id), await america.writersOf(id)]).toEqual([[], ['ada']]);
 });
 
 describe('a job', () => {

@@ -82,7 +82,10 @@ async function write(session = sessions.current()) {
 
 const writeInvalid = () => sessions.current().item.update(id, { list: 5 as never });
 const readLikes = async () => (await sessions.current().item.read(id)).value?.likes;
-const isLiked = { canActivate: async () => (await readLikes()) === 1 };
+/** On a slow machine, a read without the token could also find the like. */
+const isLiked = {
+  canActivate: async () => sessions.current().token !== undefined && (await readLikes()) === 1,
+};
 const inRun = {
   intercept: (_: ExecutionContext, next: CallHandler) =>
     sessions.run({ key: id, user: 'sender' }, () => next.handle()),
