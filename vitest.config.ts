@@ -24,8 +24,6 @@ function nestFrom(folder: string): Plugin {
 }
 
 const shared = {
-  // test/packages/nest-11.spec.ts sets the variable.
-  plugins: process.env.ATOLL_NEST_11 ? [nestFrom(process.env.ATOLL_NEST_11)] : [],
   resolve: { conditions },
   ssr: { resolve: { conditions, externalConditions: ['node'] } },
   // Vitest loads global setups in a separate environment.
@@ -98,6 +96,8 @@ process.off('beforeExit', process.exit).once('beforeExit', process.exit);
 
 export default defineConfig({
   ...shared,
+  // test/packages/nest-11.spec.ts sets the variable.
+  plugins: process.env.ATOLL_NEST_11 ? [nestFrom(process.env.ATOLL_NEST_11)] : [],
   test: {
     projects: [
       project('unit', {
