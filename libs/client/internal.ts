@@ -38,3 +38,4 @@ export { ownEventsMax, pathOfCondition } from '@atoll/core/sessions/conditions.j
 export { definitionOf } from '@atoll/core/policies/definition-of.js';
 export type { ValueKind } from '@atoll/core/policies/policy-definition.js';
 export { equivalentOperation } from '@atoll/core/policies/resolve-operation.js';
+export { groupBy } from '@atoll/core/encoding/collections.js';

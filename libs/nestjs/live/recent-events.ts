@@ -2,6 +2,7 @@ import { pageSizeMax } from '@atoll/api/limits.js';
 import type { HistoryPage, Json, JsonObject, Seen } from '@atoll/api/types.js';
 import {
   covers,
+  groupBy,
   originOf,
   ownEventsMax,
   parseJson,
@@ -73,7 +74,7 @@ export class RecentEvents {
       .filter(({ actor, seq }) => Object.hasOwn(present, actor) && seq > (version[actor] ?? 0))
       .slice(-ownEventsMax)
       .sort((a, b) => a.seq - b.seq);
-    const own = [...Map.groupBy(dots, ({ actor }) => actor)].map(([actor, ofActor]) => [
+    const own = [...groupBy(dots, ({ actor }) => actor)].map(([actor, ofActor]) => [
       actor,
       ofActor.map(({ seq }, at) => seq - (ofActor[at - 1]?.seq ?? 0)),
     ]);
