@@ -26,20 +26,23 @@ const ownFaults: ReadonlySet<string> = new Set([
 const badGateway = { httpStatus: 502, grpcStatus: 'INTERNAL' } as const;
 const conflict = { httpStatus: 409, grpcStatus: 'FAILED_PRECONDITION' } as const;
 
-const ofOtherTransports = new WeakSet<AtollError>();
+const unmappedErrors = new WeakSet<AtollError>();
 
-/** Nest calls only the first filter whose class matches. Other transports must reach the filters of the application. */
+/**
+ * Nest calls only the first filter whose class matches an error. `@Catch(AtollError)` would hide the errors of messages and sockets
+ * from the application's filters. So `instanceof MappedError` is false for the errors that `noteTransport` has seen there.
+ */
 class MappedError extends Error {
   static override [Symbol.hasInstance](error: unknown): boolean {
-    return error instanceof AtollError && !ofOtherTransports.has(error);
+    return error instanceof AtollError && !unmappedErrors.has(error);
   }
 }
 
 /** Call it with the error of a handler, before Nest chooses a filter. */
 export function noteTransport(error: unknown, context: ArgumentsHost): void {
   if (!(error instanceof AtollError)) return;
-  if (isMapped(context)) ofOtherTransports.delete(error);
-  else ofOtherTransports.add(error);
+  if (isMapped(context)) unmappedErrors.delete(error);
+  else unmappedErrors.add(error);
 }
 
 function isMapped(context: ArgumentsHost): boolean {

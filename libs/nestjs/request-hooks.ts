@@ -21,7 +21,7 @@ export interface RequestOptions {
    * Returns who sent a request: the id of the user or service that you have authenticated, for example
    * `(request) => request.user.id`, or `null` if no user is signed in. An idempotency key has no effect on requests of others.
    *
-   * It gets the HTTP request, or the metadata of the gRPC call. It runs for each write, and the first write fixes the user.
+   * It gets the HTTP request, or the metadata of the gRPC call. It runs for each write, and must not return another user later.
    * Histories show the result, so it must be an opaque id, and no secret.
    */
   // Only the application knows the type of its requests.
@@ -50,9 +50,9 @@ interface RpcServer {
   createServiceMethod?: (...args: unknown[]) => (call: GrpcCall, respond?: Method) => unknown;
 }
 
-/** By Node's response, or by gRPC call. */
+/** The scope of each HTTP response and gRPC call, in the last application that it has entered. */
 const scopes = new WeakMap<object, RequestScope>();
-/** The latest form of the request of each response. */
+/** The request of each response. With Fastify, it is first Node's request, and then the wrapper that has `body` and `user`. */
 const requests = new WeakMap<ServerResponse, HttpRequest>();
 
 /** A message has no scope, even if its consumer or socket was opened during a request. */
@@ -131,12 +131,12 @@ export class RequestHooks {
       kind: 'http',
       response,
       content: () => [method, originalUrl, request().body],
-      responseState: () => stateOf(response.writableEnded, isClosed),
+      responseState: () => responseStateOf(response.writableEnded, isClosed),
     });
     this.ownScopes.set(response, scope);
     emitIn(scope, first.raw ?? first);
     // Every way to respond calls `writeHead`.
-    response.writeHead = preceded(response.writeHead.bind(response), () => {
+    response.writeHead = withBeforeHook(response.writeHead.bind(response), () => {
       const { header } = scope;
       if (header !== '') response.setHeader('Atoll-Session', header);
     });
@@ -148,7 +148,8 @@ export class RequestHooks {
     if (create === undefined) return;
     server.createServiceMethod = (...args) => {
       const method = create(...args);
-      return (call, respond) => this.runGrpc(call, (end) => method(call, respond && preceded(respond, end)));
+      return (call, respond) =>
+        this.runGrpc(call, (end) => method(call, respond && withBeforeHook(respond, end)));
     };
   }
 
@@ -164,7 +165,7 @@ export class RequestHooks {
       kind: 'grpc',
       // A stream of requests has no `request`: its messages have not arrived yet.
       content: () => [call.getPath(), call.request],
-      responseState: () => stateOf(isSent, call.cancelled),
+      responseState: () => responseStateOf(isSent, call.cancelled),
     });
     scopes.set(call, scope);
     emitIn(scope, call);
@@ -184,8 +185,8 @@ export class RequestHooks {
       sendMetadata();
     };
     call.sendMetadata = sendMetadata;
-    call.write &&= preceded(call.write.bind(call), sendMetadata);
-    call.end &&= preceded(call.end.bind(call), end);
+    call.write &&= withBeforeHook(call.write.bind(call), sendMetadata);
+    call.end &&= withBeforeHook(call.end.bind(call), end);
     return currentScope.run(scope, method, end);
   }
 
@@ -221,12 +222,12 @@ function emitIn(scope: RequestScope, request: EventEmitter): void {
   request.emit = (...args) => currentScope.run(scope, () => emit(...args));
 }
 
-function stateOf(isSent: boolean, isClosed: boolean) {
+function responseStateOf(isSent: boolean, isClosed: boolean) {
   if (isSent) return 'sent';
   return isClosed ? 'closed' : 'open';
 }
 
-function preceded<F extends (...args: never[]) => unknown>(method: F, before: () => void): F {
+function withBeforeHook<F extends (...args: never[]) => unknown>(method: F, before: () => void): F {
   return ((...args) => {
     before();
     return method(...args);

@@ -29,7 +29,7 @@ interface SharedFeed {
 export class SharedFeeds {
   private readonly feeds = new Map<string, SharedFeed>();
   /** A feed serves all requests, so it must not run in the async context of the first one. */
-  private readonly clientContext = new AsyncResource('atoll.feeds');
+  private readonly asyncContext = new AsyncResource('atoll.feeds');
 
   constructor(private readonly failover: Failover) {}
 
@@ -38,7 +38,7 @@ export class SharedFeeds {
     const feed = this.feeds.get(type) ?? { listeners: new Set(), hasValues: false };
     this.feeds.set(type, feed);
     if (feed.notifications === undefined || (listener.needsValues && !feed.hasValues))
-      this.clientContext.runInAsyncScope(() => this.open(type, feed, listener.needsValues));
+      this.asyncContext.runInAsyncScope(() => this.open(type, feed, listener.needsValues));
     feed.listeners.add(listener);
     if (feed.region !== undefined) listener.onOpen(feed.region);
     return () => {

@@ -25,7 +25,7 @@ interface ServiceCall<T> {
 
 export interface ServiceResponse {
   readonly token: string | null | undefined;
-  /** `code`: of the callee's `AtollError`. */
+  /** `code` is the code of the callee's `AtollError`, if the response has one. */
   readonly failure?: { readonly status: number; readonly code: unknown; readonly cause: unknown };
 }
 
@@ -90,7 +90,7 @@ export async function callService<T extends ServiceResponse>(
   session: CallingSession,
   { purpose, content, rejections, send }: ServiceCall<T>,
 ): Promise<T> {
-  // Unlike JSON, this shows a bigint and a form.
+  // `JSON.stringify` would throw for a bigint, and would omit the fields of `FormData`.
   const text = inspect(content, { sorted: true, depth: null, maxArrayLength: null, maxStringLength: null });
   return sessionContextOf(session).steps.run(
     { changed: ['call', String(purpose)], content: text },

@@ -34,6 +34,7 @@ interface Step {
   readonly subject: string;
   /** The run that has numbered the step. */
   readonly run: Run | undefined;
+  /** True if the write requires that its entity does not exist yet. */
   readonly creates?: boolean;
   /** The latest run of the step's own work. */
   lastRun?: Run;
@@ -90,10 +91,10 @@ export class RequestSteps {
       failed: (error) => {
         if (!(error instanceof AtollError)) return;
         // A session gets `session_lost_writes` only once, so the same write can succeed afterwards.
-        const canPass = error.retryable || error.code === 'session_lost_writes';
+        const canSucceedLater = error.retryable || error.code === 'session_lost_writes';
         const isRoundOfLoop = canLoop && loopCodes.has(error.code);
-        if (canPass || isRoundOfLoop)
-          this.addFailure({ step, isRoundOfLoop, content: canPass ? contentOf(changes) : undefined });
+        if (canSucceedLater || isRoundOfLoop)
+          this.addFailure({ step, isRoundOfLoop, content: canSucceedLater ? contentOf(changes) : undefined });
       },
     };
   }
@@ -101,8 +102,10 @@ export class RequestSteps {
   /**
    * Runs a step whose work can have steps of its own.
    *
+   * `changed` names the step. After a retryable error, the next call with equal `changed` and `content` takes the same step.
+   *
    * @param work gets the name of the step
-   * @param shouldRepeat is asked after each retryable error, if the request has a key
+   * @param shouldRepeat is called after each retryable error, if the request has a key
    */
   async run<T>(
     { changed, content }: { readonly changed: readonly Json[]; readonly content: string },

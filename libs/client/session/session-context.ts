@@ -114,7 +114,7 @@ export class SessionContext {
     return getOrPut(this.seen, type, () => new SeenEntities(this.firstToken));
   }
 
-  /** The first use fixes a late sender. Later uses throw if the user has changed. */
+  /** With `lateSender`, the first use sets the user of the session. Later uses throw if the user has changed. */
   private get ids(): RequestIds | undefined {
     if (this.identify) this.sender = this.identify();
     return this.sender?.ids;
