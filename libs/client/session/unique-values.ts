@@ -140,9 +140,13 @@ export class UniqueValues {
   ): Promise<void> {
     const { context } = this;
     const { type, id, note } = change;
+    const throwUnlessDone = async (error: AtollError) => {
+      const session = await this.throwUnlessApplied(change, mutationId, error);
+      await this.awaitAcks(change, { session, acks, maxWaitMillis });
+    };
     for (let plans = 0; plans < plansMax; plans += 1) {
       const plan = await this.plan(change, maxWaitMillis);
-      if (plan instanceof AtollError) return this.throwUnlessApplied(change, mutationId, plan);
+      if (plan instanceof AtollError) return throwUnlessDone(plan);
       try {
         await context.write(type, { acks, maxWaitMillis }, (region, call) =>
           region.transact(plan, { ...call, mutationId, note }),
@@ -151,11 +155,7 @@ export class UniqueValues {
       } catch (error) {
         const code = error instanceof AtollError && error.code;
         if (code === 'mutation_reused')
-          return this.throwUnlessApplied(
-            change,
-            mutationId,
-            unavailable('an earlier attempt is not decided yet'),
-          );
+          return throwUnlessDone(unavailable('an earlier attempt is not decided yet'));
         if (code !== 'precondition_failed') throw error;
       }
     }
@@ -244,7 +244,7 @@ export class UniqueValues {
     { type, id }: AnyChange,
     mutationId: string,
     error: AtollError,
-  ): Promise<void> {
+  ): Promise<string | undefined> {
     if (!this.context.canBeRetried) throw error;
     try {
       const { result } = await this.context.send(
@@ -256,11 +256,34 @@ export class UniqueValues {
           return { ...(await region.writeStatus(mutationId, { signal })), session };
         },
       );
-      if (appliedStates.includes(result.state)) return;
+      if (appliedStates.includes(result.state)) return result.session ?? undefined;
     } catch (thrown) {
       if (!(thrown instanceof AtollError) || thrown.code !== 'write_not_found') throw thrown;
     }
     throw error;
+  }
+
+  /** The plan of an applied attempt is unknown, so no region can replay it and wait for its acks. The client asks each region. */
+  private async awaitAcks(
+    { type, id }: AnyChange,
+    { acks, session, maxWaitMillis }: AcksOptions,
+  ): Promise<void> {
+    // An applied write of a strong type has a majority.
+    if (acks !== '1' && acks !== 'all') return;
+    const { failover } = this.context;
+    const call = { session, maxWaitMillis, consistency: 'session' } as const;
+    const reads = await Promise.allSettled(
+      failover.names.map((onlyRegion) =>
+        failover.call((region, signal) => region.read({ type, id }, { ...call, select: [], signal }), {
+          onlyRegion,
+          isFinal: () => true,
+        }),
+      ),
+    );
+    const missing = failover.names.filter((_, index) => reads[index]?.status === 'rejected');
+    if (missing.length === 0 || (acks === '1' && reads.length - missing.length > 1)) return;
+    const detail = `the write is stored, but not confirmed by ${missing.join(', ')}; retry the request with the same idempotency key`;
+    throw new AtollError('acks_incomplete', detail, { retryable: true });
   }
 }
 
