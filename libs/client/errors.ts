@@ -83,6 +83,16 @@ export class OutcomeUnknown extends AtollError {
   }
 }
 
+/** True for a retryable `AtollError`, also as the `cause` of an application's error, such as an `HttpException` of Nest. */
+export function mayHaveTakenEffect(thrown: unknown): boolean {
+  const seen = new Set<Error>();
+  for (let error = thrown; error instanceof Error && !seen.has(error); error = error.cause) {
+    if (error instanceof AtollError) return error.retryable;
+    seen.add(error);
+  }
+  return false;
+}
+
 /** For the error `acks_incomplete`, returns the details of the stored write. For other errors, returns `undefined`. */
 export function incompleteWrite(error: unknown): IncompleteWrite | undefined {
   if (!(error instanceof RequestRejected) || error.code !== 'acks_incomplete') return undefined;

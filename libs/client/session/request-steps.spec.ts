@@ -1,7 +1,14 @@
 import { randomUUID } from 'node:crypto';
 import { describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
-import { AtollError, newMutationId, NoResponse, serverTime, type Session } from '@atoll/client';
+import {
+  AtollError,
+  newMutationId,
+  NoResponse,
+  OutcomeUnknown,
+  serverTime,
+  type Session,
+} from '@atoll/client';
 import { boundedCounter, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import signUps, { unique } from '@atoll/test/api/sign-up-schema.js';
 import { useTwoRegions } from '@atoll/test/api/two-regions.js';
@@ -16,7 +23,7 @@ const schema = defineAtoll({
   },
 });
 type Shop = Session<typeof schema>;
-const { servers, client, regionOf, everywhere } = useTwoRegions(schema);
+const { servers, doors, client, regionOf, everywhere } = useTwoRegions(schema);
 const steady = { connectMillis: 60_000 };
 const other = () => client('us', steady).session();
 
@@ -100,6 +107,20 @@ describe('a write that a handler repeats after a retryable error', { timeout: 60
       // The history also has the transfers of units between the regions.
       const { entries } = await reader[type].history(id + suffix);
       expect(entries.filter(({ user }) => user === 'ada')).toHaveLength(1);
+    },
+  );
+
+  it.each(['1', 'all'] as const)(
+    'needs the acks %s also if it finds a unique value applied',
+    async (acks) => {
+      const { id, attempt } = await newRequest();
+      const users = attempt('response').unique(unique);
+      const create = () => users.create(id, { email: id }, { acks });
+      await fails(create());
+      await doors.eu.close();
+      await expect(create()).rejects.toMatchObject({ code: 'acks_incomplete', retryable: true });
+      await doors.eu.open();
+      await create();
     },
   );
 
@@ -215,6 +236,18 @@ describe.each<[string, number, Around]>([
       ids.add(session.newId());
       expect({ ...(await state()), ids: ids.size }).toEqual({ sold: 3, taken, ids: 2 });
     }
+  });
+
+  it('keeps its units and keys if the work wraps an unknown outcome in its own error', async () => {
+    const { attempt, state, unit } = await newRequest();
+    const session = attempt();
+    const keys = new Set<string>();
+    const call = async () => keys.add(session.headersFor('payment')['idempotency-key']);
+    const wrapped = new Error('checkout failed', { cause: new OutcomeUnknown('payment') });
+    const failing = () => call().then(() => Promise.reject(wrapped));
+    await expect(around(session, 'order', unit, failing)).rejects.toBe(wrapped);
+    await around(session, 'order', unit, call);
+    expect({ ...(await state()), keys: keys.size }).toMatchObject({ taken, keys: 1 });
   });
 
   it('shares no step with a concurrent one, in any order', async () => {

@@ -6,7 +6,7 @@ import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseTrustedJson } from '@atoll/core/encoding/parse-json.js';
 import { withoutBasis } from '@atoll/core/policies/resolve-operation.js';
-import { AtollError } from '../errors.js';
+import { AtollError, mayHaveTakenEffect } from '../errors.js';
 import { digestOf } from '../request-ids.js';
 
 export interface WriteStep {
@@ -126,8 +126,8 @@ export class RequestSteps {
       try {
         return await runs.run([run, ...outer], work, step.name);
       } catch (error) {
-        if (!(error instanceof AtollError) || !error.retryable) throw error;
-        if (await shouldRepeat?.(count)) continue;
+        if (!mayHaveTakenEffect(error)) throw error;
+        if (error instanceof AtollError && (await shouldRepeat?.(count))) continue;
         this.addFailure({ step, content });
         throw error;
       } finally {

@@ -1,6 +1,6 @@
 import type { WriteResult, WriteStatus } from '@atoll/api/types.js';
 import { messageOf } from '@atoll/core/errors.js';
-import { AtollError, invalidRequest, RequestRejected } from '../../errors.js';
+import { AtollError, invalidRequest, mayHaveTakenEffect, RequestRejected } from '../../errors.js';
 import { digestOf } from '../../request-ids.js';
 import { checkedOptions } from '../guard.js';
 import {
@@ -121,7 +121,7 @@ async function takeParts<T>(
     return await work();
   } catch (failure) {
     // The work may have been done. Also without a key, lost units are better than units that are sold twice.
-    if (failure instanceof AtollError && failure.retryable) throw failure;
+    if (mayHaveTakenEffect(failure)) throw failure;
     throw await giveBack(context, taken, failure);
   }
 }

@@ -1,7 +1,7 @@
 import type { FieldOperation, WriteResult } from '@atoll/api/types.js';
 import { parseDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
-import { AtollError, invalidRequest } from '../../errors.js';
+import { AtollError, invalidRequest, mayHaveTakenEffect } from '../../errors.js';
 import { digestOf } from '../../request-ids.js';
 import { checkedOptions } from '../guard.js';
 import {
@@ -76,8 +76,7 @@ async function reserveAndWork<T>(
   try {
     result = await steps.work();
   } catch (failure) {
-    const mayBeCompleted = failure instanceof AtollError && failure.retryable;
-    if (!mayBeCompleted) await reservation.cancel(dot, failure);
+    if (!mayHaveTakenEffect(failure)) await reservation.cancel(dot, failure);
     // No retry will confirm the reservation, and its expiry would offer units that may be sold.
     else if (!context.canBeRetried) await reservation.confirm(dot);
     throw failure;
