@@ -54,10 +54,11 @@ export async function callHttp(
   session: CallingSession,
   purpose: string,
   url: string | URL,
-  { rejections = [], ...init }: HttpCallOptions = {},
+  // A login page behind a redirect responds with 200, although nothing was written.
+  { rejections = [], redirect = 'manual', ...init }: HttpCallOptions = {},
 ): Promise<Response> {
   // An invalid URL or option throws here, where it is certain that nothing was sent.
-  const request = new Request(url, init);
+  const request = new Request(url, { ...init, redirect });
   const { response } = await callService(session, {
     purpose,
     content: [request.method, request.url, init.body],

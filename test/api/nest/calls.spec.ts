@@ -58,6 +58,7 @@ class Callee {
   respond(@Param('kind') kind: string, @Res() response: ServerResponse & { readonly raw?: ServerResponse }) {
     const raw = response.raw ?? response;
     if (kind === 'empty') raw.writeHead(204).end();
+    if (kind === 'redirect') raw.writeHead(302, { location: '/odd/empty' }).end();
     if (kind === 'half') raw.writeHead(200).write('{', () => raw.destroy());
     if (kind === 'token') raw.writeHead(200, { 'atoll-session': 'undefined' }).end();
   }
@@ -170,12 +171,15 @@ describe.each(platforms)('a call from us to a service on %s in eu', (platform) =
     });
   });
 
-  it.each(['half', 'token', 'silent'])('has an unknown outcome after the odd response "%s"', async (kind) => {
-    const options = kind === 'silent' ? { signal: AbortSignal.timeout(20) } : {};
-    await expect(callHttp(sessionWith(), 'odd', `${base}/odd/${kind}`, options)).rejects.toThrow(
-      OutcomeUnknown,
-    );
-  });
+  it.each(['redirect', 'half', 'token', 'silent'])(
+    'has an unknown outcome after the odd response "%s"',
+    async (kind) => {
+      const options = kind === 'silent' ? { signal: AbortSignal.timeout(20) } : {};
+      await expect(callHttp(sessionWith(), 'odd', `${base}/odd/${kind}`, options)).rejects.toThrow(
+        OutcomeUnknown,
+      );
+    },
+  );
 
   it('returns a response without a body', async () => {
     expect(await callHttp(sessionWith(), 'odd', `${base}/odd/empty`)).toHaveProperty('status', 204);
@@ -241,6 +245,16 @@ describe('after an unknown outcome in a request without a key', () => {
     const tea = await twoOfTen();
     await expect(sessionWith().take('order', [tea], work)).rejects.toThrow(OutcomeUnknown);
     expect(await unitsOf(tea.id)).toEqual(sold);
+  });
+
+  it('withReservation says so if the units are on sale again', async () => {
+    const tea = { ...(await twoOfTen()), forMillis: 1_000 };
+    async function slowWork(): Promise<never> {
+      await expect.poll(() => unitsOf(tea.id)).toMatchObject([{ value: 10 }, { value: 10 }]);
+      return work();
+    }
+    const reserved = sessionWith().withReservation('order', tea, { work: slowWork, compensate: work });
+    await expect(reserved).rejects.toThrow('the units are on sale again');
   });
 
   it('withReservation confirms, because no retry will', async () => {

@@ -78,7 +78,10 @@ async function reserveAndWork<T>(
   } catch (failure) {
     if (!mayHaveTakenEffect(failure)) await reservation.cancel(dot, failure);
     // No retry will confirm the reservation, and its expiry would offer units that may be sold.
-    else if (!context.canBeRetried) await reservation.confirm(dot);
+    else if (!context.canBeRetried && (await reservation.confirm(dot)) !== undefined) {
+      const detail = `the work may have taken effect, but its reservation ${dot} has ended, and the units are on sale again; check the work, and compensate it`;
+      throw new AtollError('unavailable', detail, { retryable: true, cause: failure });
+    }
     throw failure;
   }
   const reason = await reservation.confirm(dot);
