@@ -79,12 +79,8 @@ export class HarnessBroker {
     await harness.close();
   }
 
-  /**
-   * Uses new region names, and so new topics, for each test.
-   *
-   * @param publishMillisMax long by default: the first `publish` also creates the topic, in requests with their own time limits
-   */
-  open(driver: KafkaDriverName, shards = 4, publishMillisMax = 60_000): KafkaHarness {
+  /** Uses new region names, and so new topics, for each test. */
+  open(driver: KafkaDriverName, shards = 4): KafkaHarness {
     const run = randomBytes(4).toString('hex');
     const reader = `eu-${run}`;
     const writers = [`us-${run}`, `ap-${run}`] as const;
@@ -95,7 +91,6 @@ export class HarnessBroker {
       brokers: Object.fromEntries([reader, ...writers].map((name) => [name, this.addresses])),
       shards,
       clientId: `spec-${region}`,
-      publishMillisMax,
     });
     return {
       settings,

@@ -1,21 +1,22 @@
 import type { OutgoingRecord, PublicRecord } from '@atoll/engine/ports/transport.js';
-import type { Cluster } from './cluster.js';
 
 /**
- * The part that depends on the Kafka client library. Connections, time limits, buffers and retries are the same for all
- * drivers, see `KafkaTransport`.
+ * The connections to one cluster, with one Kafka client library. The driver connects on demand, and replaces a connection that fails.
+ * It limits the time of each login and request. Callers add no short limit, because a first call takes many round trips.
  */
 export interface KafkaDriver {
   /** Creates the topics that are missing. Returns whether there were any. @throws PartitionMismatch */
-  createTopics(cluster: Cluster, shapes: readonly TopicShape[]): Promise<boolean>;
+  createTopics(shapes: readonly TopicShape[]): Promise<boolean>;
   /** Asks the leaders of all partitions. Rejects only if the cluster does not name them. */
-  offsetRanges(cluster: Cluster, topics: readonly string[]): Promise<OffsetRanges>;
+  offsetRanges(topics: readonly string[]): Promise<OffsetRanges>;
   /** Also works while a partition has no leader. */
-  partitionCount(cluster: Cluster, topic: string): Promise<number>;
+  partitionCount(topic: string): Promise<number>;
   /** Connects with the first `send`. */
-  sender(cluster: Cluster, topic: string): Sender;
+  sender(topic: string): Sender;
   /** Reads partitions of the topics, without sharing them with other consumers. Resolves when fetching has begun. */
-  read(cluster: Cluster, options: ReaderOptions): Promise<Reader>;
+  read(options: ReaderOptions): Promise<Reader>;
+  /** Also closes the senders, but no reader. */
+  close(): Promise<void>;
 }
 
 /** The required properties of a topic. */
@@ -43,7 +44,7 @@ export interface OffsetRanges {
 
 export type SentRecord = OutgoingRecord | PublicRecord;
 
-/** A producer connection to one topic. It has one caller at a time, which closes it after any failure. */
+/** Writes to one topic, for concurrent callers. A slow request delays no other caller. */
 export interface Sender {
   /**
    * Keeps the order of the records in each partition. Rejects if the cluster does not name the leaders.
@@ -51,7 +52,6 @@ export interface Sender {
    * @returns by partition: a promise that resolves when all in-sync replicas have its records
    */
   send(records: readonly SentRecord[]): Promise<ReadonlyMap<number, Promise<void>>>;
-  close(): Promise<void>;
 }
 
 export interface ReaderOptions {

@@ -21,7 +21,6 @@ import { until } from '@atoll/test/integration/until.js';
 import { readTopic } from '@atoll/test/integration/faults/topic-tools.js';
 import { checkCluster } from './checks/check-kafka.js';
 import { KafkaTransport } from './kafka-transport.js';
-import { limits } from './settings.js';
 
 const broker = new HarnessBroker('ap');
 beforeAll(() => broker.warmUp('platformatic'));
@@ -255,9 +254,7 @@ describe('a broker, with both drivers', () => {
   let harnesses: readonly KafkaHarness[];
   const withEach = <T>(work: (harness: KafkaHarness) => Promise<T>): Promise<T[]> =>
     Promise.all(harnesses.map(work));
-  beforeEach(
-    () => void (harnesses = driverNames.map((driver) => broker.open(driver, 4, limits.publishMillisMax))),
-  );
+  beforeEach(() => void (harnesses = driverNames.map((driver) => broker.open(driver))));
   afterEach(() => withEach((harness) => harness.close()));
 
   it('that stops responding fails requests and is used again when it responds', async () => {

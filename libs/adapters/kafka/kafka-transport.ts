@@ -13,14 +13,12 @@ import {
 } from '@atoll/engine/ports/transport.js';
 import type { Operation } from './checks/cluster-state.js';
 import type { ClusterWatch } from './checks/cluster-watch.js';
-import type { Cluster } from './cluster.js';
-import type { KafkaDriver, OffsetRange } from './driver.js';
+import type { KafkaDriver, OffsetRange, Sender } from './driver.js';
 import { messageOf } from './error-message.js';
-import { respondingFirst } from './greet.js';
 import { loadDriver } from './load-driver.js';
 import { ProducerConnection, type ProducerConnectionOptions } from './producer-connection.js';
 import { senderOf } from './sender-of.js';
-import { clusterOf, limits, type KafkaLog, type KafkaSettings } from './settings.js';
+import { limits, type KafkaLog, type KafkaSettings } from './settings.js';
 import { KafkaSubscription } from './subscription.js';
 import {
   allRanges,
@@ -38,15 +36,15 @@ const controlRecordsRead = 32;
 
 /** The transport over Kafka. It connects on demand, so a process can start while clusters are down. */
 export class KafkaTransport implements Transport {
-  private readonly loading: Promise<KafkaDriver>;
-  private loaded: KafkaDriver | undefined;
+  /** By the region of the cluster. */
+  private readonly drivers = new Map<string, Promise<KafkaDriver>>();
+  /** By cluster and topic. */
+  private readonly senders = new Map<string, Promise<Sender>>();
   private readonly log: KafkaLog;
   private readonly producers = new Map<string, ProducerConnection>();
   /** Clusters whose topics exist, as far as is known. */
   private readonly prepared = new Set<string>();
   private readonly preparing = new Map<string, Promise<void>>();
-  /** By region: its brokers, beginning with the one that was chosen last. */
-  private readonly chosen = new Map<string, Cluster['brokers']>();
   /** By type: the number of partitions of its public topic, until a whole request to it fails. */
   private readonly publicPartitions = new Map<string, number>();
   private subscription: KafkaSubscription | undefined;
@@ -54,8 +52,8 @@ export class KafkaTransport implements Transport {
   private isLocalClusterUp = false;
 
   constructor(private readonly settings: KafkaSettings) {
-    this.clusterOf(settings.region); // asserts that it is configured
-    this.loading = loadDriver(settings).then((driver) => (this.loaded = driver));
+    for (const region of Object.keys(settings.brokers))
+      this.drivers.set(region, loadDriver(settings, region));
     this.log = settings.log ?? (() => undefined);
   }
 
@@ -66,14 +64,9 @@ export class KafkaTransport implements Transport {
    * @throws PartitionMismatch when a region with more shards has created the topic of this region
    */
   async open(): Promise<void> {
-    const { region, publishMillisMax = limits.publishMillisMax, telemetry } = this.settings;
-    const [checks] = await Promise.all([import('./checks/cluster-watch.js'), this.loading]);
-    await this.chooseBroker(region);
-    this.isLocalClusterUp = await withTimeout(
-      publishMillisMax,
-      'checking the topics',
-      this.prepare(region),
-    ).then(
+    const { region, telemetry } = this.settings;
+    const [checks] = await Promise.all([import('./checks/cluster-watch.js'), this.driverOf(region)]);
+    this.isLocalClusterUp = await this.prepare(region).then(
       () => true,
       () => false,
     );
@@ -83,7 +76,6 @@ export class KafkaTransport implements Transport {
 
   async publish(cluster: string, connection: number, records: readonly OutgoingRecord[]): Promise<void> {
     if (records.length === 0) return;
-    if (!this.prepared.has(cluster)) await this.chooseBroker(cluster);
     await this.observe(
       cluster,
       'publish',
@@ -93,7 +85,6 @@ export class KafkaTransport implements Transport {
 
   async writeControlRecord(key: string, value: Uint8Array, signature: Uint8Array): Promise<void> {
     const { region, deployment } = this.settings;
-    if (!this.prepared.has(region)) await this.chooseBroker(region);
     const producer = this.producer(region, 'control', controlTopicOf(deployment));
     await this.observe(
       region,
@@ -111,7 +102,7 @@ export class KafkaTransport implements Transport {
     const topic = publicTopicOf(type, deployment);
     const partitions = this.publicPartitions.get(type) ?? (await this.preparePublic(type));
     const producer = this.producer(region, `${topic}/${connection}`, topic, {
-      ensureTopic: () => Promise.resolve(),
+      send: async (some) => (await this.sender(region, topic)).send(some),
       onTooLarge({ value }) {
         throw new Error(
           `a record of ${value.length} bytes is too large; raise max.message.bytes of ${topic}`,
@@ -133,16 +124,14 @@ export class KafkaTransport implements Transport {
    * @returns that number @throws TransportUnavailable
    */
   private async preparePublic(type: string): Promise<number> {
-    const { region, publishMillisMax = limits.publishMillisMax } = this.settings;
+    const { region } = this.settings;
     const shape = publicTopicShape(this.settings, type);
-    await Promise.all([this.chooseBroker(region), this.loading]);
-    const counting = ensureTopics(this.driver, this.clusterOf(region), [shape])
-      .catch((error: unknown) => {
-        if (!(error instanceof PartitionMismatch)) throw error;
-      })
-      .then(() => this.driver.partitionCount(this.clusterOf(region), shape.name));
+    const driver = await this.driverOf(region);
     try {
-      const partitions = await withTimeout(publishMillisMax, `checking ${shape.name}`, counting);
+      await ensureTopics(driver, [shape]).catch((error: unknown) => {
+        if (!(error instanceof PartitionMismatch)) throw error;
+      });
+      const partitions = await driver.partitionCount(shape.name);
       this.publicPartitions.set(type, partitions);
       return partitions;
     } catch (cause) {
@@ -158,7 +147,8 @@ export class KafkaTransport implements Transport {
       this.watch?.succeeded(cluster, operation);
     } catch (error) {
       if (isLocal) this.isLocalClusterUp = false;
-      this.prepared.delete(cluster); // the topic may have been deleted, or the cluster replaced
+      // If the topic is gone, the retry fails as a whole. Other senders must not wait for a check after each failed partition.
+      if (!(error instanceof PartitionsUnavailable)) this.prepared.delete(cluster);
       this.watch?.failed(cluster, operation, error);
       throw error;
     }
@@ -168,9 +158,8 @@ export class KafkaTransport implements Transport {
     assert(this.subscription?.isStopped !== false, 'a process has one subscription');
     const { region } = this.settings;
     this.subscription = new KafkaSubscription({
-      driver: this.loading,
+      driver: this.driverOf(region),
       region,
-      cluster: () => this.clusterOf(region),
       topicOf: (origin) => eventTopicShape(this.settings, origin),
       subscriber,
       log: this.log,
@@ -197,13 +186,9 @@ export class KafkaTransport implements Transport {
     topic: string,
     count: number,
   ): Promise<readonly IncomingRecord[]> {
-    await this.chooseBroker(region);
     try {
-      const ranges = await withTimeout(
-        limits.requestMillisMax,
-        `finding the end of ${topic}`,
-        this.prepare(region).then(() => allRanges(this.driver, this.clusterOf(region), [topic])),
-      );
+      await this.prepare(region);
+      const ranges = await allRanges(await this.driverOf(region), [topic]);
       return await this.readLastRecords(region, topic, ranges, count);
     } catch (cause) {
       this.prepared.delete(region);
@@ -231,7 +216,7 @@ export class KafkaTransport implements Transport {
     );
     const found: IncomingRecord[] = [];
     const all = Promise.withResolvers<void>();
-    const reading = this.driver.read(this.clusterOf(region), {
+    const reading = (await this.driverOf(region)).read({
       topics: [topic],
       nextOffset: (_topic, partition) => (unread.has(partition) ? next.get(partition) : undefined),
       onRecords: async (_topic, partition, records, after) => {
@@ -272,9 +257,9 @@ export class KafkaTransport implements Transport {
 
   async close(): Promise<void> {
     this.watch?.stop();
-    const producers = [...this.producers.values()];
-    await Promise.all([this.subscription?.stop(), ...producers.map((producer) => producer.close())]);
-    this.producers.clear();
+    const closing = Promise.all([...this.drivers.values()].map(async (driver) => (await driver).close()));
+    const closed = withTimeout(limits.closeMillisMax, 'closing connections', closing).catch(() => undefined);
+    await Promise.all([this.subscription?.stop(), closed]);
   }
 
   private producer(
@@ -288,9 +273,10 @@ export class KafkaTransport implements Transport {
     if (producer === undefined) {
       producer = new ProducerConnection({
         cluster,
-        publishMillisMax: this.settings.publishMillisMax ?? limits.publishMillisMax,
-        ensureTopic: () => this.prepare(cluster),
-        openSender: () => this.driver.sender(this.clusterOf(cluster), topic),
+        send: async (records) => {
+          await this.prepare(cluster);
+          return (await this.sender(cluster, topic)).send(records);
+        },
         onTooLarge: ({ value }) => this.watch?.recordSkipped(cluster, value.length),
         ...options,
       });
@@ -299,49 +285,37 @@ export class KafkaTransport implements Transport {
     return producer;
   }
 
-  /** Not part of the time limit of a request: over a slow link, connecting needs most of that. */
-  private async chooseBroker(region: string): Promise<void> {
-    this.chosen.set(region, (await respondingFirst(this.clusterOf(region))).brokers);
+  private sender(cluster: string, topic: string): Promise<Sender> {
+    const key = `${cluster}/${topic}`;
+    const sender = this.senders.get(key) ?? this.driverOf(cluster).then((driver) => driver.sender(topic));
+    this.senders.set(key, sender);
+    return sender;
   }
 
-  /** Creates the topics of a cluster, once until a request to it fails. Concurrent callers share one attempt. */
+  /** Creates the topics of a cluster, once until a whole request to it fails. Concurrent callers share one attempt. */
   private prepare(cluster: string): Promise<void> {
     if (this.prepared.has(cluster)) return Promise.resolve();
-    const current = this.preparing.get(cluster);
-    if (current !== undefined) return current;
-    const preparing = this.createTopics(cluster).then(
-      () => {
-        this.preparing.delete(cluster);
-        this.prepared.add(cluster);
-      },
-      (cause: unknown) => {
-        this.preparing.delete(cluster);
-        throw cause;
-      },
-    );
+    const preparing =
+      this.preparing.get(cluster) ?? this.createTopics(cluster).finally(() => this.preparing.delete(cluster));
     this.preparing.set(cluster, preparing);
     return preparing;
   }
 
   private async createTopics(cluster: string): Promise<void> {
     const { region, publishedTypes = [] } = this.settings;
-    await this.loading;
-    await ensureTopics(this.driver, this.clusterOf(cluster), topicsIn(this.settings, cluster));
+    await ensureTopics(await this.driverOf(cluster), topicsIn(this.settings, cluster));
     // Replication does not depend on these. After a failure, the first record tries again, and reports the reason.
     if (cluster === region) await Promise.allSettled(publishedTypes.map((type) => this.preparePublic(type)));
+    this.prepared.add(cluster);
   }
 
   private get ownTopic(): string {
     return eventTopicOf(this.settings.region, this.settings.deployment);
   }
 
-  private get driver(): KafkaDriver {
-    assert(this.loaded !== undefined, 'the driver is loaded before topics are prepared or read');
-    return this.loaded;
-  }
-
-  private clusterOf(region: string): Cluster {
-    const cluster = clusterOf(this.settings, region);
-    return { ...cluster, brokers: this.chosen.get(region) ?? cluster.brokers };
+  private driverOf(region: string): Promise<KafkaDriver> {
+    const driver = this.drivers.get(region);
+    assert(driver !== undefined, `the brokers of region ${region} are configured`);
+    return driver;
   }
 }

@@ -1,9 +1,12 @@
 import type { KafkaDriver } from './driver.js';
-import type { KafkaSettings } from './settings.js';
+import { clusterOf, type KafkaSettings } from './settings.js';
 
 /** Loads only the client library that the settings name: each has several hundred modules. */
-export async function loadDriver(settings: KafkaSettings): Promise<KafkaDriver> {
+export async function loadDriver(settings: KafkaSettings, region: string): Promise<KafkaDriver> {
   return settings.driver === 'kafkajs'
-    ? (await import('./kafkajs/kafkajs-driver.js')).kafkajsDriver(settings)
-    : (await import('./platformatic/platformatic-driver.js')).platformaticDriver(settings);
+    ? (await import('./kafkajs/kafkajs-driver.js')).kafkajsDriver(settings, clusterOf(settings, region))
+    : (await import('./platformatic/platformatic-driver.js')).platformaticDriver(
+        settings,
+        clusterOf(settings, region),
+      );
 }

@@ -4,14 +4,10 @@ import type { Sender, SentRecord } from './driver.js';
 import { codesOf, messageOf } from './error-message.js';
 import { limits } from './settings.js';
 import { MessageSize } from '../system/message-size.js';
-import { withTimeout } from '../system/with-timeout.js';
 
 export interface ProducerConnectionOptions {
   readonly cluster: string;
-  readonly publishMillisMax: number;
-  /** Creates the topic if it is missing. All connections to a cluster share this call. */
-  readonly ensureTopic: () => Promise<void>;
-  readonly openSender: () => Sender;
+  readonly send: Sender['send'];
   /** The cluster has rejected this record for its size. It is left out. If this function throws, its partition fails. */
   readonly onTooLarge: (record: SentRecord) => void;
 }
@@ -24,22 +20,19 @@ interface Progress {
 }
 
 /**
- * Publishes to one topic of one cluster, one request at a time. It connects with the first request, and again after a
- * failure. A failed request may still arrive at the cluster: the publisher retries it, and receivers order and
- * deduplicate events by their sequence numbers.
+ * Publishes to one topic of one cluster, one request at a time. A failed request may still arrive at the cluster: the
+ * publisher retries it, and receivers order and deduplicate events by their sequence numbers.
  *
  * A record that is too large for the cluster is left out, because it would hold back all others for ever. Receivers notice the gap,
  * and fetch its events from a region (PROTOCOL §13).
  */
 export class ProducerConnection {
-  private sender: Sender | undefined;
   private isBusy = false;
-  private attempt = 0;
   private readonly requestSize = new MessageSize(limits.requestBytesMax);
 
   constructor(private readonly options: ProducerConnectionOptions) {}
 
-  /** @throws TransportUnavailable or PartitionsUnavailable if a request fails, or takes longer than `publishMillisMax` */
+  /** @throws TransportUnavailable or PartitionsUnavailable if a request fails */
   async publish(records: readonly SentRecord[]): Promise<void> {
     const { cluster } = this.options;
     assert(!this.isBusy, `a producer connection has one request in flight: ${cluster}`);
@@ -108,50 +101,20 @@ export class ProducerConnection {
 
   /** @returns the errors of the partitions that have failed @throws if the cluster does not name the leaders */
   private async request(records: readonly SentRecord[]): Promise<ReadonlyMap<number, unknown>> {
-    const { cluster, publishMillisMax, ensureTopic, openSender } = this.options;
-    const attempt = (this.attempt += 1);
     const errors = new Map<number, unknown>();
-    const awaited = new Set<number>();
     const send = async (): Promise<void> => {
-      await ensureTopic();
-      if (attempt !== this.attempt) return; // timed out: a later request uses the connection
-      const results = await (this.sender ??= openSender()).send(records);
+      const results = [...(await this.options.send(records))];
       await Promise.all(
-        [...results].map(async ([partition, result]) => {
-          awaited.add(partition);
-          await result.catch((error: unknown) => errors.set(partition, error));
-          awaited.delete(partition);
-        }),
+        results.map(([partition, result]) => result.catch((error: unknown) => errors.set(partition, error))),
       );
+      // `requestSize` shrinks only after a rejection.
+      for (const error of errors.values()) if (!isTooLarge(error)) throw error;
     };
-    try {
-      await this.requestSize.measure(
-        publishMillisMax,
-        () => withTimeout(publishMillisMax, `publishing to ${cluster}`, send()),
-        () => records.reduce((sum, { value }) => sum + value.byteLength + envelopeBytes, 0),
-      );
-      if ([...errors.values()].some((error) => !isTooLarge(error))) this.discardSender();
-    } catch (error) {
-      this.discardSender();
-      if (awaited.size === 0) throw error;
-      for (const partition of awaited) errors.set(partition, error);
-    }
-    return new Map(errors); // a copy, because late results still arrive
-  }
-
-  /** The connection may be stuck. The next request opens another connection. */
-  private discardSender(): void {
-    this.attempt += 1;
-    const sender = this.sender;
-    this.sender = undefined;
-    sender?.close().catch(() => undefined);
-  }
-
-  async close(): Promise<void> {
-    const sender = this.sender;
-    this.sender = undefined;
-    if (sender === undefined) return;
-    await withTimeout(limits.closeMillisMax, 'closing a producer', sender.close()).catch(() => undefined);
+    const bytes = () => records.reduce((sum, { value }) => sum + value.byteLength + envelopeBytes, 0);
+    await this.requestSize.measure(limits.requestMillisMax, send, bytes).catch((error: unknown) => {
+      if (errors.size === 0) throw error;
+    });
+    return errors;
   }
 }
 

@@ -4,11 +4,11 @@ import type { AddressInfo } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { CertificateAuthority } from '@atoll/test/api/certificate-authority.js';
-import { hasNames } from './cluster.js';
+import { hasNames, type Cluster } from './cluster.js';
 import type { ReaderOptions } from './driver.js';
 import { kafkajsDriver } from './kafkajs/kafkajs-driver.js';
 import { platformaticDriver } from './platformatic/platformatic-driver.js';
-import { clusterOf, type KafkaSettings } from './settings.js';
+import { clusterOf } from './settings.js';
 
 const pem = (name: string): string =>
   readFileSync(new URL(`../../../test/api/certificates/${name}`, import.meta.url), 'utf8');
@@ -63,8 +63,8 @@ class HandshakeServer {
 
 const settings = { region: 'us', brokers: {}, shards: 1, clientId: 'test' };
 const drivers = {
-  kafkajs: kafkajsDriver({ ...settings, driver: 'kafkajs' } satisfies KafkaSettings),
-  platformatic: platformaticDriver({ ...settings, driver: 'platformatic' } satisfies KafkaSettings),
+  kafkajs: (cluster: Cluster) => kafkajsDriver({ ...settings, driver: 'kafkajs' }, cluster),
+  platformatic: (cluster: Cluster) => platformaticDriver({ ...settings, driver: 'platformatic' }, cluster),
 };
 
 const reading: ReaderOptions = {
@@ -85,14 +85,16 @@ const startServer = async (): Promise<HandshakeServer> => {
   return server;
 };
 
-describe.each(Object.entries(drivers))('TLS and SASL with %s', (_name, driver) => {
+describe.each(Object.entries(drivers))('TLS and SASL with %s', (_name, driverOf) => {
   it.each(['localhost', '127.0.0.1'])(
     'checks the certificate of %s, presents its own and names the SASL mechanism',
     async (host) => {
       const server = await startServer();
       const sasl = { mechanism: 'scram-sha-512', username: 'atoll', password: 'pa55word' } as const;
       const cluster = { brokers: [`${host}:${server.port}`], tls: { ca: cert, cert, key }, sasl };
-      const result = driver.read(cluster, reading).catch((error: unknown) => error);
+      const result = driverOf(cluster)
+        .read(reading)
+        .catch((error: unknown) => error);
       await vi.waitFor(() => expect(server.received).toContain('SCRAM-SHA-512'), { timeout: 60_000 });
       expect(server.sockets[0]?.authorized).toBe(true);
       expect(server.received).not.toContain('pa55word');
@@ -106,23 +108,23 @@ describe.each(Object.entries(drivers))('TLS and SASL with %s', (_name, driver) =
     const server = await startServer();
     let tls = { ...(await (await CertificateAuthority.create()).issue('us')), ca: cert };
     const brokers = { us: [`localhost:${server.port}`] };
-    const sender = driver.sender(
+    const driver = driverOf(
       clusterOf({ ...settings, driver: 'kafkajs', brokers, security: () => ({ tls }) }, 'us'),
-      'topic',
     );
+    const sender = driver.sender('topic');
     tls = { ca: cert, cert, key };
-    const result = sender.send([]).catch(() => undefined);
+    const result = sender.send([{ shard: 0, key: 'a', value: Uint8Array.of(1) }]).catch(() => undefined);
     await vi.waitFor(() => expect(server.sockets).not.toEqual([]), { timeout: 60_000 });
     expect(server.sockets[0]?.authorized).toBe(true);
     server.close();
     await result;
-    await sender.close();
+    await driver.close();
   }, 20_000);
 
   it('sends nothing to a broker with an unknown certificate', async () => {
     const server = await startServer();
     const cluster = { brokers: [`localhost:${server.port}`], tls: {} };
-    await expect(driver.read(cluster, reading)).rejects.toThrow();
+    await expect(driverOf(cluster).read(reading)).rejects.toThrow();
     expect(server.received).toBe('');
   }, 20_000);
 });

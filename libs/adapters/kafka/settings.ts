@@ -23,8 +23,6 @@ export interface KafkaSettings {
   readonly clientId: string;
   /** Replicas of each partition within a cluster. Absent: the default of the cluster. */
   readonly replicationFactor?: number;
-  /** Time limit of each request of a `publish`, including connecting. */
-  readonly publishMillisMax?: number;
   readonly log?: KafkaLog;
   /** Receives the problems of the clusters. Absent: the transport does not check them. */
   readonly telemetry?: Pick<Telemetry, 'report'>;
@@ -76,13 +74,16 @@ export const limits = {
    * ones keep an idle broker busy. Shorter than `requestMillisMax`, with time for a slow response.
    */
   fetchWaitMillis: 2000,
+  /** The handshakes of TCP and TLS. Short, so that a new attempt soon finds that a network partition has ended. */
   connectMillisMax: 2000,
+  /** A whole login, which takes six round trips with TLS and SCRAM. A silent broker fails earlier, by the limit of one step. */
+  loginMillisMax: 15_000,
+  /** One request on an open connection. */
   requestMillisMax: 4000,
-  publishMillisMax: 4000,
   /** A leader waits this long for its replicas. Shorter than a request, so that the results of its other partitions arrive. */
   replicasMillisMax: 3000,
-  /** Time to open a reader, before another attempt starts. */
-  openMillisMax: 10_000,
+  /** Time to open a reader, with all its logins and requests. Each of these also has its own limit. */
+  openMillisMax: 30_000,
   /** Pause between attempts to open a reader. Short, because an attempt is cheap. */
   reopenMillis: 250,
   /** Pause between two questions whether a failed partition has a leader again. */

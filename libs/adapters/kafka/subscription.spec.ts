@@ -9,10 +9,10 @@ import { KafkaSubscription } from './subscription.js';
 it('a subscription stops without waiting for a reader that is being opened', async () => {
   const silent = createServer().listen(0, '127.0.0.1');
   await once(silent, 'listening');
+  const cluster = { brokers: [`127.0.0.1:${(silent.address() as AddressInfo).port}`] };
   const subscription = new KafkaSubscription({
-    driver: Promise.resolve(platformaticDriver({ clientId: 'test' } as KafkaSettings)),
+    driver: Promise.resolve(platformaticDriver({ clientId: 'test' } as KafkaSettings, cluster)),
     region: 'us',
-    cluster: () => ({ brokers: [`127.0.0.1:${(silent.address() as AddressInfo).port}`] }),
     topicOf: () => ({ name: 'events', partitions: 1, replicationFactor: 1, config: {} }),
     subscriber: { deliver: () => Promise.resolve(), isMissing: () => true },
     log: () => undefined,

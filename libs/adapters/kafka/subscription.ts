@@ -2,11 +2,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ReadPosition, type StartRule } from '@atoll/core/events/read-position.js';
 import type { IncomingRecord, Subscriber, Subscription } from '@atoll/engine/ports/transport.js';
 import type { ClusterWatch } from './checks/cluster-watch.js';
-import type { Cluster } from './cluster.js';
 import { DeliveryQueue } from './delivery-queue.js';
 import type { FetchedRecord, KafkaDriver, OffsetRange, Reader, TopicShape } from './driver.js';
 import { messageOf } from './error-message.js';
-import { respondingFirst } from './greet.js';
 import { limits, type KafkaLog, type KafkaLogLine } from './settings.js';
 import { ensureTopics } from './topics.js';
 import { withTimeout } from '../system/with-timeout.js';
@@ -16,8 +14,6 @@ export interface SubscriptionOptions {
   readonly driver: Promise<KafkaDriver>;
   /** The region of the cluster, for the log. */
   readonly region: string;
-  /** With its present credentials. */
-  readonly cluster: () => Cluster;
   readonly topicOf: (origin: string) => TopicShape;
   readonly subscriber: Subscriber;
   readonly log: KafkaLog;
@@ -185,13 +181,12 @@ export class KafkaSubscription implements Subscription {
     };
     const open = async (): Promise<Reader> => {
       const driver = await this.options.driver;
-      const cluster = await respondingFirst(this.options.cluster());
-      await ensureTopics(driver, cluster, topics);
-      const { ranges, failures } = await driver.offsetRanges(cluster, names);
+      await ensureTopics(driver, topics);
+      const { ranges, failures } = await driver.offsetRanges(names);
       if (isAttached) this.setPositions(ranges);
       const [failure] = failures;
       if (failure && !ranges.some(({ topic, partition }) => partitionOf(topic, partition))) throw failure;
-      const reader = await driver.read(cluster, {
+      const reader = await driver.read({
         topics: names,
         hasFailedPartition: failure !== undefined,
         nextOffset(topic, shard) {
@@ -230,8 +225,7 @@ export class KafkaSubscription implements Subscription {
       return found !== undefined && found.end === undefined;
     };
     const hasRecovered = async (): Promise<boolean> => {
-      const cluster = await respondingFirst(this.options.cluster());
-      const { ranges, failures } = await driver.offsetRanges(cluster, topics);
+      const { ranges, failures } = await driver.offsetRanges(topics);
       return failures.length === 0 || ranges.some(isLeftOut);
     };
     do await sleep(limits.failedPartitionMillis, undefined, { ref: false });

@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { kafkaPrefixOf, publicTopicOf } from '@atoll/core/lifecycle/deployment-name.js';
 import { eventTopicOf } from '@atoll/engine/ports/transport.js';
-import type { Cluster } from './cluster.js';
 import type { KafkaDriver, OffsetRange, TopicShape } from './driver.js';
 import { limits, type KafkaSettings } from './settings.js';
 
@@ -70,15 +69,13 @@ export function checkPartitions(
 /** Fails while any partition of the topics has no leader that responds. */
 export async function allRanges(
   driver: KafkaDriver,
-  cluster: Cluster,
   topics: readonly string[],
 ): Promise<readonly OffsetRange[]> {
-  const { ranges, failures } = await driver.offsetRanges(cluster, topics);
+  const { ranges, failures } = await driver.offsetRanges(topics);
   if (failures[0]) throw failures[0];
   return ranges;
 }
 
-const readyAttemptsMax = 50;
 const readyRetryMillis = 50;
 
 /**
@@ -87,23 +84,20 @@ const readyRetryMillis = 50;
  *
  * @throws PartitionMismatch, or an error of the Kafka client
  */
-export async function ensureTopics(
-  driver: KafkaDriver,
-  cluster: Cluster,
-  shapes: readonly TopicShape[],
-): Promise<void> {
-  const hasCreated = await driver.createTopics(cluster, shapes);
+export async function ensureTopics(driver: KafkaDriver, shapes: readonly TopicShape[]): Promise<void> {
+  const hasCreated = await driver.createTopics(shapes);
   if (!hasCreated) return;
   const names = shapes.map(({ name }) => name);
-  for (let attempt = 1; ; attempt += 1) {
+  const deadlineMillis = performance.now() + limits.requestMillisMax;
+  for (;;) {
     try {
-      const ranges = await allRanges(driver, cluster, names);
+      const ranges = await allRanges(driver, names);
       // Another process may have created the topic first.
       for (const shape of shapes)
         checkPartitions(shape, ranges.filter(({ topic }) => topic === shape.name).length);
       return;
     } catch (error) {
-      if (attempt === readyAttemptsMax || error instanceof PartitionMismatch) throw error;
+      if (performance.now() > deadlineMillis || error instanceof PartitionMismatch) throw error;
       await sleep(readyRetryMillis);
     }
   }

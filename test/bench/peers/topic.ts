@@ -7,15 +7,18 @@ import { shardsDefault } from '@atoll/core/events/sharding.js';
 export async function createTopic(brokers: readonly string[]): Promise<string> {
   const name = `bench.${randomBytes(4).toString('hex')}`;
   const region = 'bench';
-  const driver = kafkajsDriver({
-    driver: 'kafkajs',
-    region,
-    brokers: { [region]: brokers },
-    shards: shardsDefault,
-    clientId: region,
-  });
-  await ensureTopics(driver, { brokers }, [
-    { name, partitions: shardsDefault, replicationFactor: 1, config: {} },
-  ]);
+  const driver = kafkajsDriver(
+    {
+      driver: 'kafkajs',
+      region,
+      brokers: { [region]: brokers },
+      shards: shardsDefault,
+      clientId: region,
+    },
+    { brokers },
+  );
+  await ensureTopics(driver, [{ name, partitions: shardsDefault, replicationFactor: 1, config: {} }]).finally(
+    () => driver.close(),
+  );
   return name;
 }

@@ -7,13 +7,12 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { connect, getCACertificates, setDefaultCACertificates } from 'node:tls';
 import { Admin as QuotaAdmin } from '@platformatic/kafka';
-import { UnsecuredJWT } from 'jose';
 import type { Admin } from 'kafkajs';
 import { afterAll, beforeAll, describe, expect, it, vi, type TestContext } from 'vitest';
 import { checkKafka } from '@atoll/adapters/kafka/checks/check-kafka.js';
 import type { ClusterSecurity } from '@atoll/adapters/kafka/cluster.js';
 import { KafkaTransport } from '@atoll/adapters/kafka/kafka-transport.js';
-import { createTopics } from '@atoll/adapters/kafka/platformatic/admin-client.js';
+import { AdminClient, createTopics } from '@atoll/adapters/kafka/platformatic/admin-client.js';
 import type { KafkaSettings } from '@atoll/adapters/kafka/settings.js';
 import { controlTopicOf } from '@atoll/adapters/kafka/topics.js';
 import { kafkaPrefixOf } from '@atoll/core/lifecycle/deployment-name.js';
@@ -35,6 +34,7 @@ import {
   certificate,
   connectAdmin,
   login,
+  oauthLogin,
   startSecuredBroker,
   type SecuredBroker,
 } from './secured-broker.js';
@@ -193,11 +193,6 @@ async function programs(
     };
   }
   return { deployment, prepare };
-}
-
-function oauthLogin(sub: string, seconds: number) {
-  const token = new UnsecuredJWT({ sub, exp: Math.ceil(Date.now() / 1000) + seconds }).encode();
-  return { mechanism: 'oauthbearer', token } as const;
 }
 
 /** The files with the credentials of a region, and a database whose role only it uses. */
@@ -510,9 +505,9 @@ describe.concurrent('Kafka', () => {
 
   it('gets a topic without its settings if it rejects them', async () => {
     const name = eventTopicOf('us', newDeployment().deployment);
-    await createTopics('test', { brokers: [broker.addresses.plain] }, [
-      { name, partitions: 1, replicationFactor: 1, config: { 'not.allowed': '1' } },
-    ]);
+    await AdminClient.use('test', { brokers: [broker.addresses.plain] }, (admin) =>
+      createTopics(admin, [{ name, partitions: 1, replicationFactor: 1, config: { 'not.allowed': '1' } }]),
+    );
     await eventually(async () => expect(await broker.admin.listTopics()).toContain(name));
   });
 });

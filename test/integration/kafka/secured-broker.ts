@@ -1,6 +1,7 @@
 import { pbkdf2Sync, randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { alterUserScramCredentialsV0, Connection } from '@platformatic/kafka';
+import { UnsecuredJWT } from 'jose';
 import {
   AclOperationTypes,
   AclPermissionTypes,
@@ -11,6 +12,8 @@ import {
   type Admin,
 } from 'kafkajs';
 import '@atoll/adapters/kafka/kafkajs/patch-idle-timer.js';
+import { startLinkProxy } from '@atoll/devstack/faults/link-proxy.js';
+import { OneWayPath } from '@atoll/devstack/faults/one-way-path.js';
 import { startStack } from '@atoll/devstack/stack.js';
 import { Door } from '../../api/door.js';
 import { freePort } from '../../api/free-port.js';
@@ -26,12 +29,19 @@ export const certificate = { cert: pem('localhost.pem'), key: pem('localhost-key
 /** The account on the listener `sasl`. It has no permissions but those that a test allows. */
 export const login = { mechanism: 'plain', username: 'atoll', password: 'pa55word' } as const;
 
+/** For the listener `oauth`. */
+export function oauthLogin(sub: string, seconds: number) {
+  const token = new UnsecuredJWT({ sub, exp: Math.ceil(Date.now() / 1000) + seconds }).encode();
+  return { mechanism: 'oauthbearer', token } as const;
+}
+
 /** `hidden` advertises a port on which nothing listens, and `misleading` the address of another cluster. */
 const protocols = {
   plain: 'PLAINTEXT',
   sasl: 'SASL_PLAINTEXT',
   scram: 'SASL_PLAINTEXT',
   oauth: 'SASL_PLAINTEXT',
+  distant: 'SASL_SSL',
   tls: 'SSL',
   mutual: 'SSL',
   hidden: 'PLAINTEXT',
@@ -52,7 +62,9 @@ export interface SecuredBroker {
   ): Promise<void>;
   /** All connections to the listener `scram` pass it. */
   readonly scramDoor: Door;
-  /** For the listener `scram`. The accounts with the names of the drivers have all permissions. */
+  /** The link to the listener `distant`, and the number of connections that were ever opened over it. */
+  readonly distant: { setRoundTrip(millis: number): void; connections(): number };
+  /** For the listeners `scram` and `distant`. The accounts with the names of the drivers have all permissions. */
   setPassword(account: string, password: string): Promise<void>;
   stop(): Promise<void>;
 }
@@ -66,7 +78,19 @@ export async function startSecuredBroker(otherCluster: string): Promise<SecuredB
   const scramDoor = new Door(portOf('scram'));
   await scramDoor.open();
   const scram = new URL(scramDoor.url).host;
-  const advertised = { ...addresses, scram, hidden: '127.0.0.1:1', misleading: otherCluster };
+  const paths = { forward: new OneWayPath(), back: new OneWayPath() };
+  let connections = 0;
+  const link = await startLinkProxy({
+    port: 0,
+    target: { host: '127.0.0.1', port: portOf('distant') },
+    paths,
+    refuses() {
+      connections += 1;
+      return false;
+    },
+  });
+  const distant = `127.0.0.1:${link.port}`;
+  const advertised = { ...addresses, scram, distant, hidden: '127.0.0.1:1', misleading: otherCluster };
   const list = (describe: (name: Listener) => string): string =>
     names.map((name) => `${name.toUpperCase()}:${describe(name)}`).join();
   const inOneLine = (text: string): string => text.replaceAll('\n', ' ');
@@ -84,11 +108,14 @@ export async function startSecuredBroker(otherCluster: string): Promise<SecuredB
     'listener.name.scram.sasl.enabled.mechanisms': 'SCRAM-SHA-256',
     'listener.name.scram.scram-sha-256.sasl.jaas.config':
       'org.apache.kafka.common.security.scram.ScramLoginModule required;',
+    'listener.name.distant.sasl.enabled.mechanisms': 'SCRAM-SHA-256',
+    'listener.name.distant.scram-sha-256.sasl.jaas.config':
+      'org.apache.kafka.common.security.scram.ScramLoginModule required;',
     // It accepts JWTs without a signature, and ends a connection with its token.
     'listener.name.oauth.sasl.enabled.mechanisms': 'OAUTHBEARER',
     'listener.name.oauth.oauthbearer.sasl.jaas.config':
       'org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";',
-    'listener.name.oauth.oauthbearer.connections.max.reauth.ms': '3600000',
+    'listener.name.oauth.oauthbearer.connections.max.reauth.ms': String(365 * 24 * 3_600_000),
     'ssl.keystore.type': 'PEM',
     'ssl.keystore.key': inOneLine(certificate.key),
     'ssl.keystore.certificate.chain': inOneLine(certificate.cert),
@@ -101,7 +128,13 @@ export async function startSecuredBroker(otherCluster: string): Promise<SecuredB
   const stack = await startStack({ regions: ['us'], portBase: 0, latency: 'none', external, kafkaSettings });
   const admin = await connectAdmin(addresses.plain);
   return {
-    addresses: { ...addresses, scram },
+    addresses: { ...addresses, scram, distant },
+    distant: {
+      setRoundTrip(millis) {
+        for (const path of Object.values(paths)) path.setDelay({ oneWayMillis: millis / 2 });
+      },
+      connections: () => connections,
+    },
     admin,
     scramDoor,
     async setPassword(name, password) {
@@ -126,7 +159,7 @@ export async function startSecuredBroker(otherCluster: string): Promise<SecuredB
       await admin.createAcls({ acl });
     },
     async stop() {
-      await scramDoor.close();
+      await Promise.all([scramDoor.close(), link.close()]);
       await admin.disconnect();
       await stack.stop();
     },

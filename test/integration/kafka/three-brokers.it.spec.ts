@@ -9,7 +9,6 @@ import { publicTopicOf } from '@atoll/core/lifecycle/deployment-name.js';
 import { eventTopicOf, PartitionsUnavailable, type OutgoingRecord } from '@atoll/engine/ports/transport.js';
 import { startStack, type DevStack, type StackOptions } from '@atoll/devstack/stack.js';
 import { freePort } from '../../api/free-port.js';
-import { limits } from '@atoll/adapters/kafka/settings.js';
 import { Receiver, subscribeTo, Writer } from '../../contracts/transport-harness.js';
 import { driverNames, HarnessBroker, pairIn, untilPublished } from '../kafka-harness.js';
 import { until } from '../until.js';
@@ -62,7 +61,7 @@ it('both drivers publish, read and start while the first of three brokers hangs'
   const first = await startCluster();
   const running = await Promise.all(
     driverNames.map(async (driver) => {
-      const harness = first.open(driver, 4, limits.publishMillisMax);
+      const harness = first.open(driver);
       onTestFinished(() => harness.close());
       const { receiver, writer } = await pairIn(harness);
       const replicate = async (): Promise<void> => {
@@ -102,7 +101,7 @@ const withTooFewReplicas = {
 it('both drivers write each record once to the other partitions while a broker takes one partition with it', async () => {
   const first = await startCluster();
   const writers = driverNames.flatMap((driver) => {
-    const harness = first.open(driver, 4, limits.publishMillisMax);
+    const harness = first.open(driver);
     const { reader } = harness;
     const transport = new KafkaTransport({ ...harness.settings(reader), deployment: driver });
     onTestFinished(() => transport.close());
@@ -173,7 +172,7 @@ it('both drivers write each record once to the other partitions while a broker t
 
 it('both drivers read the other partitions while one has no leader, and all partitions when its broker returns', async () => {
   const first = await startCluster();
-  const harnesses = driverNames.map((driver) => first.open(driver, 4, limits.publishMillisMax));
+  const harnesses = driverNames.map((driver) => first.open(driver));
   for (const harness of harnesses) onTestFinished(() => harness.close());
   const replicaAssignment = withoutLeader.replicas.map((replicas, partition) => ({ partition, replicas }));
   const configEntries = [{ name: 'min.insync.replicas', value: '1' }];

@@ -2,7 +2,6 @@ import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.
 import { clusterOf, groupPrefixOf, type KafkaSettings } from '../settings.js';
 import type { TopicShape } from '../driver.js';
 import { messageOf } from '../error-message.js';
-import { respondingFirst } from '../greet.js';
 import {
   AdminClient,
   codeName,
@@ -112,7 +111,7 @@ async function asAdmin<T>(
   region: string,
   work: (admin: AdminClient) => Promise<T>,
 ): Promise<T> {
-  return AdminClient.use(settings.clientId, await respondingFirst(clusterOf(settings, region)), work);
+  return AdminClient.use(settings.clientId, clusterOf(settings, region), work);
 }
 
 /** Only the first request has to succeed. Managed services do not support all others, and what is unknown is no finding. */
@@ -131,11 +130,12 @@ async function inspect(
   ]);
   const metadata = await admin.metadata([...names], { withPermissions: true });
   const ownTopic = eventTopicShape(settings, settings.region).name;
-  const [topics, addresses, group] = await Promise.all([
-    checkTopics(admin, settings, shapes, metadata),
-    Promise.all(metadata.brokers.map((broker) => checkAddress(admin, broker, metadata, ownTopic))),
-    region === settings.region ? checkGroup(admin, settings) : [],
-  ]);
+  // One after the other: an unsupported request ends its connection, and would fail those that wait for it.
+  const addresses = await Promise.all(
+    metadata.brokers.map((one) => checkAddress(admin, one, metadata, ownTopic)),
+  );
+  const topics = await checkTopics(admin, settings, shapes, metadata);
+  const group = region === settings.region ? await checkGroup(admin, settings) : [];
   const publicTopics = publicShapes.flatMap((shape) => checkPublicTopic(shape, metadata, fewestPartitions));
   const misdirected = addresses.filter((finding) => finding !== undefined).slice(0, 1);
   const traffic = misdirected.length > 0 ? [] : await checkTraffic(admin, settings, region, metadata);

@@ -2,7 +2,7 @@ import type { Cluster, ClusterTls } from '../cluster.js';
 import { codesOf } from '../error-message.js';
 import { greet, type Outcome } from '../greet.js';
 import { AdminClient } from '../platformatic/admin-client.js';
-import { mechanisms } from '../platformatic/client-options.js';
+import { mechanisms } from '../platformatic/broker-connection.js';
 import type { Finding } from './finding.js';
 
 const restart = 'and restart the processes';

@@ -7,6 +7,7 @@ import type { Consumer, SASLOptions } from 'kafkajs';
 import { loginOptionsOf, type Cluster, type ClusterSasl } from '../cluster.js';
 import type { KafkaDriver } from '../driver.js';
 import { readExpanded } from '../compressed-batches.js';
+import { respondingFirst } from '../greet.js';
 import { platformaticDriver } from '../platformatic/platformatic-driver.js';
 import { readWithKafkajs } from './kafkajs-reader.js';
 import { groupPrefixOf, limits, type KafkaLog, type KafkaSettings } from '../settings.js';
@@ -24,7 +25,7 @@ const retry = { retries: 1, initialRetryTime: 50, maxRetryTime: 200 } as const;
 const reauthenticationMillis = 1_000;
 
 /** Driver for kafkajs 2.2. */
-export function kafkajsDriver(settings: KafkaSettings): KafkaDriver {
+export function kafkajsDriver(settings: KafkaSettings, cluster: Cluster): KafkaDriver {
   const client = (cluster: Cluster): kafkajs.Kafka => {
     const { tls, sasl } = loginOptionsOf(cluster, saslOf);
     return new Kafka({
@@ -42,13 +43,15 @@ export function kafkajsDriver(settings: KafkaSettings): KafkaDriver {
     });
   };
 
-  const platformatic = platformaticDriver(settings);
+  const platformatic = platformaticDriver(settings, cluster);
   return {
     ...platformatic,
-    read(cluster, options) {
+    async read(options) {
       // kafkajs cannot subscribe to such a topic.
-      if (options.hasFailedPartition === true) return platformatic.read(cluster, options);
-      const consumer: Consumer = client(cluster).consumer({
+      if (options.hasFailedPartition === true) return platformatic.read(options);
+      const consumer: Consumer = client(
+        await respondingFirst({ ...cluster, ...cluster.renewed?.() }),
+      ).consumer({
         // A new group for each reader: it shares no partitions and does not wait for the session of an earlier member.
         groupId: groupPrefixOf(settings) + randomUUID(),
         sessionTimeout: 60_000,

@@ -1,16 +1,13 @@
 import './patch-compression.js';
+import { setTimeout as sleep } from 'node:timers/promises';
 import {
-  Base,
   ConfigResourceTypes,
-  kGetApi,
-  kGetBootstrapConnection,
-  kGetConnection,
   ListOffsetTimestamps,
+  parseBroker,
   ProduceAcks,
   protocolErrorsCodesById,
   ResponseError,
-  type API,
-  type Connection,
+  type Broker as Address,
   type createTopicsV7,
   type describeConfigsV4,
   type fetchV17,
@@ -22,10 +19,11 @@ import {
 } from '@platformatic/kafka';
 import type { Cluster } from '../cluster.js';
 import { expand } from '../compressed-batches.js';
+import { ConnectionPool } from '../connection-pool.js';
 import type { FetchedRecord, TopicShape } from '../driver.js';
 import { limits } from '../settings.js';
 import { checkPartitions } from '../topics.js';
-import { andClose, clientOptions, ignoreLateErrors } from './client-options.js';
+import { BrokerConnection } from './broker-connection.js';
 import { recordsOf } from './fetched-records.js';
 
 export type ClusterMetadata = metadataV12.MetadataResponse;
@@ -56,6 +54,9 @@ interface Requests {
 /** The first version of Fetch that names a topic by its id. */
 const fetchByIdVersion = 13;
 
+/** Varies which broker responds first. One that has lost its cluster still responds, with outdated leaders. */
+const jitterMillis = 50;
+
 /** The name of an error code of Kafka's protocol; `NONE` for 0. */
 export function codeName(code: number): string {
   return protocolErrorsCodesById[code] ?? `error ${code}`;
@@ -68,20 +69,29 @@ export function codeName(code: number): string {
  * Methods throw if a broker does not respond. Their results say what a broker has rejected.
  */
 export class AdminClient {
-  private readonly client: Base;
+  /** By `host:port`. */
+  private readonly pools = new Map<string, ConnectionPool<BrokerConnection>>();
+  /** Gets the requests that any broker can answer. `metadata` chooses it. */
+  private responding: Address;
+  private isClosed = false;
 
-  constructor(clientId: string, cluster: Cluster) {
-    this.client = ignoreLateErrors(new Base({ ...clientOptions(clientId, cluster), retries: 0 }));
+  constructor(
+    private readonly clientId: string,
+    private readonly cluster: Cluster,
+    private readonly connectionsPerBrokerMax = 1,
+  ) {
+    this.responding = parseBroker(cluster.brokers[0] ?? '');
   }
 
-  /** Connects with the first request, and closes the connections after the work. */
+  /** Connects with the first request. Closes the connections after the work, without waiting for that. */
   static use<T>(clientId: string, cluster: Cluster, work: (admin: AdminClient) => Promise<T>): Promise<T> {
     const admin = new AdminClient(clientId, cluster);
-    return andClose(admin.client, () => work(admin));
+    return work(admin).finally(() => void admin.close());
   }
 
-  close(): Promise<void> {
-    return this.client.close();
+  async close(): Promise<void> {
+    this.isClosed = true;
+    await Promise.all([...this.pools.values()].map((pool) => pool.close()));
   }
 
   /** The result of each partition of one topic, when all its in-sync replicas have the records. */
@@ -100,12 +110,23 @@ export class AdminClient {
     return responses[0]?.partitionResponses ?? [];
   }
 
-  /** @param broker absent: the first configured address that accepts a connection */
-  metadata(
+  /** @param broker absent: the configured address that responds first, because a broker that hangs still accepts connections */
+  async metadata(
     topics: readonly string[],
     { withPermissions = false, broker }: { withPermissions?: boolean; broker?: Broker } = {},
   ): Promise<ClusterMetadata> {
-    return this.request('Metadata', broker, [...topics], false, withPermissions);
+    const ask = (address?: Address) => this.request('Metadata', address, [...topics], false, withPermissions);
+    if (broker || this.cluster.brokers.length < 2) return ask(broker);
+    let first: ClusterMetadata | undefined;
+    const asked = this.cluster.brokers.map(async (address) => {
+      await sleep(Math.random() * jitterMillis);
+      const response = first ?? (await ask(parseBroker(address)));
+      if (!first) this.responding = parseBroker(address);
+      return (first ??= response);
+    });
+    return Promise.any(asked).catch(({ errors }: AggregateError) => {
+      throw new AggregateError(errors, 'all brokers have failed');
+    });
   }
 
   /** An existing topic does not count as rejected. With `validateOnly`, nothing is created. */
@@ -115,7 +136,7 @@ export class AdminClient {
     { validateOnly = false } = {},
   ): Promise<readonly CreationRejection[]> {
     // The first versions of the request cannot validate.
-    if (validateOnly && (await this.api('CreateTopics')).version === 0) return [];
+    if (validateOnly && (await this.versionOf('CreateTopics')) === 0) return [];
     const topics = shapes.map(({ name, partitions, replicationFactor, config }) => ({
       name,
       numPartitions: partitions,
@@ -171,8 +192,8 @@ export class AdminClient {
   }
 
   /** How `fetch` and its response name a topic. */
-  async fetchIdOf(name: string, topicId: string): Promise<string> {
-    return (await this.api('Fetch')).version < fetchByIdVersion ? name : topicId;
+  async fetchIdOf(leader: Broker, name: string, topicId: string): Promise<string> {
+    return (await this.versionOf('Fetch', leader)) < fetchByIdVersion ? name : topicId;
   }
 
   /** @param waitMillis how long the broker waits for the first record */
@@ -207,7 +228,7 @@ export class AdminClient {
       currentLeaderEpoch: -1,
       lastFetchedEpoch: -1,
     };
-    const topics = [{ topicId: await this.fetchIdOf(name ?? '', topicId), partitions: [partition] }];
+    const topics = [{ topicId: await this.fetchIdOf(leader, name ?? '', topicId), partitions: [partition] }];
     const response = await this.fetch(leader, topics, 0, bytesMax);
     const found = response.responses[0]?.partitions[0];
     const fetched = found?.errorCode === 0 ? recordsOf(found.records ?? [], fetchOffset) : undefined;
@@ -241,34 +262,38 @@ export class AdminClient {
     return mechanisms.length > 0 || codeName(errorCode) === 'ILLEGAL_SASL_STATE' ? mechanisms : undefined;
   }
 
-  private async request<Name extends keyof Requests>(
+  private request<Name extends keyof Requests>(
     name: Name,
-    broker: Broker | undefined,
+    broker: Address | undefined,
     ...request: Requests[Name][0]
   ): Promise<Requests[Name][1]> {
-    const api = await this.api(name);
-    // `promisify` would create and change a function for each request.
-    const connection = await new Promise<Connection>((resolve, reject) => {
-      const done = (error: Error | null, open?: Connection): void =>
-        error ? reject(error) : resolve(open as Connection);
-      if (broker) this.client[kGetConnection](broker, done);
-      else this.client[kGetBootstrapConnection](done);
+    return this.withConnection(broker, async (pooled) => {
+      const api = await pooled.api<Requests[Name][0], Requests[Name][1]>(name);
+      const connection = await pooled.ready();
+      try {
+        return await api.async(connection, ...request);
+      } catch (error) {
+        if (error instanceof ResponseError) return error.response as Requests[Name][1];
+        throw error;
+      }
     });
-    try {
-      return await api.async(connection, ...request);
-    } catch (error) {
-      if (error instanceof ResponseError) return error.response as Requests[Name][1];
-      throw error;
-    }
   }
 
-  /** The latest version of a request that both sides know. */
-  private api<Name extends keyof Requests>(name: Name): Promise<API<Requests[Name][0], Requests[Name][1]>> {
-    return new Promise((resolve, reject) =>
-      this.client[kGetApi]<Requests[Name][0], Requests[Name][1]>(name, (error, api) =>
-        api ? resolve(api) : reject(error),
-      ),
-    );
+  private versionOf(name: keyof Requests, broker?: Address): Promise<number> {
+    return this.withConnection(broker, async (pooled) => (await pooled.api(name)).version);
+  }
+
+  private async withConnection<T>(
+    broker: Address | undefined,
+    work: (pooled: BrokerConnection) => Promise<T>,
+  ) {
+    if (this.isClosed) throw new Error('the client is closed');
+    const address = parseBroker(broker ?? this.responding);
+    const key = `${address.host}:${address.port}`;
+    const create = () => new BrokerConnection(this.clientId, this.cluster, address);
+    const pool = this.pools.get(key) ?? new ConnectionPool(create, this.connectionsPerBrokerMax);
+    this.pools.set(key, pool);
+    return pool.use(work);
   }
 }
 
@@ -278,28 +303,22 @@ function isRejectedSetting({ code }: CreationRejection): boolean {
 }
 
 /** See `KafkaDriver.createTopics`. */
-export function createTopics(
-  clientId: string,
-  cluster: Cluster,
-  shapes: readonly TopicShape[],
-): Promise<boolean> {
-  return AdminClient.use(clientId, cluster, async (admin) => {
-    const metadata = await admin.metadata(shapes.map(({ name }) => name));
-    const missing = shapes.filter((shape) => {
-      const found = metadata.topics.find(({ name }) => name === shape.name);
-      const code = found ? codeName(found.errorCode) : 'UNKNOWN_TOPIC_OR_PARTITION';
-      if (code === 'UNKNOWN_TOPIC_OR_PARTITION') return true;
-      if (code !== 'NONE') throw new Error(`topic ${shape.name} is not available: ${code}`);
-      checkPartitions(shape, found?.partitions.length ?? 0);
-      return false;
-    });
-    if (missing.length === 0) return false;
-    const rejections = await admin.createTopics(missing, metadata);
-    const plain = missing.map((shape) => ({ ...shape, config: {} }));
-    const [rejection] = rejections.some(isRejectedSetting)
-      ? await admin.createTopics(plain, metadata)
-      : rejections;
-    if (rejection) throw new Error(`topic ${rejection.topic} cannot be created: ${rejection.message}`);
-    return true;
+export async function createTopics(admin: AdminClient, shapes: readonly TopicShape[]): Promise<boolean> {
+  const metadata = await admin.metadata(shapes.map(({ name }) => name));
+  const missing = shapes.filter((shape) => {
+    const found = metadata.topics.find(({ name }) => name === shape.name);
+    const code = found ? codeName(found.errorCode) : 'UNKNOWN_TOPIC_OR_PARTITION';
+    if (code === 'UNKNOWN_TOPIC_OR_PARTITION') return true;
+    if (code !== 'NONE') throw new Error(`topic ${shape.name} is not available: ${code}`);
+    checkPartitions(shape, found?.partitions.length ?? 0);
+    return false;
   });
+  if (missing.length === 0) return false;
+  const rejections = await admin.createTopics(missing, metadata);
+  const plain = missing.map((shape) => ({ ...shape, config: {} }));
+  const [rejection] = rejections.some(isRejectedSetting)
+    ? await admin.createTopics(plain, metadata)
+    : rejections;
+  if (rejection) throw new Error(`topic ${rejection.topic} cannot be created: ${rejection.message}`);
+  return true;
 }

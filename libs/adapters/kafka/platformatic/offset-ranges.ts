@@ -1,7 +1,6 @@
 import { ListOffsetTimestamps, ProtocolError } from '@platformatic/kafka';
-import type { Cluster } from '../cluster.js';
 import type { OffsetRange, OffsetRanges } from '../driver.js';
-import { AdminClient, type Broker } from './admin-client.js';
+import type { AdminClient, Broker } from './admin-client.js';
 
 export interface LedPartition {
   readonly topic: string;
@@ -29,20 +28,14 @@ export async function partitionsOf(
 }
 
 /** See `KafkaDriver.offsetRanges`. */
-export function offsetRanges(
-  clientId: string,
-  cluster: Cluster,
-  topics: readonly string[],
-): Promise<OffsetRanges> {
-  return AdminClient.use(clientId, cluster, async (client) => {
-    const byLeader = Map.groupBy(await partitionsOf(client, topics), ({ leader }) => leader);
-    const asked = [...byLeader].flatMap(([leader, partitions]) => rangesAt(client, leader, partitions));
-    const results = await Promise.allSettled(asked);
-    return {
-      ranges: results.flatMap((result) => (result.status === 'fulfilled' ? result.value : [])),
-      failures: results.flatMap((result) => (result.status === 'rejected' ? (result.reason as Error) : [])),
-    };
-  });
+export async function offsetRanges(client: AdminClient, topics: readonly string[]): Promise<OffsetRanges> {
+  const byLeader = Map.groupBy(await partitionsOf(client, topics), ({ leader }) => leader);
+  const asked = [...byLeader].flatMap(([leader, partitions]) => rangesAt(client, leader, partitions));
+  const results = await Promise.allSettled(asked);
+  return {
+    ranges: results.flatMap((result) => (result.status === 'fulfilled' ? result.value : [])),
+    failures: results.flatMap((result) => (result.status === 'rejected' ? (result.reason as Error) : [])),
+  };
 }
 
 /** One result for each partition. */

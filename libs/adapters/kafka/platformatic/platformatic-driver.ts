@@ -1,20 +1,23 @@
 import './patch-compression.js';
 import { readExpanded } from '../compressed-batches.js';
+import type { Cluster } from '../cluster.js';
 import type { KafkaDriver } from '../driver.js';
-import { createTopics } from './admin-client.js';
-import { LeaderSender, partitionCount } from './leader-sender.js';
-import { offsetRanges } from './offset-ranges.js';
+import { AdminClient, createTopics } from './admin-client.js';
+import { LeaderSender } from './leader-sender.js';
+import { offsetRanges, partitionsOf } from './offset-ranges.js';
 import { readWithPlatformatic } from './platformatic-reader.js';
 import type { KafkaSettings } from '../settings.js';
 
 /** Driver for @platformatic/kafka 2. It reads without a consumer group. */
-export function platformaticDriver({ clientId }: KafkaSettings): KafkaDriver {
+export function platformaticDriver({ clientId }: KafkaSettings, cluster: Cluster): KafkaDriver {
+  const client = new AdminClient(clientId, cluster, Infinity);
   return {
-    createTopics: (cluster, shapes) => createTopics(clientId, cluster, shapes),
-    offsetRanges: (cluster, topics) => offsetRanges(clientId, cluster, topics),
-    partitionCount: (cluster, topic) => partitionCount(clientId, cluster, topic),
-    sender: (cluster, topic) => new LeaderSender(clientId, cluster, topic),
-    read: (cluster, options) =>
+    createTopics: (shapes) => createTopics(client, shapes),
+    offsetRanges: (topics) => offsetRanges(client, topics),
+    partitionCount: async (topic) => (await partitionsOf(client, [topic])).length,
+    sender: (topic) => new LeaderSender(client, topic),
+    close: () => client.close(),
+    read: (options) =>
       readExpanded(options, (expanding) => readWithPlatformatic(clientId, cluster, expanding)),
   };
 }

@@ -67,7 +67,7 @@ async function partitionsToRead(client: AdminClient, options: ReaderOptions): Pr
   for (const { topic, topicId, partition, leader } of await partitionsOf(client, options.topics)) {
     if (options.nextOffset(topic, partition) === undefined) continue;
     if (!leader) throw new Error(`partition ${partition} of ${topic} has no leader`);
-    partitions.push({ topic, topicId: await client.fetchIdOf(topic, topicId), partition, leader });
+    partitions.push({ topic, topicId: await client.fetchIdOf(leader, topic, topicId), partition, leader });
   }
   return partitions.sort((a, b) => a.partition - b.partition);
 }
