@@ -13,6 +13,7 @@ import { slowestBytesPerMillis } from '@atoll/api/limits.js';
 import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import { notSent } from './api-call.js';
 import { NoResponse, RequestRejected } from './errors.js';
+import { distantHealthMillisMax, HealthTimeout } from './health-timeout.js';
 import { sendWithToken, type TokenSource } from './token-source.js';
 import { withoutHttpSpan } from './tracing.js';
 
@@ -30,8 +31,8 @@ export interface HttpCall {
   /** Called for each part of a response that arrives in several. */
   readonly onProgress?: () => void;
   readonly signal?: AbortSignal | undefined;
-  /** The call needs no token, so it does not wait for one. */
-  readonly isPublic?: boolean;
+  /** A health request does not wait for a token, and gets more than `timeoutMillis` if the address is distant. */
+  readonly isHealthRequest?: boolean;
 }
 
 export interface HttpResponse {
@@ -106,6 +107,7 @@ export function connectHttp(
   const send = (options: RequestOptions) =>
     withoutHttpSpan(() => (secure ? httpsRequest : httpRequest)(options));
   const inProgress = new Set<ClientRequest>();
+  const healthTimeout = new HealthTimeout();
 
   const openWith = async (
     token: string | undefined,
@@ -125,6 +127,9 @@ export function connectHttp(
     };
     checkHeaders(headers);
     let { timeoutMillis, silenceMillis } = call;
+    const { isHealthRequest = false } = call;
+    if (isHealthRequest) timeoutMillis = healthTimeout.atLeast(timeoutMillis);
+    const beganMillis = performance.now();
     return new Promise((resolve, reject) => {
       const outgoing = send({
         agent: useAgent ? agent : false,
@@ -151,7 +156,14 @@ export function connectHttp(
           call.signal?.aborted === true ? (call.signal.reason as Error).message : describeFailure(error);
         reject(new NoResponse(`${name}: ${message}`, wasSent, { cause: error }));
       };
-      const late = () => outgoing.destroy(new Error(`no response within ${timeoutMillis} ms`));
+      const late = (): void => {
+        const error = new Error(`no response within ${timeoutMillis} ms`);
+        if (!isHealthRequest || healthTimeout.isDistanceKnown) return void outgoing.destroy(error);
+        // The caller does not wait, but the request continues: its response shows the distance.
+        fail(error);
+        outgoing.once('response', (response) => response.destroy());
+        timer = setTimeout(() => outgoing.destroy(error), distantHealthMillisMax);
+      };
       let timer = setTimeout(late, timeoutMillis);
       // The kernel and proxies take megabytes at once, so the progress of an upload is not visible. A process that is reading gets
       // the time that the slowest link needs. One that hangs sends no `100 Continue`. The body does not wait for that.
@@ -167,14 +179,22 @@ export function connectHttp(
         // Behind a load balancer, idle connections may lead to the same process.
         for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy();
       });
-      if (useAgent) inProgress.add(outgoing);
+      if (useAgent || isHealthRequest) inProgress.add(outgoing);
       outgoing.once('close', () => {
         clearTimeout(timer);
         inProgress.delete(outgoing);
       });
-      if (target) outgoing.once('socket', (socket) => watchSocket(socket, target));
+      // `reusedSocket` is false for a request that has waited for a free connection.
+      let wasConnected = false;
+      outgoing.once('socket', (socket) => {
+        wasConnected = !socket.connecting;
+        if (target) watchSocket(socket, target);
+      });
       outgoing.once('response', (response) => {
         clearTimeout(timer);
+        // A load balancer that responds by itself may be nearer than the region.
+        if ('atoll-region' in response.headers)
+          healthTimeout.noteResponse(performance.now() - beganMillis, wasConnected);
         const rejection = expected && checkSender(response, expected, name);
         if (rejection === undefined) return resolve(response);
         reject(rejection);
@@ -186,7 +206,7 @@ export function connectHttp(
 
   const open = (call: HttpCall, useAgent = true): Promise<IncomingMessage> => {
     if (typeof tokenSource !== 'function') return openWith(tokenSource, call, useAgent);
-    if (call.isPublic === true) return openWith(undefined, call, useAgent);
+    if (call.isHealthRequest === true) return openWith(undefined, call, useAgent);
     return sendWithToken(tokenSource, (token) => openWith(token, call, useAgent));
   };
 

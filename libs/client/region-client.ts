@@ -24,7 +24,8 @@ export interface RegionClient extends RegionCalls {
   changes(query?: FeedQuery, options?: Pick<CallOptions, 'signal'>): Promise<Feed>;
   text(path: string): Promise<string>;
   /**
-   * Whether the region serves requests; `undefined` if no process responds in time. Uses a connection of its own.
+   * Whether the region serves requests; `undefined` if no process responds in time. Uses a connection of its own, for which
+   * a distant region gets more time.
    *
    * @throws RequestRejected `wrong_region`
    */
@@ -132,7 +133,12 @@ export function createRegionClient({
     changes: (query = {}, { signal } = {}) => openFeed(connection, query, { signal }),
     text: async (path) => (await call({ method: 'GET', path, headers: {} })).text,
     async isReady(withinMillis = timeoutMillis) {
-      const health = { method: 'GET', path: '/readyz', timeoutMillis: withinMillis, isPublic: true } as const;
+      const health = {
+        method: 'GET',
+        path: '/readyz',
+        timeoutMillis: withinMillis,
+        isHealthRequest: true,
+      } as const;
       try {
         const response = await connection.open(health);
         if (response.statusCode === misdirectedStatus) throw await errorOfStream(response, name);

@@ -13,7 +13,7 @@ beforeEach(async () => {
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   client = createRegionClient({ region: 'eu', url });
-  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
 });
 afterEach(async () => {
   vi.useRealTimers();
@@ -86,4 +86,42 @@ it('gives a large request no further time if the process does not begin to read 
   vi.advanceTimersByTime(15_000);
   server.closeAllConnections();
   expect(await outcome).toContain('no response within 15000 ms');
+});
+
+/** The result of a health request with a limit of 300 ms, whose response takes this time. */
+async function isReadyAfter(millis: number): Promise<boolean | undefined> {
+  const isReady = client.isReady(300);
+  const response = await nextResponse();
+  const closed = once(
+    response.req.socket.on('error', () => undefined),
+    'close',
+  ).catch(() => undefined);
+  vi.advanceTimersByTime(millis);
+  response.writeHead(200, { 'atoll-region': 'eu' }).flushHeaders();
+  await closed;
+  return isReady;
+}
+
+it('learns from a late health response how long a connection to a distant region takes', async () => {
+  expect(await isReadyAfter(3 * 350)).toBeUndefined();
+  expect(await isReadyAfter(3 * 350)).toBe(true);
+  expect(await isReadyAfter(1_600)).toBeUndefined();
+});
+
+it('gives a health request no further time if the region has once responded fast', async () => {
+  expect(await isReadyAfter(5)).toBe(true);
+  expect(await isReadyAfter(299)).toBe(true);
+  expect(await isReadyAfter(300)).toBeUndefined();
+});
+
+it('leaves a health request time to connect after calls over an open connection', async () => {
+  for (const millis of [3 * 220, 220]) {
+    const outcome = client.text('/metrics');
+    const response = await nextResponse();
+    vi.advanceTimersByTime(millis);
+    response.writeHead(200, { 'atoll-region': 'eu' }).end();
+    await outcome;
+    await nextTurn();
+  }
+  expect(await isReadyAfter(3 * 220)).toBe(true);
 });
