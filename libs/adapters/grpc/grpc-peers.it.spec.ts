@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { createServer } from 'node:net';
+import { connect, createServer, type Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import {
@@ -323,6 +323,20 @@ describe('peers over gRPC', () => {
     await once(hanging, 'connection');
     hanging.close();
     await harness.join('us', 0, handlers);
+    expect(await response).toEqual(Uint8Array.of(7));
+  });
+
+  it('keeps a slow handshake while it tries a second connection', async (context) => {
+    await harness.join('us', 0, handlers);
+    const address = harness.address('us', 1);
+    const link = await hangAt(context, address);
+    const { peers } = await harness.joinAs('eu', 0, handlers, { endpoints: new Map([['us', [address]]]) });
+    const response = peers.request('us', Uint8Array.of(7), 60_000);
+    const [first] = (await once(link, 'connection')) as [Socket];
+    await once(link, 'connection');
+    const toServer = connect(Number(harness.address('us', 0).split(':')[1]), '127.0.0.1');
+    context.onTestFinished(() => void toServer.destroy());
+    first.pipe(toServer.on('error', () => undefined)).pipe(first);
     expect(await response).toEqual(Uint8Array.of(7));
   });
 

@@ -86,10 +86,12 @@ export class PeerEndpoint {
   statedProtocol: ProtocolRange | undefined;
   private readonly options: EndpointOptions;
   private client: Client;
-  /** Started by a call that finds no connection. The client is replaced if it has none at the end of this time. */
+  /** A further attempt to connect, while `client` has no connection. It has no calls. */
+  private spare: Client | undefined;
+  /** Started by a call that finds no connection. A spare client is opened if there is none at the end of this time. */
   private handshakeTimer: NodeJS.Timeout | undefined;
-  /** Clients that were replaced since the last connection. */
-  private stuckClients = 0;
+  /** Spare clients since the last connection. */
+  private spareCount = 0;
   /** Calls share one request for it. */
   private challenge: Promise<string> | undefined;
 
@@ -129,7 +131,7 @@ export class PeerEndpoint {
   }
 
   close(): void {
-    clearTimeout(this.handshakeTimer);
+    this.stopSpares();
     this.client.close();
   }
 
@@ -213,30 +215,54 @@ export class PeerEndpoint {
 
   /**
    * grpc-js waits for a handshake without a limit, and sends no pings before it. A load balancer may have passed the connection to a
-   * process that has just exited, and the next connection reaches another process. The limit doubles, because the link may be slow.
+   * process that has just exited, and the next connection reaches another process. But the link may also be slow. So the first
+   * handshake continues beside the next one, and the limit doubles.
    */
   private limitHandshake(): void {
-    if (this.connectivity() === connectivityState.READY) {
-      clearTimeout(this.handshakeTimer);
-      this.handshakeTimer = undefined;
-      this.stuckClients = 0;
-      return;
-    }
+    if (this.connectivity() === connectivityState.READY) return this.stopSpares();
     const { use, isPatient = use === 'process' } = this.options;
     const firstMillis = isPatient ? handshakeMillisMax : firstHandshakeMillisMax;
     this.handshakeTimer ??= setTimeout(
-      () => this.replaceStuckClient(),
-      Math.min(firstMillis * 2 ** this.stuckClients, handshakeMillisMax),
+      () => this.openSpare(),
+      Math.min(firstMillis * 2 ** this.spareCount, handshakeMillisMax),
     ).unref();
   }
 
-  private replaceStuckClient(): void {
-    this.handshakeTimer = undefined;
+  private openSpare(): void {
     const state = this.connectivity();
-    if (state !== connectivityState.CONNECTING && state !== connectivityState.TRANSIENT_FAILURE) return;
-    this.stuckClients += 1;
-    this.client.close();
-    this.client = createClient(this.options);
+    if (state !== connectivityState.CONNECTING && state !== connectivityState.TRANSIENT_FAILURE)
+      return this.stopSpares();
+    this.handshakeTimer = undefined;
+    this.spareCount += 1;
+    this.spare?.close();
+    this.spare = createClient(this.options);
+    this.watchSpare(this.spare);
+    this.limitHandshake();
+  }
+
+  /** The spare takes over if its handshake ends first. That includes a refusal, with which calls fail at once. */
+  private watchSpare(spare: Client): void {
+    const channel = spare.getChannel();
+    const state = channel.getConnectivityState(false);
+    if (spare !== this.spare) return;
+    if (state === connectivityState.IDLE || state === connectivityState.CONNECTING) {
+      // Not inside the callback of the channel, because the next step may close it.
+      channel.watchConnectivityState(state, Infinity, () => process.nextTick(() => this.watchSpare(spare)));
+      channel.getConnectivityState(true);
+    } else if (this.connectivity() === connectivityState.READY) this.stopSpares();
+    else {
+      this.client.close();
+      this.client = spare;
+      this.spare = undefined;
+    }
+  }
+
+  private stopSpares(): void {
+    clearTimeout(this.handshakeTimer);
+    this.handshakeTimer = undefined;
+    this.spareCount = 0;
+    this.spare?.close();
+    this.spare = undefined;
   }
 
   private connectivity(): connectivityState {
