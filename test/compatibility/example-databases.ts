@@ -61,7 +61,7 @@ export async function dumpExampleDatabases() {
   });
 
   // The effect of `atoll region join eu`.
-  const log = await openPostgresEventLog({ region, shards, url: urls.eu });
+  const log = await openPostgresEventLog({ region, shards, url: urls.eu, trustStorage: true });
   await log.database.replaceActor([actor]).finally(() => log.close());
 
   const later = { us: earlier, eu: schema };

@@ -33,7 +33,7 @@ export async function withRegions<T>(
   const servers = await MemoryApiServers.onPostgres(
     schemas,
     async (options) => {
-      const log = await openPostgresEventLog({ ...options, url: urls[options.region]! });
+      const log = await openPostgresEventLog({ ...options, url: urls[options.region]!, trustStorage: true });
       logs.push(log);
       await log.createTypeViews([...options.types!.values()]);
       return log;

@@ -28,7 +28,8 @@ beforeAll(async () => {
   database = await ScratchDatabase.create();
   servers = await MemoryApiServers.onPostgres(
     { us: schema },
-    async (options) => (log = await openPostgresEventLog({ ...options, url: database.url })),
+    async (options) =>
+      (log = await openPostgresEventLog({ ...options, url: database.url, trustStorage: true })),
   );
   atoll = connectAtoll({ regions: { us: (await servers.listen('us')).base }, nearest: 'us' });
   // The first write also reads the state of the entity.

@@ -1,6 +1,6 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cp, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { appendFile, cp, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { get } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -73,6 +73,8 @@ class Deployment {
       const database = await OwnDatabase.create(stack, region);
       this.cleanups.push(() => database.drop());
       await writeFile(join(this.dir, region, 'secrets', 'postgres-url'), database.url);
+      // The servers of the tests have no fsync.
+      await appendFile(join(this.dir, region, 'settings.yaml'), 'trustStorage: true\n');
       await cp(schema, join(this.dir, region, 'atoll.config.js'));
       this.ports.set(region, { http: await freePort(), grpc: await freePort() });
     }

@@ -46,6 +46,7 @@ beforeAll(async () => {
       region,
       shards: 2,
       postgresUrl: database.url,
+      trustStorage: true,
       kafka: { us: brokersOf('us'), eu: brokersOf('eu') },
       peers: region === 'us' ? { eu: grpc.eu } : { us: grpc.us },
       http: '127.0.0.1:0',

@@ -51,6 +51,7 @@ const it = test.extend<{ readonly grpcAddress: string; readonly start: Start }>(
       NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE,
       ATOLL_REGION: 'us',
       ATOLL_POSTGRES_URL: database.url,
+      ATOLL_TRUST_STORAGE: 'true',
       ATOLL_KAFKA: `us=${stack.regions[0]?.kafkaBrokers.join(',')}`,
       ATOLL_HTTP: '127.0.0.1:0',
       ATOLL_GRPC: grpcAddress,

@@ -28,6 +28,7 @@ beforeAll(async () => {
   settings = await readSettings({
     ATOLL_REGION: 'us',
     ATOLL_POSTGRES_URL: database.url,
+    ATOLL_TRUST_STORAGE: 'true',
     ATOLL_KAFKA: `us=${stack.regions[0]?.kafkaBrokers.join(',')}`,
     ATOLL_HTTP: `127.0.0.1:${await freePort()}`,
     ATOLL_GRPC: `127.0.0.1:${await freePort()}`,

@@ -58,7 +58,11 @@ beforeAll(async () => {
   const stack = sharedStack();
   for (const region of names) databases[region] = await OwnDatabase.create(stack, stack.regions[0]!.region);
   servers = await MemoryApiServers.onPostgres({ us: schema, eu: schema, ap: schema }, async (options) => {
-    const log = await openPostgresEventLog({ ...options, url: databases[options.region as Region].url });
+    const log = await openPostgresEventLog({
+      ...options,
+      url: databases[options.region as Region].url,
+      trustStorage: true,
+    });
     logs.push(log);
     return log;
   });

@@ -40,7 +40,7 @@ export async function checkDeployment(
   );
   if (settings instanceof SettingsError)
     return [{ name: 'settings', result: 'failed', found: settings.message }];
-  const { deployment, region, shards, standby, cloneOf, postgresUrl: url } = settings;
+  const { deployment, region, shards, standby, trustStorage, cloneOf, postgresUrl: url } = settings;
   const [schema, types] = await checkSchema(settings);
   const [database, kafka, peers, certificates, issuers] = await Promise.all([
     inspectDatabase({
@@ -49,6 +49,7 @@ export async function checkDeployment(
       region,
       shards,
       standby,
+      trustStorage,
       cloneOf,
       types,
       applicationName: 'atoll doctor',

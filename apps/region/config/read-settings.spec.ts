@@ -55,6 +55,7 @@ describe('the settings of a region process', () => {
       http: { host: '127.0.0.1', port: 7410 },
       advertise: '127.0.0.1:7420',
       shards: 16,
+      trustStorage: false,
       tokens: [],
       kafkaDriver: 'platformatic',
       publishIntervalMillis: 20,
@@ -68,6 +69,16 @@ describe('the settings of a region process', () => {
         ['eu', [Buffer.alloc(32, 7)]],
       ]),
     );
+  });
+
+  it('accept what a managed Postgres needs', async () => {
+    const postgresUrl = `postgres://10.0.0.3/atoll?sslmode=verify-ca&sslrootcert=${await fileWith('a CA')}`;
+    const settings = await readSettings({
+      ...valid,
+      ATOLL_POSTGRES_URL: postgresUrl,
+      ATOLL_TRUST_STORAGE: 'true',
+    });
+    expect(settings).toMatchObject({ postgresUrl, trustStorage: true });
   });
 
   it('come from YAML, and the environment overrides it', async () => {
@@ -276,6 +287,9 @@ tokens: [{ token: ${token}, role: admin, name: ops }]
     ['ATOLL_TOKENS', `[{ token: ${token}, role: peer, name: a }]`, /ATOLL_TOKENS: 0\.role /],
     ['ATOLL_PEER_KEYS', `us=${key},${key},${key};eu=${key}`, /ATOLL_PEER_KEYS: us must be one key, or two/],
     ['ATOLL_POSTGRES_URL', 'postgres://db/atoll?sslmode=require', /takes sslmode=verify-full/],
+    ['ATOLL_POSTGRES_URL', 'postgres://db/atoll?sslmode=verify-full&sslmode=no-verify', /takes sslmode=/],
+    ['ATOLL_POSTGRES_URL', 'postgres://db/atoll?sslmode=verify-ca', /verify-ca with sslrootcert=FILE/],
+    ['ATOLL_TRUST_STORAGE', 'perhaps', /ATOLL_TRUST_STORAGE: .*true/],
     [
       'ATOLL_POSTGRES_URL',
       'postgres://db/atoll?sslrootcert=/nowhere/ca',

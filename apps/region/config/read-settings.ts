@@ -1,5 +1,5 @@
-import { isIPv4 } from 'node:net';
 import type { z } from 'zod';
+import { isLoopback } from '@atoll/adapters/system/is-loopback.js';
 import { isKeyPair } from '@atoll/adapters/system/record-auth.js';
 import { isUrl, parseKeySet, whyNeverMatched, type Issuer, type Issuers } from './access-settings.js';
 import { checkPostgresFiles, readSecurity, readText, securityConflicts } from './cluster-security.js';
@@ -228,12 +228,6 @@ function conflictsBetween(settings: Omit<Settings, 'kafkaSecurity'>): string[] {
 
 function sameNames(a: readonly string[], b: readonly string[]): boolean {
   return [...a].sort().join() === [...b].sort().join();
-}
-
-/** True if only programs on this machine can reach the address. Host names other than localhost count as reachable. */
-function isLoopback(host: string): boolean {
-  if (host === 'localhost' || host === '::1') return true;
-  return isIPv4(host) && host.startsWith('127.');
 }
 
 /** True if the address stands for all addresses of the machine. */

@@ -153,16 +153,23 @@ const saslLogin = z.discriminatedUnion('mechanism', [
 ]);
 export type SaslLogin = z.output<typeof saslLogin>;
 
-/** The other modes do not verify the server, and their meaning differs between Postgres clients. */
-const sslModes = ['disable', 'verify-full'];
+/**
+ * The other modes do not verify the server, and their meaning differs between Postgres clients. `verify-ca` ignores the host name, so
+ * with the public CAs it would accept any server.
+ */
+function hasValidSslMode({ searchParams }: URL): boolean {
+  const modes = ['disable', 'verify-full', ...(searchParams.get('sslrootcert') ? ['verify-ca'] : [])];
+  return searchParams.getAll('sslmode').every((mode) => modes.includes(mode));
+}
+
 const postgresUrl = z
   .string()
   .regex(/^postgres(ql)?:\/\/\S+$/, 'must be a postgres:// URL')
   .refine((text) => URL.canParse(text), 'must be a postgres:// URL')
-  .refine((text) => {
-    const mode = URL.canParse(text) ? new URL(text).searchParams.get('sslmode') : null;
-    return mode === null || sslModes.includes(mode);
-  }, 'takes sslmode=verify-full (with sslrootcert=FILE where the operating system does not know the CA) or disable');
+  .refine(
+    (text) => !URL.canParse(text) || hasValidSslMode(new URL(text)),
+    'takes sslmode=verify-full (with sslrootcert=FILE where the operating system does not know the CA), verify-ca with sslrootcert=FILE, or disable',
+  );
 
 interface SettingDefinition {
   readonly env: string;
@@ -212,7 +219,14 @@ export const settingDefinitions = {
     schema: postgresUrl,
     secret: true,
     description:
-      'Database of the region. For TLS add `?sslmode=verify-full`, for your own CA `&sslrootcert=FILE`, and for a client certificate `&sslcert=FILE&sslkey=FILE`',
+      'Database of the region. For TLS add `?sslmode=verify-full`, for your own CA `&sslrootcert=FILE`, and for a client certificate `&sslcert=FILE&sslkey=FILE`. With your own CA, `sslmode=verify-ca` [skips the check of the host name](../operating/postgres.md#managed-services)',
+  },
+  trustStorage: {
+    env: 'ATOLL_TRUST_STORAGE',
+    example: 'true',
+    schema: z.stringbool().default(false),
+    description:
+      'Accepts a Postgres that runs without `fsync` or `full_page_writes`. Set it only if the storage keeps each commit in another way. Otherwise a power failure loses acknowledged writes',
   },
   standby: {
     env: 'ATOLL_STANDBY',

@@ -60,7 +60,7 @@ export class PostgresModule implements OnModuleInit, OnApplicationShutdown {
 
 /** Leaves no connection open if it fails. @throws DatabaseRejected; LogUnavailable after `databaseMillisMax` */
 async function openLog(
-  { deployment, region, shards, standby, cloneOf }: Settings,
+  { deployment, region, shards, standby, trustStorage, cloneOf }: Settings,
   latest: LatestSettings,
   types: EntityTypes,
   processId: string,
@@ -76,6 +76,7 @@ async function openLog(
         region,
         shards,
         standby,
+        trustStorage,
         cloneOf,
         types,
         applicationName: `atoll ${processId}`,

@@ -25,14 +25,15 @@ let database: ScratchDatabase;
 const logs: PostgresEventLog[] = [];
 
 async function open(types?: EntityTypes): Promise<PostgresEventLog> {
-  const settings = { url: database.url, region: 'eu', shards: 4 };
+  const settings = { url: database.url, region: 'eu', shards: 4, trustStorage: true };
   const log = await openPostgresEventLog(types ? { ...settings, types } : settings);
   logs.push(log);
   return log;
 }
 
 async function problemsOfDoctor(types: EntityTypes) {
-  return (await inspectDatabase({ url: database.url, region: 'eu', shards: 4, types })).problems;
+  return (await inspectDatabase({ url: database.url, region: 'eu', shards: 4, types, trustStorage: true }))
+    .problems;
 }
 
 const fields = { note: lastWriterWins(z.string()), tags: addWinsSet() };

@@ -9,6 +9,7 @@ import {
   type CatalogEntry,
 } from '@atoll/core/entity/catalog.js';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
+import { connectionStringOf } from './connections.js';
 import { DatabaseRejected } from './failures.js';
 
 const checkMillisMax = 10_000;
@@ -32,7 +33,7 @@ export async function declareTypes(client: ClientBase, types: EntityTypes): Prom
 /** The incompatible changes for which `declareTypes` would reject these types. Changes nothing, so the region can run meanwhile. */
 export async function checkTypes(url: string, types: EntityTypes): Promise<readonly string[]> {
   const client = new pg.Client({
-    connectionString: url,
+    connectionString: connectionStringOf(url),
     connectionTimeoutMillis: checkMillisMax,
     query_timeout: checkMillisMax,
   });

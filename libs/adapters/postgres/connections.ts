@@ -61,7 +61,7 @@ export class Connections {
       // `pg` ignores a function for the password if it has a URL.
       Client: class extends pg.Client {
         constructor(config?: pg.ClientConfig) {
-          super({ ...config, connectionString: urlOf(options) });
+          super({ ...config, connectionString: connectionStringOf(urlOf(options)) });
         }
       },
       application_name: options.applicationName,
@@ -200,4 +200,9 @@ export class Connections {
 
 function urlOf({ url }: ConnectionOptions): string {
   return typeof url === 'string' ? url : url();
+}
+
+/** `pg` treats `verify-ca` as `verify-full`, unless the URL asks for the meaning that it has in libpq. */
+export function connectionStringOf(url: string): string {
+  return url.replace(/[?&]sslmode=verify-ca\b/, '$&&uselibpqcompat=true');
 }

@@ -49,6 +49,7 @@ const logs: PostgresEventLog[] = [];
 
 async function open(changes: Partial<PostgresEventLogOptions> = {}): Promise<PostgresEventLog> {
   const log = await openPostgresEventLog({
+    trustStorage: true,
     url: database.url,
     region: 'eu',
     shards: 4,

@@ -261,7 +261,7 @@ test('Postgres and the in-memory event log return the same results', async () =>
     },
   );
   const property = fc.asyncProperty(steps, async (given) => {
-    const real = await openPostgresEventLog({ url, region: 'eu', shards });
+    const real = await openPostgresEventLog({ url, region: 'eu', shards, trustStorage: true });
     const { actor } = real.identity;
     const memory = new MemoryEventLog(
       new MemoryDatabase({ region: 'eu', actor, shards, nowMillis: () => performance.now() }),

@@ -52,6 +52,7 @@ const logs: PostgresEventLog[] = [];
 
 async function open(changes: Partial<PostgresEventLogOptions> = {}): Promise<PostgresEventLog> {
   const log = await openPostgresEventLog({
+    trustStorage: true,
     url: stack.region('eu').postgresUrl,
     region: 'eu',
     shards: 4,

@@ -15,7 +15,7 @@ eventLogContract('on Postgres', async (shards) => {
   const logs: PostgresEventLog[] = [];
   return {
     async open() {
-      const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards });
+      const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards, trustStorage: true });
       logs.push(log);
       return log;
     },

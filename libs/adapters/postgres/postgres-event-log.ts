@@ -69,6 +69,8 @@ export interface PostgresEventLogOptions extends Pick<ConnectionOptions, 'url'> 
   readonly acquireMillisMax?: number;
   /** Default: `none`, with which a promoted standby is rejected. */
   readonly standby?: Standby;
+  /** Accepts a server without `fsync` or `full_page_writes`. */
+  readonly trustStorage?: boolean;
   /** The database may be a clone of the database of this region: `us`, or `production/us` in another deployment. It then becomes the database of `region`. */
   readonly cloneOf?: string | undefined;
   /** Called when a new connection leads to another database than the first one. The connection is rejected. */
@@ -106,6 +108,7 @@ export const defaults = {
   responseGraceMillis: 5_000,
   acquireMillisMax: 3_000,
   standby: 'none' as Standby,
+  trustStorage: false,
   onOtherDatabase: () => {},
 };
 
@@ -222,9 +225,9 @@ function inOwnConnection<T>(own: Connections, action: (client: ClientBase) => Pr
 }
 
 export function needsOf(settings: typeof defaults): DatabaseNeeds {
-  const { standby, commitConnections, briefConnections, readConnections } = settings;
+  const { standby, trustStorage, commitConnections, briefConnections, readConnections } = settings;
   // One more for the start, and later for `RegionDatabase`.
-  return { standby, connections: commitConnections + briefConnections + readConnections + 1 };
+  return { standby, trustStorage, connections: commitConnections + briefConnections + readConnections + 1 };
 }
 
 /** @throws DatabaseRejected; LogUnavailable if all errors may pass */

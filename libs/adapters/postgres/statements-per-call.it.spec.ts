@@ -20,7 +20,7 @@ let log: PostgresEventLog;
 
 beforeAll(async () => {
   database = await ScratchDatabase.create();
-  log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 16 });
+  log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 16, trustStorage: true });
 });
 afterAll(async () => {
   await log?.close();

@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { cart, entityRow, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { openPostgresEventLog, type PostgresEventLog } from './postgres-event-log.js';
+import { inspectDatabase } from './requirements/inspect-database.js';
 
 const folder = fileURLToPath(new URL('../../../test/api/certificates/', import.meta.url));
 const certificate = `${folder}localhost.pem`;
@@ -35,7 +36,7 @@ test('the event log works over TLS with a verified server certificate', async ()
   url.hostname = 'localhost';
   url.searchParams.set('sslmode', 'verify-full');
   url.searchParams.set('sslrootcert', certificate);
-  log = await openPostgresEventLog({ url: url.href, region: 'eu', shards: 4 });
+  log = await openPostgresEventLog({ url: url.href, region: 'eu', shards: 4, trustStorage: true });
   const writer = await Writer.of(log);
   const row = entityRow(cart('1'));
   await writer.write({ entities: [row] });
@@ -46,4 +47,32 @@ test('the event log works over TLS with a verified server certificate', async ()
      where datname = current_database() and application_name = 'atoll'`,
   );
   expect(rows).toEqual([{ ssl: true }]);
+});
+
+/** It leads to this machine, but is no loopback address, and is not in the certificate. */
+const otherHost = '0.0.0.0';
+
+async function problemsAt(host: string, parameters: Record<string, string> = {}) {
+  const url = new URL(database.url);
+  url.hostname = host;
+  url.search = new URLSearchParams(parameters).toString();
+  const { problems } = await inspectDatabase({ url: url.href, region: 'eu', shards: 4, trustStorage: true });
+  return problems.map(({ severity, problem }) => `${severity}: ${problem}`);
+}
+
+test('verify-ca accepts a certificate for another name, but only from the given CA', async () => {
+  expect(await problemsAt(otherHost, { sslmode: 'verify-full', sslrootcert: certificate })).toEqual([
+    expect.stringMatching(/^error: .*does not match/),
+  ]);
+  expect(await problemsAt(otherHost, { sslmode: 'verify-ca', sslrootcert: certificate })).toEqual([]);
+  expect(
+    await problemsAt(otherHost, { sslmode: 'verify-ca', sslrootcert: `${folder}server-only.pem` }),
+  ).toEqual([expect.stringMatching(/^error: .*self-signed certificate/)]);
+});
+
+test('an inspection warns of an unencrypted connection only if it leads to another host', async () => {
+  const warning = [expect.stringMatching(/^warning: .*0\.0\.0\.0 is not encrypted/)];
+  expect(await problemsAt(otherHost)).toEqual(warning);
+  expect(await problemsAt('localhost', { host: otherHost, sslmode: 'disable' })).toEqual(warning);
+  expect(await problemsAt('127.0.0.1')).toEqual([]);
 });

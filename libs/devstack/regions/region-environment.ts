@@ -45,6 +45,8 @@ export function regionEnvironment(settings: RegionProcessSettings): Readonly<Rec
   return {
     ATOLL_REGION: region,
     ATOLL_POSTGRES_URL: stack.region(region).postgresUrl,
+    // Tests turn fsync off to be faster.
+    ATOLL_TRUST_STORAGE: 'true',
     ATOLL_KAFKA: join(configured.map((other) => [other.region, other.kafkaBrokersFrom(region).join(',')])),
     ATOLL_PEERS: join(others.map((other) => [other.region, other.grpcFrom(region)])),
     ATOLL_HTTP: `127.0.0.1:${ports.http}`,

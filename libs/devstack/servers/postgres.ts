@@ -134,11 +134,9 @@ function checkVersion(dataDirectory: string, template: PostgresTemplate): void {
 /** Starts Postgres with a prepared data directory and waits until it accepts connections. */
 export async function startPostgres(options: PostgresServerOptions): Promise<ServerProcess> {
   const { region, port, dataDirectory, logFile, template, resources } = options;
-  // Tests turn fsync off to be faster. Regions reject such a server, unless it says that this is intended.
-  const trust = options.settings['fsync'] === 'off' && { 'atoll.trust_storage': 'on' };
   writeSettings(
     dataDirectory,
-    { ...settingsDefault, ...recoverySettings(options), ...trust, ...options.settings },
+    { ...settingsDefault, ...recoverySettings(options), ...options.settings },
     template.user,
   );
   return startServerProcess({

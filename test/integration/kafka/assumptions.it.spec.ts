@@ -148,6 +148,7 @@ async function programs(
       ATOLL_REGION: region,
       ATOLL_SHARDS: String(shards),
       ATOLL_POSTGRES_URL: database.url,
+      ATOLL_TRUST_STORAGE: 'true',
       ATOLL_KAFKA: pairs(Object.entries(kafka)),
       ATOLL_KAFKA_DRIVER: driver,
       ...(regions.length > 1 && { ATOLL_PEERS: pairs(grpc.filter(([name]) => name !== region)) }),

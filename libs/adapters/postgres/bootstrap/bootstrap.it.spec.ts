@@ -17,7 +17,7 @@ function regionsAt(urls: Record<'us' | 'eu', string>): BootstrapRegions {
   const logs: PostgresEventLog[] = [];
   return {
     async start(region) {
-      const log = await openPostgresEventLog({ url: urls[region], region, shards: 2 });
+      const log = await openPostgresEventLog({ url: urls[region], region, shards: 2, trustStorage: true });
       logs.push(log);
       return { log, database: log.database, stop: () => log.close() };
     },

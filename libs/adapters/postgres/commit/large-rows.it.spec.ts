@@ -53,7 +53,12 @@ afterAll(async () => {
   await stack?.stop();
 });
 beforeEach(async () => {
-  log = await openPostgresEventLog({ url: stack.region('us').postgresUrl, region: 'us', shards: 1 });
+  log = await openPostgresEventLog({
+    url: stack.region('us').postgresUrl,
+    region: 'us',
+    shards: 1,
+    trustStorage: true,
+  });
   await log.createTypeViews([postType]);
   await build(log, index);
   writer = await Writer.of(log);

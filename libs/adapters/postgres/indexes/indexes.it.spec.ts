@@ -39,7 +39,13 @@ const logs: PostgresEventLog[] = [];
 const clients: pg.Client[] = [];
 
 async function open(applicationName = 'atoll'): Promise<PostgresEventLog> {
-  const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards, applicationName });
+  const log = await openPostgresEventLog({
+    url: database.url,
+    region: 'eu',
+    shards,
+    applicationName,
+    trustStorage: true,
+  });
   logs.push(log);
   // A vacuum would hold locks, and change the numbers of pages.
   await query('alter table atoll.entity set (autovacuum_enabled = off)');

@@ -17,7 +17,7 @@ describe('lists in Postgres', { timeout: 60_000 }, () => {
     MemoryApiServers.onPostgres({ us: listsSchema, eu: listsSchema }, async (options) => {
       const database = await ScratchDatabase.create();
       databases.push(database);
-      const log = await openPostgresEventLog({ ...options, url: database.url });
+      const log = await openPostgresEventLog({ ...options, url: database.url, trustStorage: true });
       logs.push(log);
       return log;
     }),

@@ -23,7 +23,7 @@ let database: ScratchDatabase;
 const logs: PostgresEventLog[] = [];
 
 async function open(url: string, shards = 4): Promise<PostgresEventLog> {
-  const log = await openPostgresEventLog({ url, region: 'eu', shards });
+  const log = await openPostgresEventLog({ url, region: 'eu', shards, trustStorage: true });
   logs.push(log);
   return log;
 }

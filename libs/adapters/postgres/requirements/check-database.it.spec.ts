@@ -20,13 +20,19 @@ afterEach(async () => {
 });
 
 async function open(changes: Partial<PostgresEventLogOptions> = {}): Promise<PostgresEventLog> {
-  const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 4, ...changes });
+  const log = await openPostgresEventLog({
+    url: database.url,
+    region: 'eu',
+    shards: 4,
+    trustStorage: true,
+    ...changes,
+  });
   logs.push(log);
   return log;
 }
 
-async function rejectionOf(url = database.url): Promise<string> {
-  const error: unknown = await open({ url }).catch((thrown: unknown) => thrown);
+async function rejectionOf(url = database.url, changes = {}): Promise<string> {
+  const error: unknown = await open({ url, ...changes }).catch((thrown: unknown) => thrown);
   expect(error).toBeInstanceOf(DatabaseRejected);
   return (error as Error).message;
 }
@@ -35,14 +41,13 @@ const alterDatabase = (change: string) =>
   database.superuser.query(`alter database ${database.name} ${change}`);
 
 test('a start names all problems of a database with their remedies, and creates nothing', async () => {
-  // The servers of the tests have no fsync.
-  await alterDatabase('set atoll.trust_storage = off');
   await alterDatabase('set default_transaction_read_only = on');
   await alterDatabase('set session_replication_role = replica');
   await alterDatabase('connection limit 9');
-  expect((await rejectionOf()).split('\n')).toEqual([
+  // The servers of the tests have no fsync.
+  expect((await rejectionOf(database.url, { trustStorage: false })).split('\n')).toEqual([
     expect.stringMatching(/default_transaction_read_only is on; turn it off/),
-    expect.stringMatching(/fsync = off.*; set fsync = on/),
+    expect.stringMatching(/fsync = off.*; set fsync = on.*ATOLL_TRUST_STORAGE/),
     expect.stringMatching(/session_replication_role is replica.*; reset it/),
     expect.stringMatching(/allows 9 connections, but each process needs 10; raise/),
   ]);
@@ -138,7 +143,7 @@ test('a region needs none of the functions that managed services withhold, and u
 
 test('an inspection finds what a start would reject or stop for, and changes nothing', async () => {
   const inspect = (changes = {}) =>
-    inspectDatabase({ url: database.url, region: 'eu', shards: 4, ...changes });
+    inspectDatabase({ url: database.url, region: 'eu', shards: 4, trustStorage: true, ...changes });
   const textsOf = async (changes = {}) => (await inspect(changes)).problems.map(({ problem }) => problem);
   expect(await inspect()).toMatchObject({ problems: [], hasStarted: false });
   const log = await open();

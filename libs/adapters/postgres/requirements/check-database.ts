@@ -15,6 +15,7 @@ export interface DatabaseProblem extends DeploymentProblem {
 
 export interface DatabaseNeeds {
   readonly standby: Standby;
+  readonly trustStorage: boolean;
   /** How many connections of the server a process opens at most. */
   readonly connections: number;
 }
@@ -28,7 +29,6 @@ interface Facts {
   readonly is_read_only: boolean;
   readonly has_fsync: boolean;
   readonly has_full_page_writes: boolean;
-  readonly is_storage_trusted: boolean;
   readonly has_autovacuum: boolean;
   readonly fires_triggers: boolean;
   readonly waits_for_standby: boolean;
@@ -103,7 +103,6 @@ const readFacts = `
     current_setting('default_transaction_read_only') = 'on' as is_read_only,
     current_setting('fsync') = 'on' as has_fsync,
     current_setting('full_page_writes') = 'on' as has_full_page_writes,
-    current_setting('atoll.trust_storage', true) = 'on' as is_storage_trusted,
     current_setting('autovacuum') = 'on' and current_setting('track_counts') = 'on' as has_autovacuum,
     current_setting('session_replication_role') <> 'replica' as fires_triggers,
     current_setting('synchronous_standby_names') <> '' as waits_for_standby,
@@ -177,7 +176,7 @@ export function error(problem: string, remedy: string): DatabaseProblem {
   return { subject, severity: 'error', problem, remedy };
 }
 
-function warning(problem: string, remedy: string): DatabaseProblem {
+export function warning(problem: string, remedy: string): DatabaseProblem {
   return { subject, severity: 'warning', problem, remedy };
 }
 
@@ -207,14 +206,17 @@ function* serverProblems(facts: Facts): Iterable<DatabaseProblem> {
     );
 }
 
-function* durabilityProblems(facts: Facts, { standby }: DatabaseNeeds): Iterable<DatabaseProblem> {
-  const orTrust = 'or atoll.trust_storage = on if its storage is safe without it';
-  if (!facts.has_fsync && !facts.is_storage_trusted)
+function* durabilityProblems(
+  facts: Facts,
+  { standby, trustStorage }: DatabaseNeeds,
+): Iterable<DatabaseProblem> {
+  const orTrust = 'or set ATOLL_TRUST_STORAGE to true if the storage is safe without it';
+  if (!facts.has_fsync && !trustStorage)
     yield error(
       'Postgres runs with fsync = off, so a power failure loses acknowledged writes',
       `set fsync = on in Postgres, ${orTrust}`,
     );
-  if (!facts.has_full_page_writes && !facts.is_storage_trusted)
+  if (!facts.has_full_page_writes && !trustStorage)
     yield warning(
       'Postgres runs with full_page_writes = off, so a power failure can damage the database',
       `set full_page_writes = on in Postgres, ${orTrust}`,

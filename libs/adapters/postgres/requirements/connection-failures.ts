@@ -37,7 +37,7 @@ const causes: readonly (ConnectionAdvice & { readonly code?: string; readonly te
   {
     text: /certificate/,
     remedy:
-      'check the certificate of the server, that ATOLL_POSTGRES_URL has one of its host names, and that &sslrootcert=FILE names its CA',
+      'check the certificate of the server, that ATOLL_POSTGRES_URL has one of its host names, and that &sslrootcert=FILE names its CA; if that CA signs only this server, sslmode=verify-ca skips the check of the host name',
     isLasting: true,
   },
   {

@@ -1,7 +1,8 @@
-import type { ClientBase } from 'pg';
+import type { Client, ClientBase } from 'pg';
 import type { ClockSample } from '@atoll/core/clocks/clock-check.js';
 import { findIncompatibilities } from '@atoll/core/entity/catalog.js';
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
+import { isLoopback } from '../../system/is-loopback.js';
 import { ConnectionFailed, Connections } from '../connections.js';
 import { readCatalog } from '../catalog.js';
 import { DatabaseRejected, messageOf } from '../failures.js';
@@ -9,7 +10,7 @@ import { pendingMigrations } from '../migrate.js';
 import { migrations } from '../migrations.js';
 import { defaults, needsOf, type PostgresEventLogOptions } from '../postgres-event-log.js';
 import { findRegion } from '../region-identity.js';
-import { checkDatabase, checkPooler, error } from './check-database.js';
+import { checkDatabase, checkPooler, error, warning } from './check-database.js';
 import { readServerIdentity } from './server-identity.js';
 
 export interface DatabaseReport {
@@ -36,7 +37,10 @@ export async function inspectDatabase(given: PostgresEventLogOptions): Promise<D
         `select extract(epoch from clock_timestamp()) * 1000 as now, split_part(current_setting('server_version'), ' ', 1) as version`,
       );
       const clock = { shownMillis: Number(rows[0]?.now), notBeforeMillis, notAfterMillis: performance.now() };
-      const problems = await checkDatabase(client, needs, isPooled);
+      const problems = [
+        ...(await checkDatabase(client, needs, isPooled)),
+        ...encryptionProblems(client as Client),
+      ];
       const content = problems.some(({ severity }) => severity === 'error')
         ? nothing
         : await inspectContent(client, options);
@@ -57,6 +61,16 @@ export async function inspectDatabase(given: PostgresEventLogOptions): Promise<D
 }
 
 const nothing: DatabaseReport = { problems: [], facts: [], hasStarted: false };
+
+/** A running process does not report this: the network may encrypt the traffic, and the alert would never end. */
+function* encryptionProblems({ host, ssl }: Client): Iterable<DeploymentProblem> {
+  const isUnixSocket = host.startsWith('/');
+  if (!ssl && !isUnixSocket && !isLoopback(host))
+    yield warning(
+      `the connection to ${host} is not encrypted`,
+      'set sslmode=verify-full in ATOLL_POSTGRES_URL, unless the network encrypts the traffic',
+    );
+}
 
 function problemOf(thrown: unknown): DeploymentProblem {
   if (thrown instanceof ConnectionFailed) return error(thrown.problem, thrown.advice.remedy);

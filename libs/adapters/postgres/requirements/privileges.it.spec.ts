@@ -15,7 +15,13 @@ afterEach(() => database?.drop());
 
 async function open(url: string): Promise<void> {
   const type = typeWith('cart');
-  const log = await openPostgresEventLog({ url, region: 'eu', shards: 4, types: new Map([['cart', type]]) });
+  const log = await openPostgresEventLog({
+    url,
+    region: 'eu',
+    shards: 4,
+    types: new Map([['cart', type]]),
+    trustStorage: true,
+  });
   try {
     await log.catalog.addWritten({ type: 'cart', options: defaultOptions, fieldKeys: ['note:lww'] });
     const { kept } = await log.createTypeViews([type]);

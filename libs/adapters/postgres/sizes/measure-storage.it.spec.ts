@@ -8,7 +8,7 @@ let log: PostgresEventLog;
 beforeAll(async () => {
   database = await ScratchDatabase.create();
   await database.setUnusualDefaults();
-  log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 1 });
+  log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 1, trustStorage: true });
 });
 afterAll(async () => {
   await log?.close();

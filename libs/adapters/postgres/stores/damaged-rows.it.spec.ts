@@ -11,7 +11,7 @@ let owner: OwnedShard;
 
 beforeAll(async () => {
   database = await ScratchDatabase.create();
-  log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 1 });
+  log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 1, trustStorage: true });
   writer = await Writer.of(log);
   owner = { shard: 0, ownerEpoch: (await log.shards.loadShard(0)).fence.ownerEpoch };
 });

@@ -21,7 +21,7 @@ afterEach(() => database.drop());
 
 /** A connection reports its statistics when it closes. */
 async function withLog(work: (log: PostgresEventLog) => Promise<void>): Promise<void> {
-  const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 1 });
+  const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 1, trustStorage: true });
   await work(log).finally(() => log.close());
 }
 

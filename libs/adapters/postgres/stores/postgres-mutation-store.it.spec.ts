@@ -12,7 +12,7 @@ afterAll(() => database?.drop());
 
 /** Closes the log afterwards: sessions report their statistics to the server at the latest when they end. */
 async function withLog<T>(work: (log: PostgresEventLog) => Promise<T>): Promise<T> {
-  const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 16 });
+  const log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 16, trustStorage: true });
   try {
     return await work(log);
   } finally {

@@ -41,7 +41,7 @@ async function connect(url: string): Promise<pg.Client> {
 beforeAll(async () => {
   database = await ScratchDatabase.create();
   ({ sql } = database);
-  log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 4 });
+  log = await openPostgresEventLog({ url: database.url, region: 'eu', shards: 4, trustStorage: true });
   await log.createTypeViews([rental, note, moment]);
   writer = await Writer.of(log);
   const rentalRow = (id: number) => ({
