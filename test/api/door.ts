@@ -9,6 +9,8 @@ export class Door {
   private port = 0;
   /** In both directions, with headers. */
   bytes = 0;
+  /** Receives the socket of each new client. */
+  onConnection: ((socket: Socket) => void) | undefined;
 
   constructor(private readonly target: number) {}
 
@@ -20,6 +22,7 @@ export class Door {
     this.isStalled = false;
     if (this.server) return;
     this.server = createServer((inbound) => {
+      this.onConnection?.(inbound);
       const outbound = connect(this.target, '127.0.0.1');
       for (const [from, to] of [
         [inbound, outbound],

@@ -68,14 +68,6 @@ describe('the bundle of a region', () => {
     expect(adaptersIn(await codeOf('memory-stack.js'))).toEqual(['MemoryEventLog']);
   });
 
-  it('patches kafkajs before it loads the modules that use the patched ones', async () => {
-    const loaded = await modulesLoadedBy('kafkajs-driver.js');
-    const position = (path: string): number => loaded.findIndex((url) => url.includes(`/kafkajs/${path}`));
-    const patched = position('src/protocol/recordBatch/v0/decoder.js');
-    expect(patched).toBeGreaterThan(0);
-    expect(patched).toBeLessThan(position('index.js'));
-  });
-
   it('has the licences of the packages in it', async () => {
     const text = await readFile(join(bundle, 'THIRD-PARTY-LICENSES.txt'), 'utf8');
     expect(text).toMatch(/^@nestjs\/core [\d.]+\n\n.*MIT License/m);

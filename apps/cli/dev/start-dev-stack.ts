@@ -114,7 +114,9 @@ function sharedOptions(flags: StackFlags, { onStep }: StartParts): Omit<RegionsO
   // Set by the test kit. It is no option, because every user of the machine can read the arguments of a process.
   const tokens = process.env['ATOLL_DEV_TOKENS'];
   const deployment = process.env['ATOLL_DEV_DEPLOYMENT'];
+  const driver = process.env['ATOLL_DEV_DRIVER'];
   const environment = {
+    ...(driver && { ATOLL_KAFKA_DRIVER: driver }),
     ...(tokens && { ATOLL_TOKENS: tokens }),
     ...(deployment && { ATOLL_DEPLOYMENT: deployment }),
   };

@@ -383,7 +383,7 @@ export const settingDefinitions = {
     env: 'ATOLL_KAFKA_DRIVER',
     example: 'platformatic',
     schema: z.enum(['platformatic', 'kafkajs']).default('platformatic'),
-    description: 'Kafka client library that reads the events: `platformatic` or `kafkajs`',
+    description: 'Kafka client library that publishes and consumes the records: `platformatic` or `kafkajs`',
   },
   publishIntervalMillis: {
     env: 'ATOLL_PUBLISH_INTERVAL_MILLIS',

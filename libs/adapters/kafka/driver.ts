@@ -38,8 +38,9 @@ export interface OffsetRange {
 
 export interface OffsetRanges {
   readonly ranges: readonly OffsetRange[];
-  /** One for each other partition: it has no leader, or its leader does not respond. */
+  /** Why other partitions cannot be read: a partition has no leader, or its leader does not respond. */
   readonly failures: readonly Error[];
+  readonly failedTopics: ReadonlySet<string>;
 }
 
 export type SentRecord = OutgoingRecord | PublicRecord;
@@ -56,8 +57,6 @@ export interface Sender {
 
 export interface ReaderOptions {
   readonly topics: readonly string[];
-  /** True if `offsetRanges` had failures. */
-  readonly hasFailedPartition?: boolean;
   /**
    * Where the next fetch begins. Only `onRecords` moves it, also backwards. After `undefined`, this reader does not read the
    * partition any more.

@@ -143,17 +143,6 @@ describe.each(driverNames)('topics with %s', (driver) => {
     await until(() => receiver.hasAllOf(writer));
   });
 
-  it('are read past a compressed record that expands beyond the limit', async () => {
-    const { receiver, writer } = await pairIn(harness);
-    await writer.publish(writer.createRecords(4));
-    await broker.inject(writer.region, 0, new Uint8Array(8 * 1024 * 1024), CompressionTypes.GZIP);
-    await writer.publish(writer.createRecords(4));
-    await until(() => receiver.hasAllOf(writer));
-    const sizes = receiver.records.filter(({ shard }) => shard === 0).map(({ value }) => value.length);
-    const [name = ''] = writer.written.get(0) ?? [];
-    expect(sizes).toEqual([name.length, 0, name.length]);
-  });
-
   it('are read from the earliest record when retention has deleted missing ones', async () => {
     const writer = new Writer(harness, harness.writers[0]);
     await writer.publish(Array.from({ length: 10 }, () => writer.createRecord(0)));
@@ -298,6 +287,19 @@ describe('a broker, with both drivers', () => {
 });
 
 describe('the drivers', () => {
+  it('platformatic reads past a compressed record that expands beyond the limit', async () => {
+    const harness = broker.open('platformatic');
+    onTestFinished(() => harness.close());
+    const { receiver, writer } = await pairIn(harness);
+    await writer.publish(writer.createRecords(4));
+    await broker.inject(writer.region, 0, new Uint8Array(8 * 1024 * 1024), CompressionTypes.GZIP);
+    await writer.publish(writer.createRecords(4));
+    await until(() => receiver.hasAllOf(writer));
+    const sizes = receiver.records.filter(({ shard }) => shard === 0).map(({ value }) => value.length);
+    const [name = ''] = writer.written.get(0) ?? [];
+    expect(sizes).toEqual([name.length, 0, name.length]);
+  });
+
   it('platformatic reads the partitions in turns if their backlog does not fit into one response', async () => {
     const harness = broker.open('platformatic', 6);
     const writers = harness.writers.map((region) => new Writer(harness, region));

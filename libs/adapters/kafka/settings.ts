@@ -86,6 +86,7 @@ export const limits = {
   openMillisMax: 30_000,
   /** Pause between attempts to open a reader. Short, because an attempt is cheap. */
   reopenMillis: 250,
+  reopenMillisMax: 4000,
   /** Pause between two questions whether a failed partition has a leader again. */
   failedPartitionMillis: 2000,
   /** Pause before records are delivered again after `deliver` failed. */

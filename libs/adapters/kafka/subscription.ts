@@ -128,6 +128,7 @@ export class KafkaSubscription implements Subscription {
 
   private async readUntilStopped(): Promise<void> {
     const { region, watch } = this.options;
+    let pauseMillis: number = limits.reopenMillis;
     while (!this.stopRequested) {
       const ended = new Promise<ReaderEnd>((resolve) => (this.endReader = resolve));
       if (this.partitions.size === 0) {
@@ -153,9 +154,12 @@ export class KafkaSubscription implements Subscription {
         watch?.failed(region, 'read', cause);
         this.reading = false;
       }
+      // A reader that opens and cannot fetch has cost logins and perhaps megabytes, and the next one will probably fail too.
+      pauseMillis =
+        open && !this.hasReader ? Math.min(2 * pauseMillis, limits.reopenMillisMax) : limits.reopenMillis;
       this.hasReader = false;
       await this.closeReader(open);
-      if (this.reading === false && !this.stopRequested) await sleep(limits.reopenMillis);
+      if (this.reading === false && !this.stopRequested) await sleep(pauseMillis);
     }
   }
 
@@ -187,8 +191,7 @@ export class KafkaSubscription implements Subscription {
       const [failure] = failures;
       if (failure && !ranges.some(({ topic, partition }) => partitionOf(topic, partition))) throw failure;
       const reader = await driver.read({
-        topics: names,
-        hasFailedPartition: failure !== undefined,
+        topics: names.filter((name) => ranges.some(({ topic }) => topic === name)),
         nextOffset(topic, shard) {
           const position = partitionOf(topic, shard)?.position;
           return position && BigInt(position.next);

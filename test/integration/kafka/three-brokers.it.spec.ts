@@ -170,20 +170,24 @@ it('both drivers write each record once to the other partitions while a broker t
   await writeToAll([]);
 }, 300_000);
 
-it('both drivers read the other partitions while one has no leader, and all partitions when its broker returns', async () => {
+it('a partition without a leader holds back only itself, or with kafkajs its topic, until its broker returns', async () => {
   const first = await startCluster();
   const harnesses = driverNames.map((driver) => first.open(driver));
   for (const harness of harnesses) onTestFinished(() => harness.close());
   const replicaAssignment = withoutLeader.replicas.map((replicas, partition) => ({ partition, replicas }));
   const configEntries = [{ name: 'min.insync.replicas', value: '1' }];
-  const topics = harnesses.flatMap(({ writers }) =>
-    writers.map((region) => ({ topic: eventTopicOf(region), configEntries, replicaAssignment })),
-  );
+  const healthy = replicaAssignment.map(({ partition }) => ({ partition, replicas: [3] }));
+  const topics = harnesses.flatMap(({ writers }) => [
+    { topic: eventTopicOf(writers[0]), configEntries, replicaAssignment },
+    { topic: eventTopicOf(writers[1]), configEntries, replicaAssignment: healthy },
+  ]);
   await first.asAdmin((admin) => admin.createTopics({ topics, waitForLeaders: false }));
   const running = await Promise.all(
     harnesses.map(async (harness) => {
       const writer = new Writer(harness, harness.writers[0]);
       await untilPublished(writer, writer.createRecords(8));
+      const other = new Writer(harness, harness.writers[1]);
+      await untilPublished(other, other.createRecords(4));
       return { harness, writer, receiver: new Receiver(), reading: harness.transport(harness.reader) };
     }),
   );
@@ -197,11 +201,15 @@ it('both drivers read the other partitions while one has no leader, and all part
   await first.whileSuspended(async () => {
     await expect.poll(leaderOfFirst, patient).toBe(-1);
     for (const { harness, reading, receiver } of running) subscribeTo(harness, reading, receiver);
-    for (const { writer, reading } of running) {
-      const behind = () => [0, 1, 2, 3].filter((shard) => reading.isBehind(writer.region, shard));
-      await expect.poll(behind, patient).toEqual([0]);
-    }
-    expect(running.map(({ receiver }) => receiver.distinctCount())).toEqual([6, 6]);
+    const behind = () =>
+      running.map(({ harness, reading }) =>
+        harness.writers.map((origin) => [0, 1, 2, 3].filter((shard) => reading.isBehind(origin, shard))),
+      );
+    await expect.poll(behind, patient).toEqual([
+      [[0, 1, 2, 3], []],
+      [[0], []],
+    ]);
+    expect(running.map(({ receiver }) => receiver.distinctCount())).toEqual([4, 10]);
   });
   for (const { writer, receiver } of running) {
     await expect.poll(() => receiver.hasAllOf(writer), patient).toBe(true);

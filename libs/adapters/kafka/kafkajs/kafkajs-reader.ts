@@ -1,49 +1,87 @@
-import type { Consumer, EachBatchPayload, IHeaders, KafkaMessage } from 'kafkajs';
+import { randomUUID } from 'node:crypto';
+import kafkajs, { type Consumer, type EachBatchPayload, type IHeaders, type KafkaMessage } from 'kafkajs';
+import type { Cluster } from '../cluster.js';
+import { decompress } from '../decompress.js';
 import { proofHeader, type FetchedRecord, type Reader, type ReaderOptions } from '../driver.js';
+import { respondingFirst } from '../greet.js';
+import { groupPrefixOf, limits, type KafkaSettings } from '../settings.js';
+import { withTimeout } from '../../system/with-timeout.js';
+import { createClient } from './kafkajs-client.js';
 
-/** Interval of heartbeats to the group coordinator while a batch waits for room. */
-const heartbeatMillis = 5000;
+// A broker with `compression.type` compresses the records. kafkajs has only gzip, and expands it without a limit.
+const { GZIP, Snappy, LZ4, ZSTD } = kafkajs.CompressionTypes;
+const gzip = kafkajs.CompressionCodecs[GZIP]() as object;
+for (const codec of [GZIP, Snappy, LZ4, ZSTD] as const)
+  kafkajs.CompressionCodecs[codec] = () => ({
+    ...(codec === GZIP && gzip), // the codecs are global, and other producers of the process may compress
+    decompress(input: Buffer) {
+      try {
+        return decompress(codec, input, limits.topicMessageBytesMax);
+      } catch {
+        // kafkajs does not retry after a RangeError.
+        throw new RangeError(
+          'a batch is damaged or too large; only ATOLL_KAFKA_DRIVER=platformatic can skip it',
+        );
+      }
+    },
+  });
+
+/** Retries of one call. Few, so that a failure becomes visible soon: the callers retry without limit. */
+const retry = { retries: 1, initialRetryTime: 50, maxRetryTime: 200 } as const;
 
 /**
  * kafkajs can read only in a consumer group. This group has one member and never commits offsets: after each join, the
  * consumer seeks to the offsets of the subscription before its first fetch.
  */
-export async function readWithKafkajs(consumer: Consumer, options: ReaderOptions): Promise<Reader> {
-  let isClosed = false;
-  let signalClose: () => void = () => undefined;
-  const closing = new Promise<void>((resolve) => (signalClose = resolve));
-  const close = async (): Promise<void> => {
-    isClosed = true;
-    signalClose();
-    await consumer.disconnect();
-  };
+export async function readWithKafkajs(
+  settings: KafkaSettings,
+  cluster: Cluster,
+  options: ReaderOptions,
+): Promise<Reader> {
+  const responding = await respondingFirst({ ...cluster, ...cluster.renewed?.() });
+  const { kafka, destroy } = createClient(settings, responding, { retry });
+  const consumer = kafka.consumer({
+    // A new group for each reader: it shares no partitions and does not wait for the session of an earlier member.
+    groupId: groupPrefixOf(settings) + randomUUID(),
+    sessionTimeout: 60_000, // if a batch waits longer for room, the consumer joins again
+    rebalanceTimeout: limits.requestMillisMax,
+    heartbeatInterval: 10_000,
+    metadataMaxAge: limits.metadataMillisMax,
+    maxWaitTimeInMs: 500, // not longer, because closing the consumer waits for the response
+    maxBytes: limits.fetchBytesMax,
+    maxBytesPerPartition: limits.fetchPartitionBytesMax,
+    allowAutoTopicCreation: false,
+    // The subscription opens another consumer, so a failed one does not restart.
+    retry: { ...retry, restartOnFailure: () => Promise.resolve(false) },
+  });
+  const close = () =>
+    withTimeout(limits.closeMillisMax, 'leaving a group', consumer.disconnect()).finally(destroy);
 
-  consumer.on(consumer.events.FETCH, () => options.onFetch?.());
-  const joined = new Promise<void>((resolve, reject) => {
-    consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => {
-      // kafkajs emits this event synchronously, before the first fetch.
-      for (const [topic, partitions] of Object.entries(payload.memberAssignment)) {
-        for (const partition of partitions as readonly number[]) moveTo(consumer, options, topic, partition);
-      }
-      resolve();
-    });
-    consumer.on(consumer.events.CRASH, ({ payload }) => {
-      reject(payload.error);
-      if (!isClosed) options.onFailure(payload.error);
-    });
+  // The responses of some brokers must not hide that each fetch from another broker fails.
+  const [asked, answered] = [new Set<unknown>(), new Set<unknown>()];
+  consumer.on(consumer.events.FETCH_START, ({ payload }) => asked.add(Reflect.get(payload, 'nodeId')));
+  consumer.on(consumer.events.FETCH, ({ payload }) => {
+    if (answered.add(Reflect.get(payload, 'nodeId')).size === asked.size) options.onFetch?.();
+  });
+  const joined = Promise.withResolvers<void>();
+  consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => {
+    // kafkajs emits this event synchronously, before the first fetch.
+    for (const [topic, partitions] of Object.entries(payload.memberAssignment))
+      for (const partition of partitions) moveTo(consumer, options, topic, partition);
+    joined.resolve();
+  });
+  consumer.on(consumer.events.CRASH, ({ payload }) => {
+    joined.reject(payload.error);
+    options.onFailure(payload.error);
   });
 
   try {
     await consumer.connect();
     await consumer.subscribe({ topics: [...options.topics], fromBeginning: true });
-    await consumer.run({
-      autoCommit: false,
-      eachBatch: (payload) =>
-        isClosed ? Promise.resolve() : processBatch(consumer, payload, options, closing),
-    });
-    await joined;
+    const eachBatch = (payload: EachBatchPayload) => processBatch(consumer, payload, options);
+    await Promise.all([consumer.run({ autoCommit: false, eachBatch }), joined.promise]);
   } catch (error) {
-    close().catch(() => undefined);
+    destroy();
     throw error;
   }
   return { close };
@@ -56,26 +94,12 @@ function moveTo(consumer: Consumer, options: ReaderOptions, topic: string, parti
   else consumer.seek({ topic, partition, offset: String(offset) });
 }
 
-async function processBatch(
-  consumer: Consumer,
-  payload: EachBatchPayload,
-  options: ReaderOptions,
-  closing: Promise<void>,
-): Promise<void> {
+async function processBatch(consumer: Consumer, payload: EachBatchPayload, options: ReaderOptions) {
   const { topic, partition, messages } = payload.batch;
   if (payload.isStale()) return; // fetched before a seek
   const next = BigInt(payload.batch.lastOffset()) + 1n;
   options.onEnd(topic, partition, BigInt(payload.batch.highWatermark));
-  const room = options.onRecords(topic, partition, messages.map(fetchedRecord), next);
-  let isWaiting = true;
-  const settled = Promise.race([room, closing]).then(() => void (isWaiting = false));
-  while (isWaiting) {
-    let timer: NodeJS.Timeout | undefined;
-    const timeout = new Promise<void>((resolve) => (timer = setTimeout(resolve, heartbeatMillis)));
-    await Promise.race([settled, timeout]);
-    clearTimeout(timer);
-    if (isWaiting) await payload.heartbeat();
-  }
+  await options.onRecords(topic, partition, messages.map(fetchedRecord), next);
   if (options.nextOffset(topic, partition) !== next) moveTo(consumer, options, topic, partition);
 }
 

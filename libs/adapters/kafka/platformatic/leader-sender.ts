@@ -1,17 +1,27 @@
 import { setImmediate } from 'node:timers/promises';
 import { ProtocolError } from '@platformatic/kafka';
 import { asBuffer, headerOf, type Sender, type SentRecord } from '../driver.js';
+import { codesOf } from '../error-message.js';
 import { checkPartitions } from '../topics.js';
-import { codeName, type AdminClient, type Broker } from './admin-client.js';
+import type { AdminClient, Broker } from './admin-client.js';
 import { partitionsOf } from './offset-ranges.js';
 
-/** The leaders have changed since they were asked for. */
-const outdatedCodes = ['NOT_LEADER_OR_FOLLOWER', 'UNKNOWN_TOPIC_OR_PARTITION', 'FENCED_LEADER_EPOCH'];
+/** The leaders have changed since they were asked for. The libraries have two names for the first code. */
+const outdatedCodes = [
+  'NOT_LEADER_OR_FOLLOWER',
+  'NOT_LEADER_FOR_PARTITION',
+  'UNKNOWN_TOPIC_OR_PARTITION',
+  'FENCED_LEADER_EPOCH',
+];
 
-/**
- * Sends one request to each leader, for both drivers. The producers of the libraries do not say which partitions have accepted their
- * records, and they fail for a whole topic while one partition has no leader.
- */
+/** Writes records to their leader. The returned function is called once for each partition, and gives its result. */
+export type Produce = (
+  leader: Broker,
+  topic: string,
+  records: readonly SentRecord[],
+) => (partition: number, ofPartition: readonly SentRecord[]) => Promise<void>;
+
+/** Finds the leaders of the partitions, for both drivers, and passes their records to `produce`. */
 export class LeaderSender implements Sender {
   /** By partition. A partition that has failed has no entry, so only its own next request waits for the leaders. */
   private leaders = new Map<number, Broker | undefined>();
@@ -20,6 +30,7 @@ export class LeaderSender implements Sender {
   constructor(
     private readonly client: AdminClient,
     private readonly topic: string,
+    private readonly produce = produceWith(client),
   ) {}
 
   async send(records: readonly SentRecord[], mayRetry = true): Promise<ReadonlyMap<number, Promise<void>>> {
@@ -34,19 +45,17 @@ export class LeaderSender implements Sender {
     const { leaders } = this;
     const results = new Map<number, Promise<void>>();
     for (const [leader, ofLeader] of Map.groupBy(records, ({ shard }) => leaders.get(shard))) {
-      const response = leader && this.produce(leader, ofLeader);
-      response?.catch(() => ofLeader.forEach(({ shard }) => leaders.delete(shard)));
+      const written = leader && this.produce(leader, this.topic, ofLeader);
       const resultOf = async (partition: number, ofPartition: readonly SentRecord[]): Promise<void> => {
-        const result = (await response)?.find(({ index }) => index === partition);
-        if (result?.errorCode === 0) return;
-        leaders.delete(partition);
-        if (mayRetry && (!result || outdatedCodes.includes(codeName(result.errorCode))))
+        try {
+          if (!written) throw new Error(`partition ${partition} of ${this.topic} has no leader`);
+          return await written(partition, ofPartition);
+        } catch (error) {
+          leaders.delete(partition);
+          const isOutdated = !written || codesOf(error).some((code) => outdatedCodes.includes(code));
+          if (!mayRetry || !isOutdated) throw error;
           return (await this.send(ofPartition, false)).get(partition);
-        const name = `partition ${partition} of ${this.topic}`;
-        if (!result) throw new Error(`${name} has no leader`);
-        throw new Error(`${name} rejects records`, {
-          cause: new ProtocolError(result.errorCode, result.errorMessage),
-        });
+        }
       };
       for (const [partition, ofPartition] of Map.groupBy(ofLeader, ({ shard }) => shard))
         results.set(partition, resultOf(partition, ofPartition));
@@ -60,18 +69,27 @@ export class LeaderSender implements Sender {
     this.leaders = new Map(partitions.map(({ partition, leader }) => [partition, leader]));
     return partitions.length;
   }
+}
 
-  private produce(leader: Broker, records: readonly SentRecord[]) {
+/** One request for all partitions. The producer of the library does not say which partitions have accepted their records. */
+function produceWith(client: AdminClient): Produce {
+  return (leader, topic, records) => {
     const messages = records.map((record) => {
       const [name, value] = headerOf(record);
       return {
-        topic: this.topic,
+        topic,
         partition: record.shard,
         key: Buffer.from(record.key),
         value: asBuffer(record.value),
         headers: new Map([[Buffer.from(name), value]]),
       };
     });
-    return this.client.produce(leader, messages);
-  }
+    const response = client.produce(leader, messages);
+    return async (partition) => {
+      const result = (await response).find(({ index }) => index === partition);
+      if (result?.errorCode === 0) return;
+      const cause = result && new ProtocolError(result.errorCode, result.errorMessage);
+      throw new Error(`partition ${partition} of ${topic} rejects records`, { cause });
+    };
+  };
 }

@@ -32,7 +32,9 @@ export async function offsetRanges(client: AdminClient, topics: readonly string[
   const byLeader = Map.groupBy(await partitionsOf(client, topics), ({ leader }) => leader);
   const asked = [...byLeader].flatMap(([leader, partitions]) => rangesAt(client, leader, partitions));
   const results = await Promise.allSettled(asked);
+  const failed = [...byLeader.values()].flat().filter((_partition, at) => results[at]?.status === 'rejected');
   return {
+    failedTopics: new Set(failed.map(({ topic }) => topic)),
     ranges: results.flatMap((result) => (result.status === 'fulfilled' ? result.value : [])),
     failures: results.flatMap((result) => (result.status === 'rejected' ? (result.reason as Error) : [])),
   };

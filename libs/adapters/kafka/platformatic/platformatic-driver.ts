@@ -3,19 +3,23 @@ import { readExpanded } from '../compressed-batches.js';
 import type { Cluster } from '../cluster.js';
 import type { KafkaDriver } from '../driver.js';
 import { AdminClient, createTopics } from './admin-client.js';
-import { LeaderSender } from './leader-sender.js';
+import { LeaderSender, type Produce } from './leader-sender.js';
 import { offsetRanges, partitionsOf } from './offset-ranges.js';
 import { readWithPlatformatic } from './platformatic-reader.js';
 import type { KafkaSettings } from '../settings.js';
 
 /** Driver for @platformatic/kafka 2. It reads without a consumer group. */
-export function platformaticDriver({ clientId }: KafkaSettings, cluster: Cluster): KafkaDriver {
+export function platformaticDriver(
+  { clientId }: KafkaSettings,
+  cluster: Cluster,
+  produce?: Produce,
+): KafkaDriver {
   const client = new AdminClient(clientId, cluster, Infinity);
   return {
     createTopics: (shapes) => createTopics(client, shapes),
     offsetRanges: (topics) => offsetRanges(client, topics),
     partitionCount: async (topic) => (await partitionsOf(client, [topic])).length,
-    sender: (topic) => new LeaderSender(client, topic),
+    sender: (topic) => new LeaderSender(client, topic, produce),
     close: () => client.close(),
     read: (options) =>
       readExpanded(options, (expanding) => readWithPlatformatic(clientId, cluster, expanding)),
