@@ -56,6 +56,7 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
     heartbeat: undefined as IncomingRecord | undefined,
     renewalsInMemory: 0,
     startMillis: 0,
+    responseMillis: 0,
     pausedMillis: 0,
     answers,
     state: {
@@ -103,6 +104,7 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
     },
     requests: {
       one: async (region: string) => {
+        if (world.responseMillis > 0) await sleep(clock, world.responseMillis);
         const answer = world.answers[region];
         if (answer === 'silent') throw new PeerUnavailable(region);
         return {
@@ -162,6 +164,20 @@ it('stops when another region has accepted a later database of this region, whic
   world.answers['us'] = { replacementRecord: signReplacementRecord(later, signing()) };
   await clock.advance(20_000);
   expect(world.isServing).toBe(false);
+  expect(lifecycle.rejection).toEqual(stopped('joined with another database'));
+});
+
+it('does not serve with a replaced database while it connects to a distant region', async () => {
+  const later = { actor: 'eu~later', replaces: [identity.actor] };
+  const { guard, lifecycle, clock, world } = guarded({
+    us: { replacementRecord: signReplacementRecord(later, signing()) },
+  });
+  world.responseMillis = 5 * 350;
+  const starting = guard.start();
+  await clock.advance(1_700);
+  expect(world.isServing).toBe(false);
+  await clock.advance(100);
+  await starting;
   expect(lifecycle.rejection).toEqual(stopped('joined with another database'));
 });
 

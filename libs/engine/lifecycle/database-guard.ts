@@ -10,7 +10,7 @@ import {
   type RegionFact,
 } from '@atoll/core/lifecycle/region-state.js';
 import { readHeartbeatRecord } from '../anti-entropy/heartbeat-sender.js';
-import { sleep, type Clock } from '../ports/clock.js';
+import type { Clock } from '../ports/clock.js';
 import type { RegionIdentity } from '../ports/event-log.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { Hashing, Random, RecordAuth } from '../ports/record-auth.js';
@@ -69,11 +69,10 @@ const noAnswers: Answers = { responses: new Map(), incomplete: [], isTopicRead: 
 const roundMillis = 250;
 /** Pause between two questions whether this database was replaced. */
 const watchMillis = 5_000;
+/** The first request includes the connection: five round trips with TLS. A silent region delays a start by this time. */
 const requestMillisMax = 2_000;
 /** After this silence it is believed that a region was removed. */
 const goneMillis = 60_000;
-/** A region that has joined with another database learns it before this region serves, if another region responds in this time. */
-const firstQuestionMillisMax = 1_000;
 const tickMillis = 500;
 /** The length of a lease: other processes take over the shards of one that is paused for longer. */
 const pausedMillis = 3_000;
@@ -113,10 +112,8 @@ export class DatabaseGuard {
     if (state.isBootstrapping) this.parts.bootstrap.resume();
     else if (state.loss !== undefined) this.noteLoss(state.loss);
     else if (state.isServerChecked && hasServed(state)) {
-      await Promise.race([
-        ignoreStorageErrors(() => this.askAll()),
-        sleep(this.parts.clock, firstQuestionMillisMax),
-      ]);
+      // The region may have joined with another database since. Then this database must not accept a write.
+      await ignoreStorageErrors(() => this.askAll());
       await this.step({ kind: 'confirmed' });
     } else await this.step({ kind: 'server-started', ownsAllShards: false });
     this.ticks.start();
