@@ -25,3 +25,9 @@ export async function liveMemory(): Promise<LiveMemory> {
   const { heapUsed, external } = process.memoryUsage();
   return { heapBytes: heapUsed, externalBytes: external };
 }
+
+/** The size of the heap within a synchronous call, with the objects that its callers hold. */
+export function heapBytes(): number {
+  gc();
+  return process.memoryUsage().heapUsed;
+}

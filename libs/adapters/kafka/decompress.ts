@@ -9,6 +9,9 @@ import { lz4Decompress, snappyDecompress } from '@platformatic/wasm-utils';
  */
 export function decompress(codec: number, input: Buffer, bytesMax: number): Buffer {
   switch (codec) {
+    case 0:
+      checkSize(input.length, bytesMax);
+      return input;
     case 1:
       return gunzipSync(input, { maxOutputLength: bytesMax });
     case 2:
@@ -29,6 +32,8 @@ function checkSize(bytes: number, bytesMax: number): void {
 /** Java writes this, two version numbers, and then blocks that each follow their length. Other clients write one block. */
 const snappyMagic = Buffer.from('\x82SNAPPY\0', 'latin1');
 const snappyHeaderBytes = 16;
+/** Each block needs a buffer, so a smaller block counts as this size. */
+const snappyBlockBytesMin = 512;
 
 /** The library has no limit. It allocates the size with which a block begins, and rejects a block that has more. */
 function expandSnappy(input: Buffer, bytesMax: number): Buffer {
@@ -36,7 +41,7 @@ function expandSnappy(input: Buffer, bytesMax: number): Buffer {
   let bytes = 0;
   for (const block of snappyBlocks(input)) {
     const { value: size } = readUnsignedVarint(block, 0);
-    checkSize((bytes += size), bytesMax);
+    checkSize((bytes += Math.max(size, snappyBlockBytesMin)), bytesMax);
     if (size > 0) parts.push(snappyDecompress(block));
   }
   return Buffer.concat(parts);

@@ -71,7 +71,7 @@ export interface ReaderOptions {
   onEnd(topic: string, partition: number, end: bigint): void;
   /** A fetch has succeeded, with or without records. */
   onFetch?(): void;
-  /** A compressed batch is damaged or too large. `onRecords` gets one record without a value for it. */
+  /** A batch is damaged or too large. `onRecords` gets one record without a value for it. */
   onUnreadable?(): void;
   /** Reading has stopped because of an error. The caller opens another reader. */
   onFailure(error: unknown): void;

@@ -7,6 +7,7 @@ import {
   type IncomingRecord,
   type OutgoingRecord,
   type PublicRecord,
+  type RecordFilter,
   type Subscriber,
   type Subscription,
   type Transport,
@@ -168,28 +169,31 @@ export class KafkaTransport implements Transport {
     return this.subscription;
   }
 
-  lastOwnRecords(cluster = this.settings.region): Promise<readonly IncomingRecord[]> {
-    return this.lastRecordsOf(cluster, this.ownTopic, 1);
+  lastOwnRecords(
+    cluster = this.settings.region,
+    isWanted: RecordFilter = () => true,
+  ): Promise<readonly IncomingRecord[]> {
+    return this.lastRecordsOf(cluster, this.ownTopic, 1, isWanted);
   }
 
   async lastControlRecord(): Promise<IncomingRecord | undefined> {
     const { deployment, region } = this.settings;
-    const records = await this.lastRecordsOf(region, controlTopicOf(deployment), controlRecordsRead);
-    const isOfOtherRegion = (record: IncomingRecord): boolean =>
-      senderOf(record).some((sender) => sender.region !== region);
-    return records.findLast((record) => record.shard === 0 && !isOfOtherRegion(record));
+    const isWanted: RecordFilter = (record) =>
+      record.shard === 0 && senderOf(record).every((sender) => sender.region === region);
+    return (await this.lastRecordsOf(region, controlTopicOf(deployment), controlRecordsRead, isWanted))[0];
   }
 
-  /** The last `count` records of each partition, oldest first. */
+  /** For each partition: the newest wanted record among its last `count`. */
   private async lastRecordsOf(
     region: string,
     topic: string,
     count: number,
+    isWanted: RecordFilter,
   ): Promise<readonly IncomingRecord[]> {
     try {
       await this.prepare(region);
       const ranges = await allRanges(await this.driverOf(region), [topic]);
-      return await this.readLastRecords(region, topic, ranges, count);
+      return await this.readLastRecords(region, topic, ranges, count, isWanted);
     } catch (cause) {
       this.prepared.delete(region);
       throw new TransportUnavailable(`cluster ${region}: ${messageOf(cause)}`, { cause });
@@ -201,6 +205,7 @@ export class KafkaTransport implements Transport {
     topic: string,
     ranges: readonly OffsetRange[],
     count: number,
+    isWanted: RecordFilter,
   ): Promise<readonly IncomingRecord[]> {
     const origin = this.settings.region;
     /** By partition that is not read yet: its end. */
@@ -214,19 +219,20 @@ export class KafkaTransport implements Transport {
         end - earliest > count ? end - BigInt(count) : earliest,
       ]),
     );
-    const found: IncomingRecord[] = [];
+    const found = new Map<number, IncomingRecord>();
     const all = Promise.withResolvers<void>();
     const reading = (await this.driverOf(region)).read({
       topics: [topic],
       nextOffset: (_topic, partition) => (unread.has(partition) ? next.get(partition) : undefined),
       onRecords: async (_topic, partition, records, after) => {
         next.set(partition, after);
+        const end = unread.get(partition) ?? 0n;
         for (const { value, proof, offset } of records) {
-          const end = unread.get(partition);
-          if (end === undefined) break;
-          found.push({ origin, shard: partition, value, proof, offset: String(offset) });
-          if (offset >= end - 1n) unread.delete(partition);
+          const record = { origin, shard: partition, value, proof, offset: String(offset) };
+          if (offset < end && isWanted(record)) found.set(partition, record);
         }
+        // The last offset can be the marker of a transaction, which is not a record.
+        if (after >= end) unread.delete(partition);
         if (unread.size === 0) all.resolve();
       },
       onEnd: () => undefined,
@@ -239,7 +245,7 @@ export class KafkaTransport implements Transport {
       // Not awaited: a cluster that does not respond also delays this.
       reading.then((reader) => reader.close()).catch(() => undefined);
     }
-    return found;
+    return [...found.values()];
   }
 
   isConnected(): boolean {

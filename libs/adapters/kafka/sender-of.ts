@@ -7,8 +7,12 @@ export interface Sender {
   readonly shardCount: number | undefined;
 }
 
+/** Any client can write a record, and parsed JSON can need 30 times the memory of its text. */
+const heartbeatBytesMax = 1024 * 1024;
+
 /** Empty for a record that is no heartbeat. */
 export function senderOf({ value }: Pick<FetchedRecord, 'value'>): readonly Sender[] {
+  if (value.length > heartbeatBytesMax) return [];
   try {
     const { region, shardCount } = parseJson(asBuffer(value).toString()) as Record<string, unknown>;
     return typeof region === 'string'

@@ -60,7 +60,7 @@ export const limits = {
   requestBytesMax: 4 * 1024 * 1024,
   /** `max.message.bytes` of the topics: one batch with its envelope. A compressed batch may expand to this size. */
   topicMessageBytesMax: 4 * 1024 * 1024,
-  /** Records in a compressed batch that is read. Atoll writes at most 2,048 into one, see `splitIntoRequests`. */
+  /** Records in a batch that is read. Atoll writes at most 2,048 into one, see `splitIntoRequests`. */
   batchRecordsMax: 4096,
   /** Per partition in a fetch response, so that one cannot delay the others. A larger record is still returned. */
   fetchPartitionBytesMax: 1024 * 1024,

@@ -6,6 +6,7 @@ import {
   type IncomingRecord,
   type OutgoingRecord,
   type PublicRecord,
+  type RecordFilter,
   type Subscriber,
   type Subscription,
   type Transport,
@@ -122,12 +123,12 @@ export class MemoryTransport implements Transport {
     );
   }
 
-  lastOwnRecords(region: string): Promise<readonly IncomingRecord[]> {
+  lastOwnRecords(region: string, isWanted: RecordFilter = () => true): Promise<readonly IncomingRecord[]> {
     return this.inCluster(region, (cluster) =>
       cluster.partitionsOf(this.region).flatMap(({ origin, shard, start, records }) => {
         const last = records.at(-1);
         const offset = String(start + records.length - 1);
-        return last ? [{ origin, shard, value: last.value, proof: last.proof, offset }] : [];
+        return last ? [{ origin, shard, value: last.value, proof: last.proof, offset }].filter(isWanted) : [];
       }),
     );
   }

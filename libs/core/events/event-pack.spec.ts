@@ -32,6 +32,11 @@ describe('packed events', () => {
     }
   });
 
+  it('are rejected if there are far more than a region packs', () => {
+    const packOf = (length: number) => packEvents(Array.from({ length }, () => Uint8Array.of(0x7b)));
+    expect([4096, 4097].map((length) => unpackEvents(packOf(length))?.length)).toEqual([4096, undefined]);
+  });
+
   it('are rejected if a length is missing, zero or too large', () => {
     expect(unpackEvents(Uint8Array.from([1]))).toBeUndefined();
     expect(unpackEvents(Uint8Array.from([1, 0, 0, 0, 0]))).toBeUndefined();

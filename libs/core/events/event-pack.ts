@@ -8,6 +8,9 @@
 const packVersion = 0x01;
 const lengthBytes = 4;
 
+/** Far more than a region packs. A record is split before its signature is verified, and each part needs an object. */
+const packEventsMax = 4096;
+
 /** Bytes that a pack needs per event, besides the event itself. */
 export const packOverheadBytes = lengthBytes;
 
@@ -40,7 +43,7 @@ export function unpackEvents(record: Uint8Array): readonly Uint8Array[] | undefi
   const events: Uint8Array[] = [];
   let at = 1;
   while (at < record.length) {
-    if (at + lengthBytes > record.length) return undefined;
+    if (at + lengthBytes > record.length || events.length === packEventsMax) return undefined;
     const from = at + lengthBytes;
     const to = from + lengthAt(record, at);
     if (to === from || to > record.length) return undefined;

@@ -362,7 +362,10 @@ export class DatabaseGuard {
   private async compareTopic(): Promise<true> {
     const { identity, transport, log } = this.parts;
     const { actor } = identity;
-    const records = await transport.lastOwnRecords(identity.region);
+    const records = await transport.lastOwnRecords(
+      identity.region,
+      (record) => readOwnRecord(record, this.parts) !== undefined,
+    );
     const cursors = await log.shards.cursors();
     for (const record of records) {
       const event = readOwnRecord(record, this.parts);

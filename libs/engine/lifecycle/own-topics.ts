@@ -65,7 +65,7 @@ export async function findWriter(parts: OwnTopicsParts, millis: number): Promise
     ...[identity.region, ...regions].map((cluster) =>
       watch(
         cluster,
-        () => transport.lastOwnRecords(cluster),
+        () => transport.lastOwnRecords(cluster, (record) => readOwnRecord(record, parts) !== undefined),
         (record) => readOwnRecord(record, parts)?.dot.actor,
       ),
     ),

@@ -24,6 +24,8 @@ export interface IncomingRecord {
   readonly offset: string;
 }
 
+export type RecordFilter = (record: IncomingRecord) => boolean;
+
 /**
  * The cluster cannot be reached or rejected the request. The records may have been stored; the caller sends
  * them again.
@@ -114,9 +116,10 @@ export interface Transport {
   /**
    * The last record of each partition of this region's own topic in the cluster of a region. Empty if Kafka has deleted them.
    *
+   * @param isWanted other records are dropped as they arrive, because a foreign client can write megabytes to each partition
    * @throws TransportUnavailable
    */
-  lastOwnRecords(cluster: string): Promise<readonly IncomingRecord[]>;
+  lastOwnRecords(cluster: string, isWanted?: RecordFilter): Promise<readonly IncomingRecord[]>;
 
   /** The last record of the control topic in the local cluster, without heartbeats of other regions. @throws TransportUnavailable */
   lastControlRecord(): Promise<IncomingRecord | undefined>;

@@ -1,10 +1,11 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { decodeEvent, encodeEvent } from '@atoll/core/events/event-codec.js';
 import { packEvents, unpackEvents } from '@atoll/core/events/event-pack.js';
 import { hashToShard } from '@atoll/core/events/sharding.js';
 import { testAuth, testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { injectRecord } from '@atoll/test/simulation/harness/cluster-faults.js';
+import { MemoryTransport } from '@atoll/adapters/memory/memory-transport.js';
 import { OriginProofs } from './origin-proofs.js';
 
 /** The proof that `region` makes for a record. */
@@ -91,6 +92,19 @@ describe('records that a client of the broker injects', () => {
       return { ...record, value, proof: proofOf('eu', value) };
     });
     expect(storedHere(world)).toBe(0);
+  });
+
+  it('are not parsed in the search for missing records if they are large and not signed', async () => {
+    const subscribe = vi.spyOn(MemoryTransport.prototype, 'subscribe');
+    onTestFinished(() => subscribe.mockRestore());
+    const record = await recordOfEu(await MemoryWorld.started({ regions: ['eu', 'us'] }));
+    const value = Buffer.concat([record.value, Buffer.alloc(1024 * 1024, ' ')]);
+    const regionsMissing = (proof: Uint8Array | undefined): number =>
+      subscribe.mock.calls.filter(([{ isMissing }]) =>
+        isMissing({ ...record, origin: 'eu', offset: '0', value, proof }),
+      ).length;
+    expect(regionsMissing(proofOf('eu', value))).toBeGreaterThan(0);
+    expect([record.proof, undefined].map(regionsMissing)).toEqual([0, 0]);
   });
 
   it('do not block valid records', async () => {

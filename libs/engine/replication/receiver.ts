@@ -125,16 +125,20 @@ export class Receiver {
   }
 
   /**
-   * Whether the shard is missing the last event of a record. The record is not authenticated: the answer only says where reading begins.
+   * Whether the shard is missing the last event of a record. A small record is not authenticated: the answer only says where reading begins.
    * A database that replaces an earlier one does not know yet whose events count, and reads whatever it does not store.
    */
-  isMissing({ shard, value }: IncomingRecord): boolean {
-    const { hashing, identity } = this.context;
+  isMissing({ origin, shard, value, proof }: IncomingRecord): boolean {
+    const { hashing, identity, limits } = this.context;
     const state = this.parts.workQueue.stateOf(shard);
     if (!state) return false;
     const bytes = unpackEvents(value)?.at(-1) ?? value;
-    const event = decodeStoredEvent(hashing.fromUtf8(bytes) ?? '');
-    if (event && this.isRedelivered({ event, bytes, hash: hashing.sha256Hex(bytes) })) return false;
+    const hash = hashing.sha256Hex(bytes);
+    // Parsed JSON can need 30 times the memory of its text.
+    const mayParse =
+      bytes.length <= limits.recordBytesMax || (proof && this.parts.proofs.isProven(origin, hash, proof));
+    const event = mayParse ? decodeStoredEvent(hashing.fromUtf8(bytes) ?? '') : undefined;
+    if (event && this.isRedelivered({ event, bytes, hash })) return false;
     if (isReplacing(state, identity.region)) return true;
     return (
       event !== undefined &&

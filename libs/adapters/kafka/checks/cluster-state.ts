@@ -85,7 +85,7 @@ export class ClusterState {
         cause: 'unreadable-batch',
         severity: 'warning',
         problem:
-          'a compressed batch was skipped, because it is damaged or expands to more than a region writes',
+          'a batch was skipped, because it is damaged, or has more records or bytes than a region writes',
         remedy: 'find the other client that writes to the topics of Atoll, and remove its permission Write',
       },
       nowMillis,

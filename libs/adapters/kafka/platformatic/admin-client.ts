@@ -1,4 +1,3 @@
-import './patch-compression.js';
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
   ConfigResourceTypes,
@@ -18,13 +17,13 @@ import {
   type saslHandshakeV1,
 } from '@platformatic/kafka';
 import type { Cluster } from '../cluster.js';
-import { expand } from '../compressed-batches.js';
 import { ConnectionPool } from '../connection-pool.js';
 import type { FetchedRecord, TopicShape } from '../driver.js';
 import { limits } from '../settings.js';
 import { checkPartitions } from '../topics.js';
 import { BrokerConnection } from './broker-connection.js';
-import { recordsOf } from './fetched-records.js';
+import { decodeBatches } from './decode-batches.js';
+import { withRawBatches, type FetchResponse } from './fetch-response.js';
 
 export type ClusterMetadata = metadataV12.MetadataResponse;
 export type TopicMetadata = metadataV12.MetadataResponseTopic;
@@ -45,7 +44,7 @@ interface Requests {
   CreateTopics: [createTopicsV7.CreateTopicsRequest, createTopicsV7.CreateTopicsResponse];
   DescribeConfigs: [describeConfigsV4.DescribeConfigsRequest, describeConfigsV4.DescribeConfigsResponse];
   ListOffsets: [listOffsetsV9.ListOffsetsRequest, listOffsetsV9.ListOffsetsResponse];
-  Fetch: [fetchV17.FetchRequest, fetchV17.FetchResponse];
+  Fetch: [fetchV17.FetchRequest, FetchResponse];
   Produce: [Required<produceV11.ProduceRequest>, produceV11.ProduceResponse];
   Heartbeat: [Required<heartbeatV4.HeartbeatRequest>, heartbeatV4.HeartbeatResponse];
   SaslHandshake: [saslHandshakeV1.SaslHandshakeRequest, saslHandshakeV1.SaslHandshakeResponse];
@@ -197,12 +196,7 @@ export class AdminClient {
   }
 
   /** @param waitMillis how long the broker waits for the first record */
-  fetch(
-    leader: Broker,
-    topics: FetchTopics,
-    waitMillis: number,
-    bytesMax: number,
-  ): Promise<fetchV17.FetchResponse> {
+  fetch(leader: Broker, topics: FetchTopics, waitMillis: number, bytesMax: number): Promise<FetchResponse> {
     const noSession = [0, -1] as const;
     return this.request('Fetch', leader, waitMillis, 1, bytesMax, 0, ...noSession, topics, [], '');
   }
@@ -230,10 +224,10 @@ export class AdminClient {
     };
     const topics = [{ topicId: await this.fetchIdOf(leader, name ?? '', topicId), partitions: [partition] }];
     const response = await this.fetch(leader, topics, 0, bytesMax);
-    const found = response.responses[0]?.partitions[0];
-    const fetched = found?.errorCode === 0 ? recordsOf(found.records ?? [], fetchOffset) : undefined;
-    // Only one record of each batch is kept, so that compressed ones cannot add up.
-    const records = fetched?.slice(-count).flatMap((record) => expand(record)?.slice(-1) ?? []);
+    const [found] = response.partitions;
+    // Heartbeats are small, so the first chunk has them all.
+    const [chunk] = found ? decodeBatches(found.batches, fetchOffset) : [];
+    const records = found?.errorCode === 0 ? (chunk?.records ?? []).slice(-count) : undefined;
     return { records, throttleMillis: response.throttleTimeMs };
   }
 
@@ -271,7 +265,7 @@ export class AdminClient {
       const api = await pooled.api<Requests[Name][0], Requests[Name][1]>(name);
       const connection = await pooled.ready();
       try {
-        return await api.async(connection, ...request);
+        return await api.async(name === 'Fetch' ? withRawBatches(connection) : connection, ...request);
       } catch (error) {
         if (error instanceof ResponseError) return error.response as Requests[Name][1];
         throw error;

@@ -1,5 +1,3 @@
-import './patch-compression.js';
-import { readExpanded } from '../compressed-batches.js';
 import type { Cluster } from '../cluster.js';
 import type { KafkaDriver } from '../driver.js';
 import { AdminClient, createTopics } from './admin-client.js';
@@ -21,7 +19,6 @@ export function platformaticDriver(
     partitionCount: async (topic) => (await partitionsOf(client, [topic])).length,
     sender: (topic) => new LeaderSender(client, topic, produce),
     close: () => client.close(),
-    read: (options) =>
-      readExpanded(options, (expanding) => readWithPlatformatic(clientId, cluster, expanding)),
+    read: (options) => readWithPlatformatic(clientId, cluster, options),
   };
 }

@@ -1,10 +1,12 @@
-import { ProtocolError, type fetchV17 } from '@platformatic/kafka';
+import { ProtocolError } from '@platformatic/kafka';
 import type { Cluster } from '../cluster.js';
 import type { Reader, ReaderOptions } from '../driver.js';
 import { limits } from '../settings.js';
 import { AdminClient, type Broker, type FetchTopics } from './admin-client.js';
-import { recordsOf } from './fetched-records.js';
+import { decodeBatches } from './decode-batches.js';
+import type { FetchResponse } from './fetch-response.js';
 import { partitionsOf } from './offset-ranges.js';
+import { nextTurn } from '../../system/next-turn.js';
 
 interface Partition {
   readonly topic: string;
@@ -50,7 +52,7 @@ export async function readWithPlatformatic(
       const response = await client.fetch(node, topics, waitMillis, limits.fetchBytesMax);
       rejectErrors(response);
       options.onFetch?.();
-      if (!isClosed) await processResponse(response, led, options);
+      await processResponse(response, led, options, () => isClosed);
     }
   };
   for (const node of new Set(partitions.map(({ leader }) => leader))) {
@@ -72,10 +74,8 @@ async function partitionsToRead(client: AdminClient, options: ReaderOptions): Pr
   return partitions.sort((a, b) => a.partition - b.partition);
 }
 
-function rejectErrors({ errorCode, responses }: fetchV17.FetchResponse): void {
-  const code =
-    errorCode ||
-    responses.flatMap(({ partitions }) => partitions).find((one) => one.errorCode !== 0)?.errorCode;
+function rejectErrors({ errorCode, partitions }: FetchResponse): void {
+  const code = errorCode || partitions.find((partition) => partition.errorCode !== 0)?.errorCode;
   if (code) throw new Error('a broker rejects a fetch', { cause: new ProtocolError(code, null) });
 }
 
@@ -103,23 +103,24 @@ function fetchTopicsOf(partitions: Iterable<Partition>, options: ReaderOptions):
 
 /** Moves each partition with records to the end of `led`. Otherwise the backlog of the first ones would fill every response. */
 async function processResponse(
-  response: fetchV17.FetchResponse,
+  response: FetchResponse,
   led: Map<string, Partition>,
   options: ReaderOptions,
+  isClosed: () => boolean,
 ): Promise<void> {
-  for (const { topicId, partitions } of response.responses) {
-    for (const { partitionIndex: partition, highWatermark, records } of partitions) {
-      const key = keyOf(topicId, partition);
-      const found = led.get(key);
-      const from = found && options.nextOffset(found.topic, partition);
-      if (found === undefined || from === undefined) continue;
-      options.onEnd(found.topic, partition, highWatermark);
-      const last = records?.at(-1);
-      if (!records || !last) continue;
+  for (const { topicId, partition, highWatermark, batches } of response.partitions) {
+    const key = keyOf(topicId, partition);
+    const found = led.get(key);
+    const from = found && options.nextOffset(found.topic, partition);
+    if (isClosed() || found === undefined || from === undefined) continue;
+    options.onEnd(found.topic, partition, highWatermark);
+    for (const { records, next, hasUnreadable, isFull } of decodeBatches(batches, from)) {
       led.delete(key);
       led.set(key, found);
-      const next = last.firstOffset + BigInt(last.lastOffsetDelta) + 1n;
-      await options.onRecords(found.topic, partition, recordsOf(records, from), next);
+      if (hasUnreadable) options.onUnreadable?.();
+      await options.onRecords(found.topic, partition, records, next);
+      if (isFull) await nextTurn(); // requests are answered between two chunks
+      if (isClosed() || options.nextOffset(found.topic, partition) !== next) break;
     }
   }
 }
