@@ -80,6 +80,8 @@ export const limits = {
   loginMillisMax: 15_000,
   /** One request on an open connection. */
   requestMillisMax: 4000,
+  /** The default driver waits this long for a response whose bytes keep arriving, such as a full fetch over a slow link. */
+  responseMillisMax: 60_000,
   /** A leader waits this long for its replicas. Shorter than a request, so that the results of its other partitions arrive. */
   replicasMillisMax: 3000,
   /** Time to open a reader, with all its logins and requests. Each of these also has its own limit. */

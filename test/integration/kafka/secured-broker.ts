@@ -63,7 +63,11 @@ export interface SecuredBroker {
   /** All connections to the listener `scram` pass it. */
   readonly scramDoor: Door;
   /** The link to the listener `distant`, and the number of connections that were ever opened over it. */
-  readonly distant: { setRoundTrip(millis: number): void; connections(): number };
+  readonly distant: {
+    setRoundTrip(millis: number): void;
+    readonly responses: OneWayPath;
+    connections(): number;
+  };
   /** For the listeners `scram` and `distant`. The accounts with the names of the drivers have all permissions. */
   setPassword(account: string, password: string): Promise<void>;
   stop(): Promise<void>;
@@ -133,6 +137,7 @@ export async function startSecuredBroker(otherCluster: string): Promise<SecuredB
       setRoundTrip(millis) {
         for (const path of Object.values(paths)) path.setDelay({ oneWayMillis: millis / 2 });
       },
+      responses: paths.back,
       connections: () => connections,
     },
     admin,

@@ -287,7 +287,7 @@ export class AdminClient {
     const create = () => new BrokerConnection(this.clientId, this.cluster, address);
     const pool = this.pools.get(key) ?? new ConnectionPool(create, this.connectionsPerBrokerMax);
     this.pools.set(key, pool);
-    return pool.use(work);
+    return pool.use((pooled) => pooled.whileResponding(work(pooled)));
   }
 }
 

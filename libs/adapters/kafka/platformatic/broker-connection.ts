@@ -39,7 +39,7 @@ export class BrokerConnection implements PooledConnection {
       ...(tls === undefined ? {} : { tls, tlsServerName: hasNames(cluster) }),
       ...(sasl === undefined ? {} : { sasl }),
       connectTimeout: limits.loginMillisMax,
-      requestTimeout: limits.requestMillisMax,
+      requestTimeout: limits.responseMillisMax,
       retries: 0,
     });
   }
@@ -53,8 +53,24 @@ export class BrokerConnection implements PooledConnection {
     connection?.on('error', () => undefined);
     // Only `close` stops the timer for the next login.
     connection?.once('close', () => void connection.close());
-    await connecting;
-    await this.api('Metadata');
+    await this.whileResponding(connecting.then(() => this.api('Metadata')));
+  }
+
+  /** Ends the connection if the broker is silent during the work. The library can only limit a whole response, whatever its size. */
+  whileResponding<T>(work: Promise<T>): Promise<T> {
+    const socket = this.client.connections.getEstablishedConnection(this.broker)?.socket;
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
+    const timer = setTimeout(() => {
+      reject(new Error(`a request to ${this.broker.host}:${this.broker.port} timed out`));
+      socket?.destroy();
+    }, limits.requestMillisMax);
+    const refresh = (): void => void timer.refresh();
+    socket?.on('data', refresh);
+    work.then(resolve, reject);
+    return promise.finally(() => {
+      clearTimeout(timer);
+      socket?.off('data', refresh);
+    });
   }
 
   isOpen(): boolean {

@@ -10,7 +10,7 @@ import {
 } from '@atoll/test/integration/kafka/secured-broker.js';
 import { checkKafka } from '../checks/check-kafka.js';
 import { KafkaTransport } from '../kafka-transport.js';
-import type { KafkaSettings } from '../settings.js';
+import { limits, type KafkaSettings } from '../settings.js';
 
 const driver = 'platformatic';
 const sasl = { mechanism: 'scram-sha-256', username: driver, password: 'pa55word' } as const;
@@ -75,6 +75,16 @@ it('the check of a cluster passes with one login over a round trip of 350 ms', a
   const { settings, logins } = connectForTest(350);
   expect(await checkKafka(settings)).toEqual([]);
   expect(logins()).toBe(1);
+});
+
+it('a fetch may take longer than the limit of a request while its bytes arrive', async () => {
+  const { transport } = connectForTest(0);
+  const bytesPerSecond = 100_000;
+  const value = Buffer.alloc(bytesPerSecond * (limits.requestMillisMax / 1000 + 1));
+  await transport.publish('us', 0, [{ shard: 0, key: 'a', value, proof: Buffer.of(1) }]);
+  broker.distant.responses.setBandwidth(bytesPerSecond);
+  onTestFinished(() => broker.distant.responses.setBandwidth(undefined));
+  expect((await transport.lastOwnRecords()).map((record) => record.value.length)).toEqual([value.length]);
 });
 
 it('a request without a response delays no other sender', async () => {
