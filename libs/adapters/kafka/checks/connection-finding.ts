@@ -49,8 +49,8 @@ function security(problem: string, remedy: string): Finding {
   return { cause: 'security', severity: 'error', problem, remedy };
 }
 
-async function saslFinding(clientId: string, { sasl, ...anonymous }: Cluster): Promise<Finding | undefined> {
-  const offered = await AdminClient.use(clientId, anonymous, (admin) => admin.saslMechanisms()).catch(
+async function saslFinding(clientId: string, { brokers, tls, sasl }: Cluster): Promise<Finding | undefined> {
+  const offered = await AdminClient.use(clientId, { brokers, tls }, (admin) => admin.saslMechanisms()).catch(
     () => undefined,
   );
   if (offered === undefined) return undefined;

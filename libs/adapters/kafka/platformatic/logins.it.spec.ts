@@ -87,6 +87,14 @@ it('a fetch may take longer than the limit of a request while its bytes arrive',
   expect((await transport.lastOwnRecords()).map((record) => record.value.length)).toEqual([value.length]);
 });
 
+it('the check of a cluster asks for its mechanisms without a login', async () => {
+  const { settings } = connectForTest(0, {
+    brokers: { us: [broker.addresses.sasl] },
+    security: () => ({ sasl }),
+  });
+  expect(await checkKafka(settings)).toMatchObject([{ problem: expect.stringContaining('but PLAIN') }]);
+});
+
 it('a request without a response delays no other sender', async () => {
   const { publish } = connectForTest(0, {
     brokers: { us: [broker.addresses.scram] },
