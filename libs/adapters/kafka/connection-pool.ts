@@ -36,7 +36,7 @@ export class ConnectionPool<Connection extends PooledConnection> {
       this.idle.push(connection);
       return result;
     } catch (error) {
-      // The idle ones have the same route. To try them would take one timeout each.
+      // The idle connections use the same network path. Trying them would cost one timeout each.
       void closeAll([connection, ...this.idle.splice(0)]);
       this.rejectWaiting(error);
       throw error;

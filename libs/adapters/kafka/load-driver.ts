@@ -1,12 +1,10 @@
 import type { KafkaDriver } from './driver.js';
 import { clusterOf, type KafkaSettings } from './settings.js';
 
-/** Loads only the client library that the settings name: each has several hundred modules. */
+/** The driver for the cluster of `region`. Loads kafkajs only if the settings name it, because it has several hundred modules. */
 export async function loadDriver(settings: KafkaSettings, region: string): Promise<KafkaDriver> {
+  const cluster = clusterOf(settings, region);
   return settings.driver === 'kafkajs'
-    ? (await import('./kafkajs/kafkajs-driver.js')).kafkajsDriver(settings, clusterOf(settings, region))
-    : (await import('./platformatic/platformatic-driver.js')).platformaticDriver(
-        settings,
-        clusterOf(settings, region),
-      );
+    ? (await import('./kafkajs/kafkajs-driver.js')).kafkajsDriver(settings, cluster)
+    : (await import('./platformatic/platformatic-driver.js')).platformaticDriver(settings, cluster);
 }

@@ -107,7 +107,7 @@ export class ProducerConnection {
       await Promise.all(
         results.map(([partition, result]) => result.catch((error: unknown) => errors.set(partition, error))),
       );
-      // `requestSize` shrinks only after a rejection.
+      // `requestSize` sees a failed partition only if this function throws.
       for (const error of errors.values()) if (!isTooLarge(error)) throw error;
     };
     const bytes = () => records.reduce((sum, { value }) => sum + value.byteLength + envelopeBytes, 0);

@@ -88,6 +88,7 @@ export const limits = {
   openMillisMax: 30_000,
   /** Pause between attempts to open a reader. Short, because an attempt is cheap. */
   reopenMillis: 250,
+  /** The pause doubles up to this limit while readers open but cannot fetch. */
   reopenMillisMax: 4000,
   /** Pause between two questions whether a failed partition has a leader again. */
   failedPartitionMillis: 2000,

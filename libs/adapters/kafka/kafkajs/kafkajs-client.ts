@@ -13,7 +13,7 @@ import './patch-idle-timer.js';
  */
 const reauthenticationMillis = 1_000;
 
-/** `destroy` ends all connections for good. The library's `disconnect` waits for responses, and calls in progress reconnect after it. */
+/** `destroy` ends all connections permanently. The library's `disconnect` waits for responses, and calls in progress reconnect after it. */
 export function createClient(
   { clientId, log }: KafkaSettings,
   cluster: Cluster,

@@ -53,7 +53,7 @@ interface Requests {
 /** The first version of Fetch that names a topic by its id. */
 const fetchByIdVersion = 13;
 
-/** Varies which broker responds first. One that has lost its cluster still responds, with outdated leaders. */
+/** Varies which broker responds first. A broker that is partitioned from its cluster still responds, with outdated leaders. */
 const jitterMillis = 50;
 
 /** The name of an error code of Kafka's protocol; `NONE` for 0. */

@@ -6,7 +6,11 @@ import { offsetRanges, partitionsOf } from './offset-ranges.js';
 import { readWithPlatformatic } from './platformatic-reader.js';
 import type { KafkaSettings } from '../settings.js';
 
-/** Driver for @platformatic/kafka 2. It reads without a consumer group. */
+/**
+ * Driver for @platformatic/kafka 2. It reads without a consumer group.
+ *
+ * @param produce lets the kafkajs driver write the records with its own library
+ */
 export function platformaticDriver(
   { clientId }: KafkaSettings,
   cluster: Cluster,
