@@ -74,7 +74,7 @@ export const limits = {
    * ones keep an idle broker busy. Shorter than `requestMillisMax`, with time for a slow response.
    */
   fetchWaitMillis: 2000,
-  /** The handshakes of TCP and TLS. Short, so that a new attempt soon finds that a network partition has ended. */
+  /** The handshakes of TCP and TLS, and each step of a login. Short, so that a new attempt soon finds that a network partition has ended. */
   connectMillisMax: 2000,
   /** A whole login, which takes six round trips with TLS and SCRAM. A silent broker fails earlier, by the limit of one step. */
   loginMillisMax: 15_000,

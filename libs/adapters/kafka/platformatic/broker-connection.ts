@@ -47,29 +47,28 @@ export class BrokerConnection implements PooledConnection {
   async open(): Promise<void> {
     const connecting = this.ready();
     const connection = this.client.connections.getEstablishedConnection(this.broker);
-    // The library removes this limit after the handshakes of TCP and TLS.
-    connection?.socket.setTimeout(limits.connectMillisMax);
     // The library listens for one error. A second one, such as a reset after a rejected password, would end the process.
     connection?.on('error', () => undefined);
     // Only `close` stops the timer for the next login.
     connection?.once('close', () => void connection.close());
-    await this.whileResponding(connecting.then(() => this.api('Metadata')));
+    await this.whileResponding(connecting, limits.connectMillisMax);
+    await this.whileResponding(this.api('Metadata'));
   }
 
   /** Ends the connection if the broker is silent during the work. The library can only limit a whole response, whatever its size. */
-  whileResponding<T>(work: Promise<T>): Promise<T> {
+  whileResponding<T>(work: Promise<T>, silentMillisMax: number = limits.requestMillisMax): Promise<T> {
     const socket = this.client.connections.getEstablishedConnection(this.broker)?.socket;
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     const timer = setTimeout(() => {
       reject(new Error(`a request to ${this.broker.host}:${this.broker.port} timed out`));
       socket?.destroy();
-    }, limits.requestMillisMax);
+    }, silentMillisMax);
     const refresh = (): void => void timer.refresh();
-    socket?.on('data', refresh);
+    socket?.on('data', refresh).on('secureConnect', refresh);
     work.then(resolve, reject);
     return promise.finally(() => {
       clearTimeout(timer);
-      socket?.off('data', refresh);
+      socket?.off('data', refresh).off('secureConnect', refresh);
     });
   }
 
