@@ -102,6 +102,13 @@ groups:
         annotations:
           summary: '{{ $labels.job }} cannot read its Kafka cluster, and atoll status names the cause. It continues to serve, and fetches events from other regions'
           runbook: docs/operating/runbooks/atoll-isolated.md
+      - alert: AtollKafkaBypassed
+        expr: max by (subject, job) (max_over_time(atoll_deployment_problems{subject=~"link from .+"}[30s])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Events on the {{ $labels.subject }} to {{ $labels.job }} keep arriving by fetch instead of through Kafka, and atoll status names the cause'
+          runbook: docs/operating/runbooks/atoll-kafka-bypassed.md
       - alert: AtollOutboxBacklog
         expr: max by (job) (atoll_outbox_age_millis) > 60000
         for: 2m
@@ -123,7 +130,7 @@ groups:
           summary: '{{ $labels.job }} stores nothing more of {{ $labels.from }} in some shards'
           runbook: docs/operating/runbooks/atoll-stream-blocked.md
       - alert: AtollDeploymentProblem
-        expr: max by (subject, job) (atoll_deployment_problems{subject!="retention"}) > 0
+        expr: max by (subject, job) (atoll_deployment_problems{subject!~"retention|link from .+"}) > 0
         for: 2m
         labels: { severity: warning }
         annotations:

@@ -57,6 +57,7 @@ function heartbeatOf(region: string, number: number): Heartbeat {
       },
     ],
     protocol: { version: 3, oldest: 2 },
+    publishFailure: 'the login has failed',
     wallMillis: 1_700_000_000_000.5,
   };
 }

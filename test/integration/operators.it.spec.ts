@@ -149,6 +149,7 @@ describe.concurrent('a Prometheus server that scrapes the regions', () => {
 describe.concurrent('the alert rules', () => {
   const labels = 'instance="eu-1",job="eu"';
   const link = `${labels},from="us"`;
+  const bypassed = `atoll_deployment_problems{${labels},subject="link from us",severity="warning"}`;
   const series = (isHealthy: boolean): Readonly<Record<string, string>> => {
     const gauge = isHealthy ? '0x60' : '1x60';
     const rare = isHealthy ? '0x60' : '0+60x60';
@@ -170,6 +171,7 @@ describe.concurrent('the alert rules', () => {
       [`atoll_reads_rejected_total{${labels},level="quorum",code="no_majority"}`]: rare,
       [`atoll_ready{${labels}}`]: isHealthy ? '1x60' : '0x60',
       [`atoll_deployment_problems{${labels},subject="Postgres",severity="error"}`]: gauge,
+      [bypassed]: gauge,
       [`atoll_isolated{${labels}}`]: gauge,
       [`atoll_outbox_age_millis{${labels}}`]: isHealthy ? '0x60' : '0+60000x60',
       [`atoll_clock_out_of_bounds{${labels}}`]: gauge,
@@ -192,6 +194,17 @@ describe.concurrent('the alert rules', () => {
       rules.flatMap(({ alert }) => alert ?? []).filter((alert) => alert !== 'AtollNotVerified'),
       series(false),
     ));
+
+  it.for([
+    { minutes: 4, alerts: [] },
+    { minutes: 7, alerts: ['AtollKafkaBypassed'] },
+  ])(
+    'fire $alerts when events have arrived by fetch for $minutes minutes',
+    async ({ minutes, alerts }, context) =>
+      expectFiring(await requiredProgram(context, 'promtool'), alerts, {
+        [bypassed]: `0x${60 - minutes} 1x${minutes}`,
+      }),
+  );
 
   // The time of the rules begins at 0.
   it.for([

@@ -141,6 +141,7 @@ const situations = [
   'old value overwritten unread',
   'restart after the last own event was compacted',
   'Kafka down for long',
+  'fallback reported',
   'escrow_revocations_total',
   'events_quarantined_total',
   'kafka_rereads_total',

@@ -32,6 +32,7 @@ const heartbeat: Heartbeat = {
   wallMillis: 1_700_000_000_000.25,
   renewals: { actor: 'eu~2', count: 5, signature: 's' },
   protocol: { version: 3, oldest: 2 },
+  publishFailure: 'cluster us: timeout',
 };
 
 describe('encoding of heartbeats', () => {

@@ -110,6 +110,7 @@ export interface HeartbeatMessage {
   readonly renewalsSignature: string;
   readonly protocolVersion: number;
   readonly oldestProtocolVersion: number;
+  readonly publishFailure: string;
 }
 
 /** `actor` is an index in the `actors` of the surrounding message, because each shard has a cursor of every actor. */
@@ -138,11 +139,12 @@ export function encodeHeartbeat(heartbeat: Heartbeat): HeartbeatMessage {
     renewalsSignature: heartbeat.renewals?.signature ?? '',
     protocolVersion: heartbeat.protocol?.version ?? 0,
     oldestProtocolVersion: heartbeat.protocol?.oldest ?? 0,
+    publishFailure: heartbeat.publishFailure ?? '',
   };
 }
 
 export function decodeHeartbeat(message: HeartbeatMessage): Heartbeat | undefined {
-  const { region, actor, process, number, echoes, actors, wallMillis } = message;
+  const { region, actor, process, number, echoes, actors, wallMillis, publishFailure } = message;
   const { renewals, renewalsSignature: signature } = message;
   const { protocolVersion: version, oldestProtocolVersion: oldest } = message;
   if (!isCount(renewals) || signature.length > signatureLengthMax) return undefined;
@@ -165,6 +167,7 @@ export function decodeHeartbeat(message: HeartbeatMessage): Heartbeat | undefine
     ...(wallMillis > 0 && { wallMillis }),
     ...(renewals > 0 && { renewals: { actor, count: renewals, signature } }),
     ...(version > 0 && { protocol: { version, oldest } }),
+    ...(publishFailure !== '' && { publishFailure }),
   };
 }
 

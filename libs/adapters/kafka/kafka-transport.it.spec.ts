@@ -271,12 +271,14 @@ describe('a broker, with both drivers', () => {
       const receiver = new Receiver();
       subscribeTo(harness, transport, receiver);
       expect(transport.isConnected()).toBe(false);
+      await expect.poll(() => transport.readFailure()).toContain('ECONNREFUSED');
       return { harness, transport, receiver };
     });
     await broker.start();
     await Promise.all(
       reading.map(async ({ harness, transport, receiver }) => {
         await until(() => transport.isConnected());
+        expect(transport.readFailure()).toBeUndefined();
         const writer = new Writer(harness, harness.writers[0]);
         await untilPublished(writer, writer.createRecords(4));
         await until(() => receiver.hasAllOf(writer));

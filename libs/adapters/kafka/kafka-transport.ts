@@ -252,6 +252,10 @@ export class KafkaTransport implements Transport {
     return this.subscription?.isReading ?? this.isLocalClusterUp;
   }
 
+  readFailure(): string | undefined {
+    return this.subscription?.failure;
+  }
+
   isBehind(origin: string, shard: number): boolean {
     return this.subscription?.isBehind(origin, shard) ?? true;
   }

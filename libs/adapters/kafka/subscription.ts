@@ -54,6 +54,7 @@ export class KafkaSubscription implements Subscription {
   private readonly run: Promise<void>;
   private endReader: (end: ReaderEnd) => void = () => undefined;
   private reading: boolean | undefined;
+  private lastError: unknown;
   private hasReader = false;
   private stopRequested = false;
   private isRewinding = false;
@@ -89,6 +90,10 @@ export class KafkaSubscription implements Subscription {
   /** `undefined` without partitions, and until their first reader has opened or failed. */
   get isReading(): boolean | undefined {
     return this.reading;
+  }
+
+  get failure(): string | undefined {
+    return this.reading === false ? messageOf(this.lastError) : undefined;
   }
 
   get isStopped(): boolean {
@@ -153,6 +158,7 @@ export class KafkaSubscription implements Subscription {
         this.log('debug', `cannot read from the cluster: ${messageOf(cause)}`, cause);
         watch?.failed(region, 'read', cause);
         this.reading = false;
+        this.lastError = cause;
       }
       // A reader that opens and cannot fetch has cost logins and perhaps megabytes, and the next one will probably fail too.
       pauseMillis =

@@ -26,6 +26,7 @@ scrape_configs:
 | Requests succeed | \`AtollWritesFailed\`, \`AtollReadsRejected\`, \`AtollOverloaded\`, \`AtollClockOutOfBounds\` |
 | Each strong shard has a leader | \`AtollNoLeader\` |
 | 99% of events reach another region within 100 ms plus half a round trip | \`AtollConvergenceSlow\` |
+| 99% of events arrive through Kafka | \`AtollKafkaBypassed\` |
 | The p99 of staleness is below 2 s | \`AtollStale\`, \`AtollStalenessUnknown\` |
 | Less than 1% of events are part of a conflict | \`AtollConflictRateHigh\` |
 | 99.9% of writes with \`acks\` are confirmed in time | \`AtollAcksIncomplete\` |

@@ -197,7 +197,9 @@ export function deploymentProblemOf(
   region: string,
   { subject, problem, remedy }: Topology['problems'][number],
 ): HealthProblem {
-  const runbook = runbookBySubject[subject] ?? 'atoll-deployment-problem';
+  const runbook = subject.startsWith('link from ')
+    ? 'atoll-kafka-bypassed'
+    : (runbookBySubject[subject] ?? 'atoll-deployment-problem');
   return stateOf(`${region} reports for ${subject}: ${problem}`, runbook, remedy);
 }
 

@@ -71,6 +71,28 @@ describe('AntiEntropy', () => {
     expect(world.storedOf('us', 'eu', 'likes', 'a')).toBe(1);
   });
 
+  it.each([
+    { load: '20 writes per second', pauseMillis: 50, options: {} },
+    { load: 'writes with acks, which occupy all connections', pauseMillis: 5, options: { acks: 'all' } },
+  ] as const)(
+    'does not fetch events in flight over a round trip of 350 ms: $load',
+    async ({ pauseMillis, options }) => {
+      const world = await MemoryWorld.started({ regions: ['eu', 'us'], shards: 16, linkMillis: 175 });
+      await world.clock.advance(2_000);
+      const count = 5_000 / pauseMillis;
+      const writes: Promise<unknown>[] = [];
+      for (let index = 0; index < count; index += 1) {
+        const command = world.incrementCommand('likes', `post-${index}`, 1);
+        writes.push(world.region('eu').commands.handle(command, { ...wait, ...options }));
+        await world.clock.advance(pauseMillis);
+      }
+      await world.run(Promise.all(writes));
+      await world.clock.advance(2_000);
+      expect(world.count('events_received_total')).toBe(count);
+      expect(world.count('events_fetched_total')).toBe(0);
+    },
+  );
+
   it('does not fetch a backlog that is being published', async () => {
     const limits = { publishRequestEventsMax: 2, publishWindowEventsMax: 1 };
     const world = await MemoryWorld.started({ regions: ['eu', 'us'], limits });

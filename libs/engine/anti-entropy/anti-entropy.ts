@@ -17,9 +17,11 @@ import {
 import type { LinkStatus } from '../protocol/process-report.js';
 import type { Staleness } from './staleness.js';
 import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
+import type { FallbackWatch } from '../replication/fallback-watch.js';
 import type { Receiver } from '../replication/receiver.js';
 import type { MissingRange, MissingRanges } from '../replication/missing-ranges.js';
 import type { HeartbeatSender } from './heartbeat-sender.js';
+import type { LinkDelays } from '../runtime/link-delays.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 
@@ -40,6 +42,8 @@ export interface AntiEntropyParts {
   readonly peerTracker: PeerTracker;
   readonly lostCommits: OwnStreamCheck;
   readonly owners: ShardOwners;
+  readonly fallbackWatch: Pick<FallbackWatch, 'heartbeatReceived'>;
+  readonly links: Pick<LinkDelays, 'roundTripMillis'>;
 }
 
 /**
@@ -234,6 +238,7 @@ export class AntiEntropy {
     protocolVersions.heartbeatReceived(heartbeat);
     if (protocolVersions.rejectionOf(heartbeat.region) !== undefined) return;
     peerTracker.received(heartbeat);
+    this.parts.fallbackWatch.heartbeatReceived(heartbeat);
     this.process(heartbeat);
   }
 
@@ -307,7 +312,7 @@ export class AntiEntropy {
           // The response is dropped, and counted for the alert.
           if (this.parts.receiver.isPaused(range.shard, range.actor)) return timing.gapFetchDelayMillisMax;
           if (isolated || requested.has(range.shard)) return 0;
-          return this.isArriving(range, nextSeq) ? timing.gapFetchDelayMillisMax : timing.gapFetchDelayMillis;
+          return this.isArriving(range, nextSeq) ? timing.gapFetchDelayMillisMax : this.inFlightMillis(range);
         },
         nextSeq: (shard, actor) => this.parts.receiver.nextSeq(shard, actor),
       });
@@ -318,6 +323,16 @@ export class AntiEntropy {
         for (const range of ranges.slice(0, free)) this.startFetch(range);
       }
     }
+  }
+
+  /**
+   * How long after a heartbeat its events can arrive through a healthy Kafka. Both cross the same link, but an event first waits for
+   * its round, and then up to a round trip for a free connection.
+   */
+  private inFlightMillis({ actor }: MissingRange): number {
+    const { gapFetchDelayMillis, gapFetchDelayMillisMax } = this.context.timing;
+    const millis = gapFetchDelayMillis / 2 + this.parts.links.roundTripMillis(regionOf(actor));
+    return Math.max(gapFetchDelayMillis, Math.min(millis, gapFetchDelayMillisMax));
   }
 
   /** A shard that joins first asks where the streams of removed regions end. Such a region may still offer its lost events. */
@@ -348,7 +363,7 @@ export class AntiEntropy {
     if (isRequested || !transport.isConnected()) return false;
     if (transport.isBehind(region, shard)) return true;
     const isBacklog = missing.upTo(range) - nextSeq >= limits.publishRequestEventsMax;
-    return isBacklog && now - receiver.lastDeliveryMillis(region) < timing.gapFetchDelayMillis;
+    return isBacklog && now - receiver.lastDeliveryMillis(region) < this.inFlightMillis(range);
   }
 
   private startFetch(range: MissingRange): void {
@@ -427,7 +442,7 @@ export class AntiEntropy {
           telemetry.count('events_fetched_total', { from: region }, length);
           // The report of the origin is forgotten if it has just failed to deliver, as after a compaction.
           const reported = Math.max(upTo, missing.upTo(range));
-          await receiver.receiveFetched(range.shard, range.actor, fetched, reported);
+          await receiver.receiveFetched(range.shard, range.actor, fetched, reported, range.isRequested);
         }
         if (receiver.nextSeq(range.shard, range.actor) > from) {
           missing.delivered(range, region);

@@ -19,7 +19,7 @@ export function buildAntiEntropy(
   context: RegionContext,
   {
     owned: { workQueue, owners, clockGuard },
-    replication: { missing, peerTracker, proofs, receiver },
+    replication: { fallbackWatch, missing, peerTracker, proofs, publisher, receiver },
     protocolVersions,
     lostCommits,
     links,
@@ -41,6 +41,7 @@ export function buildAntiEntropy(
     protocolVersions,
     clockGuard,
     owners,
+    publisher,
   });
   const antiEntropy = new AntiEntropy(context, {
     lostCommits,
@@ -53,6 +54,8 @@ export function buildAntiEntropy(
     missing,
     peerTracker,
     owners,
+    fallbackWatch,
+    links,
   });
   const dependencies = new DependencyWatch(context, { workQueue, cursors, antiEntropy });
   const runnable: Runnable = {

@@ -50,6 +50,7 @@ function slowHeartbeatSender(readingMillis: number) {
     protocolVersions: { own: ownProtocol },
     clockGuard: { trustedMillis: () => undefined },
     owners: { renewals: 0 },
+    publisher: { failureOf: () => undefined },
     workQueue: new WorkQueue(limitsDefault, clock),
     cursors: {
       readCommitted: () =>

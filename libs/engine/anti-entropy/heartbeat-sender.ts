@@ -7,11 +7,18 @@ import type { ClockGuard } from '../executor/clock-guard.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { Interval } from '../runtime/interval.js';
-import type { Echo, Heartbeat, ShardHeartbeat, SignedRenewals } from '../ports/peers.js';
+import {
+  publishFailureLengthMax,
+  type Echo,
+  type Heartbeat,
+  type ShardHeartbeat,
+  type SignedRenewals,
+} from '../ports/peers.js';
 import { TransportUnavailable, type IncomingRecord } from '../ports/transport.js';
 import { vectorOf, type RegionCursors } from './region-cursors.js';
 import type { Staleness } from './staleness.js';
 import { signRenewals } from '../protocol/replacement-record.js';
+import type { Publisher } from '../replication/publisher.js';
 import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { mayHaveLostEvents, type ShardState } from '../shard/shard-state.js';
@@ -23,6 +30,7 @@ export interface HeartbeatSenderParts {
   readonly staleness: Staleness;
   readonly clockGuard: Pick<ClockGuard, 'trustedMillis'>;
   readonly owners: Pick<ShardOwners, 'renewals'>;
+  readonly publisher: Pick<Publisher, 'failureOf'>;
   readonly protocolVersions: Pick<ProtocolVersions, 'own'>;
 }
 
@@ -72,11 +80,14 @@ export class HeartbeatSender {
 
   private async send(): Promise<void> {
     const { peers } = this.context;
-    const { staleness } = this.parts;
+    const { publisher, staleness } = this.parts;
     const heartbeat = await this.createHeartbeat();
     if (!heartbeat) return;
     staleness.heartbeatSent(heartbeat.number);
-    for (const peer of peers.regions) peers.sendHeartbeat(peer, heartbeat);
+    for (const peer of peers.regions) {
+      const publishFailure = publisher.failureOf(peer)?.slice(0, publishFailureLengthMax);
+      peers.sendHeartbeat(peer, publishFailure ? { ...heartbeat, publishFailure } : heartbeat);
+    }
     staleness.updateMetrics(heartbeat.shards.map(({ shard }) => shard));
     this.writeRecord(heartbeat);
   }

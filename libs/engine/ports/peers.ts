@@ -67,7 +67,11 @@ export interface Heartbeat {
   readonly renewals?: SignedRenewals;
   /** Absent: version 1. */
   readonly protocol?: ProtocolRange;
+  /** Why the sender cannot publish to the Kafka cluster of the receiver, for operators. */
+  readonly publishFailure?: string;
 }
+
+export const publishFailureLengthMax = 500;
 
 /** What a region stores of a shard, read after the request arrived (PROTOCOL §1). */
 export interface ShardCursors {

@@ -127,6 +127,9 @@ export interface Transport {
   /** True if the local cluster responds at the moment. */
   isConnected(): boolean;
 
+  /** Why the local cluster cannot be read at the moment, for operators. */
+  readFailure?(): string | undefined;
+
   /**
    * True if the local cluster is known to hold records of this region and shard that `deliver` has not
    * received. Based on the last fetch, so it may be out of date. True before `subscribe` and while the end of the partition is

@@ -7,6 +7,7 @@ import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import { AcceptedActors } from './accepted-actors.js';
 import { AckTracker } from './acks.js';
 import { Consumer } from './consumer.js';
+import { FallbackWatch } from './fallback-watch.js';
 import { MissingRanges } from './missing-ranges.js';
 import { OriginProofs } from './origin-proofs.js';
 import { PeerTracker } from './peer-tracker.js';
@@ -35,21 +36,34 @@ export function buildReplication(
   const isReporting = (from: string, shard: number): boolean => peerTracker.isReporting(from, shard);
   const missing = new MissingRanges({ limits, isReporting });
   const acceptedActors = new AcceptedActors(context, { workQueue });
-  const receiver = new Receiver(context, { proofs, acceptedActors, workQueue, missing, protocolVersions });
+  const fallbackWatch = new FallbackWatch(context, { workQueue, peerTracker });
+  const receiver = new Receiver(context, {
+    proofs,
+    acceptedActors,
+    workQueue,
+    missing,
+    fallbackWatch,
+    protocolVersions,
+  });
   const consumer = new Consumer(context, { receiver, workQueue });
   const consuming: Runnable = {
-    start: () => consumer.start(),
+    start() {
+      consumer.start();
+      fallbackWatch.start();
+    },
     async stop() {
       // First, because the consumer may wait for room in the queue.
       workQueue.stopReceiving();
       await consumer.stop();
       await acceptedActors.stop();
+      await fallbackWatch.stop();
     },
   };
   return {
     peerTracker,
     proofs,
     missing,
+    fallbackWatch,
     acceptedActors,
     receiver,
     consumer,

@@ -33,6 +33,8 @@ interface Cluster {
   readonly connections: readonly Signal[];
   /** Requests that have failed as a whole since the last success. */
   failures: number;
+  /** The latest error, also of a single partition, with its time in monotonic milliseconds. */
+  lastError?: { readonly message: string; readonly atMillis: number };
   /** The shards whose partition has failed. Only `runRetries` sends their events, so they delay no other shard. */
   readonly failedShards: Set<number>;
   readonly wakeRetries: Signal;
@@ -55,6 +57,9 @@ const reconnectedMillisMax = 2000;
 /** How long a process that stops continues to send to its own cluster, and how often it checks whether it is done. */
 const drainMillisMax = 1000;
 const drainPollMillis = 10;
+
+/** An error is reported for at least this time, because another connection may succeed before the next heartbeat. */
+const errorReportMillisMin = 1000;
 
 const noProof = new Uint8Array();
 
@@ -217,6 +222,15 @@ export class Publisher {
     return [...cluster.held.values()].reduce((sum, { events }) => sum + events, cluster.queue.backlog);
   }
 
+  /** Why requests to a region's cluster fail; `undefined` if they succeed. */
+  failureOf(region: string): string | undefined {
+    const cluster = this.clusters.find((one) => one.region === region);
+    if (!cluster?.lastError) return undefined;
+    const { message, atMillis } = cluster.lastError;
+    const isRecent = this.context.clock.monotonicMillis() - atMillis < errorReportMillisMin;
+    return isRecent || (isFailing(cluster) && cluster.queue.backlog > 0) ? message : undefined;
+  }
+
   private wakeAll(): void {
     for (const { connections } of this.clusters) for (const wake of connections) wake.notify();
   }
@@ -354,17 +368,23 @@ export class Publisher {
       }
       telemetry.count('events_published_total', { to: cluster.region }, events);
       if (!error) return;
-      telemetry.count('publish_failures_total', { to: cluster.region });
+      this.noteFailure(cluster, error);
       cluster.wakeRetries.notify();
       this.releaseOwnWhenDue();
     } catch (error) {
       for (const range of ranges) cluster.queue.failed(range);
       if (!isRetryable(error)) throw error;
       cluster.failures += 1;
-      telemetry.count('publish_failures_total', { to: cluster.region });
+      this.noteFailure(cluster, error);
       this.releaseOwnWhenDue();
       await this.pauseAfter(cluster.failures);
     }
+  }
+
+  private noteFailure(cluster: Cluster, { message }: Error): void {
+    const { clock, telemetry } = this.context;
+    telemetry.count('publish_failures_total', { to: cluster.region });
+    cluster.lastError = { message, atMillis: clock.monotonicMillis() };
   }
 
   /** The log is missing the first event of a run. Every region has the events up to the last compacted one. @throws LogUnavailable */
@@ -494,6 +514,6 @@ function runsOf(
   return runs;
 }
 
-function isRetryable(error: unknown): boolean {
+function isRetryable(error: unknown): error is Error {
   return error instanceof TransportUnavailable || isStorageError(error);
 }

@@ -13,6 +13,7 @@ import { isReplacing, type ShardState } from '../shard/shard-state.js';
 import type { ProvenEvents } from '../ports/peers.js';
 import type { IncomingRecord } from '../ports/transport.js';
 import type { AcceptedActors } from './accepted-actors.js';
+import type { FallbackWatch } from './fallback-watch.js';
 import type { OriginProofs } from './origin-proofs.js';
 import { ReorderBuffer } from './reorder-buffer.js';
 import type { MissingRanges } from './missing-ranges.js';
@@ -24,6 +25,7 @@ export interface ReceiverParts {
   readonly acceptedActors: Pick<AcceptedActors, 'admit' | 'isAccepted'>;
   readonly workQueue: WorkQueue;
   readonly missing: MissingRanges;
+  readonly fallbackWatch: Pick<FallbackWatch, 'delivered' | 'fetched'>;
   readonly protocolVersions: Pick<ProtocolVersions, 'rejectionOf'>;
 }
 
@@ -117,7 +119,10 @@ export class Receiver {
       if (this.reportForkWithBuffer(taken)) continue;
       for (const event of taken) {
         if (this.isRedelivered(event)) telemetry.count('events_redelivered_total');
-        else this.queueInOrder(event);
+        else {
+          this.parts.fallbackWatch.delivered(record.origin, record.shard);
+          this.queueInOrder(event);
+        }
       }
     }
     telemetry.gauge('reorder_buffer_bytes', this.reorderBuffer.bytes);
@@ -153,12 +158,14 @@ export class Receiver {
    *
    * @param upTo the last event that a region is known to store. A longer range of an earlier database is dropped whole, because
    *   its first part has no proof
+   * @param isRequested a request waits for the events, so the fetch has not waited for Kafka
    */
   async receiveFetched(
     shard: number,
     actor: Actor,
     { events, proof }: ProvenEvents,
     upTo = Infinity,
+    isRequested = false,
   ): Promise<void> {
     const { telemetry } = this.context;
     const { workQueue } = this.parts;
@@ -176,7 +183,10 @@ export class Receiver {
       if (stored.event.shard !== shard) this.reject('malformed');
       else if (!this.belongsHere(stored, shard)) reject(stored.event.prev);
       else if (this.isRedelivered(stored)) telemetry.count('events_redelivered_total');
-      else this.queueInOrder(stored);
+      else {
+        this.parts.fallbackWatch.fetched(stored.event, isRequested);
+        this.queueInOrder(stored);
+      }
     }
     await workQueue.untilRoom();
   }

@@ -9,7 +9,7 @@ const samplesMax = 16;
 /** How much longer than the link delay an event may take and still count as in time. */
 const slackMillis = 100;
 
-/** Link delays, measured by echoed heartbeats. For metrics only. */
+/** Link delays, measured by echoed heartbeats. */
 export class LinkDelays {
   private readonly samples = new Map<string, number[]>();
 
@@ -28,7 +28,12 @@ export class LinkDelays {
 
   /** True if an event that took `lagMillis` from its creation to its commit here meets the service level. */
   isInTime(region: string, lagMillis: number): boolean {
+    return lagMillis <= slackMillis + this.roundTripMillis(region) / 2;
+  }
+
+  /** The round trip to a region, or 0 before the first echo. */
+  roundTripMillis(region: string): number {
     const samples = this.samples.get(region);
-    return lagMillis <= slackMillis + (samples ? Math.min(...samples) / 2 : 0);
+    return samples ? Math.min(...samples) : 0;
   }
 }

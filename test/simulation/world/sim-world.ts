@@ -30,6 +30,7 @@ const simTiming: Timing = {
   heartbeatRecordMillis: 300,
   gapFetchDelayMillis: 120,
   gapFetchDelayMillisMax: 1_000,
+  fallbackCheckMillis: 300,
   offsetsSaveMillis: 300,
   electionMillis: 400,
   consensusRequestMillisMax: 300,
@@ -368,7 +369,10 @@ export class SimWorld {
       gauge: () => undefined,
       observe: () => undefined,
       log,
-      report: (check, found) => problems.report(check, found),
+      report: (check, found) => {
+        if (check === 'fallback' && found.length > 0) this.tally('fallback reported');
+        problems.report(check, found);
+      },
       problems: () => problems.current,
     };
   }

@@ -284,7 +284,15 @@ async function recover(run: Run): Promise<void> {
   if (swarm.has('moves')) await finishMoves(run);
   for (const region of world.regions) await probe(world, region);
   if (!world.observer.isForked) await run.browsers?.checkLiveness((whyNot) => eventually(world, whyNot));
-  await eventually(world, whyNotWell);
+  await eventually(world, async () => whyKafkaIsBypassed(world) ?? (await whyNotWell()));
+}
+
+function whyKafkaIsBypassed(world: SimWorld): string | undefined {
+  for (const { id, service } of world.regions.flatMap((region) => world.processesOf(region))) {
+    const found = service.status.report().problems.find(({ subject }) => subject.startsWith('link from '));
+    if (found) return `${id} reports that ${found.problem}`;
+  }
+  return undefined;
 }
 
 /** Regions can write by themselves during a repair. */
