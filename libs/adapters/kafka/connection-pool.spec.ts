@@ -50,13 +50,15 @@ describe('ConnectionPool', () => {
     expect(created).toHaveLength(4);
   });
 
-  it('continues with its connection if a further login fails', async () => {
+  it('continues with its connection if a further login fails, and does not log in again at once', async () => {
     const { created, request, response } = await poolWith(1);
     const requests = [request(response.promise), request()];
     created[1]?.login.reject('too many connections');
     await setImmediate();
+    requests.push(request());
     response.resolve();
-    expect(await Promise.all(requests)).toEqual([0, 0]);
+    expect(await Promise.all(requests)).toEqual([0, 0, 0]);
+    expect(created).toHaveLength(2);
   });
 
   it('closes the idle connections with a failed one, but no busy one', async () => {

@@ -7,17 +7,20 @@ export interface PooledConnection {
 
 /** Logins at the same time. They cost a broker CPU time, and a short burst of requests does not need a connection each. */
 const openingMax = 4;
+/** After a failed login, the working connections must suffice for this long. */
+const loginPauseMillis = 5_000;
 
 /**
  * A broker handles one request of a connection at a time, so a slow partition would delay all requests behind it. This pool lends
  * each connection to one caller, and opens another if all are busy. The caller takes the first that becomes free, because a login
- * takes as long as seven requests. There are never more connections than there have been concurrent callers.
+ * takes several round trips. There are never more connections than there have been concurrent callers.
  */
 export class ConnectionPool<Connection extends PooledConnection> {
   private readonly idle: Connection[] = [];
   private readonly busy = new Set<Connection>();
   private readonly waiting: PromiseWithResolvers<Connection>[] = [];
   private opening = 0;
+  private loginFailedMillis = -Infinity;
   private isClosed = false;
 
   constructor(
@@ -64,6 +67,7 @@ export class ConnectionPool<Connection extends PooledConnection> {
         waiting.shift()?.resolve(connection);
       } else void closeAll([connection]);
     }
+    if (busy.size > 0 && performance.now() - this.loginFailedMillis < loginPauseMillis) return;
     const wanted = Math.min(waiting.length, openingMax, this.connectionsMax - busy.size);
     for (let count = this.opening; count < wanted; count += 1) void this.open();
   }
@@ -80,6 +84,7 @@ export class ConnectionPool<Connection extends PooledConnection> {
       if (connection) void closeAll([connection]);
       // A broker may reject further connections while the present ones work.
       if (this.busy.size === 0) this.rejectWaiting(error);
+      else this.loginFailedMillis = performance.now();
       return;
     } finally {
       this.opening -= 1;

@@ -143,10 +143,14 @@ export class KafkaSubscription implements Subscription {
         continue;
       }
       let open: OpenReader | undefined;
+      let hasReachedCluster = false;
       try {
         await this.queue.untilRoom(); // the queue may be full of records from earlier readers
         const fetched = Promise.withResolvers<undefined>();
-        open = await this.openReader(() => fetched.resolve(undefined));
+        open = await this.openReader({
+          onOffsets: () => (hasReachedCluster = true),
+          onFetch: () => fetched.resolve(undefined),
+        });
         // A cluster that rejects each fetch still lets a reader open.
         if (this.reading !== false || (await Promise.race([ended, fetched.promise])) === undefined) {
           this.reading = this.hasReader = true;
@@ -160,9 +164,11 @@ export class KafkaSubscription implements Subscription {
         this.reading = false;
         this.lastError = cause;
       }
-      // A reader that opens and cannot fetch has cost logins and perhaps megabytes, and the next one will probably fail too.
+      // A reader that reaches the cluster and cannot fetch has cost logins and perhaps megabytes, and the next one will probably fail too.
       pauseMillis =
-        open && !this.hasReader ? Math.min(2 * pauseMillis, limits.reopenMillisMax) : limits.reopenMillis;
+        hasReachedCluster && !this.hasReader
+          ? Math.min(2 * pauseMillis, limits.reopenMillisMax)
+          : limits.reopenMillis;
       this.hasReader = false;
       await this.closeReader(open);
       if (this.reading === false && !this.stopRequested) await sleep(pauseMillis);
@@ -178,7 +184,10 @@ export class KafkaSubscription implements Subscription {
     if (this.stopRequested) await closed; // otherwise the next reader opens at once
   }
 
-  private async openReader(onFetch: () => void): Promise<OpenReader> {
+  private async openReader({
+    onOffsets,
+    onFetch,
+  }: Record<'onOffsets' | 'onFetch', () => void>): Promise<OpenReader> {
     let isAttached = true;
     const detach = (): void => void (isAttached = false);
     const { region, topicOf, watch } = this.options;
@@ -196,6 +205,7 @@ export class KafkaSubscription implements Subscription {
       if (isAttached) this.setPositions(ranges);
       const [failure] = failures;
       if (failure && !ranges.some(({ topic, partition }) => partitionOf(topic, partition))) throw failure;
+      onOffsets();
       const reader = await driver.read({
         topics: names.filter((name) => ranges.some(({ topic }) => topic === name)),
         nextOffset(topic, shard) {

@@ -43,11 +43,12 @@ const produce = kafka.createAPI(0, 7, createProduceRequest, kafka.produceV7.pars
 
 /** How the default driver reads batches that Atoll has not written, and the responses of older brokers. */
 export function foreignBatchTests(broker: HarnessBroker): void {
+  const drivers = ['platformatic', 'kafkajs'] as const;
   const shards = [0, 1, 2, 3, 4, 5, 6, 7];
 
   /** A topic with one record in each partition. */
-  async function openTopic() {
-    const harness = broker.open('platformatic', shards.length);
+  async function openTopic(driver: (typeof drivers)[number] = 'platformatic') {
+    const harness = broker.open(driver, shards.length);
     onTestFinished(() => harness.close());
     const writer = new Writer(harness, harness.reader);
     await untilPublished(writer, writer.createRecords(shards.length));
@@ -58,7 +59,7 @@ export function foreignBatchTests(broker: HarnessBroker): void {
     return { writer, connection, topic: eventTopicOf(writer.region) };
   }
 
-  describe('the default driver', () => {
+  describe('a reader', () => {
     it.each([
       { records: 1, headers: 500_000, batches: 1 },
       { records: 40_000, headers: 0, batches: 1 },
@@ -95,27 +96,30 @@ export function foreignBatchTests(broker: HarnessBroker): void {
       },
     );
 
-    it('reads past the marker of a transaction, also at the end of a partition', async () => {
-      const { writer, topic } = await openTopic();
-      const producer = broker
-        .foreignClient()
-        .producer({ transactionalId: topic, createPartitioner: () => () => 0 });
-      await producer.connect();
-      onTestFinished(() => producer.disconnect());
-      const transaction = await producer.transaction();
-      await transaction.send({ topic, messages: [{ value: 'foreign' }] });
-      await transaction.commit();
-      await expect
-        .poll(() => broker.asAdmin((admin) => admin.fetchTopicOffsets(topic)))
-        .toContainEqual(expect.objectContaining({ partition: 0, high: '3' }));
-      expect(await writer.transport.lastOwnRecords(writer.region)).toHaveLength(shards.length - 1);
+    it.each(drivers)(
+      'reads past the marker of a transaction, also at the end of a partition: %s',
+      async (driver) => {
+        const { writer, topic } = await openTopic(driver);
+        const producer = broker
+          .foreignClient()
+          .producer({ transactionalId: topic, createPartitioner: () => () => 0 });
+        await producer.connect();
+        onTestFinished(() => producer.disconnect());
+        const transaction = await producer.transaction();
+        await transaction.send({ topic, messages: [{ value: 'foreign' }] });
+        await transaction.commit();
+        await expect
+          .poll(() => broker.asAdmin((admin) => admin.fetchTopicOffsets(topic)))
+          .toContainEqual(expect.objectContaining({ partition: 0, high: '3' }));
+        expect(await writer.transport.lastOwnRecords(writer.region)).toHaveLength(shards.length - 1);
 
-      await writer.publish([writer.createRecord(0)]);
-      const receiver = new Receiver();
-      writer.transport.subscribe(receiver).add(writer.region, 0, Infinity);
-      await until(() => receiver.records.length >= 3);
-      expect(receiver.records.map(({ offset }) => offset)).toEqual(['0', '1', '3']);
-    });
+        await writer.publish([writer.createRecord(0)]);
+        const receiver = new Receiver();
+        writer.transport.subscribe(receiver).add(writer.region, 0, Infinity);
+        await until(() => receiver.records.length >= 3);
+        expect(receiver.records.map(({ offset }) => offset)).toEqual(['0', '1', '3']);
+      },
+    );
 
     it('parses each version of Fetch that its library sends', async () => {
       const { writer, connection, topic } = await openTopic();

@@ -1,5 +1,11 @@
 import { randomUUID } from 'node:crypto';
-import kafkajs, { type Consumer, type EachBatchPayload, type IHeaders, type KafkaMessage } from 'kafkajs';
+import kafkajs, {
+  type Batch,
+  type Consumer,
+  type EachBatchPayload,
+  type IHeaders,
+  type KafkaMessage,
+} from 'kafkajs';
 import type { Cluster } from '../cluster.js';
 import { decompress } from '../decompress.js';
 import { proofHeader, type FetchedRecord, type Reader, type ReaderOptions } from '../driver.js';
@@ -63,6 +69,14 @@ export async function readWithKafkajs(
   consumer.on(consumer.events.FETCH, ({ payload }) => {
     if (answered.add(Reflect.get(payload, 'nodeId')).size === asked.size) options.onFetch?.();
   });
+  // kafkajs does not pass a batch to `eachBatch` if it has only the marker of a transaction.
+  consumer.on(
+    consumer.events.END_BATCH_PROCESS,
+    ({ payload: { topic, partition, batchSize, lastOffset } }) => {
+      if (batchSize > 0 || options.nextOffset(topic, partition) !== BigInt(lastOffset)) return;
+      deliver(consumer, options, { topic, partition, messages: [], lastOffset }).catch(options.onFailure);
+    },
+  );
   const joined = Promise.withResolvers<void>();
   consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => {
     // kafkajs emits this event synchronously, before the first fetch.
@@ -97,8 +111,21 @@ function moveTo(consumer: Consumer, options: ReaderOptions, topic: string, parti
 async function processBatch(consumer: Consumer, payload: EachBatchPayload, options: ReaderOptions) {
   const { topic, partition, messages } = payload.batch;
   if (payload.isStale()) return; // fetched before a seek
-  const next = BigInt(payload.batch.lastOffset()) + 1n;
   options.onEnd(topic, partition, BigInt(payload.batch.highWatermark));
+  await deliver(consumer, options, { topic, partition, messages, lastOffset: payload.batch.lastOffset() });
+}
+
+async function deliver(
+  consumer: Consumer,
+  options: ReaderOptions,
+  {
+    topic,
+    partition,
+    messages,
+    lastOffset,
+  }: Pick<Batch, 'topic' | 'partition' | 'messages'> & { lastOffset: string },
+): Promise<void> {
+  const next = BigInt(lastOffset) + 1n;
   await options.onRecords(topic, partition, messages.map(fetchedRecord), next);
   if (options.nextOffset(topic, partition) !== next) moveTo(consumer, options, topic, partition);
 }

@@ -47,6 +47,8 @@ export class BrokerConnection implements PooledConnection {
   async open(): Promise<void> {
     const connecting = this.ready();
     const connection = this.client.connections.getEstablishedConnection(this.broker);
+    // A NAT gateway silently drops a connection that stays idle in its pool.
+    connection?.socket.setKeepAlive(true, 60_000);
     // The library listens for one error. A second one, such as a reset after a rejected password, would end the process.
     connection?.on('error', () => undefined);
     // Only `close` stops the timer for the next login.

@@ -39,6 +39,9 @@ export async function readWithPlatformatic(
     throw error;
   }
 
+  const leaders = new Set(partitions.map(({ leader }) => leader));
+  // The responses of some brokers must not hide that each fetch from another broker fails.
+  const unanswered = new Set(leaders);
   const readFrom = async (node: Broker): Promise<void> => {
     const led = new Map(
       partitions
@@ -48,14 +51,15 @@ export async function readWithPlatformatic(
     // The first response comes at once, and shows that the broker allows the fetch.
     for (let waitMillis = 0; !isClosed; waitMillis = limits.fetchWaitMillis) {
       const topics = fetchTopicsOf(led.values(), options);
-      if (topics.length === 0) return;
+      if (topics.length === 0) return void unanswered.delete(node);
       const response = await client.fetch(node, topics, waitMillis, limits.fetchBytesMax);
       rejectErrors(response);
-      options.onFetch?.();
+      unanswered.delete(node);
+      if (unanswered.size === 0) options.onFetch?.();
       await processResponse(response, led, options, () => isClosed);
     }
   };
-  for (const node of new Set(partitions.map(({ leader }) => leader))) {
+  for (const node of leaders) {
     readFrom(node).catch((error: unknown) => {
       if (!isClosed) options.onFailure(error);
     });
