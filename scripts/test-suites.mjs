@@ -65,6 +65,7 @@ export const longParts = {
   adapters: { files: ['{libs,apps,test/compatibility}/**/*.it.spec.ts'] },
   browsers: { files: ['test/integration/{console*,live/**}', 'test/packages/board.*'] },
   faults: { files: ['test/integration/{faults,strong}/**'] },
+  distance: { files: ['test/integration/distance/**'] },
   histories: { files: ['test/integration/{histories/**,benchmarks.*,document.*}'] },
   lifecycle: { files: ['test/integration/{cloned-database,new-database,new-region,drill,drills}.*'] },
   retention: { files: ['test/integration/retention/retention.*'] },

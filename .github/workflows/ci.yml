@@ -70,6 +70,7 @@ jobs:
           - adapters
           - browsers
           - faults
+          - distance
           - histories
           - lifecycle
           - retention

@@ -1,4 +1,4 @@
-import type { LinkControls } from './faults/region-link.js';
+import type { LinkControls, RegionLink } from './faults/region-link.js';
 import { DevStackError } from './errors.js';
 import type { RegionPorts } from './ports.js';
 
@@ -109,6 +109,7 @@ export interface DevStack extends RunningStack, DatabaseFaults {
 
 /** A stack in the process that started it. */
 export interface OwnedDevStack extends DevStack {
+  link(from: string, to: string): LinkControls & Pick<RegionLink, 'addPort'>;
   /** Sets the port to which the link of the clients of a region leads. Default: `ports.http`. */
   clientTarget(region: string, port: number): void;
   /** Opens a further port in the link of the clients of a region, which leads to `port`. Returns its `host:port`. */

@@ -36,6 +36,8 @@ interface RegionSettings {
   readonly configured?: readonly string[];
   /** Further environment variables. */
   readonly environment?: Environment;
+  /** By region: the files of the setting `tls`. This process must trust their CA. */
+  readonly tls?: Readonly<Record<string, Readonly<Record<'cert' | 'key' | 'ca', string>>>>;
 }
 
 export interface FaultHarnessOptions extends RegionSettings {
@@ -157,7 +159,7 @@ async function planRegion(stack: DevStack, region: string, options: FaultHarness
     const client = createRegionClient({
       region,
       deployment,
-      url: `http://127.0.0.1:${ports.http}`,
+      url: `${options.tls ? 'https' : 'http'}://127.0.0.1:${ports.http}`,
       timeoutMillis: 4_000,
     });
     const logFile = join(stack.descriptor.logDirectory, `${name}-${randomBytes(3).toString('hex')}.log`);
@@ -197,7 +199,8 @@ function createHarness(
     const { database, settings, services: ofRegion } = regionOf(region);
     const { schema: given, configured = regions } = settings;
     const schema = (typeof given === 'object' ? given[ofRegion.indexOf(service)] : given) ?? schemaDefault;
-    const environment = { ATOLL_POSTGRES_URL: database.url, ...settings.environment };
+    const tls = settings.tls && { ATOLL_TLS: JSON.stringify(settings.tls[region]) };
+    const environment = { ATOLL_POSTGRES_URL: database.url, ...tls, ...settings.environment };
     return { stack, region, keys, ports, configured, schema, environment };
   }
 

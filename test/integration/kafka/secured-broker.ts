@@ -142,15 +142,7 @@ export async function startSecuredBroker(otherCluster: string): Promise<SecuredB
     },
     admin,
     scramDoor,
-    async setPassword(name, password) {
-      const [salt, iterations, sha256] = [randomBytes(16), 4096, 1 as const];
-      const saltedPassword = pbkdf2Sync(password, salt, iterations, 32, 'sha256');
-      const connection = new Connection('operator');
-      await connection.connect('127.0.0.1', portOf('plain'));
-      await alterUserScramCredentialsV0.api
-        .async(connection, [], [{ name, mechanism: sha256, iterations, salt, saltedPassword }])
-        .finally(() => connection.close());
-    },
+    setPassword: (name, password) => setScramPassword(addresses.plain, name, password),
     async allow(resource, prefix, operations) {
       const acl = operations.map((operation) => ({
         resourceType: AclResourceTypes[resource],
@@ -169,6 +161,17 @@ export async function startSecuredBroker(otherCluster: string): Promise<SecuredB
       await stack.stop();
     },
   };
+}
+
+/** For SCRAM-SHA-256. */
+export async function setScramPassword(broker: string, name: string, password: string): Promise<void> {
+  const [salt, iterations, sha256] = [randomBytes(16), 4096, 1 as const];
+  const saltedPassword = pbkdf2Sync(password, salt, iterations, 32, 'sha256');
+  const connection = new Connection('operator');
+  await connection.connect('127.0.0.1', Number(broker.split(':')[1]));
+  await alterUserScramCredentialsV0.api
+    .async(connection, [], [{ name, mechanism: sha256, iterations, salt, saltedPassword }])
+    .finally(() => connection.close());
 }
 
 export async function connectAdmin(broker: string): Promise<Admin> {

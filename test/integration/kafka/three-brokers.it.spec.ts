@@ -1,60 +1,24 @@
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { checkCluster } from '@atoll/adapters/kafka/checks/check-kafka.js';
 import { KafkaTransport } from '@atoll/adapters/kafka/kafka-transport.js';
 import { AdminClient } from '@atoll/adapters/kafka/platformatic/admin-client.js';
 import { publicTopicOf } from '@atoll/core/lifecycle/deployment-name.js';
 import { eventTopicOf, PartitionsUnavailable, type OutgoingRecord } from '@atoll/engine/ports/transport.js';
-import { startStack, type DevStack, type StackOptions } from '@atoll/devstack/stack.js';
-import { freePort } from '../../api/free-port.js';
 import { Receiver, subscribeTo, Writer } from '../../contracts/transport-harness.js';
 import { driverNames, HarnessBroker, pairIn, untilPublished } from '../kafka-harness.js';
 import { until } from '../until.js';
-import { connectAdmin } from './secured-broker.js';
+import { startBrokers } from './start-brokers.js';
 
 const region = 'us';
-const replication = {
-  'default.replication.factor': '3',
-  'offsets.topic.replication.factor': '3',
-  'min.insync.replicas': '2',
-};
 
-async function startBroker(options: StackOptions): Promise<DevStack> {
-  const external = { [region]: { postgresUrl: 'postgres://unused@127.0.0.1:1/unused' } };
-  const stack = await startStack({ regions: [region], portBase: 0, latency: 'none', external, ...options });
-  onTestFinished(() => stack.kill(region, 'kafka').finally(() => stack.stop()));
-  return stack;
-}
-
-/** Returns the broker with the first address. The last one is also the controller. */
+/** Returns broker 2, which has the first address. The last one is also the controller. */
 async function startCluster(): Promise<HarnessBroker> {
-  const directory = mkdtempSync(join(tmpdir(), 'atoll-brokers-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
-  const controller = await startBroker({ kafkaSettings: replication });
-  const { kafkaBrokers, ports } = controller.region(region);
-  const admin = await connectAdmin(kafkaBrokers[0]!);
-  const { clusterId } = await admin.describeCluster().finally(() => admin.disconnect());
-  const addBroker = async (id: string) => {
-    const persist = join(directory, id);
-    const log = join(persist, region, 'kafka', 'log');
-    mkdirSync(log, { recursive: true });
-    writeFileSync(join(log, 'meta.properties'), `version=1\nnode.id=${id}\ncluster.id=${clusterId}\n`);
-    const address = `127.0.0.1:${await freePort()}`;
-    const listeners = `LOCAL://${address}`;
-    const kafkaSettings = {
-      ...replication,
-      'process.roles': 'broker',
-      'node.id': id,
-      'controller.quorum.voters': `1@127.0.0.1:${ports.kafkaController}`,
-      listeners,
-      'advertised.listeners': listeners,
-    };
-    return { address, stack: await startBroker({ persist, kafkaSettings }) };
-  };
-  const [first, second] = await Promise.all([addBroker('2'), addBroker('3')]);
-  return new HarnessBroker(region, first.stack, [first.address, second.address, ...kafkaBrokers]);
+  const [controller, first, second] = await startBrokers({
+    region,
+    listeners: [[], [], []],
+    defer: onTestFinished,
+  });
+  return new HarnessBroker(region, first!.stack, [first!.address, second!.address, controller!.address]);
 }
 
 it('both drivers publish, read and start while the first of three brokers hangs', async () => {
