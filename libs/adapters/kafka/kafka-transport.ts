@@ -5,6 +5,7 @@ import {
   PartitionsUnavailable,
   TransportUnavailable,
   type IncomingRecord,
+  type RecordPosition,
   type OutgoingRecord,
   type PublicRecord,
   type RecordFilter,
@@ -173,33 +174,45 @@ export class KafkaTransport implements Transport {
     cluster = this.settings.region,
     isWanted: RecordFilter = () => true,
   ): Promise<readonly IncomingRecord[]> {
-    return this.lastRecordsOf(cluster, this.ownTopic, 1, isWanted);
+    return this.withRanges(cluster, this.ownTopic, (ranges) =>
+      this.readLastRecords(cluster, this.ownTopic, ranges, 1, isWanted),
+    );
+  }
+
+  lastOwnOffsets(cluster: string): Promise<readonly RecordPosition[]> {
+    return this.withRanges(cluster, this.ownTopic, (ranges) =>
+      ranges.flatMap(({ partition, earliest, end }) =>
+        end > earliest ? { shard: partition, offset: String(end - 1n) } : [],
+      ),
+    );
   }
 
   async lastControlRecord(): Promise<IncomingRecord | undefined> {
     const { deployment, region } = this.settings;
     const isWanted: RecordFilter = (record) =>
       record.shard === 0 && senderOf(record).every((sender) => sender.region === region);
-    return (await this.lastRecordsOf(region, controlTopicOf(deployment), controlRecordsRead, isWanted))[0];
+    const topic = controlTopicOf(deployment);
+    const [last] = await this.withRanges(region, topic, (ranges) =>
+      this.readLastRecords(region, topic, ranges, controlRecordsRead, isWanted),
+    );
+    return last;
   }
 
-  /** For each partition: the newest wanted record among its last `count`. */
-  private async lastRecordsOf(
+  private async withRanges<T>(
     region: string,
     topic: string,
-    count: number,
-    isWanted: RecordFilter,
-  ): Promise<readonly IncomingRecord[]> {
+    work: (ranges: readonly OffsetRange[]) => T | Promise<T>,
+  ): Promise<T> {
     try {
       await this.prepare(region);
-      const ranges = await allRanges(await this.driverOf(region), [topic]);
-      return await this.readLastRecords(region, topic, ranges, count, isWanted);
+      return await work(await allRanges(await this.driverOf(region), [topic]));
     } catch (cause) {
       this.prepared.delete(region);
       throw new TransportUnavailable(`cluster ${region}: ${messageOf(cause)}`, { cause });
     }
   }
 
+  /** For each partition: the newest wanted record among its last `count`. */
   private async readLastRecords(
     region: string,
     topic: string,

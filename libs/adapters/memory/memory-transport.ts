@@ -4,6 +4,7 @@ import {
   PartitionsUnavailable,
   TransportUnavailable,
   type IncomingRecord,
+  type RecordPosition,
   type OutgoingRecord,
   type PublicRecord,
   type RecordFilter,
@@ -131,6 +132,10 @@ export class MemoryTransport implements Transport {
         return last ? [{ origin, shard, value: last.value, proof: last.proof, offset }].filter(isWanted) : [];
       }),
     );
+  }
+
+  lastOwnOffsets(cluster: string): Promise<readonly RecordPosition[]> {
+    return this.lastOwnRecords(cluster);
   }
 
   lastControlRecord(): Promise<IncomingRecord | undefined> {

@@ -19,6 +19,7 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
   const clock = new ManualClock();
   const world = {
     answers,
+    readers: 0,
     region: stopped as RegionState,
     replaces: undefined as readonly string[] | undefined,
     state: {
@@ -52,7 +53,11 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
         return { kind: 'database', streams: [], removed: [], ...answer } as never;
       },
     },
-    transport: { lastOwnRecords: async () => [], lastControlRecord: async () => undefined },
+    transport: {
+      lastOwnOffsets: async () => [{ shard: 0, offset: '7' }],
+      lastOwnRecords: async () => ((world.readers += 1), []),
+      lastControlRecord: async () => undefined,
+    },
     lostCommits: { isSameEvent: async () => true, hashIn: async () => 'h' },
     random: { fraction: () => 0 },
     lifecycle: {
@@ -85,6 +90,12 @@ it('changes nothing in a region that needs no new actor', async () => {
   world.state = { ...world.state, loss: undefined };
   expect(await apply()).toMatchObject({ state: 'joined', isApplied: false });
   expect(world.replaces).toBeUndefined();
+});
+
+it('opens no reader for a topic whose offsets do not change', async () => {
+  const { world, apply } = commanded({ us: {} });
+  expect(await apply()).toMatchObject({ isApplied: true });
+  expect(world.readers).toBe(0);
 });
 
 it('waits until a region with an empty database has found its earlier one', async () => {

@@ -4,7 +4,12 @@ import { unpackEvents } from '@atoll/core/events/event-pack.js';
 import type { Event } from '@atoll/core/events/event.js';
 import { readHeartbeatRecord } from '../anti-entropy/heartbeat-sender.js';
 import { sleep } from '../ports/clock.js';
-import { TransportUnavailable, type IncomingRecord, type Transport } from '../ports/transport.js';
+import {
+  TransportUnavailable,
+  type IncomingRecord,
+  type RecordPosition,
+  type Transport,
+} from '../ports/transport.js';
 import { OriginProofs } from '../replication/origin-proofs.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
@@ -15,7 +20,7 @@ type Signing = Pick<RegionContext, 'identity' | 'auth' | 'hashing'>;
 export interface OwnTopicsParts extends Signing, Pick<RegionContext, 'clock'> {
   /** All other regions. */
   readonly regions: readonly string[];
-  readonly transport: Pick<Transport, 'lastOwnRecords' | 'lastControlRecord'>;
+  readonly transport: Pick<Transport, 'lastOwnOffsets' | 'lastOwnRecords' | 'lastControlRecord'>;
 }
 
 /** The last event of a record; `undefined` unless this region of this deployment has signed it. */
@@ -41,34 +46,31 @@ export interface Writer {
  */
 export async function findWriter(parts: OwnTopicsParts, millis: number): Promise<Writer | undefined> {
   const { clock, identity, regions, transport } = parts;
-  const watch = async (
-    cluster: string,
-    read: () => Promise<readonly (IncomingRecord | undefined)[]>,
-    actorOf: (record: IncomingRecord) => Actor | undefined,
-  ): Promise<readonly Writer[]> => {
-    const placeOf = (record: IncomingRecord | undefined): string => `${record?.shard} ${record?.offset}`;
-    const before = await unlessKafkaIsDown(read);
-    if (!before) return [];
+  const watchHeartbeats = async (): Promise<Actor | undefined> => {
+    const before = await transport.lastControlRecord();
     await sleep(clock, millis);
-    const seen = new Set(before.map(placeOf));
-    return ((await unlessKafkaIsDown(read)) ?? []).flatMap((record) => {
-      const actor = record && !seen.has(placeOf(record)) ? actorOf(record) : undefined;
-      return actor === undefined ? [] : [{ actor, cluster }];
-    });
+    const last = await transport.lastControlRecord();
+    return last && last.offset !== before?.offset ? readHeartbeatRecord(last, parts)?.actor : undefined;
+  };
+  const watchEvents = async (cluster: string): Promise<Actor | undefined> => {
+    const before = new Map(
+      (await transport.lastOwnOffsets(cluster)).map(({ shard, offset }) => [shard, offset]),
+    );
+    const isNew = ({ shard, offset }: RecordPosition): boolean => offset !== before.get(shard);
+    await sleep(clock, millis);
+    if (!(await transport.lastOwnOffsets(cluster)).some(isNew)) return undefined;
+    const isWanted = (record: IncomingRecord): boolean =>
+      isNew(record) && readOwnRecord(record, parts) !== undefined;
+    const [record] = await transport.lastOwnRecords(cluster, isWanted);
+    return record && readOwnRecord(record, parts)?.dot.actor;
+  };
+  const writersIn = async (cluster: string, watch: typeof watchEvents): Promise<readonly Writer[]> => {
+    const actor = await unlessKafkaIsDown(() => watch(cluster));
+    return actor === undefined ? [] : [{ actor, cluster }];
   };
   const found = await Promise.all([
-    watch(
-      identity.region,
-      async () => [await transport.lastControlRecord()],
-      (record) => readHeartbeatRecord(record, parts)?.actor,
-    ),
-    ...[identity.region, ...regions].map((cluster) =>
-      watch(
-        cluster,
-        () => transport.lastOwnRecords(cluster, (record) => readOwnRecord(record, parts) !== undefined),
-        (record) => readOwnRecord(record, parts)?.dot.actor,
-      ),
-    ),
+    writersIn(identity.region, watchHeartbeats),
+    ...[identity.region, ...regions].map((cluster) => writersIn(cluster, watchEvents)),
   ]);
   return found.flat()[0];
 }

@@ -24,6 +24,8 @@ export interface IncomingRecord {
   readonly offset: string;
 }
 
+export type RecordPosition = Pick<IncomingRecord, 'shard' | 'offset'>;
+
 export type RecordFilter = (record: IncomingRecord) => boolean;
 
 /**
@@ -120,6 +122,13 @@ export interface Transport {
    * @throws TransportUnavailable
    */
   lastOwnRecords(cluster: string, isWanted?: RecordFilter): Promise<readonly IncomingRecord[]>;
+
+  /**
+   * The offset of the last record of each such partition. It opens no reader, which takes a distant cluster many seconds.
+   *
+   * @throws TransportUnavailable
+   */
+  lastOwnOffsets(cluster: string): Promise<readonly RecordPosition[]>;
 
   /** The last record of the control topic in the local cluster, without heartbeats of other regions. @throws TransportUnavailable */
   lastControlRecord(): Promise<IncomingRecord | undefined>;

@@ -69,6 +69,7 @@ it('all senders publish at their first attempt over a round trip of 350 ms, and 
   await Promise.all(senders.map(publish));
   expect(logins()).toBeLessThanOrEqual(senders.length);
   expect((await transport.lastOwnRecords()).map(({ offset }) => offset)).toEqual(['7', '7']);
+  expect((await transport.lastOwnOffsets('us')).map(({ offset }) => offset)).toEqual(['7', '7']);
 });
 
 it('the check of a cluster passes with one login over a round trip of 350 ms', async () => {
