@@ -86,6 +86,8 @@ export const limits = {
   replicasMillisMax: 3000,
   /** Time to open a reader, with all its logins and requests. Each of these also has its own limit. */
   openMillisMax: 30_000,
+  /** kafkajs waits this long for a group coordinator. It is below `openMillisMax`, so that the error names the coordinator. */
+  coordinatorMillisMax: 10_000,
   /** Pause between attempts to open a reader. Short, because an attempt is cheap. */
   reopenMillis: 250,
   /** The pause doubles up to this limit while readers open but cannot fetch. */

@@ -118,6 +118,31 @@ it('a partition without a response fails alone, and only its connection is repla
   await expect.poll(() => [...sockets].map(({ closed }) => closed)).toEqual([true, false, false]);
 });
 
+it.each([
+  { error: 'COORDINATOR_NOT_AVAILABLE', code: 15, request: 'FindCoordinator', key: 10 },
+  { error: 'COORDINATOR_LOAD_IN_PROGRESS', code: 14, request: 'JoinGroup', key: 11 },
+  { error: 'NOT_COORDINATOR', code: 16, request: 'JoinGroup', key: 11 },
+])('a read waits for a group coordinator that responds to $request with $error', async ({ code, key }) => {
+  const { transport, publish } = connect();
+  await publish();
+  let errorsLeft = 3;
+  onTestFinished(() => void (broker.scramDoor.onConnection = () => undefined));
+  broker.scramDoor.onConnection = (socket) => {
+    let lastKey: number | undefined;
+    socket.on('data', (request: Buffer) => (lastKey = request.readInt16BE(4)));
+    const write = socket.write.bind(socket);
+    socket.write = (response: Buffer) => {
+      if (lastKey === key && errorsLeft > 0) {
+        errorsLeft -= 1;
+        response.writeInt16BE(code, 12); // after the size, the correlation id and the throttle time
+      }
+      return write(response);
+    };
+  };
+  expect(await transport.lastOwnRecords()).toHaveLength(2);
+  expect(errorsLeft).toBe(0);
+});
+
 it('a record for a partition that kafkajs does not know is not acknowledged', async () => {
   const { settings, topic, publish } = connect();
   await publish();

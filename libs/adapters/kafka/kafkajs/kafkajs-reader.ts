@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { setTimeout as pause } from 'node:timers/promises';
 import kafkajs, {
   type Batch,
   type Consumer,
@@ -36,10 +37,41 @@ for (const codec of [GZIP, Snappy, LZ4, ZSTD] as const)
 const retry = { retries: 1, initialRetryTime: 50, maxRetryTime: 200 } as const;
 
 /**
+ * Opens a reader, and waits for a group coordinator that is starting. A cluster starts it for its first consumer group, and again when
+ * its broker changes. Without the wait, a single read would report such a healthy cluster as unavailable.
+ */
+export async function readWithKafkajs(
+  settings: KafkaSettings,
+  cluster: Cluster,
+  options: ReaderOptions,
+): Promise<Reader> {
+  const deadlineMillis = performance.now() + limits.coordinatorMillisMax;
+  for (;;) {
+    try {
+      return await openConsumer(settings, cluster, options);
+    } catch (error) {
+      if (!isCoordinatorStarting(error) || performance.now() >= deadlineMillis) throw error;
+      await pause(limits.reopenMillis);
+    }
+  }
+}
+
+function isCoordinatorStarting(error: unknown): boolean {
+  if (error instanceof kafkajs.KafkaJSProtocolError)
+    return ['GROUP_LOAD_IN_PROGRESS', 'GROUP_COORDINATOR_NOT_AVAILABLE'].includes(error.type);
+  // kafkajs keeps only the message of NOT_COORDINATOR_FOR_GROUP, and no cause of a failed lookup.
+  if (!(error instanceof Error)) return false;
+  return (
+    /find group coordinator|not the correct coordinator/.test(error.message) ||
+    isCoordinatorStarting(error.cause)
+  );
+}
+
+/**
  * kafkajs can read only in a consumer group. This group has one member and never commits offsets: after each join, the
  * consumer seeks to the offsets of the subscription before its first fetch.
  */
-export async function readWithKafkajs(
+async function openConsumer(
   settings: KafkaSettings,
   cluster: Cluster,
   options: ReaderOptions,
@@ -86,7 +118,11 @@ export async function readWithKafkajs(
   });
   consumer.on(consumer.events.CRASH, ({ payload }) => {
     joined.reject(payload.error);
-    options.onFailure(payload.error);
+    // A failure before the first join only rejects this call.
+    joined.promise.then(
+      () => options.onFailure(payload.error),
+      () => undefined,
+    );
   });
 
   try {
