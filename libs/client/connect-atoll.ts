@@ -23,8 +23,9 @@ export interface AtollOptions {
   readonly token?: string | (() => string | Promise<string>) | undefined;
   /**
    * How soon the client fails over, in milliseconds; default 300. If a call has no response after this time, the client
-   * sends a health check. If that also has no response within this time, the call goes to the next region. The time
-   * doubles whenever the call returns to a region that has recovered.
+   * sends a health check. If that also has no response within this time, or up to 2 s for a distant region, the call goes to
+   * the next region. A call that no other region can take keeps waiting. The time doubles whenever the call returns to a
+   * region that has recovered.
    */
   readonly connectMillis?: number;
   /** How long a call is retried, in milliseconds. The default of 15,000 is longer than a leader election takes. */
@@ -113,10 +114,7 @@ export function combineRegions<S>(
       traceCall({ operation: 'barrier' }, () =>
         failover.call((region, signal) => region.barrier({ signal })),
       ),
-    async isReady() {
-      const ready = await Promise.all(byDistance.map((region) => failover.check(region)));
-      return ready.includes(true);
-    },
+    isReady: () => failover.isAnyReady(),
     close() {
       feeds.close();
       for (const region of byDistance) region.close();

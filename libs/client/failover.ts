@@ -1,5 +1,6 @@
 import type { Clock } from './clock.js';
-import { RequestRejected, type AtollError } from './errors.js';
+import { NoResponse, RequestRejected, type AtollError } from './errors.js';
+import { distantHealthMillisMax } from './health-timeout.js';
 import type { RegionClient } from './region-client.js';
 import { showsRegionDown, wasSentInVain } from './retry-decision.js';
 import { classifyFailure, retryCall, type RetryOptions } from './retry.js';
@@ -44,6 +45,8 @@ class RetryBudget {
 interface Target {
   readonly client: RegionClient;
   isDown: boolean;
+  /** The last health request had no response in time, and no call had one meanwhile. The region is dead, busy or distant. */
+  isSilent: boolean;
   probedMillis: number;
   /** When a health request last succeeded. */
   readyMillis: number;
@@ -76,7 +79,7 @@ class AttemptWaits {
 }
 
 export interface FailoverOptions {
-  /** A call that has no response after this time is followed by a health request, which has the same time. */
+  /** A call that has no response after this time is followed by a health request, which has at least the same time. */
   readonly connectMillis: number;
   /** No new attempt starts after this time. */
   readonly timeoutMillis: number;
@@ -90,6 +93,16 @@ interface CallRules extends Pick<RetryOptions, 'isFinal'> {
   /** The region of the reservation that the call confirms or cancels. */
   readonly reservedIn?: string | undefined;
 }
+
+interface Attempt {
+  readonly target: Target;
+  readonly deadline: number;
+  readonly waits: AttemptWaits;
+  /** The regions in which the work can continue if the attempt gets no response. */
+  readonly nextRegions: () => readonly string[];
+}
+
+const noResponse = 'no response, nor to a health request';
 
 /** Sends calls to the nearest region that serves. The first region is the nearest. */
 export class Failover {
@@ -106,14 +119,15 @@ export class Failover {
     this.targets = regions.map((client) => ({
       client,
       isDown: false,
+      isSilent: false,
       probedMillis: -Infinity,
       readyMillis: -Infinity,
       respondedMillis: -Infinity,
     }));
   }
 
-  get isAnyDown(): boolean {
-    return this.targets.some(({ isDown }) => isDown);
+  isAnyOtherDown(region: RegionClient): boolean {
+    return this.targets.some(({ client, isDown }) => isDown && client !== region);
   }
 
   /** The region that the next call is sent to. */
@@ -145,19 +159,26 @@ export class Failover {
 
   private retry<T>(send: Send<T>, { onlyRegion, isFinal }: CallRules): Promise<T> {
     const waits = new AttemptWaits(this.options.connectMillis);
-    return retryCall(({ region, deadline }) => this.attempt(this.targetOf(region), send, deadline, waits), {
-      timeoutMillis: this.options.timeoutMillis,
-      isFinal,
-      choice: {
-        regions: onlyRegion !== undefined && this.names.includes(onlyRegion) ? [onlyRegion] : this.names,
-        choose: (allowed) => this.choose(allowed).client.region,
-        health: () => ({
-          down: this.down.map(({ region }) => region),
-          isBudgetSpent: this.retryBudget.isSpent,
-        }),
+    const regions = onlyRegion !== undefined && this.names.includes(onlyRegion) ? [onlyRegion] : this.names;
+    // A caller that handles the failure itself can choose any region afterwards.
+    const nextRegions = () => (isFinal?.(new NoResponse(noResponse, true)) === true ? this.names : regions);
+    return retryCall(
+      ({ region, deadline }) =>
+        this.attempt(send, { target: this.targetOf(region), deadline, waits, nextRegions }),
+      {
+        timeoutMillis: this.options.timeoutMillis,
+        isFinal,
+        choice: {
+          regions,
+          choose: (allowed) => this.choose(allowed).client.region,
+          health: () => ({
+            down: this.down.map(({ region }) => region),
+            isBudgetSpent: this.retryBudget.isSpent,
+          }),
+        },
+        clock: this.clock,
       },
-      clock: this.clock,
-    });
+    );
   }
 
   /** While the region of a reservation is down, the others accept the call if the type is strong. The client does not know that. */
@@ -178,9 +199,10 @@ export class Failover {
     return this.retry(send, { onlyRegion, isFinal });
   }
 
-  private async attempt<T>(target: Target, send: Send<T>, deadline: number, waits: AttemptWaits): Promise<T> {
+  private async attempt<T>(send: Send<T>, attempt: Attempt): Promise<T> {
+    const { target } = attempt;
     try {
-      const result = await this.watch(target, send, deadline, waits);
+      const result = await this.watch(send, attempt);
       target.respondedMillis = this.clock.monotonicMillis();
       this.retryBudget.succeeded();
       return result;
@@ -216,24 +238,51 @@ export class Failover {
     return target.check;
   }
 
-  private async sendCheck(target: Target): Promise<boolean> {
+  /** No failover waits for this result, so a silent region gets a second health request with more time. */
+  async isAnyReady(): Promise<boolean> {
+    if ((await Promise.all(this.targets.map(({ client }) => this.check(client)))).includes(true)) return true;
+    const silent = this.targets.filter(({ isSilent }) => isSilent);
+    const checks = silent.map((target) => this.sendCheck(target, distantHealthMillisMax));
+    return (await Promise.all(checks)).includes(true);
+  }
+
+  /** Returns a function that checks the region of an idle feed, and is true if the feed should reconnect. */
+  watchFeed(region: RegionClient, ageMillisMax: number): () => Promise<boolean> {
+    const target = this.targetOf(region.region);
+    const hasHung = watchForHang(region);
+    return async () => {
+      if (await this.check(region, ageMillisMax)) return hasHung();
+      return !target.isSilent || this.findAlternative(target, this.names) !== undefined;
+    };
+  }
+
+  /** Another of these regions that serves. If there is none, they are probed for the next time. */
+  private findAlternative(target: Target, regions: readonly string[]): Target | undefined {
+    const others = this.targets.filter((other) => other !== target && regions.includes(other.client.region));
+    const serving = others.find(({ isDown }) => !isDown);
+    if (serving === undefined) for (const other of others) this.probe(other);
+    return serving;
+  }
+
+  private async sendCheck(target: Target, withinMillis = this.options.connectMillis): Promise<boolean> {
     const sentMillis = this.clock.monotonicMillis();
     const progress = target.client.progress?.();
     let isReady: boolean | undefined;
     try {
-      isReady = await target.client.isReady(this.options.connectMillis);
+      isReady = await target.client.isReady(withinMillis);
     } catch (error) {
       if (!(error instanceof RequestRejected)) throw error;
       // The address is wrong. The next call reports that.
       target.isDown = false;
+      target.isSilent = false;
       return false;
     }
     if (isReady === true) target.readyMillis = this.clock.monotonicMillis();
     // In a region that is slow under load, health requests are late as well. It responds to other calls in the meantime.
     // They are also late on a slow link that a large response fills.
-    const isSilent =
+    target.isSilent =
       isReady === undefined && target.respondedMillis < sentMillis && target.client.progress?.() === progress;
-    target.isDown = isReady === false || isSilent;
+    target.isDown = isReady === false || target.isSilent;
     return !target.isDown;
   }
 
@@ -255,31 +304,44 @@ export class Failover {
   }
 
   /**
-   * Ends a call whose region has stopped to respond, also to health requests. While no region responds, or too many calls were
-   * retried, the call stays where it is: all may be slow under load, and would get it again and again.
+   * Ends a call whose region has stopped to respond, also to health requests, if another region or process can take the call.
+   * Otherwise, or if too many calls were retried, the call stays: the region may only be busy, and a retry would add to its load.
+   * After the deadline, the second failed health request in a row ends any call.
    *
    * @throws NoResponse
    */
-  private async watch<T>(target: Target, send: Send<T>, deadline: number, waits: AttemptWaits): Promise<T> {
+  private async watch<T>(send: Send<T>, { target, deadline, waits, nextRegions }: Attempt): Promise<T> {
     const { client } = target;
     let waitMillis = waits.nextMillis(target, deadline - this.clock.monotonicMillis());
     const abort = new AbortController();
+    const hasHung = watchForHang(client);
     const response = send(client, abort.signal);
     let wasDown = false;
+    let failedChecks = 0;
     while (!(await settlesWithin(this.clock, response, waitMillis))) {
       waitMillis = this.options.connectMillis;
-      if ((await this.check(client)) && !wasDown) continue;
-      wasDown = true;
-      if ((this.serving.length > 0 && !this.retryBudget.isSpent) || this.clock.monotonicMillis() > deadline) {
+      const serves = await this.check(client);
+      wasDown ||= !serves;
+      failedChecks = serves ? 0 : failedChecks + 1;
+      const canMove = serves
+        ? wasDown && hasHung()
+        : this.findAlternative(target, nextRegions()) !== undefined;
+      const isOverdue = failedChecks > 1 && this.clock.monotonicMillis() > deadline;
+      if ((canMove && !this.retryBudget.isSpent) || isOverdue) {
         waits.abandon(target);
-        abort.abort(new Error('no response, nor to a health request'));
+        abort.abort(new Error(noResponse));
         // The response may have arrived in the meantime.
         return response;
       }
-      for (const other of this.targets) this.probe(other);
     }
     return response;
   }
+}
+
+/** Returns a function that is true once a process behind the address is found to hang, while another process responds. */
+function watchForHang(client: RegionClient): () => boolean {
+  const before = client.hangs?.();
+  return () => client.hangs?.() !== before;
 }
 
 function settlesWithin(clock: Clock, work: Promise<unknown>, millis: number): Promise<boolean> {

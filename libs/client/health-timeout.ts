@@ -12,7 +12,7 @@ const marginFactor = 1.5;
 export class HealthTimeout {
   private neededMillis = Infinity;
 
-  get isDistanceKnown(): boolean {
+  private get isDistanceKnown(): boolean {
     return this.neededMillis !== Infinity;
   }
 

@@ -13,7 +13,8 @@ import { slowestBytesPerMillis } from '@atoll/api/limits.js';
 import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import { notSent } from './api-call.js';
 import { NoResponse, RequestRejected } from './errors.js';
-import { distantHealthMillisMax, HealthTimeout } from './health-timeout.js';
+import { HangDetector, lateHealthMillisMax } from './hang-detector.js';
+import { HealthTimeout } from './health-timeout.js';
 import { sendWithToken, type TokenSource } from './token-source.js';
 import { withoutHttpSpan } from './tracing.js';
 
@@ -49,6 +50,8 @@ export interface HttpConnection {
   call(call: HttpCall): Promise<HttpResponse>;
   /** Resolves when the headers have arrived. The body has no timeout; the caller reads it. @throws as `call` */
   open(call: HttpCall): Promise<IncomingMessage>;
+  /** See `HangDetector`. */
+  hangs(): number;
   /** Calls in progress fail, also those that wait for a connection. */
   close(): void;
 }
@@ -108,6 +111,7 @@ export function connectHttp(
     withoutHttpSpan(() => (secure ? httpsRequest : httpRequest)(options));
   const inProgress = new Set<ClientRequest>();
   const healthTimeout = new HealthTimeout();
+  const hangDetector = new HangDetector();
 
   const openWith = async (
     token: string | undefined,
@@ -129,7 +133,7 @@ export function connectHttp(
     let { timeoutMillis, silenceMillis } = call;
     const { isHealthRequest = false } = call;
     if (isHealthRequest) timeoutMillis = healthTimeout.atLeast(timeoutMillis);
-    const beganMillis = performance.now();
+    const request = { beganMillis: performance.now() };
     return new Promise((resolve, reject) => {
       const outgoing = send({
         agent: useAgent ? agent : false,
@@ -158,11 +162,13 @@ export function connectHttp(
       };
       const late = (): void => {
         const error = new Error(`no response within ${timeoutMillis} ms`);
-        if (!isHealthRequest || healthTimeout.isDistanceKnown) return void outgoing.destroy(error);
-        // The caller does not wait, but the request continues: its response shows the distance.
+        if (!isHealthRequest) return void outgoing.destroy(error);
+        // The caller does not wait, but the request continues: its response shows the distance, and that its process does not hang.
         fail(error);
+        hangDetector.noteLate(request);
+        outgoing.socket?.unref();
         outgoing.once('response', (response) => response.destroy());
-        timer = setTimeout(() => outgoing.destroy(error), distantHealthMillisMax);
+        timer = setTimeout(() => outgoing.destroy(error), lateHealthMillisMax).unref();
       };
       let timer = setTimeout(late, timeoutMillis);
       // The kernel and proxies take megabytes at once, so the progress of an upload is not visible. A process that is reading gets
@@ -193,8 +199,10 @@ export function connectHttp(
       outgoing.once('response', (response) => {
         clearTimeout(timer);
         // A load balancer that responds by itself may be nearer than the region.
-        if ('atoll-region' in response.headers)
-          healthTimeout.noteResponse(performance.now() - beganMillis, wasConnected);
+        if ('atoll-region' in response.headers) {
+          healthTimeout.noteResponse(performance.now() - request.beganMillis, wasConnected);
+          if (isHealthRequest) hangDetector.noteResponse(request);
+        }
         const rejection = expected && checkSender(response, expected, name);
         if (rejection === undefined) return resolve(response);
         reject(rejection);
@@ -212,6 +220,7 @@ export function connectHttp(
 
   return {
     name,
+    hangs: () => hangDetector.hangs,
     open: (call) => open(call, false),
     async call(call) {
       const response = await open(call);
@@ -265,6 +274,7 @@ export function connectAny(
     },
     call: (call) => use((connection) => connection.call(call)),
     open: (call) => use((connection) => connection.open(call)),
+    hangs: () => others.reduce((sum, other) => sum + other.hangs(), current.hangs()),
     close: () => [current, ...others].forEach((connection) => connection.close()),
   };
 }

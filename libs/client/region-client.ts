@@ -32,6 +32,8 @@ export interface RegionClient extends RegionCalls {
   isReady(withinMillis?: number): Promise<boolean | undefined>;
   /** A count that grows while a large response arrives. */
   readonly progress?: () => number;
+  /** A count that grows when health requests show that one process behind the address hangs, while another responds. */
+  readonly hangs?: () => number;
   close(): void;
 }
 
@@ -126,6 +128,7 @@ export function createRegionClient({
     ...calls,
     url,
     progress: () => progress,
+    hangs: () => connection.hangs(),
     ...(router && {
       readMany: readByOwner(router, calls.readMany),
       groupByOwner: (items, entityOf) => router.groupByOwner(items, entityOf),

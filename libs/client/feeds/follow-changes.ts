@@ -43,11 +43,12 @@ export function followChanges<T>(
 
   /** Breaks the connection if the region does not serve. It may still send the comments of an idle feed. */
   const watch = async (watched: NonNullable<typeof running>): Promise<void> => {
+    const shouldReconnect = failover.watchFeed(watched.region, silenceMillis);
     while (running === watched && !isStopped) {
       await sleep(clock, silenceMillis, true);
       const isSilent = clock.monotonicMillis() - lastMillis >= silenceMillis;
       if (running !== watched || !isSilent) continue;
-      if (!(await failover.check(watched.region, silenceMillis))) watched.feed.stop();
+      if (await shouldReconnect()) watched.feed.stop();
     }
   };
 

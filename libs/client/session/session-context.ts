@@ -166,7 +166,8 @@ export class SessionContext {
       const dependsOnSession = session !== undefined && consistency !== 'strong';
       const result = await this.failover.call(
         (region, signal) => {
-          const isBehind = session !== undefined && (this.failover.isAnyDown || this.tokens.isIncomplete);
+          const isBehind =
+            session !== undefined && (this.failover.isAnyOtherDown(region) || this.tokens.isIncomplete);
           const wait = maxWaitMillis ?? (isBehind ? catchUpMillis : undefined);
           return request(region, {
             session,
