@@ -1,6 +1,6 @@
 import type { Clock } from './clock.js';
 import { NoResponse, RequestRejected, type AtollError } from './errors.js';
-import { distantHealthMillisMax } from './health-timeout.js';
+import { distantHealthMillisMax } from './http/health-timeout.js';
 import type { RegionClient } from './region-client.js';
 import { showsRegionDown, wasSentInVain } from './retry-decision.js';
 import { classifyFailure, retryCall, type RetryOptions } from './retry.js';

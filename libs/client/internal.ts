@@ -4,7 +4,7 @@ export { invalidRequest } from './errors.js';
 export { systemClock, type Clock } from './clock.js';
 export { combineRegions, contextOf } from './connect-atoll.js';
 export { shownEverywhere } from './convergence.js';
-export { connectAny, connectHttp, type HttpCall, type HttpConnection } from './http-connection.js';
+export { connectAny, connectHttp, type HttpCall, type HttpConnection } from './http/http-connection.js';
 export { createLive } from './live/create-live.js';
 export {
   createMemoryStore,
@@ -24,11 +24,17 @@ export { outsideTrace, traceCall, traceparentOfCall } from './tracing.js';
 export type { Failover } from './failover.js';
 export type { RegionClient } from './region-client.js';
 export { FollowedQuery, type RowFilter } from './session/query/followed-query.js';
-export { SessionContext, userIdOf, type ClientContext, type Sender } from './session/session-context.js';
+export {
+  SessionContext,
+  userIdOf,
+  type ClientContext,
+  type InternalSessionOptions,
+  type Sender,
+} from './session/session-context.js';
 export type { SharedFeeds } from './feeds/shared-feeds.js';
 export { callService, callTimeoutMillis, type ServiceResponse } from './session/call-service.js';
 export { sessionContextOf } from './session/session.js';
-export { checkReturnedTokens } from './session/session-tokens.js';
+export { checkReturnedTokens, SessionTokens } from './session/session-tokens.js';
 export { isAboutBody } from './session/batch.js';
 export type { Effect } from '@atoll/core/conflicts/unseen-effects.js';
 export { propertyOf } from '@atoll/core/encoding/json.js';

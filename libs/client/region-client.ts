@@ -9,11 +9,11 @@ import {
   type ExpectedDeployment,
   type HttpConnection,
   type HttpResponse,
-} from './http-connection.js';
+} from './http/http-connection.js';
 import { createRegionCalls, type RegionCalls } from './region-calls.js';
 import { readByOwner } from './routing/read-by-owner.js';
 import { ShardRouter } from './routing/shard-router.js';
-import type { TokenSource } from './token-source.js';
+import type { TokenSource } from './http/token-source.js';
 
 /** One address of one region, over HTTP: a process, or a load balancer before several. Every method throws RequestRejected or NoResponse. */
 export interface RegionClient extends RegionCalls {

@@ -7,7 +7,10 @@ import {
   parseJson,
   RequestIds,
   sessionContextOf,
+  SessionTokens,
+  systemClock,
   userIdOf,
+  type InternalSessionOptions,
   type Sender,
 } from '@atoll/client/internal';
 import type { AtollDeployments } from './atoll-deployments.js';
@@ -15,7 +18,6 @@ import {
   formatSessionHeader,
   parseReturnedHeader,
   parseSessionHeader,
-  replaceTokens,
   type SessionParts,
 } from './session-header.js';
 
@@ -120,7 +122,8 @@ export class RequestScope {
       return (sender ??= this.fixSender(deployment));
     };
     const lateSender = { hasKey: key !== undefined, identify, request: this, deployment };
-    const session = client.session({ token: this.parts.get(deployment), traceparent, lateSender });
+    const options: InternalSessionOptions = { token: this.parts.get(deployment), traceparent, lateSender };
+    const session = client.session(options);
     if (deployment !== undefined)
       sessionContextOf(session).header = { read: () => this.header, add: this.addHeader.bind(this) };
     return session;
@@ -131,8 +134,11 @@ export class RequestScope {
     const covered = parseSessionHeader(sent);
     for (const [name, token = ''] of parseReturnedHeader(returned)) {
       const session = this.sessions.get(name);
-      if (session) sessionContextOf(session).tokens.add(token, covered.get(name));
-      else this.parts?.set(name, replaceTokens(this.parts.get(name), covered.get(name), token));
+      const tokens = session
+        ? sessionContextOf(session).tokens
+        : new SessionTokens(this.parts?.get(name), systemClock);
+      tokens.add(token, covered.get(name));
+      this.parts?.set(name, tokens.all);
     }
   }
 

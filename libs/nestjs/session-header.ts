@@ -32,13 +32,6 @@ export function parseReturnedHeader(header: string): SessionParts {
   return parseSessionHeader(header);
 }
 
-/** A response covers only the tokens that were sent with its call. Those of concurrent calls stay. */
-export function replaceTokens(held: string | undefined, sent: string | undefined, returned: string): string {
-  const covered = parseSessionTokens(sent);
-  const kept = parseSessionTokens(held).filter((token) => !covered.includes(token));
-  return [...new Set([...kept, ...parseSessionTokens(returned)])].join();
-}
-
 export function formatSessionHeader(
   parts: Iterable<readonly [string | undefined, string | undefined]>,
 ): string {

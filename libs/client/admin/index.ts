@@ -2,6 +2,6 @@
 export * from './browser.js';
 export { awaitConvergence, NotConverged, type QuarantinedEvents } from '../convergence.js';
 export type { Feed } from '../feeds/open-feed.js';
-export type { ExpectedDeployment } from '../http-connection.js';
+export type { ExpectedDeployment } from '../http/http-connection.js';
 export * from '../region-client.js';
 export type * from '@atoll/api/types.js';

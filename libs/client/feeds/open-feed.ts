@@ -3,7 +3,7 @@ import { feedSilenceMillisMax } from '@atoll/api/limits.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { buildCall } from '../api-call.js';
 import { NoResponse, RequestRejected } from '../errors.js';
-import type { HttpCall, HttpConnection } from '../http-connection.js';
+import type { HttpCall, HttpConnection } from '../http/http-connection.js';
 import type { ChangeNotification, FeedQuery, Problem } from '@atoll/api/types.js';
 
 /**

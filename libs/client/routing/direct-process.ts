@@ -1,6 +1,6 @@
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { AtollError } from '../errors.js';
-import type { HttpConnection, HttpResponse, ProcessTarget } from '../http-connection.js';
+import type { HttpConnection, HttpResponse, ProcessTarget } from '../http/http-connection.js';
 import { showsRegionDown } from '../retry-decision.js';
 import { backoffMillis, classifyFailure } from '../retry.js';
 import { ProcessFailed } from './process-failed.js';

@@ -1,7 +1,7 @@
 import type { EntityRef, Routes } from '@atoll/api/types.js';
 import { shardOfEntity, type Layout } from '@atoll/core/events/sharding.js';
 import { AtollError, NoResponse } from '../errors.js';
-import type { HttpResponse } from '../http-connection.js';
+import type { HttpResponse } from '../http/http-connection.js';
 import { DirectProcess, type DirectProcessOptions } from './direct-process.js';
 
 /** While shards move, the processes report different versions of the routes. */

@@ -91,22 +91,22 @@ export async function callService<T extends ServiceResponse>(
   session: CallingSession,
   { purpose, content, rejections, send }: ServiceCall<T>,
 ): Promise<T> {
+  const { steps, canBeRetried } = sessionContextOf(session);
   // `JSON.stringify` would throw for a bigint, and would omit the fields of `FormData`.
-  const text = inspect(content, { sorted: true, depth: null, maxArrayLength: null, maxStringLength: null });
-  return sessionContextOf(session).steps.run(
-    { changed: ['call', String(purpose)], content: text },
-    async () => {
-      const headers = session.headersFor(purpose);
-      try {
-        const response = await send(headers);
-        const { token, failure } = response;
-        session.addToken(token, headers);
-        if (failure && (!rejections.includes(failure.status) || inconclusiveCodes.has(failure.code)))
-          throw failure.cause;
-        return response;
-      } catch (cause) {
-        throw new OutcomeUnknown(purpose, cause);
-      }
-    },
-  );
+  const text = canBeRetried
+    ? inspect(content, { sorted: true, depth: null, maxArrayLength: null, maxStringLength: null })
+    : '';
+  return steps.run({ changed: ['call', String(purpose)], content: text }, async () => {
+    const headers = session.headersFor(purpose);
+    try {
+      const response = await send(headers);
+      const { token, failure } = response;
+      session.addToken(token, headers);
+      if (failure && (!rejections.includes(failure.status) || inconclusiveCodes.has(failure.code)))
+        throw failure.cause;
+      return response;
+    } catch (cause) {
+      throw new OutcomeUnknown(purpose, cause);
+    }
+  });
 }

@@ -34,6 +34,9 @@ export interface SessionOptions {
   readonly traceparent?: string | undefined;
   /** The user for whom the session writes. Histories show it, so use an opaque id, and no name or e-mail address. */
   readonly user?: string | number | undefined;
+}
+
+export interface InternalSessionOptions extends SessionOptions {
   /** Only for `@atoll/nestjs`, whose guards read before the user is known. It replaces `request` and `user`. */
   readonly lateSender?: StepOwner & { readonly hasKey: boolean; readonly identify: () => Sender };
 }
@@ -87,7 +90,7 @@ export class SessionContext {
 
   constructor(
     readonly client: ClientContext,
-    options: SessionOptions,
+    options: InternalSessionOptions,
   ) {
     const { token, request, traceparent, user, lateSender } = checkedOptions(options, [
       'token',

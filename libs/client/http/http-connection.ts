@@ -11,12 +11,12 @@ import { isIP, type Socket } from 'node:net';
 import { checkServerIdentity, TLSSocket, type ConnectionOptions } from 'node:tls';
 import { slowestBytesPerMillis } from '@atoll/api/limits.js';
 import { exactJson } from '@atoll/core/encoding/exact-json.js';
-import { notSent } from './api-call.js';
-import { NoResponse, RequestRejected } from './errors.js';
+import { notSent } from '../api-call.js';
+import { NoResponse, RequestRejected } from '../errors.js';
 import { HangDetector, lateHealthMillisMax } from './hang-detector.js';
 import { HealthTimeout } from './health-timeout.js';
 import { sendWithToken, type TokenSource } from './token-source.js';
-import { withoutHttpSpan } from './tracing.js';
+import { withoutHttpSpan } from '../tracing.js';
 
 export interface HttpCall {
   readonly method: 'GET' | 'POST' | 'PATCH' | 'DELETE';

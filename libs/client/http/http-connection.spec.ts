@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { NoResponse, RequestRejected } from './errors.js';
+import { NoResponse, RequestRejected } from '../errors.js';
 import { connectHttp } from './http-connection.js';
 
 /** Responds with the path, as region us of the deployment that the first part of the path names. */

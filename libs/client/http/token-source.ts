@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http';
 import { messageOf } from '@atoll/core/errors.js';
-import { NoResponse } from './errors.js';
+import { NoResponse } from '../errors.js';
 
 /** An access token, or a function that returns the present one. */
 export type TokenSource = string | (() => string | Promise<string>);
