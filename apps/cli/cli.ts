@@ -58,7 +58,7 @@ export function buildCli(context: CliContext, options: CliOptions = {}): Command
     async run(work) {
       const output = createOutput(cli.opts<{ output: OutputForm }>().output, streams);
       try {
-        rejectEmptyOptions(cli);
+        rejectEmptyValues(cli);
         onExit(await work(output));
       } catch (error) {
         const signalled = signalExitCode();
@@ -94,13 +94,16 @@ export function buildCli(context: CliContext, options: CliOptions = {}): Command
 }
 
 /** `--session "$TOKEN"` with an unset variable must not count as no session. */
-function rejectEmptyOptions(command: Command): void {
+function rejectEmptyValues(command: Command): void {
   for (const option of command.options) {
     const name = option.attributeName();
-    if (command.getOptionValue(name) === '' && command.getOptionValueSource(name) === 'cli')
+    if ([command.getOptionValue(name)].flat().includes('') && command.getOptionValueSource(name) === 'cli')
       throw usage(`${option.long} is empty; give it a value, or leave it out`);
   }
-  command.commands.forEach(rejectEmptyOptions);
+  for (const [at, argument] of command.registeredArguments.entries())
+    if ([command.processedArgs[at]].flat().includes(''))
+      throw usage(`the argument ${argument.name()} is empty; give it a value`);
+  command.commands.forEach(rejectEmptyValues);
 }
 
 function reportError(error: unknown, form: OutputForm, streams: Streams): void {

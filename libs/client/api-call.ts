@@ -115,9 +115,10 @@ function queryOf(parameters: UrlValues): string {
 function headersOf(options: Partial<WriteOptions>): ApiCall['headers'] {
   const { acks, session, consistency, maxWaitMillis, mutationId, ifMatch, ifNoneMatch } = options;
   const headers: Record<string, string> = {};
-  if (acks !== undefined) headers['atoll-acks'] = acks;
+  // Node sends no header for an empty array.
+  if (acks !== undefined) headers['atoll-acks'] = String(acks);
   if (session !== undefined) headers['atoll-session'] = session;
-  if (consistency !== undefined) headers['atoll-consistency'] = consistency;
+  if (consistency !== undefined) headers['atoll-consistency'] = String(consistency);
   if (maxWaitMillis !== undefined) headers['atoll-max-wait'] = String(maxWaitMillis);
   if (mutationId !== undefined) headers['idempotency-key'] = mutationId;
   // A service may pass on the header `If-Match` of its own caller, which has its quotes already.

@@ -37,6 +37,7 @@ import {
   type WriteOptions,
 } from './api-call.js';
 import { invalidRequest, RequestRejected } from './errors.js';
+import { rejectUndefined } from './session/query/reject-undefined.js';
 
 export interface ReadCallOptions extends CallOptions {
   /** The fields that each value has. Default: all. */
@@ -133,8 +134,10 @@ export function createRegionCalls(region: string, send: (call: ApiCall) => Promi
       return request('POST /v1/entities/:type/get', parts, options, { type, id: ids[0] ?? '' });
     },
     list: (type, query, options) => request('GET /v1/entities/:type', { path: { type }, query }, options),
-    query: (type, body, options) =>
-      request('POST /v1/entities/:type/query', { path: { type }, body }, options),
+    async query(type, body, options) {
+      rejectUndefined(body);
+      return request('POST /v1/entities/:type/query', { path: { type }, body }, options);
+    },
     change: (entity, body, options) =>
       request('POST /v1/entities/:type/:id/changes', { path: entity, body }, options, entity),
     remove: (entity, options) => request('DELETE /v1/entities/:type/:id', { path: entity }, options, entity),
@@ -168,7 +171,7 @@ export function createRegionCalls(region: string, send: (call: ApiCall) => Promi
 
 /** @throws AtollError `invalid_request` */
 export function selectParameter(select: readonly string[] | undefined): string | undefined {
-  if (select && !Array.isArray(select))
+  if (select !== undefined && !Array.isArray(select))
     throw invalidRequest(`select: expected an array of field names, got ${JSON.stringify(select)}`);
   return select?.join();
 }

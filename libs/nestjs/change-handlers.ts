@@ -39,6 +39,8 @@ export const OnChange = (type: string, options: OnChangeOptions = {}): MethodDec
   const deployments = [deployment].flat();
   if (deployments.length === 0)
     throw invalidRequest(`@OnChange('${type}'): the list of deployments is empty`);
+  if (deployment !== undefined)
+    for (const name of deployments) checkText(`@OnChange('${type}'): deployment`, name);
   const subscribe = SetMetadata<string, Subscription>(subscriptionKey, { from, type, deployments });
   return (target, name, descriptor) => {
     // The second one would replace the first one.

@@ -63,7 +63,7 @@ type RangeOf<Key> = Key extends string
       ? Bounds<boolean>
       : never;
 
-type Bounds<Bound> = { readonly [Side in 'gt' | 'gte' | 'lt' | 'lte']?: Bound | undefined };
+type Bounds<Bound> = { readonly [Side in 'gt' | 'gte' | 'lt' | 'lte']?: Bound };
 
 interface Prefix {
   /** The strings that begin with this one. The value schema does not change it. */
@@ -77,7 +77,7 @@ export type IndexRange<E, Name> =
 /** A string, number, boolean or null is short for `{ eq: … }`. */
 type Comparison<Key> =
   | Extract<Key, string | number | boolean | null>
-  | ({ readonly eq?: Key | undefined; readonly ne?: Key | undefined } & Bounds<BoundOf<Key>>);
+  | ({ readonly eq?: Key; readonly ne?: Key } & Bounds<BoundOf<Key>>);
 
 type BoundOf<Key> = Key extends string
   ? string
@@ -98,7 +98,7 @@ type Condition<Field> =
 
 /** `filter` of a query: a condition for some of the fields that an index could have. */
 export type EntityFilter<E> = E extends { readonly fields: infer F extends Fields }
-  ? { readonly [Name in FieldsFor<F, 'by'> | FieldsFor<F, 'orderBy'>]?: Condition<F[Name]> | undefined }
+  ? { readonly [Name in FieldsFor<F, 'by'> | FieldsFor<F, 'orderBy'>]?: Condition<F[Name]> }
   : never;
 
 /** By the name of each field that has `references`: the name of that type. */

@@ -153,5 +153,5 @@ it('takes the default for an option that is undefined', { timeout: 60_000 }, asy
   const { stock } = newClient().session({ token: undefined, request: undefined, user: undefined });
   await stock.read('tea', { consistency: undefined, select: undefined });
   await stock.list({ after: null });
-  await stock.conflicts({ id: undefined, after: undefined });
+  await stock.conflicts({ state: undefined, after: undefined });
 });

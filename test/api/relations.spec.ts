@@ -227,7 +227,7 @@ describe('a filter', { timeout: 120_000 }, () => {
       entities: [{ id: 'r11099' }],
       next: null,
     });
-    const unused = { filter: { isRare: undefined }, count: true, limit: 0 } as const;
+    const unused = { filter: {}, count: true, limit: 0 } as const;
     expect((await writer.row.query('byRank', unused)).count).toBe(10_000);
     await expect(writer.row.query('byRank', { ...rare, count: true })).rejects.toMatchObject({
       code: 'too_large',

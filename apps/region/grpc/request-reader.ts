@@ -62,8 +62,9 @@ class BodyReader {
   }
 
   readField(field: Field, value: unknown, path: string, depth: number): unknown {
-    // An optional field is only here if the caller has set it. An empty condition must not count as none.
-    if (field.name === 'conditionsJson' && value === '') throw invalid(path, 'Expected a JSON object.');
+    // An optional field, which is part of a oneof, is only here if the caller has set it. An empty condition must not count as none.
+    if (field.name.endsWith('Json') && field.partOf && value === '')
+      throw invalid(path, 'Expected JSON. Give the field a value, or do not set it.');
     if (field.name.endsWith('Json')) return this.readJson(value as string, path, depth);
     if (Array.isArray(value))
       return value.map((item, index) => this.readValue(field, item, `${path}/${index}`, depth + 1));

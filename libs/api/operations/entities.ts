@@ -90,12 +90,14 @@ const condition = z.union(
     z.number(),
     z.boolean(),
     z.null(),
-    z.strictObject({
-      eq: z.unknown().optional(),
-      ne: z.unknown().optional(),
-      contains: z.unknown().optional(),
-      ...bounds,
-    }),
+    z
+      .strictObject({
+        eq: z.unknown().optional(),
+        ne: z.unknown().optional(),
+        contains: z.unknown().optional(),
+        ...bounds,
+      })
+      .refine((operators) => Object.keys(operators).length > 0, 'A condition needs an operator, such as eq.'),
   ],
   {
     error:

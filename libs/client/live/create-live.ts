@@ -3,6 +3,7 @@ import { exactJson } from '@atoll/core/encoding/exact-json.js';
 import { parseTrustedJson } from '@atoll/core/encoding/parse-json.js';
 import { invalidRequest } from '../errors.js';
 import { operationsOf } from '../session/operations-of.js';
+import { rejectUndefined } from '../session/query/reject-undefined.js';
 import type { Entity } from './entity/entity.js';
 import type { Environment } from './environment.js';
 import type { List } from './list.js';
@@ -33,6 +34,7 @@ export function createLive<S = unknown>(environment: Environment, user: string |
     ): object => {
       const [unknown] = Object.keys(others);
       if (unknown) throw invalidRequest(`a list has no option "${unknown}"`);
+      rejectUndefined({ where, in: lists, range });
       const query = copyOfJson({ type, index, where, in: lists, range, order, limit, select });
       return handleOf(tab.list(query), () => createList(tab, query));
     };

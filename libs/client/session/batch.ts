@@ -114,6 +114,7 @@ async function sendChanges(
     await context.send(entries[0]?.change.type ?? '', options, async (region, call) => {
       const sent = withoutOutcome();
       const changes = sent.map(({ change }) => change);
+      context.scans.noteWrites(changes);
       const result = await region.batch(changes, call).catch((error: unknown) => {
         if (!isAboutBody(error)) for (const { attempts } of sent) attempts.failed(region.region, error);
         throw error;

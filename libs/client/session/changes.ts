@@ -298,14 +298,13 @@ export async function transact(
 ): Promise<readonly Written[]> {
   const { note, ...options } = checkedOptions(given, [...waitOptionNames, 'note']);
   const encoded = changes.map(encodeChange);
-  const [first] = encoded;
-  if (first === undefined) return [];
+  if (encoded.length === 0) return [];
   // Sorted: a retried request that lists the changes in another order must not get another id.
   const subjects = encoded.map((change) => canonicalText(subjectOf(change))).toSorted();
   const step = context.steps.nextWrite(['transaction', subjects], encoded);
   const mutationId = context.mutationId(step.name);
   try {
-    const result = await context.write(first.type, options, (region, call) =>
+    const result = await context.write(encoded, options, (region, call) =>
       region.transact(encoded, { ...call, mutationId, note }),
     );
     return result.changes.map((change) => writtenOf({ ...result, ...change }));

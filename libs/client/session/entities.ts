@@ -61,6 +61,7 @@ import {
   type ReadOptions,
   type StrongRead,
 } from './reads.js';
+import { rejectUndefined } from './query/reject-undefined.js';
 import { relist } from '../feeds/relist.js';
 import type { WriteStep } from './request-steps.js';
 import type { FieldList, QueryArguments, Select, Selected } from './selection.js';
@@ -176,8 +177,10 @@ export interface EntityApi<E, All = unknown> {
     >
   ): Promise<QueryPage<Selected<E, Names>, Counts, Included<E, All, With>, Lists>>;
   /**
-   * Like `listAll`, for the entities that an index finds. If the indexed fields of an entity change meanwhile, it can appear
-   * twice or be missed.
+   * Like `listAll`, for the entities that an index finds. The writes of this session never make it visit an entity twice. An
+   * entity whose indexed fields change before its visit can be missed.
+   *
+   * @throws AtollError `too_large` after 100,000 entities, if a write of this session could cause a second visit
    */
   queryAll<
     I extends IndexName<E>,
@@ -228,11 +231,13 @@ export interface EntityApi<E, All = unknown> {
   ): Promise<WrittenWith<E, R>>;
   /** Deletes the entity. Its history stays. `onDelete` of the type decides the effect of concurrent changes. */
   delete(id: string, options?: DeleteOptions<E>): Promise<Written>;
+  follow(...wholeType: [] | [id: undefined, options: FollowOptions]): AsyncIterableIterator<Changed<E>>;
   /**
    * Yields the changes of one entity or of the whole type, at least once each. It starts after what the session has seen, or
-   * now in a new session. If a region fails, it continues in another without a gap.
+   * now in a new session. If a region fails, it continues in another without a gap. For the whole type, write `follow()`
+   * or `follow(undefined, { after })`. An id that may be `undefined` does not compile.
    */
-  follow(id?: string, options?: FollowOptions): AsyncIterableIterator<Changed<E>>;
+  follow(id: string, options?: FollowOptions): AsyncIterableIterator<Changed<E>>;
   /**
    * A page of the events of an entity, newest first. Each region has its own order, so all pages come from the region of the first.
    *
@@ -370,9 +375,14 @@ export class Entities<E> implements EntityApi<E> {
     return { entities, next: result.next, ...source };
   }
 
-  queryAll<Entity>(index: string, query: unknown = {}): AsyncIterableIterator<Entity> {
-    const loop: QueryLoop = {};
-    return allEntities(query, (page) => this.query(index, page, loop));
+  async *queryAll<Entity>(index: string, query: unknown = {}): AsyncIterableIterator<Entity> {
+    const { scans } = this.context;
+    const loop = { scan: scans.open(this.type) };
+    try {
+      yield* allEntities<Entity>(query, (page) => this.query(index, page, loop));
+    } finally {
+      scans.close(loop.scan);
+    }
   }
 
   query<Result>(index: string, query: unknown = {}, loop?: QueryLoop): Promise<Result> {
@@ -391,6 +401,7 @@ export class Entities<E> implements EntityApi<E> {
       limit,
       select,
     } = checkedOptions(query as AnySelection, selectionNames);
+    rejectUndefined({ where, in: lists, range });
     return new FollowedQuery(this.context, this.type, {
       index,
       where,
@@ -430,9 +441,11 @@ export class Entities<E> implements EntityApi<E> {
     return this.write({ ...checkedOptions(options), type: this.type, id, delete: true });
   }
 
-  follow(id?: string, options: FollowOptions = {}): AsyncIterableIterator<Changed<E>> {
+  follow(...given: [id?: string, options?: FollowOptions]): AsyncIterableIterator<Changed<E>> {
+    const [id, options = {}] = given;
     const { after } = checkedOptions(options, ['after']);
-    if (id !== undefined) checkText('id', id);
+    const isWholeType = given.length === 0 || (id === undefined && given[1] !== undefined);
+    if (!isWholeType) checkText('id', id);
     if (after !== undefined) checkText('after', after);
     const { failover, tokens } = this.context;
     const { type } = this;
@@ -490,7 +503,8 @@ export class Entities<E> implements EntityApi<E> {
       query,
       conflictFilterNames,
     );
-    if (id !== undefined) checkText('id', id);
+    for (const [name, value] of Object.entries({ id, field, decision }))
+      if (name in query) checkText(name, value);
     const page = { type, id, state, field, decision, after: after ?? undefined, limit };
     const { result, source } = await readInSession(
       context,
@@ -574,7 +588,7 @@ export class Entities<E> implements EntityApi<E> {
       const [rejection] = isBasedOnSyncing(change) ? await checkWholeValues(context, [encoded]) : [];
       if (rejection) throw rejection;
       const result = await context.write(
-        type,
+        [{ type, id }],
         { consistency, acks, maxWaitMillis, onlyRegion, reservedIn },
         (region, call) => {
           const options = { ...call, mutationId, ifMatch, ifNoneMatch, conditions: given.conditions };

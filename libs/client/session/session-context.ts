@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import type { EntityRef } from '@atoll/api/types.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { AtollError, invalidRequest, RequestRejected } from '../errors.js';
 import type { Failover } from '../failover.js';
@@ -9,6 +10,7 @@ import type { RegionClient } from '../region-client.js';
 import { RequestIds, type RetryableRequest } from '../request-ids.js';
 import { classifyFailure } from '../retry.js';
 import { checkedOptions } from './guard.js';
+import { Scans } from './query/scans.js';
 import { RequestSteps, type StepOwner } from './request-steps.js';
 import { SessionTokens } from './session-tokens.js';
 import type { SharedFeeds } from '../feeds/shared-feeds.js';
@@ -80,6 +82,7 @@ export class SessionContext {
     add: (returned, sent) => this.tokens.add(returned, sent),
   };
   readonly steps: RequestSteps;
+  readonly scans = new Scans();
   readonly canBeRetried: boolean;
   private readonly identify: (() => Sender) | undefined;
   private readonly seen = new Map<string, SeenEntities>();
@@ -210,17 +213,19 @@ export class SessionContext {
   /**
    * Sends a command. Each attempt must have the same mutation id.
    *
+   * @param entities those that the command changes
    * @throws AtollError as `WriteAttempts.errorFor` returns it
    */
   async write<T extends { readonly session: string }>(
-    type: string,
+    entities: readonly EntityRef[],
     options: SendOptions,
     request: Attempt<T>,
   ): Promise<T & { readonly syncing: boolean }> {
     this.sender ??= this.identify?.();
+    this.scans.noteWrites(entities);
     const attempts = new WriteAttempts(this.canBeRetried);
     try {
-      const { result, syncing } = await this.send(type, options, (region, call) =>
+      const { result, syncing } = await this.send(entities[0]?.type ?? '', options, (region, call) =>
         request(region, call).catch((error: unknown) => {
           attempts.failed(region.region, error);
           throw error;

@@ -148,7 +148,7 @@ export class UniqueValues {
       const plan = await this.plan(change, maxWaitMillis);
       if (plan instanceof AtollError) return throwUnlessDone(plan);
       try {
-        await context.write(type, { acks, maxWaitMillis }, (region, call) =>
+        await context.write(plan, { acks, maxWaitMillis }, (region, call) =>
           region.transact(plan, { ...call, mutationId, note }),
         );
         return;

@@ -70,8 +70,7 @@ function checkCondition(type: EntityType, name: string, given: Filter[string]): 
     const isFound = (key: Json): boolean =>
       (wanted === undefined || canonicalText(key) === wanted) && isInRange(key, range as KeyRange);
     return (
-      (operands.length === 0 || keys.some(isFound)) &&
-      (unwanted === undefined || !keys.some((key) => canonicalText(key) === unwanted))
+      keys.some(isFound) && (unwanted === undefined || !keys.some((key) => canonicalText(key) === unwanted))
     );
   };
 }

@@ -79,7 +79,9 @@ export class FollowedCopy {
     // Meanwhile, changes become stable or are compacted.
     await this.world.pause(this.random.between(0, 2_000));
     if (this.state !== 'following') return;
-    this.feed = entities.follow(this.id, { after: this.position });
+    const options = { after: this.position };
+    this.feed =
+      this.id === undefined ? entities.follow(undefined, options) : entities.follow(this.id, options);
     for await (const change of this.feed) {
       this.apply(change);
       this.position = change.position;

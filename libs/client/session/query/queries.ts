@@ -17,13 +17,14 @@ import {
   type PageOptions,
   type ReadOptions,
 } from '../reads.js';
+import type { Scan } from './scans.js';
 import type { SessionContext } from '../session-context.js';
 
 export interface QueryOptions<E, Counts extends boolean = boolean>
   extends ReadOptions<Exclude<Consistency, 'strong'>>, Pick<PageOptions, 'after'> {
   /**
    * Conditions on any fields: `{ paid: true, cents: { gte: 100 }, tags: { contains: 'gift' } }`. The call reads up to 10,000 entities
-   * to fill its page. After that, the page is short or empty, and still has a `next`.
+   * to fill its page. After that, the page is short or empty, and still has a `next`. A condition that is `undefined` fails with `invalid_request`.
    */
   readonly filter?: EntityFilter<E> | undefined;
   /** Skips this many entities. It fails with `too_large` if that needs more than 10,000 reads: use `after` then. */
@@ -73,6 +74,7 @@ export type AnyQuery = AnySelection & Omit<QueryOptions<never>, 'filter'> & Pick
 /** What a loop over all entities keeps from one page to the next. */
 export interface QueryLoop {
   pages?: MergedPages;
+  readonly scan?: Scan;
 }
 
 export async function queryIndex<E>(
@@ -90,8 +92,7 @@ export async function queryIndex<E>(
     filter = {},
     ...options
   } = checkedPageOptions(given, known);
-  // A form often sends all its fields, and leaves the unused ones undefined.
-  const isFiltered = Object.values(checkedOptions(filter)).some((condition) => condition !== undefined);
+  const isFiltered = Object.keys(checkedOptions(filter)).length > 0;
   const query = { ...options, index, after: after ?? undefined, ...(isFiltered && { filter }) };
   const send: Send = (request) =>
     context.send(type, { consistency, maxWaitMillis }, (region, call) =>
@@ -99,7 +100,8 @@ export async function queryIndex<E>(
     );
   if (offset !== 0 || isFiltered || partsOf(query).length > 1)
     return queryInSteps(context, { type, loop }, send, { ...query, offset });
-  const { result, syncing } = await send(query);
+  const { result: page, syncing } = await send(query);
+  const result = { ...page, entities: page.entities.filter(({ id }) => loop.scan?.visit(id) ?? true) };
   context.seenOf(type).notePage(result, query.select);
   const { next, count, counts = query.count ? [] : undefined, region } = result;
   return { entities: entitiesOf<E>(result, syncing), next, count, counts, region, syncing };
@@ -136,7 +138,8 @@ async function queryInSteps<E>(
   if (after === null || limit === 0) return { entities: [], next: null, ...counted, ...source };
   loop.pages ??= new MergedPages({ ...query, after });
   const { rows, next } = await loop.pages.read(send, limit, query.filter !== undefined);
-  const entities = rows.map(({ entity, page, syncing }) => {
+  const shown = rows.filter(({ entity }) => loop.scan?.visit(entity.id) ?? true);
+  const entities = shown.map(({ entity, page, syncing }) => {
     // Only these are shown. `follow` must not leave out the changes of the others.
     context.seenOf(type).notePage({ ...page, entities: [entity] }, query.select);
     return readOf<E>(entity, { region: page.region, syncing }) as Found<E>;

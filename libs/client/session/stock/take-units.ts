@@ -210,7 +210,7 @@ async function storeNote(
     const [entity, mutationId] = [{ type, id }, ids[step]];
     const otherIds = parts.map((part) => part.ids[step]).filter((other) => other !== mutationId);
     try {
-      const { statuses } = await context.write(type, options, async (client, call) => {
+      const { statuses } = await context.write([{ type, id }], options, async (client, call) => {
         const change = { operations: [], note };
         const { session } = await client.change(entity, change, { ...call, mutationId, ifMatch: '*' });
         // The leader of a strong type can respond before this region has the write.
@@ -394,7 +394,7 @@ async function write(
   const op = step === 'spend' ? 'spend' : 'refund';
   const ifMatch = op === 'spend' ? undefined : '*';
   const change = { operations: [{ field, op, by }], note };
-  return context.write(type, {}, (region, call) =>
+  return context.write([{ type, id }], {}, (region, call) =>
     region.change({ type, id }, change, { ...call, mutationId: ids[step], ifMatch, conditions }),
   );
 }

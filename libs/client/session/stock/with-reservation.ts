@@ -136,7 +136,7 @@ class Reservation {
       note: `units reserved for ${this.subject}`,
     };
     const ids = new Map<string, string>();
-    const { dot } = await context.write(type, {}, (region, call) => {
+    const { dot } = await context.write([{ type, id }], {}, (region, call) => {
       const mutationId = ids.get(region.region) ?? this.reserveId(region.region);
       ids.set(region.region, mutationId);
       const acks = originOf(mutationId)?.region === region.region ? undefined : 'all';
@@ -193,7 +193,7 @@ class Reservation {
     const reservedIn = regionOfDot(reservation);
     const mutationId = this.settleId(reservedIn);
     const change = { operations: [{ field, op, reservation }], note };
-    return this.context.write(type, { reservedIn, isIndependent: true }, (region, call) =>
+    return this.context.write([{ type, id }], { reservedIn, isIndependent: true }, (region, call) =>
       region.change({ type, id }, change, { ...call, mutationId }),
     );
   }
