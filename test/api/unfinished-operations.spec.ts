@@ -47,7 +47,11 @@ describe('a removal that has reached only one region', () => {
       apiServerStartMillisMax,
     );
     servers.heal();
-  }, 3 * apiServerStartMillisMax);
+    await vi.waitFor(
+      () => expect(servers.at('eu').process.lifecycle.isStopped).toBe(true),
+      apiServerStartMillisMax,
+    );
+  }, 4 * apiServerStartMillisMax);
   afterAll(() => servers?.stop(), apiServerStartMillisMax);
 
   it('shows once in atoll status, which ends with 5 and does not blame the network', async () => {
@@ -76,7 +80,8 @@ describe('a removal that has reached only one region', () => {
         regions.map((region) => ({ region, partitionedFrom: [], topology: { operations: [removal] } })),
       );
       const advice = expect.stringMatching(/^The removal of eu .* atoll region join eu --apply/) as unknown;
-      expect(await findProblems(clients)).toEqual({ contact: [], state: [advice, advice, advice] });
+      const stopped = expect.stringMatching(/^eu is not ready: .* it was removed/) as unknown;
+      expect(await findProblems(clients)).toEqual({ contact: [], state: [advice, advice, stopped, advice] });
     }, apiServerStartMillisMax);
     for (const client of clients) client.close();
   }, 90_000);

@@ -263,13 +263,12 @@ it.concurrent(
       return written;
     };
 
-    // The removal reaches only us. Then eu returns, and accepts a write.
-    for (const region of ['us', 'ap']) await addView(region);
+    // The removal reaches only us. That stops eu when it returns.
+    for (const region of regions) await addView(region);
     await suite.shutDown('eu');
     await hasRemoved('us', 'removing');
     await suite.restart('eu');
-    await suite.ready('eu');
-    await addView('eu');
+    await hasStopped('eu');
     const { out } = await vi.waitFor(async () => {
       const status = await atoll('status');
       expect(status.code, status.out).toBe(5);

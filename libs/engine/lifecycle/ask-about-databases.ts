@@ -1,3 +1,4 @@
+import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { isTransient } from '../runtime/errors.js';
@@ -47,4 +48,21 @@ export function haveAllRemoved(responses: DatabaseResponses, region: string): bo
   const all = [...responses.values()];
   const counted = all.some(isWitness) ? all.filter(isWitness) : all;
   return counted.length > 0 && counted.every((response) => hasRemoved(response, region));
+}
+
+/**
+ * Whether a shard has a reason to doubt the removals in the response of a region: it has removed that region too.
+ *
+ * The shard forgets that removal when it accepts a new database of the region. The region keeps its own removals until it has joined,
+ * and an old backup brings them back. So the doubt stays, unless the responding database has joined in place of all replaced ones.
+ */
+export function disputesRemovals(
+  { removed, replacementRecords }: ShardActors,
+  region: string,
+  { isJoining, streams }: DatabaseResponse,
+): boolean {
+  if (removed.has(region)) return true;
+  const ended = new Set(streams.filter(({ end }) => end !== undefined).map(({ actor }) => actor));
+  const replaced = replacementRecords.get(region)?.replaces ?? [];
+  return replaced.some((actor) => isJoining === true || !ended.has(actor));
 }

@@ -181,9 +181,10 @@ it('does not serve with a replaced database while it connects to a distant regio
   expect(lifecycle.rejection).toEqual(stopped('joined with another database'));
 });
 
-it('stops when the other regions continue without it, which none of them can state alone', async () => {
+it('is stopped by a region that it has removed itself only if most regions agree', async () => {
   const removed: Answer = { removed: [['eu', [identity.actor]]] };
   const { guard, lifecycle, clock, world } = guarded({ us: removed, ap: nothing });
+  world.removed = new Map([['us', { actors: ['us~1'], isComplete: false }]]);
   await guard.start();
   await clock.advance(20_000);
   expect(world.isServing).toBe(true);
@@ -198,15 +199,16 @@ describe.each<Partial<DatabaseResponse>>([{ isJoining: true }, { isStopped: true
     const answer = (more: Partial<DatabaseResponse>): Answer => ({ ...state, ...more });
     const removal = (region: string, actor: string) => ({ removed: [[region, [actor]] as const] });
 
-    it('is no vote against the removal of this region', async () => {
+    it('is no vote against a mutual removal', async () => {
       const { guard, lifecycle, world } = guarded({ us: removal('eu', identity.actor), ap: state });
+      world.removed = new Map([['us', { actors: ['us~1'], isComplete: false }]]);
       await guard.start();
       expect(world.isServing).toBe(false);
       expect(lifecycle.rejection).toEqual(stopped('it was removed'));
     });
 
-    it('stops this region if it remembers its removal, and no other database knows better', async () => {
-      const { guard, lifecycle } = guarded({ us: answer(removal('eu', identity.actor)), ap: state });
+    it('stops this region if it remembers its removal, while another region is silent', async () => {
+      const { guard, lifecycle } = guarded({ us: answer(removal('eu', identity.actor)), ap: 'silent' });
       await guard.start();
       expect(lifecycle.rejection).toEqual(stopped('it was removed'));
     });
@@ -571,9 +573,10 @@ describe('while a configured region was never started', () => {
   });
 });
 
-it('stops when the only remaining region has removed it, but not because another region is silent for a moment', async () => {
+it('after a mutual removal, stops when no further region remains, but not because another region is silent for a moment', async () => {
   const removed = ['eu', 'ap'].map((region) => [region, [`${region}~new`]] as const);
   const { guard, lifecycle, clock, world } = guarded({ us: { removed }, ap: nothing });
+  world.removed = new Map([['us', { actors: ['us~1'], isComplete: false }]]);
   await guard.start();
   world.answers['ap'] = 'silent';
   await clock.advance(30_000);

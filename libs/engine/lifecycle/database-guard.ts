@@ -24,7 +24,13 @@ import type { PeerRequests } from '../protocol/peer-requests.js';
 import { isSignedRenewals, isSignedReplacementRecord, namedActors } from '../protocol/replacement-record.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
-import { askAboutDatabases, hasRemoved, isWitness, type DatabaseResponses } from './ask-about-databases.js';
+import {
+  askAboutDatabases,
+  disputesRemovals,
+  hasRemoved,
+  isWitness,
+  type DatabaseResponses,
+} from './ask-about-databases.js';
 import type { DatabaseBootstrap } from './bootstrap/database-bootstrap.js';
 import { describeGone, findMissingHistory } from './bootstrap/missing-history.js';
 import type { Forks } from './forks.js';
@@ -113,7 +119,7 @@ export class DatabaseGuard {
     else if (state.loss !== undefined) this.noteLoss(state.loss);
     else if (state.isServerChecked && hasServed(state)) {
       // The region may have joined with another database since. Then this database must not accept a write.
-      await ignoreStorageErrors(() => this.askAll());
+      await this.askAll();
       await this.step({ kind: 'confirmed' });
     } else await this.step({ kind: 'server-started', ownsAllShards: false });
     this.ticks.start();
@@ -136,8 +142,23 @@ export class DatabaseGuard {
 
   /** A region has said what it knows about the databases of this region, to any component of this process. */
   noteResponse(region: string, response: DatabaseResponse): void {
-    this.responded.set(region, { ...response, atMillis: this.parts.clock.monotonicMillis() });
-    this.rejectIfRemovedByMost(this.parts.regions);
+    void ignoreStorageErrors(() => this.judgeResponse(region, response));
+  }
+
+  /**
+   * One region that has removed this database stops it: the others may be silent, and its further writes would be lost. After a
+   * mutual removal that would stop both sides, so the majority decides.
+   *
+   * @throws LogUnavailable
+   */
+  private async judgeResponse(region: string, response: DatabaseResponse): Promise<void> {
+    const { clock, lifecycle, log, regions } = this.parts;
+    this.responded.set(region, { ...response, atMillis: clock.monotonicMillis() });
+    this.rejectIfRemovedByMost(regions);
+    if (lifecycle.isStopped || !this.removers().has(region)) return;
+    const owners = await log.ownership.owners();
+    if (!owners.some(({ actors }) => disputesRemovals(actors, region, response)))
+      this.noteLoss(`it was removed in region '${region}', so its further writes could be lost`);
   }
 
   private async run(): Promise<void> {
@@ -399,8 +420,8 @@ export class DatabaseGuard {
       isSignedReplacementRecord(replacementRecord, this.parts)
     )
       this.noteLoss('it has joined with another database in the meantime');
-    this.noteResponse(region, response);
-    // Only the first response of each region counts, so none can stop this region later without a signature.
+    await this.judgeResponse(region, response);
+    // Only the first response of each region counts, because these names have no signature.
     if (this.unheard?.delete(region) === true)
       for (const actor of namedActors(response, this.parts))
         this.rejectIfEarlier(actor, `region '${region}'`);

@@ -1,6 +1,6 @@
-import { expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
-import { like, removeIn, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
+import { like, likesIn, removeIn, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 
 const removed = { code: 'database_replaced', message: expect.stringContaining('it was removed') as unknown };
 
@@ -59,4 +59,93 @@ it('a removed region stops as soon as another component has the answers', async 
   world.links.reconnect('ap', ['us']);
   await world.run(world.guarded('ap').join(false));
   expect(world.region('ap').lifecycle.rejection).toMatchObject(removed);
+});
+
+const beginRemoval = (world: MemoryWorld, from: string, region: string): Promise<unknown> =>
+  world.run(world.region(from).removalAdmin.remove(region, { apply: true, waitMillis: 15_000 }));
+
+async function join(world: MemoryWorld, region: string): Promise<void> {
+  await world.run(world.guarded(region).join(true));
+  await world.clock.until(() => !world.region(region).lifecycle.rejection, `${region} has joined`);
+}
+
+/** Each region asks the others twice in this time. */
+async function expectToKeepServing(world: MemoryWorld, regions: readonly string[]): Promise<void> {
+  await world.clock.advance(12_000);
+  for (const region of regions) expect(world.region(region).lifecycle.rejection, region).toBeUndefined();
+}
+
+it('a removed region does not serve while the Postgres of another region is gone', async () => {
+  const world = await started();
+  await stop(world, 'ap');
+  await removeIn(world, ['us', 'eu'], 'ap');
+  world.stoppedDatabases.add('eu');
+  for (const place of [1, 2]) await world.start('ap', place);
+  for (const name of ['ap', 'ap#2']) expect(world.region(name).lifecycle.rejection).toMatchObject(removed);
+});
+
+it('a removed region stops when it reaches one region that has replaced its database before', async () => {
+  const world = await started();
+  await world.restore('us', world.emptyDatabase('us'));
+  await join(world, 'us');
+  world.links.isolate('ap', ['us', 'eu']);
+  await world.clock.advance(4_000);
+  await removeIn(world, ['us', 'eu'], 'ap');
+  world.links.reconnect('ap', ['us']);
+  await world.clock.advance(8_000);
+  expect(world.region('ap').lifecycle.rejection).toMatchObject(removed);
+});
+
+it('an unfinished removal stops a region until it joins, and a backup with that removal does not stop it again', async () => {
+  const world = await started();
+  await stop(world, 'ap');
+  await beginRemoval(world, 'us', 'ap');
+  const backup = snapshotOf(world, 'us');
+  await world.start('ap');
+  expect(world.region('ap').lifecycle.rejection).toMatchObject(removed);
+  await join(world, 'ap');
+  await like(world, 'ap');
+  await world.restore('us', backup.restartServer());
+  await expectToKeepServing(world, ['eu', 'ap']);
+  await join(world, 'us');
+  await expectToKeepServing(world, ['us', 'eu', 'ap']);
+  expect(await likesIn(world, 'us')).toBe(4);
+});
+
+describe('both sides of a network partition have removed each other', () => {
+  const majority = ['us', 'eu'];
+
+  async function healed(): Promise<MemoryWorld> {
+    const world = await started();
+    world.links.isolate('ap', majority);
+    await world.clock.advance(4_000);
+    for (const region of majority) await beginRemoval(world, 'ap', region);
+    await removeIn(world, majority, 'ap');
+    world.links.healAll();
+    await expectToKeepServing(world, majority);
+    expect(world.region('ap').lifecycle.rejection).toMatchObject(removed);
+    return world;
+  }
+
+  it('the majority keeps serving, also after a restart', async () => {
+    const world = await healed();
+    await world.restart('us');
+    await expectToKeepServing(world, majority);
+  });
+
+  it('the majority keeps serving when it accepts the database that has removed it', async () => {
+    const world = await healed();
+    await world.run(world.guarded('ap').join(true));
+    await expectToKeepServing(world, majority);
+    expect(world.databases.get('us')!.shard(0).actors.removed.size).toBe(0);
+  });
+
+  it('the majority keeps serving when an old backup brings its removal back', async () => {
+    const world = await healed();
+    const backup = snapshotOf(world, 'ap');
+    await world.restore('ap', world.emptyDatabase('ap'));
+    await join(world, 'ap');
+    await world.restore('ap', backup.restartServer());
+    await expectToKeepServing(world, majority);
+  });
 });

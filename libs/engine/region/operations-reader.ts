@@ -6,7 +6,7 @@ import type { MembershipAdmin } from '../consensus/membership-admin.js';
 import type { TypeAdmin } from '../consensus/type-admin.js';
 import type { EscrowAdmin } from '../escrow/escrow-admin.js';
 import type { WorkQueue } from '../executor/work-queue.js';
-import { askAboutDatabases } from '../lifecycle/ask-about-databases.js';
+import { askAboutDatabases, hasRemoved } from '../lifecycle/ask-about-databases.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { ShardOwner } from '../ports/stores/ownership-store.js';
 import type { UnfinishedOperation } from '../ports/unfinished-operation.js';
@@ -81,13 +81,20 @@ export class OperationsReader {
   }
 
   /** Does not wait for regions that send no heartbeats, unless this process would not receive or use them. */
-  private askOthers(shards: readonly ShardOwner[]): Promise<OperationFacts['responses']> {
+  private async askOthers(shards: readonly ShardOwner[]): Promise<OperationFacts['responses']> {
     const { peerTracker, requests, workQueue } = this.parts;
     const mayRespond = (region: string): boolean =>
       workQueue.ownedCount === 0 ||
       peerTracker.silentMillis(region) < silenceMillisMax ||
       shards.some(({ actors }) => actors.removed.get(region)?.isComplete === false);
-    return askAboutDatabases(requests, this.context.peers.regions.filter(mayRespond), requestMillisMax);
+    const { regions } = this.context.peers;
+    const asked = regions.filter(mayRespond);
+    const responses = await askAboutDatabases(requests, asked, requestMillisMax);
+    // A region that an unfinished removal has stopped sends no heartbeats, but the operator need not start it.
+    const isHalfRemoved = (region: string): boolean =>
+      !isRemovalComplete(shards, region) && [...responses.values()].some((one) => hasRemoved(one, region));
+    const further = regions.filter((region) => !asked.includes(region) && isHalfRemoved(region));
+    return new Map([...responses, ...(await askAboutDatabases(requests, further, requestMillisMax))]);
   }
 
   private async readStrong(): Promise<OperationFacts['strong']> {

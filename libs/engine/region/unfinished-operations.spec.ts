@@ -90,19 +90,23 @@ describe.each([
     doneInUs: [],
   },
 ])('a removal that has reached $reach', ({ begin, doneInUs }) => {
-  /** eu writes once before the removal, and once after its return, with a confirmation. */
-  async function returned(): Promise<MemoryWorld> {
+  /** eu writes once before the removal, and once after its return, with a confirmation. Then it reaches us, and stops. */
+  async function returned(beforeStop?: (world: MemoryWorld) => Promise<void>): Promise<MemoryWorld> {
     const world = await started();
     expect(new Set(ids.map((id) => world.shardOf('likes', id))).size).toBe(2);
     for (const id of ids) await like(world, 'eu', id);
     await stop(world, 'eu');
     await begin(world);
+    world.links.isolate('eu', ['us']);
     await world.start('eu');
     await world.clock.advance(2_000);
     for (const id of ids) {
       const command = world.incrementCommand('likes', id, 1);
       await world.run(world.region('eu').commands.handle(command, { ...wait, acks: 'majority' }));
     }
+    await beforeStop?.(world);
+    world.links.healAll();
+    await world.clock.until(() => world.region('eu').lifecycle.isStopped, 'eu has stopped');
     return world;
   }
 
@@ -140,11 +144,12 @@ describe.each([
   });
 
   it('can be taken back, and keeps all writes', async () => {
-    const world = await returned();
+    const world = await returned(async (running) => {
+      running.links.isolate('eu', ['ap']);
+      for (const id of ids) await like(running, 'eu', id);
+    });
     const [{ back }] = (await operationsIn(world, 'ap')) as [UnfinishedOperation];
-    expect(await world.run(world.guarded('eu').join(false))).toMatchObject({ state: 'removed' });
-    // No other region has these writes when eu stops.
-    for (const id of ids) await like(world, 'eu', id);
+    expect(await world.run(world.guarded('eu').join(false))).toMatchObject({ state: 'stopped' });
     await follow(world, back);
     await expectLikes(world, regions, 3);
     for (const region of regions) {
@@ -209,14 +214,14 @@ describe('a removal', () => {
     expect(await becomesStable(world, 'us')).toBe(true);
   });
 
-  it('is not taken back while a region is silent, and the returned one goes on serving', async () => {
+  it('is not taken back while a region is silent', async () => {
     const world = await started();
     await stop(world, 'eu');
     await remove(world, 'eu', 'us');
     await world.start('eu');
     await stop(world, 'ap');
     await expect(world.run(world.guarded('eu').join(true))).rejects.toThrow("'ap' does not respond");
-    expect(world.guarded('eu').process.lifecycle.rejection).toBeUndefined();
+    expect(world.region('eu').lifecycle.isStopped).toBe(true);
     expect((await operationsIn(world, 'us'))[0]?.back).toEqual([
       { action: 'start', region: 'ap' },
       { action: 'join', region: 'eu' },
@@ -227,10 +232,13 @@ describe('a removal', () => {
     const world = await started();
     await stop(world, 'eu');
     await remove(world, 'eu', 'us');
+    world.links.isolate('eu', ['us']);
     await world.start('eu');
     await stop(world, 'ap');
     await like(world, 'eu');
-    await follow(world, [{ action: 'remove', region: 'ap' }]);
+    world.links.healAll();
+    await remove(world, 'ap', 'us');
+    await world.clock.advance(10_000);
     const removal = (await operationsIn(world, 'us')).find(({ subject }) => subject === 'eu');
     expect(removal?.back).toEqual([{ action: 'join', region: 'eu' }]);
     await follow(world, removal!.back);
@@ -269,6 +277,7 @@ describe('a removal', () => {
     await like(world, 'sa');
     await stop(world, 'eu');
     await remove(world, 'eu', 'us');
+    world.links.isolate('eu', ['us']);
     await world.start('eu');
     // Only eu gets the second write of sa, and passes it on when sa is removed.
     world.links.isolate('sa', ['us', 'ap']);

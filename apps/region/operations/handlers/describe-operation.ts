@@ -9,7 +9,7 @@ type Step = UnfinishedOperationResponse['forward'][number];
 const textsOf: Readonly<Record<UnfinishedOperation['operation'], (subject: string) => Texts>> = {
   'remove-region': (region) => ({
     summary: `The removal of ${region} has not finished`,
-    effect: `Regions that have removed ${region} ignore its heartbeats, and nothing becomes stable. The way forward gives up the writes that only ${region} has.`,
+    effect: `${region} stops when it reaches a region that has removed it, and nothing becomes stable. The way forward gives up the writes that only ${region} has.`,
   }),
   'close-region': (region) => ({
     summary: `${region} is removed, and still in the settings`,
