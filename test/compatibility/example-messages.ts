@@ -63,6 +63,7 @@ export const requests: { readonly [Kind in Request['kind']]: Extract<Request, { 
     },
   },
   remove: { kind: 'remove', shard: 0, region: 'ap', actors: ['ap~1'] },
+  'give-up': { kind: 'give-up', shard: 0, actor: 'ap~1' },
   removal: { kind: 'removal', shard: 0, region: 'ap' },
   join: { kind: 'join', shard: 0, replacementRecord, lastSeqs: [['eu~1', 1]] },
   database: { kind: 'database' },

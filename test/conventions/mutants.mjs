@@ -1313,6 +1313,15 @@ export const mutants = [
   },
   {
     rule: '§9',
+    name: 'a region gives up events that a silent region stores',
+    file: 'libs/engine/lifecycle/lost-streams/lost-streams.ts',
+    find: 'if (open.size > 0) return false;',
+    replace: 'if (open.size < 0) return false;',
+    spec: 'libs/engine/lifecycle/joining.spec.ts',
+    test: 'does not give up the events of an unknown database',
+  },
+  {
+    rule: '§9',
     name: 'a region joins although two others hold different branches of its events',
     file: 'libs/engine/lifecycle/join-command.ts',
     find: 'await this.requireOneBranch(responses);',

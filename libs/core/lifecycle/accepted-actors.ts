@@ -30,6 +30,23 @@ export function mayBeAccepted(
   return isReplacing && !reports.some(knowsEarlierDatabases);
 }
 
+/** A faulty region can name any number of databases in its events, and a shard stores the end of each stream for ever. */
+const givenUpActorsMax = 20;
+
+/** Whether the shard knows nothing of a database, and has room to store that its stream has ended. */
+export function mayGiveUp(shard: StoredShard, actor: Actor): boolean {
+  const { lastSeqs } = shard.actors;
+  const isUnknown = (one: Actor): boolean => !actorsOf(shard, regionOf(one)).includes(one);
+  if (lastSeqs.has(actor) || !isUnknown(actor)) return false;
+  return [...lastSeqs.keys()].filter(isUnknown).length < givenUpActorsMax;
+}
+
+/** Whether the reporting region stores no event of a database, and will take none from its Kafka. */
+export function isKnownToBeLost(report: ShardReport, actor: Actor): boolean {
+  if (reportedEnd(report, actor) === 0) return true;
+  return !names(report, actor) && (report.isJoining !== true || knowsEarlierDatabases(report));
+}
+
 function names(report: ShardReport, actor: Actor): boolean {
   return (
     report.actor === actor ||

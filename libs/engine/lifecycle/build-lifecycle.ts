@@ -14,6 +14,7 @@ import { Joining } from './joining.js';
 import { KafkaBacklog } from './kafka-backlog.js';
 import { lifecycleHandlers } from './lifecycle-handlers.js';
 import type { LostCommits } from './lost-commits.js';
+import { LostStreams } from './lost-streams/lost-streams.js';
 import { RegionLifecycle } from './region-lifecycle.js';
 import { Removals } from './removals.js';
 import { ShardRemovals } from './shard-removals.js';
@@ -53,6 +54,7 @@ export function buildLifecycle(
     peerTracker,
   });
   const shardRemovals = new ShardRemovals(context, { actorChanges, kafkaBacklog, peerTracker });
+  const lostStreams = new LostStreams(context, { actorChanges, requests, waits });
   const joining = new Joining(context, {
     workQueue,
     owners,
@@ -96,7 +98,13 @@ export function buildLifecycle(
     forks: new Forks(context, { entityLog, workQueue, requests, peerTracker, lostCommits }),
     joining,
     handlers: {
-      ...lifecycleHandlers(context, { replacementRecords, shardRemovals, peerTracker, lifecycle }),
+      ...lifecycleHandlers(context, {
+        replacementRecords,
+        shardRemovals,
+        lostStreams,
+        peerTracker,
+        lifecycle,
+      }),
       ...bootstrapHandlers(context, { lifecycle, proofs }),
     },
     runnable,

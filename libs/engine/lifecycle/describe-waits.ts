@@ -147,7 +147,7 @@ function applyWaitOf(state: ShardState): Wait {
     return {
       problem: `${waits}, which needs ${formatDot(cause.dot, cause.kind === 'dependency' ? cause.shard : shard)}`,
       remedy:
-        'start the region of the needed event, or remove it if it is lost for good. After a fork, follow the runbook atoll-fork',
+        'if all regions respond and none knows the database of the needed event, wait: the event is given up after 10 s. Otherwise start its region, or remove that region if it is lost for good. After a fork, follow the runbook atoll-fork',
     };
   return {
     problem: cause ? `${waits}, which is pending with the cause '${cause.kind}'` : waits,

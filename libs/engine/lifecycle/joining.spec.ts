@@ -162,17 +162,19 @@ it('all regions return to the same moment: what had reached Kafka is not lost, a
 });
 
 describe('all databases are lost, and nothing is left of the database of ap', () => {
-  async function loseAll(world: MemoryWorld): Promise<void> {
+  async function loseAll(world: MemoryWorld, beforeJoins?: () => Promise<void>): Promise<void> {
     await world.converged();
     await world.run(Promise.all(regions.map((region) => world.region(region).stop())));
     for (const region of regions) recreateTopic(world.clusters.cluster(region), 'ap');
     const nowMillis = (): number => world.clock.wallMillis();
     await Promise.all(
       regions.map((region) => {
-        const empty = new MemoryDatabase({ region, actor: `${region}~2`, shards: 1, nowMillis });
+        const { shards } = world.databases.get(region)!.identity;
+        const empty = new MemoryDatabase({ region, actor: `${region}~2`, shards, nowMillis });
         return world.restore(region, empty.withActor(`${region}~3`, [`${region}~2`]));
       }),
     );
+    await beforeJoins?.();
     await world.clock.advance(30_000);
   }
 
@@ -193,6 +195,53 @@ describe('all databases are lost, and nothing is left of the database of ap', ()
     await loseAll(world);
     for (const region of regions) expect(await likesIn(world, region, 'b')).toBe(1);
   });
+
+  describe('after a causal write in another shard', () => {
+    async function written() {
+      const world = await started({ types: likes });
+      const id = ['b', 'c', 'd', 'e', 'f'].find(
+        (one) => world.shardOf('likes', one) !== world.shardOf('likes', 'a'),
+      )!;
+      const { session } = await like(world, 'ap');
+      await like(world, 'eu', id, { consistency: 'causal', session });
+      return { world, id };
+    }
+
+    const reportsOf = (world: MemoryWorld, name: string) =>
+      world.telemetry
+        .get(name)!
+        .problems()
+        .filter(({ subject }) => subject === 'lost events');
+
+    it('each region gives the dependency up and reports it, also if two processes own the shards', async () => {
+      const { world, id } = await written();
+      await loseAll(world, () => world.start('us', 2));
+      expect(new Set(world.databases.get('us')!.shards.map(({ owner }) => owner)).size).toBe(2);
+      for (const region of regions) expect(await likesIn(world, region, id)).toBe(1);
+      expect(reportsOf(world, 'eu')).toMatchObject([{ problem: expect.stringContaining('ap~1') as unknown }]);
+    });
+
+    it('the joins end if ap does not return', async () => {
+      const { world, id } = await written();
+      await loseAll(world, () => world.takeOut('ap'));
+      for (const region of ['us', 'eu']) expect(await likesIn(world, region, id)).toBe(1);
+    });
+  });
+});
+
+it('does not give up the events of an unknown database while another region is silent', async () => {
+  const world = await started({ shards: 1, types: likes });
+  world.links.isolate('us', ['ap']);
+  // Events and heartbeats of eu arrive, but us cannot fetch.
+  world.links.cut('us', 'eu');
+  await like(world, 'ap');
+  await world.clock.advance(1_000);
+  await like(world, 'eu');
+  await world.clock.advance(20_000);
+  expect(world.cursorOf('us', 'eu', 'likes', 'a')).toMatchObject({ stored: 1, applied: 0 });
+  world.links.healAll();
+  await world.converged();
+  expect(await likesIn(world, 'us')).toBe(2);
 });
 
 it('with two regions, strong writes succeed after one has joined', async () => {

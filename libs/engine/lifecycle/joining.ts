@@ -15,7 +15,6 @@ import { removedByAll } from '@atoll/core/lifecycle/removals.js';
 import { storedLostEvents, type ReplacementRecord } from '@atoll/core/lifecycle/shard-actors.js';
 import type { ShardReport } from '@atoll/core/lifecycle/shard-report.js';
 import {
-  acceptReplacement,
   earlierActors,
   endEarlierStreams,
   learnFromReports,
@@ -26,7 +25,6 @@ import type { LeaderTracker } from '../consensus/leader-tracker.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
-import { causeOf } from '../ports/stores/pending-rows.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { signReplacementRecord } from '../protocol/replacement-record.js';
 import type { AcceptedActors } from '../replication/accepted-actors.js';
@@ -74,8 +72,6 @@ const requestMillisMax = 3_000;
 const silenceMillisMax = 10_000;
 /** After this time the other regions are asked again, because one of them may have lost what it had reported. */
 const roundMillisMax = 5_000;
-/** A faulty region can name any number of databases in its events, and all regions would store them for ever. */
-const awaitedActorsMax = 100;
 
 const postponed: JoinFact = { kind: 'postponed' };
 const noSubjects = (): readonly never[] => [];
@@ -219,7 +215,6 @@ export class Joining {
         return this.applyNextMembership(state, round.membership);
       case 'apply': {
         await this.untilCovered(state, settledVector, round);
-        if (await this.replaceAwaitedActors(state, claim)) return postponed;
         // Until its removal is complete, a region that was not asked can return with a revocation of this region's escrow (ADR 0012).
         if (state.joinState.excused.some((region) => state.actors.removed.get(region)?.isComplete === false))
           return postponed;
@@ -268,27 +263,6 @@ export class Joining {
     const required = requiredVector(state.joinState);
     const isDone = (): boolean => !this.isCurrent(state) || covers(vectorOf(state), required);
     await this.context.progress.until(isDone, respondedMillis + roundMillisMax);
-  }
-
-  /**
-   * After the loss of all databases, only the events that had seen an earlier database of this region may still name it. They wait
-   * until its stream has ended, so the next round replaces it too.
-   *
-   * @returns whether there is such a database
-   */
-  private async replaceAwaitedActors(state: ShardState, claim: ReplacementRecord): Promise<boolean> {
-    const { actor, region } = this.context.identity;
-    const earlier = new Set(claim.replaces);
-    for (const row of state.unapplied.rows()) {
-      const cause = causeOf(row);
-      const isInShard =
-        cause?.kind === 'predecessor' || (cause?.kind === 'dependency' && cause.shard === state.shard);
-      if (isInShard && regionOf(cause.dot.actor) === region) earlier.add(cause.dot.actor);
-    }
-    earlier.delete(actor);
-    if (earlier.size === claim.replaces.length || earlier.size > awaitedActorsMax) return false;
-    const extended = signReplacementRecord({ actor, replaces: [...earlier].toSorted() }, this.context);
-    return this.parts.actorChanges.save(state, ({ actors }) => acceptReplacement(actors, extended));
   }
 
   private async promiseEpoch(state: ShardState): Promise<JoinFact> {

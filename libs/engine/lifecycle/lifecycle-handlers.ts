@@ -9,13 +9,15 @@ import type { PeerTracker } from '../replication/peer-tracker.js';
 import { mapStorageErrors } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { streamKey } from '../runtime/stream-key.js';
+import type { LostStreams } from './lost-streams/lost-streams.js';
 import type { RegionLifecycle } from './region-lifecycle.js';
 import type { ShardRemovals } from './shard-removals.js';
-import type { ReplacementRecords } from './replacement-records.js';
+import { joinResponse, type ReplacementRecords } from './replacement-records.js';
 
 export interface LifecycleHandlersParts {
   readonly replacementRecords: Pick<ReplacementRecords, 'handle'>;
   readonly shardRemovals: Pick<ShardRemovals, 'remove' | 'removal'>;
+  readonly lostStreams: LostStreams;
   readonly peerTracker: Pick<PeerTracker, 'renewalsOf' | 'renewalsAgeMillis'>;
   readonly lifecycle: Pick<RegionLifecycle, 'isStopped' | 'state'>;
 }
@@ -23,7 +25,7 @@ export interface LifecycleHandlersParts {
 /** The requests of regions that check their database, join, or remove another region. */
 export function lifecycleHandlers(
   { log }: RegionContext,
-  { replacementRecords, shardRemovals, peerTracker, lifecycle }: LifecycleHandlersParts,
+  { replacementRecords, shardRemovals, lostStreams, peerTracker, lifecycle }: LifecycleHandlersParts,
 ) {
   return {
     database: {
@@ -53,6 +55,16 @@ export function lifecycleHandlers(
       execute: ({ region, actors }, state) => shardRemovals.remove(state, region, actors),
     },
     removal: { execute: ({ region }, state) => shardRemovals.removal(state, region) },
+    'give-up': {
+      authorize() {
+        throw new OperatingError(
+          'permission_denied',
+          'only this region can give up events that it waits for',
+        );
+      },
+      execute: async ({ actor }, state) =>
+        joinResponse(state, log.identity.actor, await lostStreams.giveUp(state, actor)),
+    },
   } satisfies RequestHandlers;
 }
 

@@ -1,3 +1,4 @@
+import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import { Interval } from '../runtime/interval.js';
@@ -62,21 +63,33 @@ export class Waits {
 
   /** A shard continues without events that only Kafka has. */
   noteGivenUp(subject: string, shard: number, reason: string): void {
-    const { clock, telemetry } = this.context;
-    const now = clock.monotonicMillis();
+    const { telemetry } = this.context;
     const problem = `the ${subject} gave up the events that only Kafka has: ${reason}`;
     telemetry.log('warn', 'a join or a removal gave up the events that only Kafka has', {
       subject,
       shard,
       reason,
     });
-    this.entries.set(`${subject} ${shard} given up`, {
+    this.reportLoss(`${subject} ${shard} given up`, {
       subject: givenUpSubject,
       problem,
       remedy: `after the ${subject}, check the last writes of that region, and repeat those that are missing. Events that another region stores are kept`,
-      fromMillis: now,
-      untilMillis: now + givenUpReportMillis,
     });
+  }
+
+  /** A shard continues without the events of a database, because no region has any of them. */
+  noteLost(shard: number, actor: Actor): void {
+    this.context.telemetry.log('warn', 'a shard gave up the events of a lost database', { shard, actor });
+    this.reportLoss(`${actor} ${shard} lost`, {
+      subject: 'lost events',
+      problem: `shard ${shard} gave up the events of ${actor}, which no region has. Later writes to their entities are discarded, and causal writes to other entities are applied without them`,
+      remedy: `check the entities that ${regionOf(actor)} had written, and repeat the writes that are missing`,
+    });
+  }
+
+  private reportLoss(key: string, loss: Wait & Pick<Entry, 'subject'>): void {
+    const now = this.context.clock.monotonicMillis();
+    this.entries.set(key, { ...loss, fromMillis: now, untilMillis: now + givenUpReportMillis });
     this.report();
   }
 

@@ -132,6 +132,8 @@ const shardRequest = {
   remove: { shard, region, actors: list(actor, actorsMax) },
   /** Asks whether the receiver has removed a region too. */
   removal: { shard, region },
+  /** Only inside a region: pending events have waited for long for events of `actor` in this shard. */
+  'give-up': { shard, actor },
   /** Only inside a region, from an operator who repairs an entity. `baseSnapshotBefore` is the hash of the base snapshot that was examined. */
   rebuild: { shard, ...entityFields, baseSnapshotBefore: text(64), baseSnapshot: optional(storedText) },
   /** Only inside a region, from an operator: adds the states of entities to the outbox. */

@@ -16,6 +16,7 @@ import { FeedEventCache } from '../feed/feed-event-cache.js';
 import { buildHistory } from '../history/build-history.js';
 import { buildLifecycle } from '../lifecycle/build-lifecycle.js';
 import { LostCommits } from '../lifecycle/lost-commits.js';
+import { AwaitedStreams } from '../lifecycle/lost-streams/awaited-streams.js';
 import { RemovalAdmin } from '../lifecycle/removal-admin.js';
 import { ownProtocol } from '../ports/protocol-version.js';
 import type { RegionPorts, RegionProcessConfig } from '../ports/region-ports.js';
@@ -192,6 +193,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     peerAccess,
     protocolVersions,
   });
+  const awaitedStreams = new AwaitedStreams(context, { workQueue, owners, router });
 
   // The commands of operators. They reach the owner of each shard through the router.
   const leaderAdmin = new LeaderAdmin(context, { router, memberships });
@@ -320,6 +322,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     // Joins wait for leaders.
     consensus.runnable,
     lifecycle.runnable,
+    awaitedStreams,
     escrow.runnable,
     // Its deletes may wait for leaders.
     retention.expiry,

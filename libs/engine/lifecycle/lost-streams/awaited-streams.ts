@@ -1,0 +1,83 @@
+import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
+import { getOrPut } from '@atoll/core/encoding/collections.js';
+import type { ShardOwners } from '../../executor/shard-owners.js';
+import type { WorkQueue } from '../../executor/work-queue.js';
+import { causeOf } from '../../ports/stores/pending-rows.js';
+import type { RequestRouter } from '../../protocol/request-router.js';
+import { isTransient } from '../../runtime/errors.js';
+import { Interval } from '../../runtime/interval.js';
+import type { RegionContext } from '../../runtime/region-context.js';
+
+export interface AwaitedStreamsParts {
+  readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
+  readonly owners: Pick<ShardOwners, 'ownerOf'>;
+  readonly router: Pick<RequestRouter, 'sendToOwner'>;
+}
+
+const pauseMillis = 1_000;
+const awaitedMillisMax = 10_000;
+/** Bounds the requests of a round. A faulty region can name any number of databases in its events. */
+const awaitedActorsMax = 100;
+
+/**
+ * Finds the databases that pending events have awaited for long, and asks `LostStreams` to give them up. It also runs after a join,
+ * because such an event can arrive from a region that joins later.
+ */
+export class AwaitedStreams {
+  private readonly interval: Interval;
+  /** By actor and not by shard, because an event shows its dependencies one after the other. */
+  private readonly sinceMillis = new Map<Actor, number>();
+
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: AwaitedStreamsParts,
+  ) {
+    this.interval = new Interval(context.clock, pauseMillis, () => this.giveUpOverdue());
+  }
+
+  start(): void {
+    this.interval.start();
+  }
+
+  stop(): Promise<void> {
+    return this.interval.stop();
+  }
+
+  private async giveUpOverdue(): Promise<void> {
+    const awaited = this.findAwaited();
+    const now = this.context.clock.monotonicMillis();
+    for (const actor of this.sinceMillis.keys()) if (!awaited.has(actor)) this.sinceMillis.delete(actor);
+    for (const [actor, shards] of awaited) {
+      if (now - getOrPut(this.sinceMillis, actor, () => now) < awaitedMillisMax) continue;
+      for (const shard of shards) {
+        if (this.interval.isStopping) return;
+        try {
+          await this.parts.router.sendToOwner({ kind: 'give-up', shard, actor });
+        } catch (error) {
+          if (!isTransient(error)) throw error;
+        }
+      }
+    }
+  }
+
+  /** By actor that is not the current database of its region: the shards of its awaited events. */
+  private findAwaited(): ReadonlyMap<Actor, ReadonlySet<number>> {
+    const { owners, workQueue } = this.parts;
+    const awaited = new Map<Actor, Set<number>>();
+    for (const owned of workQueue.owned()) {
+      const unapplied = workQueue.stateOf(owned)?.unapplied;
+      if (!unapplied || unapplied.pending === 0) continue;
+      for (const row of unapplied.rows()) {
+        const cause = causeOf(row);
+        if (cause?.kind !== 'predecessor' && cause?.kind !== 'dependency') continue;
+        const { actor } = cause.dot;
+        const shard = cause.kind === 'dependency' ? cause.shard : owned;
+        const actors = owners.ownerOf(shard)?.actors;
+        if (!actors || actors.replacementRecords.get(regionOf(actor))?.actor === actor) continue;
+        getOrPut(awaited, actor, () => new Set<number>()).add(shard);
+        if (awaited.size === awaitedActorsMax) return awaited;
+      }
+    }
+    return awaited;
+  }
+}

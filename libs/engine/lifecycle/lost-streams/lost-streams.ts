@@ -1,0 +1,55 @@
+import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
+import { isKnownToBeLost, mayGiveUp } from '@atoll/core/lifecycle/accepted-actors.js';
+import { votes } from '@atoll/core/lifecycle/join-state.js';
+import { endStreams } from '@atoll/core/lifecycle/shard-actors.js';
+import type { PeerRequests } from '../../protocol/peer-requests.js';
+import type { RegionContext } from '../../runtime/region-context.js';
+import type { ShardState } from '../../shard/shard-state.js';
+import type { ActorChanges } from '../actor-changes.js';
+import type { Waits } from '../waits.js';
+
+export interface LostStreamsParts {
+  readonly actorChanges: ActorChanges;
+  readonly requests: Pick<PeerRequests, 'all'>;
+  readonly waits: Pick<Waits, 'noteLost'>;
+}
+
+const requestMillisMax = 2_000;
+
+/**
+ * After the loss of all databases, an event from Kafka can wait for a database of which nothing else is left. No join and no removal
+ * names that database, so none ends its stream. The owner of the shard ends it at the request of `AwaitedStreams` (PROTOCOL §9).
+ */
+export class LostStreams {
+  constructor(
+    private readonly context: RegionContext,
+    private readonly parts: LostStreamsParts,
+  ) {}
+
+  /**
+   * Ends the stream before its first event, if all remaining regions confirm that it is lost.
+   *
+   * @returns whether it has ended now
+   * @throws OperatingError owner_moved, LogUnavailable
+   */
+  async giveUp(state: ShardState, actor: Actor): Promise<boolean> {
+    const { identity, peers } = this.context;
+    const { actorChanges, requests, waits } = this.parts;
+    const { shard } = state;
+    if (actor === identity.actor || !votes(state.joinState) || !mayGiveUp(state, actor)) return false;
+    const open = new Set(peers.regions.filter((region) => !state.actors.removed.get(region)?.isComplete));
+    // This request changes nothing, and its response is the report of the shard.
+    const request = { kind: 'removal', shard, region: regionOf(actor) } as const;
+    await requests.all(request, { kind: 'joined', millisMax: requestMillisMax }, (region, report) => {
+      if (isKnownToBeLost(report, actor)) open.delete(region);
+      return open.size === 0;
+    });
+    if (open.size > 0) return false;
+    await actorChanges.save(state, (now) => (mayGiveUp(now, actor) ? endStreams(now, [actor]) : now.actors), [
+      actor,
+    ]);
+    if (state.actors.lastSeqs.get(actor) !== 0) return false;
+    waits.noteLost(shard, actor);
+    return true;
+  }
+}
