@@ -54,10 +54,10 @@ describe('a removal that has reached only one region', () => {
   }, 4 * apiServerStartMillisMax);
   afterAll(() => servers?.stop(), apiServerStartMillisMax);
 
-  it('shows once in atoll status, which ends with 5 and does not blame the network', async () => {
+  it('shows once in atoll status, which ends with 3 for the stopped region and does not blame the network', async () => {
     const { out } = await vi.waitFor(async () => {
       const status = await atoll('status');
-      expect(status.code).toBe(5);
+      expect(status.code).toBe(3);
       expect(status.out).not.toContain('does not respond');
       return status;
     }, apiServerStartMillisMax);

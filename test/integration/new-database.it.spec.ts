@@ -271,10 +271,10 @@ it.concurrent(
     await hasStopped('eu');
     const { out } = await vi.waitFor(async () => {
       const status = await atoll('status');
-      expect(status.code, status.out).toBe(5);
+      expect(status.out).toContain('The removal of eu has not finished');
+      expect(status.code, status.out).toBe(3);
       return status;
     }, patient.millisMax);
-    expect(out).toContain('The removal of eu has not finished');
     expect(out).toContain('atoll region join eu --apply');
     // A busy machine can delay the heartbeats of any link.
     inFullSize(() => expect(out).not.toContain('partitioned'));
