@@ -1,5 +1,6 @@
 import { describe, expect, expectTypeOf, it } from 'vitest';
 import { z } from 'zod';
+import { z as z3 } from 'zod/v3';
 import {
   addWinsMap,
   addWinsSet,
@@ -116,7 +117,28 @@ describe('the compiler', () => {
     expectTypeOf<IndexWhere<Card, 'byTitle'>>().toEqualTypeOf<{ readonly title: string | null }>();
     expectTypeOf<{ votes: 1 }>().not.toExtend<IndexWhere<Card, 'popular'>>();
     expectTypeOf<IndexRange<Card, 'byBoard'>['gt']>().toEqualTypeOf<number | undefined>();
-    expectTypeOf<IndexRange<Card, 'byTitle'>['lte']>().toEqualTypeOf<string | undefined>();
+    expectTypeOf<IndexRange<Card, 'byTitle'>['lte']>().toEqualTypeOf<string | Date | undefined>();
     expectTypeOf<IndexRange<Card, 'byTag'>>().toBeNever();
+  });
+});
+
+describe('an indexed field', () => {
+  const time = z.iso.datetime();
+
+  it.each([
+    ['an optional time', 'only', time.nullish()],
+    ['a time with a condition', 'only', time.refine((text) => text.startsWith('2026'))],
+    ['a time or a word', 'some', z.union([time, z.literal('never')])],
+    ['a time that may be local', 'some', z.iso.datetime({ local: true })],
+    ['a time in minutes', 'some', z.iso.datetime({ precision: -1 })],
+    ['a named time', 'some', time.meta({ id: 'Time' })],
+    ['a time behind a pipe', 'some', z.string().pipe(time)],
+    ['a time of zod 3', 'some', z3.string().datetime()],
+    ['a string', undefined, z.string().max(20)],
+    ['a day', undefined, z.iso.date()],
+  ])('with %s has the times: %s', (_, times, valueSchema) => {
+    const visit = entity({ fields: { at: lastWriterWins(valueSchema) }, indexes: { it: { orderBy: 'at' } } });
+    const type = defineAtoll({ entities: { visit } }).entityTypes.get('visit');
+    expect(type?.indexes?.get('it')?.orderBy?.times).toBe(times);
   });
 });

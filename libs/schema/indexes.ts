@@ -2,6 +2,7 @@ import { fieldKeyOf, isDeclarableName } from '@atoll/core/crdt/field-key.js';
 import { isObject } from '@atoll/core/encoding/json.js';
 import type { IndexDefinition, IndexedField } from '@atoll/core/entity/index-definition.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { timesOf } from '@atoll/core/policies/times-of.js';
 import { SchemaError } from './schema-error.js';
 import type { Fields, KeysOf, ValueOf } from './field.js';
 
@@ -56,7 +57,7 @@ export type IndexWhere<E, Name> = [IndexFields<E, Name>] extends [never]
 
 /** Distributes over the JSON types, because the bounds of a range have one type. Any text can bound an enum. */
 type RangeOf<Key> = Key extends string
-  ? Bounds<string> | (Prefix & Bounds<never>)
+  ? Bounds<string | Date> | (Prefix & Bounds<never>)
   : Key extends number
     ? Bounds<number>
     : Key extends boolean
@@ -75,12 +76,12 @@ export type IndexRange<E, Name> =
   IndexOf<E, Name> extends { readonly orderBy: infer Field } ? RangeOf<KeyOf<E, Field, 'orderBy'>> : never;
 
 /** A string, number, boolean or null is short for `{ eq: … }`. */
-type Comparison<Key> =
+type Comparison<Key, Bound = BoundOf<Key>> =
   | Extract<Key, string | number | boolean | null>
-  | ({ readonly eq?: Key; readonly ne?: Key } & Bounds<BoundOf<Key>>);
+  | ({ readonly eq?: Key; readonly ne?: Key } & Bounds<Bound>);
 
 type BoundOf<Key> = Key extends string
-  ? string
+  ? string | Date
   : Key extends number
     ? number
     : Key extends boolean
@@ -93,7 +94,7 @@ type Condition<Field> =
     : KeysOf<Field> extends Record<'by', infer Key>
       ? ValueOf<Field> extends readonly unknown[]
         ? { readonly contains: Key }
-        : Comparison<Key>
+        : Comparison<Key, KeysOf<Field> extends { readonly isRanked: true } ? never : BoundOf<Key>>
       : never;
 
 /** `filter` of a query: a condition for some of the fields that an index could have. */
@@ -167,7 +168,14 @@ function indexedField(fields: Fields, name: string, use: Use, path: string): Ind
     throw invalid(`'${name}' has \`merge\`, whose result is not stored; index another field`, path);
   if (!shape) throw invalid(`'${name}' has the policy ${policy.name}; ${use} needs ${usable[use]}`, path);
   const missing = shape === 'bounded' && isObject(initial) ? initial.value : (initial ?? fallback);
-  return { name, fieldKey: fieldKeyOf(name, policy), shape, missing: missing ?? null };
+  const times = timesOf(policy);
+  return {
+    name,
+    fieldKey: fieldKeyOf(name, policy),
+    shape,
+    missing: missing ?? null,
+    ...(times && { times }),
+  };
 }
 
 function invalid(detail: string, path: string): SchemaError {

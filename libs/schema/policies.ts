@@ -354,7 +354,7 @@ export function orderedStatus<const Status extends string>(
 ): FieldSchema<
   Status,
   { readonly op: 'advance'; readonly to: Status },
-  { readonly by: Status },
+  { readonly by: Status; readonly isRanked: true },
   FieldWrites<NewValue<Status> | { readonly advance: Status }>
 > {
   checkArguments('orderedStatus', arguments.length, 1);

@@ -9,12 +9,13 @@ import { hasExactNumbers, lossyNumbers } from '@atoll/core/encoding/lossy-number
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { closingQuote, nestingDepth } from '@atoll/core/encoding/text-limits.js';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
+import { toIsoTime } from '@atoll/core/encoding/instants.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { isRegister } from '@atoll/core/policies/policy-definition.js';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 import { describeLeft } from './difference.js';
 import { needsMark } from './export-entities.js';
-import { holdsTimes, toIsoTime } from './zoned-times.js';
+import { holdsTimes } from './zoned-times.js';
 
 /** A line of the input. A row of CSV with quoted line breaks counts as one, and has the number of its first line. */
 export interface RawLine {
@@ -263,7 +264,8 @@ function withIsoTimes(fields: Fields, timeFields: readonly string[]): Fields {
   return fields.map(([field, value]) => {
     if (typeof value !== 'string' || !timeFields.includes(field)) return [field, value];
     const time = toIsoTime(value);
-    if (time !== undefined) return [field, time];
+    // Value schemas accept only the years 0 to 9999.
+    if (time !== undefined && /^\d/.test(time)) return [field, time];
     const reason = `expected a valid time with a zone, such as 2022-05-24 21:53:30+01 or 2022-05-24T20:53:30Z, got ${excerpt(value)}`;
     throw new BadLine(describeLeft({ field, reason }));
   });

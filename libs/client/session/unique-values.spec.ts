@@ -39,6 +39,14 @@ describe('unique values', { timeout: 60_000 }, () => {
     expect(JSON.stringify(claims())).not.toContain('x.org');
   });
 
+  it('are equal if they are two spellings of one instant', async () => {
+    const users = usersIn('us');
+    await users.create('u:utc', { email: '2026-05-01T00:00:00Z' });
+    expect(await takenBy(users.create('u:cest', { email: '2026-05-01T02:00:00.000+02:00' }))).toEqual([
+      'email',
+    ]);
+  });
+
   it('go to one of several users who claim them at the same time', async () => {
     const writes = [1, 2, 3, 4].map((at) =>
       takenBy(usersIn(at % 2 ? 'us' : 'eu').create(`u:race${at}`, { email: 'race' })),

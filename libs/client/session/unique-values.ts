@@ -1,5 +1,6 @@
 import { createHmac } from 'node:crypto';
 import type { JsonObject, WriteStatus } from '@atoll/api/types.js';
+import { toIsoTime } from '@atoll/core/encoding/instants.js';
 import type { EntitySchema, EntityUpdate, EntityValue, EventInput, NewEntity } from '@atoll/schema';
 import type { AcksOptions } from '../api-call.js';
 import { AtollError, invalidRequest } from '../errors.js';
@@ -33,7 +34,7 @@ export interface UniqueOptions<Type = string, Field = string, Claims = string> {
   readonly secret: string;
   /**
    * Two values are equal if it returns the same result for them. It must repeat any transform of the value schema. Default:
-   * trimmed, NFC, in lower case.
+   * trimmed, NFC, in lower case; a time with a zone is compared as an instant.
    */
   readonly normalize?: (value: string, field: string) => string;
 }
@@ -233,7 +234,7 @@ export class UniqueValues {
       type,
       prefix,
       secret,
-      normalize = (text) => text.trim().toLowerCase().normalize(),
+      normalize = (text) => toIsoTime(text.trim()) ?? text.trim().toLowerCase().normalize(),
     } = this.options;
     const claimed = JSON.stringify([prefix, type, field, normalize(value, field)]);
     return prefix + createHmac('sha256', secret).update(claimed).digest('base64url');

@@ -1,7 +1,9 @@
 import { canonicalText, compareUtf8 } from '../encoding/canonical-json.js';
+import { toIsoTime } from '../encoding/instants.js';
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
 import type { FieldKey } from '../events/event.js';
 import type { KeyShape } from '../policies/policy-definition.js';
+import type { Times } from '../policies/times-of.js';
 
 export type IndexedField = {
   readonly name: string;
@@ -12,6 +14,8 @@ export type IndexedField = {
    * the same. For `bounded` it is the number.
    */
   readonly missing: Json;
+  /** See `comparedKey`. It is part of the identity, so an index is built again when its field becomes a time. */
+  readonly times?: Times;
 };
 
 /**
@@ -63,12 +67,28 @@ export function indexIdentity(definition: IndexDefinition): string {
   return canonicalText(definition);
 }
 
+/**
+ * The form in which a value or a bound is compared. In a field with times, all spellings of an instant have one key, and the
+ * bytes of these keys have the order of time. `comparedKeySql` does the same in Postgres.
+ */
+export function comparedKey(times: Times | undefined, key: Json): Json {
+  if (times === undefined || typeof key !== 'string') return key;
+  // The year 10000 begins with a plus, which sorts before the digits. A colon sorts after them.
+  const instant = toIsoTime(key)?.replace('+', ':');
+  // Another release may have stored any string. In an array it matches no bound, like its null in the SQL view.
+  return instant ?? (times === 'only' ? [key] : key);
+}
+
 /** The index keys in the value of a field, as it is stored or as reads show it. A value of another shape is its own key. */
 export function keysOf(
-  { shape, missing }: Pick<IndexedField, 'shape' | 'missing'>,
+  { shape, missing, times }: Pick<IndexedField, 'shape' | 'missing' | 'times'>,
   written: Json | undefined,
 ): readonly Json[] {
-  const value = written ?? missing;
+  const keys = keysInShape(shape, written ?? missing);
+  return times === undefined ? keys : keys.map((key) => comparedKey(times, key));
+}
+
+function keysInShape(shape: KeyShape, value: Json): readonly Json[] {
   if (shape === 'elements' && Array.isArray(value)) return value as readonly Json[];
   if (shape === 'siblings' && isObject(value) && Array.isArray(value.siblings))
     return value.siblings as readonly Json[];

@@ -31,6 +31,8 @@ export interface PolicyDetails {
   readonly column: ColumnType | 'from-value-schema';
   /** How an index can use the field. */
   readonly index: { readonly by?: KeyShape; readonly orderBy?: KeyShape };
+  /** True if the values are ordered by ranks. Only the state has the rank of a value from another release, so filters have no bounds. */
+  readonly isRanked?: true;
   /** True if two equal operations can have twice the effect of one. */
   readonly addsUp: boolean;
   /** True if a new field writes even its initial value, so that it conflicts with another first value. */

@@ -162,6 +162,7 @@ function orderedStatusDetails(description: JsonObject): PolicyDetails {
     valueSchema: { type: 'string', enum: statuses },
     column: 'text',
     index: { by: 'value' },
+    isRanked: true,
     addsUp: false,
     difference(from, to) {
       // The present status can be one that only another release declares.

@@ -49,3 +49,11 @@ function typeOfValue(value: Json): string {
   if (value === null) return 'null';
   return Array.isArray(value) ? 'array' : typeof value;
 }
+
+/** The distinct `format`s of the alternatives of a JSON Schema, besides null. */
+export function formatsOf(schema: Json | undefined): readonly (Json | undefined)[] {
+  if (!isObject(schema) || schema.type === 'null') return [];
+  const alternatives = schema.anyOf ?? schema.oneOf;
+  if (!Array.isArray(alternatives)) return [schema.format];
+  return [...new Set((alternatives as readonly Json[]).flatMap(formatsOf))];
+}

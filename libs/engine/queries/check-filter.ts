@@ -3,9 +3,18 @@ import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { unknownField } from '@atoll/core/entity/declared-fields.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
-import { isInRange, keysOf, type KeyRange } from '@atoll/core/entity/index-definition.js';
+import { isInRange, keysOf, type Bound, type KeyRange } from '@atoll/core/entity/index-definition.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
-import { checkKey, invalid, storedKey, type EntityQuery, type Filter } from './check-query.js';
+import { timesOf } from '@atoll/core/policies/times-of.js';
+import {
+  checkBound,
+  checkKey,
+  invalid,
+  storedBound,
+  storedKey,
+  type EntityQuery,
+  type Filter,
+} from './check-query.js';
 
 /** @param value of an entity, as reads show it */
 export type Matches = (value: JsonObject) => boolean;
@@ -33,7 +42,7 @@ function checkCondition(type: EntityType, name: string, given: Filter[string]): 
   const path = `/filter${pointer(name)}`;
   const policy = type.fields.get(name)?.policy;
   if (!policy) throw invalid('unknown_field', path, unknownField(type, name));
-  const { index } = definitionOf(policy.description);
+  const { index, isRanked } = definitionOf(policy.description);
   const shape = index.by ?? index.orderBy;
   if (!shape || policy.mergeSiblings)
     throw invalid(
@@ -41,6 +50,8 @@ function checkCondition(type: EntityType, name: string, given: Filter[string]): 
       path,
       `The field '${name}' has no filter: it is a text or a map, or has \`merge\`.`,
     );
+  const times = timesOf(policy);
+  const field = { name, shape, missing: null, ...(times && { times }) };
   const isSet = shape === 'elements';
   const isShort = typeof given !== 'object' || given === null;
   const operands = (Object.entries(isShort ? { eq: given } : given) as [string, Json | undefined][]).flatMap(
@@ -50,15 +61,18 @@ function checkCondition(type: EntityType, name: string, given: Filter[string]): 
         const operators = isSet ? 'only `contains`, because it is a set' : 'eq, ne, gt, gte, lt and lte';
         throw invalid('invalid_request', path, `The field '${name}' has ${operators}.`);
       }
-      // As in `normalizeQuery`, a bound changes only from a string to a string.
-      const stored = storedKey(policy.valueSchema, key);
-      const isKept = /^[gl]t/.test(operator) && (typeof key !== 'string' || typeof stored !== 'string');
-      return [
-        [
-          operator,
-          checkKey(type, { name, shape }, isKept ? key : stored, isShort ? path : `${path}/${operator}`),
-        ] as const,
-      ];
+      const at = isShort ? path : `${path}/${operator}`;
+      const isBound = /^[gl]t/.test(operator);
+      if (isBound && isRanked)
+        throw invalid(
+          'invalid_request',
+          at,
+          `The status '${name}' has only eq and ne. For several statuses, use \`in\` with an index by this field.`,
+        );
+      const compared = isBound
+        ? checkBound(type, field, storedBound(policy, key as Bound), at)
+        : checkKey(type, field, storedKey(policy.valueSchema, key), at);
+      return [[operator, compared] as const];
     },
   );
   const { eq, ne, contains, ...range } = Object.fromEntries(operands);
@@ -66,7 +80,7 @@ function checkCondition(type: EntityType, name: string, given: Filter[string]): 
     key === undefined ? undefined : canonicalText(key),
   );
   return (value) => {
-    const keys = keysOf({ shape, missing: null }, value[name]);
+    const keys = keysOf(field, value[name]);
     const isFound = (key: Json): boolean =>
       (wanted === undefined || canonicalText(key) === wanted) && isInRange(key, range as KeyRange);
     return (

@@ -1,11 +1,12 @@
 import { outputOf } from '@atoll/core/crdt/check-value.js';
 import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
-import type { ValueSchema } from '@atoll/core/crdt/policy.js';
+import type { AnyPolicy, ValueSchema } from '@atoll/core/crdt/policy.js';
 import { isStorable, pointer } from '@atoll/core/crdt/validation.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import {
+  comparedKey,
   sortedTextBytesMax,
   type Bound,
   type IndexDefinition,
@@ -15,6 +16,7 @@ import {
 } from '@atoll/core/entity/index-definition.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { timesOf } from '@atoll/core/policies/times-of.js';
 import type { Hashing } from '../ports/record-auth.js';
 import type { IndexQuery } from '../ports/stores/index-store.js';
 
@@ -65,8 +67,7 @@ export interface QueryKeys {
 export type Selection = Pick<IndexQuery, 'index' | 'where' | 'in' | 'range' | 'order'>;
 
 /**
- * The keys of a query as a write would store them, for example in lower case. Only bounds that are strings change: a rounded
- * number would select another range. A prefix stays, because it is no whole value.
+ * The keys of a query as a write would store them, for example in lower case. A prefix stays, because it is no whole value.
  *
  * @returns `undefined` if no value schema changes a key
  */
@@ -81,8 +82,9 @@ export function normalizeQuery(type: EntityType, query: EntityQuery): QueryKeys 
   };
   const keys = Object.entries(where).map(([field, key]) => [field, normalize(field, key)] as const);
   const bounds = (Object.entries(range) as [string, Bound][]).map(([side, bound]) => {
-    const stored = typeof bound === 'string' && side !== 'prefix' ? normalize(orderBy, bound) : bound;
-    return [side, typeof stored === 'string' ? stored : bound] as const;
+    const stored = side === 'prefix' ? bound : storedBound(type.fields.get(orderBy)?.policy, bound);
+    hasChanged ||= stored !== bound;
+    return [side, stored] as const;
   });
   const lists = Object.entries(query.in ?? {}).map(
     ([field, list]) => [field, list.map((key) => normalize(field, key))] as const,
@@ -93,6 +95,13 @@ export function normalizeQuery(type: EntityType, query: EntityQuery): QueryKeys 
     ...(query.in && { in: Object.fromEntries(lists) }),
     range: Object.fromEntries(bounds),
   };
+}
+
+/** Only strings change, and no times: a rounded number or time would select another range. */
+export function storedBound(policy: AnyPolicy | undefined, bound: Bound): Bound {
+  if (!policy || typeof bound !== 'string' || timesOf(policy)) return bound;
+  const stored = storedKey(policy.valueSchema, bound);
+  return typeof stored === 'string' ? stored : bound;
 }
 
 /** An invalid key stays as it is: it can be a prefix, or a value of an earlier release. */
@@ -179,8 +188,15 @@ function checkRange(
       '/range',
       'A range has gt or gte, and lt or lte, but not both of a side.',
     );
+  if (range.prefix !== undefined && orderBy.times)
+    throw invalid(
+      'invalid_value',
+      '/range/prefix',
+      `The field '${orderBy.name}' has times, which have no prefix. Use gte and lt.`,
+    );
+  const compared: Record<string, Bound> = {};
   for (const [side, bound] of bounds) {
-    checkKey(type, orderBy, bound, `/range/${side}`);
+    compared[side] = checkBound(type, orderBy, bound, `/range/${side}`);
     if (typeof bound === 'string' && hashing.utf8(bound).length >= sortedTextBytesMax)
       throw invalid(
         'invalid_value',
@@ -190,7 +206,7 @@ function checkRange(
   }
   if (new Set(bounds.map(([, bound]) => typeof bound)).size > 1)
     throw invalid('invalid_value', '/range', 'Both bounds of a range must have the same type.');
-  return range.prefix === undefined ? range : { gte: range.prefix, lt: afterPrefix(range.prefix) };
+  return range.prefix === undefined ? compared : { gte: range.prefix, lt: afterPrefix(range.prefix) };
 }
 
 const codePointMax = 0x10ffff;
@@ -208,13 +224,25 @@ function afterPrefix(prefix: string): string | undefined {
   );
 }
 
-/** A value of the wrong type would match nothing, and the empty page would hide the mistake. */
-export function checkKey(
-  type: EntityType,
-  field: Pick<IndexedField, 'name' | 'shape'>,
-  key: Json,
-  path: string,
-): Json {
+type QueriedField = Pick<IndexedField, 'name' | 'shape' | 'times'>;
+
+/** @returns its `comparedKey` */
+export function checkBound(type: EntityType, field: QueriedField, bound: Bound, path: string): Bound {
+  const key = checkKey(type, field, bound, path);
+  if (typeof key !== 'object') return key;
+  throw invalid(
+    'invalid_value',
+    path,
+    `A bound for the field '${field.name}' must be a time with a zone, such as 2026-05-01T00:00:00Z.`,
+  );
+}
+
+/**
+ * A value of the wrong type would match nothing, and the empty page would hide the mistake.
+ *
+ * @returns its `comparedKey`
+ */
+export function checkKey(type: EntityType, field: QueriedField, key: Json, path: string): Json {
   if (!isStorable(key))
     throw invalid('invalid_value', path, 'The string contains U+0000 or a lone surrogate.');
   const advice =
@@ -224,7 +252,7 @@ export function checkKey(
   if (field.shape === 'elements' && typeof key === 'object' && key !== null)
     throw invalid('invalid_value', path, `Name one element of the set '${field.name}'.${advice}`);
   const expected = keyTypeOf(type, field);
-  if (key === null || expected === undefined || typeof key === expected) return key;
+  if (key === null || expected === undefined || typeof key === expected) return comparedKey(field.times, key);
   throw invalid('invalid_value', path, `The field '${field.name}' needs a ${expected} here.${advice}`);
 }
 

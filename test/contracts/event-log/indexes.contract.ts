@@ -87,6 +87,30 @@ export function indexesContract(opened: () => { readonly log: EventLog; readonly
   const row = (id: string, ...operations: FieldOperation[]): EntityRow => rowAfter(type, id, ...operations);
   const tag = (element: Json, field = 'tags'): FieldOperation => ({ field, op: 'add', element });
 
+  test('order times as instants, beside the index of a release in which they are strings', async () => {
+    const indexOf = (rank: z.ZodType<string>) =>
+      indexedCart({ rank: lastWriterWins(rank) }, { orderBy: 'rank' }).index;
+    const ranks = {
+      a: 7,
+      b: '2026-05-01T02:00:00.0009+02:00',
+      c: '2026-05-01t00:00z',
+      d: '2026-04-30 23:30:00-0030',
+      e: '2026-05-01T00:19:32.001+00:19:32',
+      f: '2026-02-30T00:00:00.000Z',
+      g: {},
+    };
+    const [index, may] = [indexOf(z.iso.datetime()), '2026-05-01T00:00:00.000Z'];
+    await expectAfter(
+      [Object.entries(ranks).map(([id, rank]) => row(id, set('rank', rank)))],
+      [
+        [{ index }, [...'abcdefg']],
+        [{ index, range: { gte: may, lte: may } }, [...'bcd']],
+        [{ index: indexOf(z.iso.datetime().or(z.string())) }, [...'afbcdeg']],
+        [{ index: indexOf(z.string()) }, [...'afdebcg']],
+      ],
+    );
+  });
+
   test('order JSON values by type and value, and match a range in the type of its bounds', async () => {
     const numbers = [
       -Number.MAX_VALUE,

@@ -2,6 +2,7 @@ import type { ClientBase } from 'pg';
 import type { IndexDefinition } from '@atoll/core/entity/index-definition.js';
 import { shortened } from '../sql-text.js';
 import { hashOf } from './index-sql.js';
+import { comparedKeySql } from './instant-sql.js';
 
 /**
  * Readers have no privileges in the Postgres schema `atoll`, so the function runs as its owner. It checks the role of the caller itself. The
@@ -14,6 +15,7 @@ declare
   caller name := coalesce(nullif(current_setting('role'), 'none'), session_user);
   named atoll.index_name;
   stored atoll.entity_index;
+  fields jsonb;
   prefix bytea;
 begin
   select * into named from atoll.index_name where index_name.type = ids.type and name = ids.index;
@@ -34,10 +36,15 @@ begin
       message = format('the index %L of the type %L is not ready, or no longer declared', ids.index, ids.type),
       hint = 'atoll status shows the progress of its build';
   end if;
+  fields := atoll.parse_value(convert_to(stored.definition, 'UTF8')) -> 'by';
   -- Stored numbers have no trailing zeros.
   prefix := atoll.group_key(stored.id, to_jsonb(array(
-    select case jsonb_typeof(one) when 'number' then to_jsonb(trim_scale(one::numeric)) else one end
-    from jsonb_array_elements(keys) as one)));
+    select case
+      when jsonb_typeof(one) = 'number' then to_jsonb(trim_scale(one::numeric))
+      when field ->> 'times' = 'only' then ${comparedKeySql('only', 'one')}
+      when field ->> 'times' = 'some' then ${comparedKeySql('some', 'one')}
+      else one end
+    from rows from (jsonb_array_elements(keys), jsonb_array_elements(fields)) as given (one, field))));
   return array(select id from atoll.index_entry where key >= prefix and key < prefix || decode('ff', 'hex') order by key, id);
 end $$;
 grant execute on function atoll_data.ids to public`;

@@ -13,6 +13,7 @@ import {
 } from '@atoll/core/entity/index-definition.js';
 import { presentValue } from '../entity-columns.js';
 import { jsonLiteral, literal, quoted, shortened } from '../sql-text.js';
+import { comparedKeySql } from './instant-sql.js';
 
 export interface StoredIndex {
   /** The first bytes of each of its keys. */
@@ -187,14 +188,16 @@ function hasSeveralKeys({ shape }: IndexedField): boolean {
 
 /** An array. `element` stands for the field with several keys. */
 function bySql({ by }: IndexDefinition, value: string): string {
-  const keys = by.map((field) => (hasSeveralKeys(field) ? 'element' : fieldSql(field, value)));
+  const keys = by.map((field) =>
+    comparedKeySql(field.times, hasSeveralKeys(field) ? 'element' : fieldSql(field, value)),
+  );
   return `jsonb_build_array(${keys.join(', ')})`;
 }
 
 function orderSql({ orderBy }: IndexDefinition, value: string): string {
   if (!orderBy) return `'null'::jsonb`;
   const shown = fieldSql(orderBy, value);
-  if (orderBy.shape !== 'bounded') return shown;
+  if (orderBy.shape !== 'bounded') return comparedKeySql(orderBy.times, shown);
   return `case jsonb_typeof(${shown}) when 'object' then coalesce(${shown} -> 'value', 'null') else ${shown} end`;
 }
 

@@ -189,16 +189,17 @@ describe('times and dates', () => {
     const days = ['0000', '0001', '1900', '2000', '2024', '2026', '9999'].flatMap((year) =>
       two(14).flatMap((month) => two(33).map((day) => `${year}-${month}-${day}`)),
     );
-    const exists = (day: string) => !day.startsWith('0000') && z.iso.date().safeParse(day).success;
-    const fitting = ['T10:00Z', 'T23:59:59.5+15:59', 'T00:00:00-03:30'].map((time) => `2026-03-04${time}`);
-    const unfit = [
-      'T10:00:00',
-      'T10:00:00+99:00',
+    const exists = (day: string) => z.iso.date().safeParse(day).success;
+    const fitting = [
+      'T10:00Z',
+      'T23:59:59.5+15:59',
+      'T00:00:00-03:30',
       'T10:00:00+16:00',
-      'T25:00:00Z',
-      'T10:60:00Z',
+      't10:00:00z',
+      ' 10:00:00-0030',
       `T10:00:00.${'1'.repeat(200)}Z`,
-    ];
+    ].map((time) => `2026-03-04${time}`);
+    const unfit = ['T10:00:00', 'T10:00:00+99:00', 'T10:00:00+24:00', 'T25:00:00Z', 'T10:60:00Z'];
     const cases = [
       ...days.map((day) => ({ at: `${day}T12:00:00Z`, day, fits: exists(day) })),
       ...fitting.map((at) => ({ at, day: '2026-03-04', fits: true })),
@@ -216,7 +217,9 @@ describe('times and dates', () => {
       })),
     });
     const expected = cases.map(({ at, day, fits }) =>
-      fits ? { at: Date.parse(at as string), day } : { at: null, day: null },
+      fits
+        ? { at: Date.parse(at as string), day: String(day).startsWith('0000') ? null : day }
+        : { at: null, day: null },
     );
     const client = await connect(database.url);
     for (const [style, zone] of [

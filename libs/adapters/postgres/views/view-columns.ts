@@ -1,7 +1,9 @@
-import { scalarTypeOf, type ScalarType } from '@atoll/core/policies/scalar-type.js';
-import { isObject, type Json } from '@atoll/core/encoding/json.js';
+import { formatsOf, scalarTypeOf, type ScalarType } from '@atoll/core/policies/scalar-type.js';
+import { dayPattern } from '@atoll/core/encoding/instants.js';
+import type { Json } from '@atoll/core/encoding/json.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import type { ColumnType } from '@atoll/core/policies/policy-definition.js';
+import { instantSql } from '../indexes/instant-sql.js';
 
 const scalarColumns: Readonly<Record<ScalarType, ColumnType>> = {
   string: 'text',
@@ -12,10 +14,6 @@ const scalarColumns: Readonly<Record<ScalarType, ColumnType>> = {
 
 type TimeColumn = 'date' | 'timestamptz';
 
-const monthAndDay =
-  '(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31';
-const multipleOfFour = '(?:0[48]|[2468][048]|[13579][26])';
-const day = `(?:[0-9]{4}-(?:${monthAndDay})|(?:[0-9]{2}${multipleOfFour}|${multipleOfFour}00)-02-29)`;
 const time = '(?:[01][0-9]|2[0-3]):[0-5][0-9](?::[0-5][0-9](?:[.][0-9]{1,30})?)?';
 const zone = '(?:Z|[+-](?:0[0-9]|1[0-5]):[0-5][0-9])';
 
@@ -24,8 +22,8 @@ const zone = '(?:Z|[+-](?:0[0-9]|1[0-5]):[0-5][0-9])';
  * year 0000 is the only exception. Postgres 15 has no `pg_input_is_valid`.
  */
 const timePatterns: Readonly<Record<TimeColumn, string>> = {
-  date: `^${day}$`,
-  timestamptz: `^${day}T${time}${zone}$`,
+  date: `^${dayPattern}$`,
+  timestamptz: `^${dayPattern}T${time}${zone}$`,
 };
 
 /**
@@ -53,7 +51,8 @@ export function columnExpression(value: string, name: string, policy: Json): str
       return `case jsonb_typeof(${value} -> ${name}) when 'number' then ${text}::numeric end`;
     case 'date':
     case 'timestamptz':
-      return `case when ${text} ~ '${timePatterns[type]}' and ${text} not like '0000%' then ${text}::${type} end`;
+      return `case when ${text} ~ '${timePatterns[type]}' and ${text} not like '0000%' then ${text}::${type}
+        else ${type === 'date' ? 'null' : instantSql(text)} end`;
     case 'jsonb':
       return `nullif(${value} -> ${name}, 'null')`;
   }
@@ -68,12 +67,4 @@ function columnTypeOf(policy: Json): ColumnType | TimeColumn {
   if (formats.length === 1 && formats[0] === 'date') return 'date';
   if (formats.length === 1 && formats[0] === 'date-time') return 'timestamptz';
   return scalarColumns[accepted.type];
-}
-
-/** The distinct `format`s of the alternatives of a JSON Schema, besides null. */
-function formatsOf(schema: Json | undefined): readonly (Json | undefined)[] {
-  if (!isObject(schema) || schema.type === 'null') return [];
-  const alternatives = schema.anyOf ?? schema.oneOf;
-  if (!Array.isArray(alternatives)) return [schema.format];
-  return [...new Set((alternatives as readonly Json[]).flatMap(formatsOf))];
 }

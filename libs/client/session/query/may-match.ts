@@ -1,6 +1,6 @@
 import type { EntityQuery, Json, JsonObject } from '@atoll/api/types.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
-import { isInRange, keysOf } from '@atoll/core/entity/index-definition.js';
+import { comparedKey, isInRange, keysOf } from '@atoll/core/entity/index-definition.js';
 import type { KeyShape } from '@atoll/core/policies/policy-definition.js';
 
 const shapes: Readonly<Record<'by' | 'orderBy', readonly KeyShape[]>> = {
@@ -18,14 +18,31 @@ export function mayMatch(
   { where, in: lists, range }: Pick<EntityQuery, 'where' | 'in' | 'range'>,
   orderBy?: string,
 ): boolean {
-  const hasKey = (name: string, isWanted: (key: Json) => boolean): boolean =>
-    keysInAnyShape(value[name], 'by').some(isWanted);
-  for (const [name, wanted] of Object.entries(where ?? {}))
-    if (!hasKey(name, (key) => sameValue(key, wanted))) return false;
-  for (const [name, list] of Object.entries(lists ?? {}))
-    if (!hasKey(name, (key) => list.some((wanted) => sameValue(key, wanted)))) return false;
+  const hasAny = (name: string, list: readonly unknown[]): boolean => {
+    const wanted = list.map(asTime);
+    return keysInAnyShape(value[name], 'by')
+      .map(asTime)
+      .some((key) => wanted.some((one) => sameValue(key, one)));
+  };
+  for (const [name, wanted] of Object.entries(where ?? {})) if (!hasAny(name, [wanted])) return false;
+  for (const [name, list] of Object.entries(lists ?? {})) if (!hasAny(name, list)) return false;
   if (!range || orderBy === undefined) return true;
-  return keysInAnyShape(value[orderBy], 'orderBy').some((key) => isInRange(key, range));
+  // Only the region knows whether the field has times.
+  return [asSent, asTime].some((convert) => {
+    const bounds = Object.fromEntries(Object.entries(range).map(([side, bound]) => [side, convert(bound)]));
+    return keysInAnyShape(value[orderBy], 'orderBy').some((key) => isInRange(convert(key), bounds));
+  });
+}
+
+/** A `Date` is sent as a string. */
+export function asSent(key: unknown): Json {
+  const { toJSON } = Object(key) as { readonly toJSON?: unknown };
+  return (typeof toJSON === 'function' ? toJSON.call(key) : key) as Json;
+}
+
+/** The key that the region compares if the field has times. */
+export function asTime(key: unknown): Json {
+  return comparedKey('some', asSent(key));
 }
 
 /** The client does not know the policies of the fields, so it looks for the keys of a value in every shape. */

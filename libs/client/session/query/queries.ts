@@ -6,7 +6,7 @@ import { AtollError, invalidRequest } from '../../errors.js';
 import type { CallOptions } from '../../api-call.js';
 import type { RegionClient } from '../../region-client.js';
 import { checkedOptions } from '../guard.js';
-import { keysInAnyShape } from './may-match.js';
+import { asSent, asTime, keysInAnyShape } from './may-match.js';
 import { MergedPages, partsOf, scanBudget, type Send } from './merged-pages.js';
 import {
   checkedPageOptions,
@@ -171,21 +171,41 @@ async function countEntities(
       counts.push(...(result.counts ?? []));
       continue;
     }
-    const { rows, next } = await new MergedPages(part).read(send, Infinity, true);
-    if (next !== null)
-      throw overBudget('count with a filter', 'declare an index with the fields of the filter');
+    const rows = await allRows(send, part);
     totals.push(rows.length);
-    const keysOfRows = rows.map(
-      ({ entity }) => new Set(keysInAnyShape(entity.value?.[field], 'by').map(canonicalText)),
-    );
+    const keysOfRows = rows.map(({ entity }) => keysInAnyShape(entity.value?.[field], 'by'));
+    const countSpelled = counterOf(keysOfRows, asSent);
+    const countAsTime = counterOf(keysOfRows, asTime);
     const { in: lists } = rows[0]?.page.normalized ?? part;
-    for (const key of (lists?.[field] ?? []).map((one) => canonicalText(one as api.Json))) {
-      const count = keysOfRows.filter((keys) => keys.has(key)).length;
+    for (const key of lists?.[field] ?? []) {
+      let count = countSpelled(key);
+      // Only the region knows whether the field has times, and so whether other spellings count.
+      if (count !== countAsTime(key))
+        count = (await allRows(send, { ...part, in: { [field]: [key] } })).length;
       counts.push({ value: values[counts.length] as api.Json, count, isCapped: false });
     }
   }
   // An entity can be in several parts.
   return { count: parts.length === 1 ? totals[0] : undefined, counts };
+}
+
+/** @throws AtollError `too_large` */
+async function allRows(send: Send, query: api.EntityQuery) {
+  const { rows, next } = await new MergedPages(query).read(send, Infinity, true);
+  if (next === null) return rows;
+  throw overBudget('count with a filter', 'declare an index with the fields of the filter');
+}
+
+/** Returns a function that counts the rows with a key. It compares the results of `convert`. */
+function counterOf(
+  keysOfRows: readonly (readonly api.Json[])[],
+  convert: (key: unknown) => api.Json,
+): (key: unknown) => number {
+  const textOf = (key: unknown): string => canonicalText(convert(key));
+  const counts = new Map<string, number>();
+  for (const keys of keysOfRows)
+    for (const text of new Set(keys.map(textOf))) counts.set(text, (counts.get(text) ?? 0) + 1);
+  return (key) => counts.get(textOf(key)) ?? 0;
 }
 
 function overBudget(what: string, advice: string): AtollError {

@@ -24,6 +24,7 @@ export const sortKeyBytesMax = 300;
 /**
  * One page of an index. The ascending order of `orderBy` is: null, false, true, numbers, strings by their first `sortedTextBytesMax`
  * bytes, and then arrays and objects, which are all equal. Equal keys are ordered by the bytes of the id. `desc` reverses all of it.
+ * Keys and bounds have the form of `comparedKey`.
  */
 export interface IndexQuery {
   readonly index: IndexDefinition;
