@@ -24,6 +24,7 @@ export function toValueSchema(schema: StandardSchema): ValueSchema {
   assertUsable(standard);
   return {
     description: describe(standard),
+    hasHiddenRules: () => hasHiddenRules(standard),
     jsonSchemas: () => ({
       input: withoutRemarks(jsonSchemaOf(standard, 'input')),
       output: withoutRemarks(jsonSchemaOf(standard, 'output')),
@@ -155,6 +156,38 @@ function describe(standard: Standard): Json {
     // Not expressible as JSON Schema.
   }
   return { vendor: standard.vendor };
+}
+
+/** A schema or a check of zod. */
+interface ZodPart {
+  readonly _zod: {
+    readonly def: {
+      readonly type?: string;
+      readonly check?: string;
+      readonly coerce?: boolean;
+      readonly checks?: readonly ZodPart[];
+    };
+  };
+}
+
+function runsCode({ _zod: { def } }: ZodPart): boolean {
+  const { type, check: kind = type ?? '', coerce = false, checks = [] } = def;
+  return coerce || ['pipe', 'custom', 'overwrite'].includes(kind) || checks.some(runsCode);
+}
+
+/** A library throws for a part that it cannot express. zod also omits some parts silently, but passes each one to `override`. */
+function hasHiddenRules({ jsonSchema }: Standard): boolean {
+  if (!jsonSchema?.output) return true;
+  const parts: ZodPart[] = [];
+  const override = ({ zodSchema }: { readonly zodSchema: ZodPart }): void => void parts.push(zodSchema);
+  const options = { target: 'draft-2020-12', libraryOptions: { override } };
+  try {
+    jsonSchema.input(options);
+    jsonSchema.output(options);
+    return parts.some(runsCode);
+  } catch {
+    return true;
+  }
 }
 
 /** JSON Schema keywords without effect on validation. */

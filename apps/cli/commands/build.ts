@@ -1,7 +1,8 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { CommittedSnapshot } from '../schema/committed-snapshot.js';
+import { CommittedSnapshot, passedVerdict, warnOfUnchecked } from '../schema/committed-snapshot.js';
+import { findUnchecked } from '../schema/snapshot.js';
 import { exitCodes, usage } from '../terminal/exit.js';
 import type { Invocation } from './invocation.js';
 
@@ -26,11 +27,16 @@ export function addBuildCommand(cli: Command, invocation: Invocation): void {
         const [from, path] = [requireSchema(given), resolve(out)];
         if (from === path) throw usage(`--out must name another file than the schema ${from}`);
         const schema = await loadSchema(from);
+        const unchecked = findUnchecked(schema.types);
+        warnOfUnchecked(unchecked, output);
         if (check) new CommittedSnapshot(from, invocation.cliName, given).requireCurrent(schema.types);
         mkdirSync(dirname(path), { recursive: true });
         writeFileSync(path, schema.module);
         const types = schema.types.map(({ name }) => name);
-        output.answer({ path, types }, () => output.say(`${path}: ${namesOf(schema)}`));
+        output.answer({ path, types, unchecked }, () => {
+          if (check) output.say(passedVerdict);
+          output.say(`${path}: ${namesOf(schema)}`);
+        });
         return exitCodes.ok;
       }),
     );

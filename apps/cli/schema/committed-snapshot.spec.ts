@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
+import { z as z3 } from 'zod/v3';
 import { addWinsMap, counter, defineAtoll, entity, lastWriterWins } from '@atoll/schema';
 import { buildCli } from '../cli.js';
 
@@ -82,6 +83,42 @@ describe('`atoll build`', () => {
     declare({ title: required });
     expect(await update('--accept', 'order.title', '--accept', 'order.name')).toMatch(/^0 /);
     expect(await build()).toMatch(/^0 /);
+  });
+
+  it('says what it has found, and does not call a schema safe', async () => {
+    declare({ a: counter() });
+    await update();
+    declare({ a: counter(), b: lastWriterWins(z.email()), c: lastWriterWins(z.unknown()) });
+    expect(await build()).toMatch(/^1 .*is outdated: no harmful change found\./);
+    expect(await update()).toMatch(/^0 Schema check: no harmful change found\./);
+    expect(await build()).toMatch(/^0 Schema check: no harmful change found\./);
+    expect(await build('--no-check')).not.toContain('no harmful change');
+  });
+
+  it('names the fields that it cannot see into, in each run', async () => {
+    const others = {
+      plain: lastWriterWins(z.object({ vendor: z.string(), transformOf: z.int() })),
+      custom: lastWriterWins(z.object({ a: z.custom<string>((given) => typeof given === 'string') })),
+      refined: addWinsMap(
+        lastWriterWins(
+          z.array(
+            z
+              .int()
+              .refine((given) => given !== 7)
+              .max(9),
+          ),
+        ),
+      ),
+      transformed: lastWriterWins(z.string().transform((given) => given.trim())),
+      lower: lastWriterWins(z.string().toLowerCase()),
+    };
+    const named =
+      'cannot see into all of order.old, order.custom, order.refined, order.transformed, order.lower.';
+    declare({ old: lastWriterWins(z3.number()), ...others });
+    expect(await build()).toContain(named);
+    expect(await update()).toContain(named);
+    declare({ old: lastWriterWins(z3.string()), ...others });
+    expect(await build()).toContain(named);
   });
 
   it('needs no snapshot with --no-check', async () => {

@@ -1,6 +1,7 @@
 import { dirname } from 'node:path';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { CommandFailed, exitCodes } from '../terminal/exit.js';
+import type { Output } from '../terminal/output.js';
 import {
   acceptOption,
   compareSnapshots,
@@ -10,6 +11,16 @@ import {
 } from './compare-snapshots.js';
 import { isSameSnapshot, readSnapshot, snapshotPathIn, writeSnapshot } from './snapshot-file.js';
 import { snapshotOf } from './snapshot.js';
+
+/** The verdict is not "safe", because the check does not see every change. */
+export const passedVerdict = 'Schema check: no harmful change found.';
+
+export function warnOfUnchecked(unchecked: readonly string[], output: Output): void {
+  if (unchecked.length === 0) return;
+  output.warn(
+    `warning: the schema check cannot see into all of ${unchecked.join(', ')}. Their value schemas have refinements or transforms, or give no JSON Schema (as with zod/v3). Review their changes yourself.`,
+  );
+}
 
 /** The `atoll.schema.json` beside a schema. Its methods throw CommandFailed. */
 export class CommittedSnapshot {
@@ -35,7 +46,7 @@ export class CommittedSnapshot {
     throw new CommandFailed(
       exitCodes.failedCheck,
       exists
-        ? `${this.path} is outdated. The changes are safe. ${update}`
+        ? `${this.path} is outdated: no harmful change found. ${update}`
         : `${this.path} is missing. Later changes of the schema are checked against it. ${update}`,
     );
   }

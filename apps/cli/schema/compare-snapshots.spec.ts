@@ -3,7 +3,7 @@ import { z } from 'zod';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import * as s from '@atoll/schema';
 import { compareSnapshots, type HarmfulChange } from './compare-snapshots.js';
-import { findUnchecked, snapshotOf, type Snapshot } from './snapshot.js';
+import { snapshotOf, type Snapshot } from './snapshot.js';
 
 type Release = readonly EntityType[];
 type Field = Parameters<typeof s.addWinsMap>[0];
@@ -26,6 +26,13 @@ const [int, text] = [z.int(), z.string()];
 const lower = (schema: z.ZodType) => schema.transform((given) => String(given).toLowerCase());
 const card = z.object({ kind: z.literal('card'), number: text });
 const cash = z.object({ kind: z.literal('cash') });
+const [narrow, wide] = [z.object({ a: int }), z.object({ a: int, b: text })];
+const union = (...options: z.ZodType[]): Release => value(z.union(options));
+const time = z.iso.datetime();
+const timeOrNever = time.or(z.literal('never'));
+const published = (schema: z.ZodType): Release =>
+  cart({ publish: { fields: ['f'] } }, { f: s.lastWriterWins(schema) });
+const indexed = (top: object): Release => cart({ indexes: { top } });
 function tree(shape: z.ZodRawShape): z.ZodType {
   const node: z.ZodType = z.object({ ...shape, children: z.lazy(() => z.array(node)) });
   return node;
@@ -61,11 +68,11 @@ describe('a safe change', () => {
     ['a longer history', cart({ historyDays: 7 }), cart({ historyDays: 8 }), cart()],
     ['no more expiry', cart({ historyDays: 7, expires: true }), cart({ historyDays: 7 })],
     ['a description', value(text), value(text.describe('A name'))],
-    ['a wider type', value(int), value(z.number())],
+    ['a wider type', object({ a: int }), object({ a: z.number() })],
     ['a wider enum', value(z.enum(['a', 'b'])), value(z.enum(['c', 'b', 'a']))],
     ['an enum to a string', value(z.enum(['a', 'b'])), value(text)],
     ['nullable', value(text.max(3)), value(text.max(3).nullable())],
-    ['a union', value(text.nullable()), value(z.union([int, text, z.null()]))],
+    ['a union', object({ a: text.nullable() }), object({ a: z.union([int, text, z.null()]) })],
     ['a new variant', value(card), value(z.discriminatedUnion('kind', [cash, card]))],
     ['wider limits', value(text.min(2).max(3)), value(text.min(1).max(4))],
     ['an included lower limit', value(z.number().positive()), value(z.number().nonnegative())],
@@ -92,6 +99,23 @@ describe('a safe change', () => {
     ['a removed property returns', object({ a: int }), object({}), object({ a: int.optional() })],
     ['a change after a removal', object({ a: int }), object({}), object({ b: int.optional() })],
     ['a change after an accepted one', value(int), value(text), value(text.nullable())],
+    ['a narrower object last in a union', value(wide), union(wide, narrow)],
+    ['a wider object first in a union', value(narrow), union(wide, narrow)],
+    ['a strict object first in a union', value(wide), union(narrow.strict(), wide)],
+    ['another tag first in a union', value(card), union(cash, card)],
+    ['a change after an accepted union', value(wide), union(narrow, wide), union(narrow, wide, text)],
+    ['a wider limit after an accepted one', ...[9, 3, 5].map((length) => object({ a: text.max(length) }))],
+    [
+      'a removed property returns after an accepted change',
+      object({ a: int, b: int }),
+      object({ b: text }),
+      object({ a: int.optional(), b: text }),
+    ],
+    ['a nullable time', value(time), value(time.nullable())],
+    ['a published register accepts null', published(text), published(text.nullable())],
+    ['a wider published limit', published(text.max(3)), published(text)],
+    ['a wider published enum', published(z.enum(['a'])), published(z.enum(['a', 'b']))],
+    ['a new property of an event', event(narrow), event(narrow.extend({ b: text.optional() }))],
   ])('passes: %s', (_name, ...releases) => {
     expect(changesOf(releases)).toEqual([]);
   });
@@ -351,7 +375,81 @@ it('rejects the rename of a status that keeps its rank', () => {
   expect(verdictsOf(ranked({ a: 0, c: 1.5 }))).toEqual(['needs-accept']);
 });
 
-it('names the value schemas that it cannot check', () => {
-  expect(findUnchecked(snapshotOf(withoutJsonSchema))).toEqual(['cart.f']);
-  expect(findUnchecked(snapshotOf(value(z.unknown())))).toEqual([]);
+function expectToNeedAccept(change: string, releases: readonly Release[]): void {
+  expect(changesOf(releases)).toContainEqual(
+    expect.objectContaining({ verdict: 'needs-accept', message: expect.stringContaining(change) as unknown }),
+  );
+}
+
+describe('a removed property that returns with another type', () => {
+  const variants = (shape: z.ZodRawShape): Release => union(cash, card.extend(shape));
+
+  it.each<[string, ...Release[]]>([
+    ['a later change', object({ b: int }), object({ b: text })],
+    ['a change in the same release', object({ b: text })],
+    ['another type of the whole value', value(text), object({ b: text })],
+    ['another library', withoutJsonSchema, object({ b: text })],
+    ['the removal of the field', object({ b: text }), cart()],
+  ])('needs --accept after %s was accepted', (_name, ...between) => {
+    const releases = [object({ a: int, b: int }), ...between, object({ a: text.optional(), b: text })];
+    expect(changesOf(releases).map(({ message }) => message.split('. ')[0])).toEqual([
+      'cart.f.a no longer accepts every integer, compared with an earlier release',
+    ]);
+  });
+
+  it('needs --accept in a variant that has changed much', () => {
+    expectToNeedAccept('cart.f.a no longer accepts every integer', [
+      variants({ a: int, b: int, c: int }),
+      variants({ b: text, c: text }),
+      variants({ a: text.optional(), b: text, c: text }),
+    ]);
+  });
+});
+
+describe('a change that the check cannot judge', () => {
+  it.each<[string, ...Release[]]>([
+    ['a narrower object is put first', value(wide), union(narrow, wide)],
+    ['the order changes', union(wide, narrow), union(narrow, wide)],
+    ['the first object becomes wider', union(z.object({ a: int.max(0) }), wide), union(narrow, wide)],
+    ['the first object has a default', value(wide), union(z.object({ c: int.default(1) }), wide)],
+    ['it is nested', object({ o: z.array(wide) }), object({ o: z.array(narrow.or(wide).nullable()) })],
+    ['it has arrays', value(z.array(wide)), union(z.array(narrow), z.array(wide))],
+    ['a transform is put first', value(text), union(lower(text), text)],
+    ['it is exclusive', value(text), value(z.xor([text, text.max(3)]))],
+    ['it is in an event', event(wide), event(narrow.or(wide))],
+  ])('needs --accept in a union: %s', (_name, ...releases) => {
+    expectToNeedAccept('has a union whose alternatives can match the same value', releases);
+  });
+
+  it('needs --accept in the input of a pipe', () => {
+    expectToNeedAccept(
+      'cart.f changes maxLength',
+      [9, 3].map((max) => value(text.max(max).pipe(text))),
+    );
+  });
+});
+
+describe('a change that stored values fit, but that harms readers', () => {
+  it.each<[string, ...Release[]]>([
+    ['cart.f changes its SQL column from timestamptz to text', value(time), value(timeOrNever)],
+    ['cart.f changes its SQL column from date to text', value(z.iso.date()), value(text)],
+    ['cart.f changes its SQL column from bigint to numeric', value(int), value(z.number())],
+    ['cart.f changes its SQL column from text to jsonb', value(text), union(text, int)],
+    ['cart.f changes its SQL column from boolean to jsonb', value(z.boolean()), field(s.lastWriterWins())],
+    ['cart.f changes its SQL column from text to jsonb', value(lower(text)), value(lower(text.or(int)))],
+    ['cart.f is no longer a time', value(timeOrNever), value(text)],
+    ['cart.f is now a time', value(text), value(time)],
+    ['cart.f is no longer a time', field(s.addWinsSet(time)), field(s.addWinsSet(text))],
+    ['cart.f is no longer a time', field(s.multiValue(time)), field(s.multiValue(text))],
+    ['cart.f.a can now', published(narrow), published(narrow.partial())],
+    ['cart.f.a can now', published(narrow), published(z.object({ a: int.nullable() }))],
+    ['cart.f[] can now', published(z.array(time)), published(z.array(timeOrNever))],
+    ['cart.events.Paid can now', event(int), event(int.or(text))],
+    ['cart.events.Paid can now', event(int), event(int.nullable())],
+    ['cart.indexes.top is removed', indexed({ orderBy: 'views' }), cart()],
+    ['cart.indexes.top changes', indexed({ orderBy: 'views' }), indexed({ by: ['views'] })],
+    ['cart.f changes references from "cart" to none', title({ references: 'cart' }), title()],
+  ])('needs --accept: %s', (change, ...releases) => {
+    expectToNeedAccept(change, releases);
+  });
 });

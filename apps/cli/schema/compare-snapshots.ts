@@ -1,10 +1,18 @@
 import { propertyOf } from '@atoll/core/encoding/json.js';
+import { hasColumn } from '@atoll/core/policies/sql-type.js';
 import { compareValues, misfitsOf, show, type ValueDifference } from './compare-values.js';
-import type { ByName, FieldSnapshot, Snapshot, TypeSnapshot, ValueSnapshot } from './snapshot.js';
+import {
+  sqlTypeIn,
+  type ByName,
+  type FieldSnapshot,
+  type Snapshot,
+  type TypeSnapshot,
+  type ValueSnapshot,
+} from './snapshot.js';
 
-/** A change that is not safe. */
+/** A change that harms stored data, writers or readers, or that the check cannot judge. */
 export interface HarmfulChange {
-  /** For `--accept`: `cart`, `cart.title` or `cart.events.Paid`. */
+  /** For `--accept`: `cart`, `cart.title`, `cart.events.Paid` or `cart.indexes.byOwner`. */
   readonly name: string;
   readonly verdict: 'needs-accept' | 'rejected';
   /** The change, its effect and the remedy. */
@@ -116,7 +124,76 @@ function compareType(was: TypeSnapshot, is: TypeSnapshot, report: Report): TypeS
     effectOfRemoval: 'Writes that send it are rejected',
     compare: (old, now, at) => (old ? withEarlierValues(old, now, at, 'event') : now),
   });
+  compareForReaders(was, is, report);
   return { ...is, fields, events };
+}
+
+/** A wider schema fits all stored values, but queries, SQL views and consumers rely on the narrower one. */
+function compareForReaders(was: TypeSnapshot, is: TypeSnapshot, report: Report): void {
+  for (const [name, now] of Object.entries(is.fields)) {
+    const old = propertyOf(was.fields, name);
+    if (old?.policy !== now.policy) continue;
+    compareQueriedField(name, old, now, report.at(name));
+    if (was.publish?.includes(name) && is.publish?.includes(name))
+      comparePublished(old, now, report.at(name), 'field');
+  }
+  for (const [name, now] of Object.entries(is.events)) {
+    const old = propertyOf(was.events, name);
+    if (old) comparePublished(old, now, report.at('events').at(name), 'event');
+  }
+  for (const [name, old] of Object.entries(was.indexes ?? {})) {
+    const [now, at] = [propertyOf(is.indexes, name), report.at('indexes').at(name)];
+    if (now === undefined)
+      at.needsAccept(' is removed', 'Queries that use it fail', 'Keep it until no client uses it');
+    else if (show(old) !== show(now))
+      at.needsAccept(
+        ` changes from ${show(old)} to ${show(now)}`,
+        'Queries that use it fail, or return other entities',
+        'Declare an index with a new name',
+      );
+  }
+}
+
+function compareQueriedField(name: string, was: FieldSnapshot, is: FieldSnapshot, report: Report): void {
+  const [old, now] = [sqlTypeIn(was), sqlTypeIn(is)];
+  if (old !== now && is.policy === 'lastWriterWins()' && hasColumn(name))
+    report.needsAccept(
+      ` changes its SQL column from ${old} to ${now}`,
+      'Queries of the view can fail, or find other rows without an error',
+      'Adapt these queries first, or declare a new field',
+    );
+  if (was.time !== is.time)
+    report.needsAccept(
+      is.time ? ' is now a time' : ' is no longer a time',
+      'Indexes and filters compare times as instants and other strings as text, so queries can return other entities',
+      'Check these queries first, or declare a new field',
+    );
+  if (was.references !== undefined && was.references !== is.references)
+    report.needsAccept(
+      ` changes references from ${show(was.references)} to ${show(is.references)}`,
+      'Reads that include the referenced entity fail, or return another entity',
+      'Declare a new field',
+    );
+}
+
+/** Compares in the opposite direction: consumers read new values with the earlier value schema. */
+function comparePublished(
+  { value: was = {} }: ValueSnapshot,
+  { value: is = {} }: ValueSnapshot,
+  report: Report,
+  kind: 'field' | 'event',
+): void {
+  const reported = misfitsOf(compareValues(was, is)).filter(({ isOfRange }) => !isOfRange);
+  for (const { path, change, isOfRange } of misfitsOf(compareValues(is, was))) {
+    // A register without a value is null, whatever its value schema accepts.
+    const isEmptyRegister = kind === 'field' && path === '' && change === 'no longer accepts null';
+    if (isOfRange || isEmptyRegister || reported.some((other) => other.path === path)) continue;
+    report.needsAccept(
+      `${path} can now be missing, or have another type or format`,
+      'Consumers of published records can fail on such a value, or misread it',
+      'Deploy consumers that handle it first',
+    );
+  }
 }
 
 function compareField(was: FieldSnapshot | undefined, is: FieldSnapshot, report: Report): FieldSnapshot {
@@ -218,11 +295,15 @@ const harmToWrites: Record<NonNullable<ValueDifference['ofWrites']>, readonly [s
     'The earlier release rejects every value with it, also one that a client sends back',
     'Deploy z.object in place of z.strictObject first',
   ],
+  union: [
+    'The check cannot judge this change: another alternative can now drop properties of a value, change it or reject it',
+    'Put the narrower alternative last, or give each object a tag, as in z.discriminatedUnion',
+  ],
 };
 
 /**
- * Keeps an earlier value schema only if it fits apart from removed properties. Otherwise such a property could return with another
- * type. One that fits entirely adds nothing to the new one, and one that does not fit is given up by `--accept`.
+ * Keeps each earlier value schema with objects that the new one does not cover, also after `--accept`. Stored values still have
+ * their properties, and one of them could return with another type.
  */
 function withEarlierValues<T extends ValueSnapshot>(
   was: T,
@@ -231,9 +312,15 @@ function withEarlierValues<T extends ValueSnapshot>(
   kind: 'field' | 'event',
 ): T {
   const latest = was.value ?? {};
+  const ofLatest = compareValues(latest, is.value ?? {});
   const earlierValues = [...(was.earlierValues ?? []), latest].filter((earlier) => {
     const differences = compareValues(earlier, is.value ?? {});
+    const accepted = compareValues(earlier, latest);
     for (const { path, change, ofWrites } of differences) {
+      const isKnown =
+        countMisfitsAt(path, differences) <= countMisfitsAt(path, accepted) ||
+        ofLatest.some((other) => other.path === path && other.change === change);
+      if (earlier !== latest && isKnown) continue;
       if (!ofWrites)
         report.needsAccept(
           `${path} ${change}${earlier === latest ? '' : ', compared with an earlier release'}`,
@@ -244,9 +331,14 @@ function withEarlierValues<T extends ValueSnapshot>(
         );
       else if (earlier === latest) report.needsAccept(`${path} ${change}`, ...harmToWrites[ofWrites]);
     }
-    return differences.some(({ ofWrites }) => ofWrites === 'removal') && misfitsOf(differences).length === 0;
+    const isCovered = differences.every(({ ofWrites }) => ofWrites && ofWrites !== 'removal');
+    return !isCovered && show(earlier).includes('"type":"object"');
   });
   return earlierValues.length === 0 ? is : { ...is, earlierValues };
+}
+
+function countMisfitsAt(path: string, differences: readonly ValueDifference[]): number {
+  return misfitsOf(differences).filter((misfit) => misfit.path === path).length;
 }
 
 /** One indented line per change. */

@@ -1,17 +1,24 @@
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
-import { isObject, propertyOf, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
+import { propertyOf, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
+import { alternatives, listOf, objectOf, tagsOf } from '@atoll/core/policies/schema-alternatives.js';
 
 /** A reason why a value of one JSON Schema may not fit another. */
 export interface ValueDifference {
   /** Such as `.address.floor` or `[]`; empty for the whole value. */
   readonly path: string;
   readonly change: string;
-  /** Stored values fit, but writes can fail: the property at the path is removed, has lost its default, or is new in a strict object. */
-  readonly ofWrites?: 'removal' | 'default' | 'strict';
+  /**
+   * Stored values fit, but writes can fail: the property at the path is removed, has lost its default, or is new in a strict object.
+   * Or another alternative of a union may take the value.
+   */
+  readonly ofWrites?: 'removal' | 'default' | 'strict' | 'union';
+  /** The value has the right type, format and properties. Only a limit, a pattern or a list of constants excludes it. */
+  readonly isOfRange?: boolean;
 }
 
 const lowerLimits = ['minimum', 'exclusiveMinimum', 'minLength', 'minItems', 'minProperties'];
 const upperLimits = ['maximum', 'exclusiveMaximum', 'maxLength', 'maxItems', 'maxProperties'];
+const rangeKeywords = [...lowerLimits, ...upperLimits, 'multipleOf', 'pattern'];
 
 /**
  * Empty if `after` accepts all values of `before`. It recognizes wider types, enums, unions and limits, and new optional
@@ -22,14 +29,49 @@ export function compareValues(before: JsonObject, after: JsonObject): readonly V
   function compare(was: Json, is: Json, path: string, open: readonly string[]): readonly ValueDifference[] {
     const pair = canonicalText([was, is]);
     if (open.includes(pair)) return [];
-    const offered = alternatives(is, after);
-    return alternatives(was, before).flatMap((one) => {
-      const [closest] = offered
-        .filter((other) => hasKindOf(one, other))
-        .map((other) => compareKeywords(one, other, path, [...open, pair]))
-        .sort((a, b) => misfitsOf(a).length - misfitsOf(b).length || a.length - b.length);
-      return closest ?? [{ path, change: `no longer accepts ${kindOf(one)}` }];
+    const [earlier, offered] = [alternatives(was, before), alternatives(is, after)];
+    return earlier.flatMap((stored): readonly ValueDifference[] => {
+      const ofKind = offered.filter((other) => hasKindOf(stored, other));
+      const ofVariant = ofKind.filter((other) => !haveOtherTags(stored, other));
+      const [closest] = (ofVariant.length > 0 ? ofVariant : ofKind)
+        .map((other) => ({ other, found: compareKeywords(stored, other, path, [...open, pair]) }))
+        .sort(
+          ({ found: a }, { found: b }) => misfitsOf(a).length - misfitsOf(b).length || a.length - b.length,
+        );
+      if (!closest) {
+        const isOfRange = offered.some(({ type }) => type === stored.type);
+        return [{ path, change: `no longer accepts ${kindOf(stored)}`, isOfRange }];
+      }
+      const known = [stored, ...rivalsOf(stored, earlier)];
+      const hasNewRival = rivalsOf(closest.other, offered).some(
+        (rival) => mayMatch(stored, rival) && !known.some((old) => isUnchanged(old, rival)),
+      );
+      const change = 'has a union whose alternatives can match the same value';
+      return hasNewRival ? [...closest.found, { path, change, ofWrites: 'union' }] : closest.found;
     });
+  }
+
+  /** The target of a reference can have changed with any other part. */
+  function isUnchanged(was: Json | undefined, is: Json | undefined): boolean {
+    return show(was) === show(is) && (!show(is).includes('"$ref"') || show(before) === show(after));
+  }
+
+  function haveOtherTags(was: JsonObject, is: JsonObject): boolean {
+    return (listOf(was.required) as readonly string[]).some((name) => {
+      const [old, now] = [tagsOf(was, name, before), tagsOf(is, name, after)];
+      return old.length > 0 && now.length > 0 && !old.some((tag) => now.includes(tag));
+    });
+  }
+
+  /** False only if the type, a tag or a missing property shows that `is` rejects all values of `was`. */
+  function mayMatch(was: JsonObject, is: JsonObject): boolean {
+    const missingIn = (schema: JsonObject, { required }: JsonObject) =>
+      (listOf(required) as readonly string[]).filter((name) => schemaOfProperty(schema, name) === false);
+    if (!haveCommonKind(was, is) || haveOtherTags(was, is)) return false;
+    if (is.strict && missingIn(is, was).length > 0) return false;
+    return missingIn(was, is).every((name) =>
+      alternatives(schemaOfProperty(is, name), after).some((part) => !part.type || 'default' in part),
+    );
   }
 
   function compareKeywords(was: JsonObject, is: JsonObject, path: string, open: readonly string[]) {
@@ -37,7 +79,7 @@ export function compareValues(before: JsonObject, after: JsonObject): readonly V
     const keywords = new Set([...Object.keys(is), ...(is.type ? ['prefixItems', 'patternProperties'] : [])]);
     const found = [...keywords].flatMap((keyword): readonly ValueDifference[] => {
       const [old, now] = [was[keyword], is[keyword]];
-      if (['type', 'const', 'properties', '$defs'].includes(keyword)) return [];
+      if (['type', 'const', 'properties', '$defs', 'exclusive'].includes(keyword)) return [];
       if (['items', 'additionalProperties', 'propertyNames'].includes(keyword))
         return compare(old ?? true, now ?? true, `${path}[]`, open);
       if (keyword === 'transformOf' && old && now) return compare(old, now, path, open);
@@ -50,8 +92,9 @@ export function compareValues(before: JsonObject, after: JsonObject): readonly V
       if (lowerLimits.includes(keyword) && Number(now) <= Number(old)) return [];
       if (upperLimits.includes(keyword) && Number(now) >= Number(old)) return [];
       if (isWiderBound(keyword, Number(now), was)) return [];
-      if (show(old) === show(now)) return [];
-      return [{ path, change: `changes ${keyword} from ${show(old)} to ${show(now)}` }];
+      if (isUnchanged(old, now)) return [];
+      const isOfRange = rangeKeywords.includes(keyword);
+      return [{ path, change: `changes ${keyword} from ${show(old)} to ${show(now)}`, isOfRange }];
     });
     const names = Object.keys({ ...objectOf(was.properties), ...objectOf(is.properties) });
     const inProperties = names.flatMap((name): readonly ValueDifference[] => {
@@ -69,12 +112,20 @@ export function compareValues(before: JsonObject, after: JsonObject): readonly V
     return [...found, ...inProperties];
   }
 
-  return compare(before, after, '', []);
+  return show(before) === show(after) ? [] : compare(before, after, '', []);
 }
 
 /** The differences for which a stored value can be invalid. */
 export function misfitsOf(differences: readonly ValueDifference[]): readonly ValueDifference[] {
   return differences.filter(({ ofWrites }) => !ofWrites);
+}
+
+/** The alternatives that can take a value away from this one. A union uses its first match, and an exclusive one rejects a second. */
+function rivalsOf(alternative: JsonObject, all: readonly JsonObject[]): readonly JsonObject[] {
+  const position = all.indexOf(alternative);
+  return all.filter((other, at) =>
+    alternative.exclusive && other.exclusive ? at !== position : at < position && canChangeValues(other),
+  );
 }
 
 /** Compares an inclusive bound with an exclusive one, and the reverse. */
@@ -89,28 +140,18 @@ function hasDefault(schema: Json, root: JsonObject): boolean {
   return alternatives(schema, root).some((one) => one.default !== undefined);
 }
 
-/** Resolves references, and splits unions, enums and lists of types. Each result has at most one type and one `const`. */
-function alternatives(schema: Json, root: JsonObject): readonly JsonObject[] {
-  if (!isObject(schema)) return schema === false ? [] : [{}];
-  const split = (keyword: string, parts: readonly Json[]): readonly JsonObject[] => {
-    const { [keyword]: _split, ...rest } = schema;
-    return parts.flatMap((part) => alternatives({ ...objectOf(part), ...rest }, root));
-  };
-  const { $ref, anyOf, oneOf, type } = schema;
-  if (typeof $ref === 'string') {
-    const target = $ref === '#' ? root : propertyOf(objectOf(root.$defs), $ref.replace('#/$defs/', ''));
-    if (target !== undefined) return split('$ref', [target]);
-  }
-  if (anyOf ?? oneOf) return split(anyOf ? 'anyOf' : 'oneOf', listOf(anyOf ?? oneOf));
-  const constants = listOf(schema.enum).map((value) => ({ const: value }));
-  if (constants.length > 0) return split('enum', constants);
-  const types = listOf(type).map((one) => ({ type: one }));
-  return types.length > 0 ? split('type', types) : [schema];
-}
-
 function hasKindOf(was: JsonObject, is: JsonObject): boolean {
   if (is.const !== undefined) return show(was.const) === show(is.const);
   return is.type === undefined || is.type === was.type || (is.type === 'number' && was.type === 'integer');
+}
+
+function haveCommonKind(was: JsonObject, is: JsonObject): boolean {
+  return hasKindOf(was, is) || hasKindOf(is, was);
+}
+
+/** Objects drop and add properties, also within arrays. A schema without a type can be a transform. */
+function canChangeValues({ type, transformOf }: JsonObject): boolean {
+  return type === 'object' || type === 'array' || type === undefined || transformOf !== undefined;
 }
 
 function kindOf(schema: JsonObject): string {
@@ -122,9 +163,6 @@ function kindOf(schema: JsonObject): string {
 function schemaOfProperty({ properties, additionalProperties = true }: JsonObject, name: string): Json {
   return propertyOf(objectOf(properties), name) ?? additionalProperties;
 }
-
-const listOf = (json: Json | undefined): readonly Json[] => (Array.isArray(json) ? (json as Json[]) : []);
-const objectOf = (json: Json | undefined): JsonObject => (isObject(json) ? json : {});
 
 export function show(json: Json | undefined): string {
   return json === undefined ? 'none' : canonicalText(json);

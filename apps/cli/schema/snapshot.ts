@@ -1,10 +1,15 @@
 import type { ValueSchema } from '@atoll/core/crdt/policy.js';
+import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { isObject, propertyOf, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
+import type { IndexDefinition } from '@atoll/core/entity/index-definition.js';
+import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
+import { sqlTypeOf, type SqlType } from '@atoll/core/policies/sql-type.js';
+import { timesOf } from '@atoll/core/policies/times-of.js';
 
 export type ByName<T> = Readonly<Record<string, T>>;
 
-/** The entity types, as `atoll.schema.json` has them. It omits what can always change, such as indexes. */
+/** The entity types, as `atoll.schema.json` has them. */
 export type Snapshot = ByName<TypeSnapshot>;
 
 export interface TypeSnapshot {
@@ -17,6 +22,7 @@ export interface TypeSnapshot {
   readonly publish?: readonly string[];
   readonly fields: ByName<FieldSnapshot>;
   readonly events: ByName<ValueSnapshot>;
+  readonly indexes?: ByName<JsonObject>;
   readonly removed?: true;
 }
 
@@ -24,7 +30,7 @@ export interface TypeSnapshot {
 export interface ValueSnapshot {
   /** The JSON Schema of a stored value. Absent: any value of the policy. */
   readonly value?: JsonObject;
-  /** Earlier value schemas with a property that `value` does not have. Stored values can still have it. */
+  /** Earlier value schemas with objects that `value` does not cover. Stored values can still have their properties. */
   readonly earlierValues?: readonly JsonObject[];
   readonly removed?: true;
 }
@@ -35,6 +41,11 @@ export interface FieldSnapshot extends ValueSnapshot {
   readonly default?: Json;
   readonly required?: true;
   readonly merge?: true;
+  readonly references?: string;
+  /** Only if it does not follow from `value`: views go by the input of a value schema. */
+  readonly sqlType?: SqlType;
+  /** Indexes and filters compare its times as instants. */
+  readonly time?: true;
   /** The rank of each status. */
   readonly statuses?: ByName<number>;
   readonly removedStatuses?: ByName<number>;
@@ -47,6 +58,7 @@ export function snapshotOf(types: readonly EntityType[]): Snapshot {
 
 function typeSnapshot(type: EntityType): TypeSnapshot {
   const { onDelete, consistency, partitionBy, historyDays, expires, publish, fields, events = [] } = type;
+  const indexes = [...(type.indexes ?? [])].map(([name, index]) => [name, indexSnapshot(index)] as const);
   return {
     onDelete,
     consistency,
@@ -56,7 +68,12 @@ function typeSnapshot(type: EntityType): TypeSnapshot {
     ...(publish && { publish: publish.fields.toSorted() }),
     fields: Object.fromEntries([...fields].map(([name, field]) => [name, fieldSnapshot(field)])),
     events: Object.fromEntries([...events].map(([name, schema]) => [name, { value: storedForm(schema) }])),
+    ...(indexes.length > 0 && { indexes: Object.fromEntries(indexes) }),
   };
+}
+
+function indexSnapshot({ by, orderBy }: IndexDefinition): JsonObject {
+  return { by: by.map(({ name }) => name), ...(orderBy && { orderBy: orderBy.name }) };
 }
 
 /** The parts of a policy's description that the snapshot shows. */
@@ -71,19 +88,29 @@ interface PolicyOptions {
   readonly merged?: true;
 }
 
-function fieldSnapshot({ policy, fallback, isRequired }: Field): FieldSnapshot {
+function fieldSnapshot({ policy, fallback, isRequired, references }: Field): FieldSnapshot {
   const description = policy.description as unknown as PolicyOptions;
   let innermost = description;
   while (innermost.of) innermost = innermost.of;
   const { statuses, ranks, merged } = innermost;
+  const value = policy.valueSchema && storedForm(policy.valueSchema);
+  const sqlType = sqlTypeOf(policy.valueSchema?.description);
   return {
     policy: policyText(description),
     ...(fallback !== undefined && fallback !== null && { default: fallback }),
     ...(isRequired && { required: true }),
     ...(merged && { merge: true }),
     ...(statuses && { statuses: Object.fromEntries(statuses.map((name, at) => [name, ranks?.[at] ?? at])) }),
-    ...(policy.valueSchema && { value: storedForm(policy.valueSchema) }),
+    ...(references !== undefined && { references }),
+    ...(value && { value }),
+    ...(sqlType !== sqlTypeOf(value) && { sqlType }),
+    ...(!description.of && timesOf(policy) && { time: true }),
   };
+}
+
+/** The SQL type that the value schema of a field stands for. */
+export function sqlTypeIn({ sqlType, value }: FieldSnapshot): SqlType {
+  return sqlType ?? sqlTypeOf(value);
 }
 
 function policyText({ name, of, concurrent, min, max }: PolicyOptions): string {
@@ -114,7 +141,7 @@ function storedForm(schema: ValueSchema): JsonObject {
  */
 function withTransforms(output: Json, input: Json, isSchema = true): Json {
   if (typeof output !== 'object' || output === null) return output;
-  if (isSchema && allowsAnything(output))
+  if (isSchema && (allowsAnything(output) || isScalarPipe(output, input)))
     return allowsAnything(input)
       ? output
       : { ...(output as JsonObject), transformOf: withTransforms(input, input) };
@@ -133,12 +160,18 @@ function allowsAnything(schema: Json): boolean {
   return isObject(schema) && Object.keys(schema).every((keyword) => keyword === 'default');
 }
 
-/** The fields and events whose library gives no JSON Schema. No change of their value schemas is detected. */
-export function findUnchecked(snapshot: Snapshot): readonly string[] {
-  const among = (prefix: string, parts: ByName<ValueSnapshot>): readonly string[] =>
-    Object.entries(parts).flatMap(([name, { value }]) => (value?.vendor ? [`${prefix}.${name}`] : []));
-  return Object.entries(snapshot).flatMap(([type, { fields, events }]) => [
-    ...among(type, fields),
-    ...among(`${type}.events`, events),
+/** A pipe has rules for its input that its output does not show. */
+function isScalarPipe(output: Json, input: Json): boolean {
+  if (!isObject(output) || !isObject(input) || !scalarTypeOf(output) || !scalarTypeOf(input)) return false;
+  return 'type' in output && !sameValue({ ...output, default: null }, { ...input, default: null });
+}
+
+/** The fields and events whose value schemas can change without a change of the snapshot. */
+export function findUnchecked(types: readonly EntityType[]): readonly string[] {
+  return types.flatMap(({ name: type, fields, events = [] }) => [
+    ...[...fields].flatMap(([name, { policy }]) =>
+      policy.valueSchema?.hasHiddenRules?.() ? `${type}.${name}` : [],
+    ),
+    ...[...events].flatMap(([name, schema]) => (schema.hasHiddenRules?.() ? `${type}.events.${name}` : [])),
   ]);
 }

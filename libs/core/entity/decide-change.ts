@@ -288,6 +288,8 @@ const cannotClear: Readonly<Record<ClearObstacle, string>> = {
   siblings: 'it has several concurrent values. Write one value first.',
   invalid:
     'its value schema rejects the stored value, so its undeclared properties are unknown. Write a valid value.',
+  uncertain:
+    'its value schema drops a stored property, but may declare it in another alternative of a union, or gives no JSON Schema. Write the value without the properties that you want to remove.',
 };
 
 function rejectUndeclared(type: EntityType, name: string, at: number): RejectedCommand {

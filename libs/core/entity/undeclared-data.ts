@@ -13,11 +13,15 @@ import { isRegister, type PolicyDefinition } from '../policies/policy-definition
 import { siblingsOf } from '../policies/registers.js';
 import { clearingOf } from '../policies/steps-between.js';
 import { declaredField, declaredName, undeclaredField, type DeclaredField } from './declared-fields.js';
+import { declaredPart } from './declared-part.js';
 import type { EntityState } from './entity-state.js';
 import type { EntityType } from './entity-type.js';
 
-/** Why `clear` cannot remove data: its policy never goes back, the register has siblings, or its value schema rejects the value. */
-export type ClearObstacle = 'policy' | 'siblings' | 'invalid';
+/**
+ * Why `clear` cannot remove data: its policy never goes back, the register has siblings, or its value schema rejects the value or
+ * does not show whether it declares a property.
+ */
+export type ClearObstacle = 'policy' | 'siblings' | 'invalid' | 'uncertain';
 
 type Clearing = readonly Operation[] | ClearObstacle;
 
@@ -68,8 +72,10 @@ function rewritesOf(definition: PolicyDefinition, schema: ValueSchema, value: Js
   const values = definition.kind === 'siblings' ? siblingsOf(value) : [value];
   const kept = values.map((one) => withoutUndeclared(schema, one));
   if (kept.includes(undefined)) return 'invalid';
-  if (sameValue(kept as Json[], values)) return [];
-  return values.length > 1 ? 'siblings' : [{ op: 'set', value: kept[0] ?? null }];
+  const declared = values.map((one, at) => declaredPart(schema, one, kept[at]));
+  if (declared.includes(undefined)) return 'uncertain';
+  if (sameValue(declared as Json[], values)) return [];
+  return values.length > 1 ? 'siblings' : [{ op: 'set', value: declared[0] ?? null }];
 }
 
 /** By name: the whole values of the fields with undeclared data. */

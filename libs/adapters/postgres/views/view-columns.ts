@@ -1,16 +1,8 @@
-import { formatsOf, scalarTypeOf, type ScalarType } from '@atoll/core/policies/scalar-type.js';
 import { dayPattern } from '@atoll/core/encoding/instants.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
-import type { ColumnType } from '@atoll/core/policies/policy-definition.js';
+import { sqlTypeOf, type SqlType } from '@atoll/core/policies/sql-type.js';
 import { instantSql } from '../indexes/instant-sql.js';
-
-const scalarColumns: Readonly<Record<ScalarType, ColumnType>> = {
-  string: 'text',
-  integer: 'bigint',
-  number: 'numeric',
-  boolean: 'boolean',
-};
 
 type TimeColumn = 'date' | 'timestamptz';
 
@@ -58,13 +50,7 @@ export function columnExpression(value: string, name: string, policy: Json): str
   }
 }
 
-function columnTypeOf(policy: Json): ColumnType | TimeColumn {
+function columnTypeOf(policy: Json): SqlType {
   const { column, valueSchema } = definitionOf(policy);
-  if (column !== 'from-value-schema') return column;
-  const accepted = scalarTypeOf(valueSchema);
-  if (accepted === undefined) return 'jsonb';
-  const formats = accepted.type === 'string' ? formatsOf(valueSchema) : [];
-  if (formats.length === 1 && formats[0] === 'date') return 'date';
-  if (formats.length === 1 && formats[0] === 'date-time') return 'timestamptz';
-  return scalarColumns[accepted.type];
+  return column === 'from-value-schema' ? sqlTypeOf(valueSchema) : column;
 }
