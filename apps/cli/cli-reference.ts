@@ -39,7 +39,7 @@ With \`--output json\`, a command prints one JSON document, or one line of JSON 
 | exit code | meaning |
 | --- | --- |
 | ${exitCodes.ok} | Success |
-| ${exitCodes.failedCheck} | A check failed, \`import\` or \`undo\` skipped something, or an unexpected error occurred |
+| ${exitCodes.failedCheck} | A check failed, the command skipped a part of its work, or an unexpected error occurred |
 | ${exitCodes.usage} | Wrong arguments |
 | ${exitCodes.unreachable} | A region or process does not respond or serve, or is partitioned from others |
 | ${exitCodes.rejected} | A precondition does not hold |

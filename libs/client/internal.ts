@@ -43,5 +43,5 @@ export { originOf } from '@atoll/core/events/mutation-id.js';
 export { ownEventsMax, pathOfCondition } from '@atoll/core/sessions/conditions.js';
 export { definitionOf } from '@atoll/core/policies/definition-of.js';
 export type { ValueKind } from '@atoll/core/policies/policy-definition.js';
-export { equivalentOperation } from '@atoll/core/policies/resolve-operation.js';
+export { equivalentOperation, innermost } from '@atoll/core/policies/resolve-operation.js';
 export { groupBy } from '@atoll/core/encoding/collections.js';

@@ -199,6 +199,11 @@ describe('clear', () => {
     expect(written({ 'old:max': { value: 1 } }).decide([clear('old')])).toMatchObject({
       code: 'invalid_value',
     });
-    expect(written().decide([clear('old')])).toMatchObject({ code: 'precondition_failed' });
+    expect(written().decide([clear('home')])).toMatchObject({ code: 'precondition_failed' });
+  });
+
+  it('is rejected for a field that is neither declared nor stored', () => {
+    for (const { decide } of [written(), written({ 'old:lww': { value: 1 } })])
+      expect(decide([clear('odl')])).toMatchObject({ code: 'unknown_field' });
   });
 });

@@ -216,9 +216,11 @@ describe('a field is renamed, and fields, a nested property and a type are remov
         client.conflicts({ state: 'past' }),
         atoll('export', 'customer'),
       ]);
-      expect(JSON.stringify([responses, conflicts, notifications])).not.toMatch(
-        /secret|phone|nickname|survey/,
-      );
+      // A restore has to name the fields that it leaves out.
+      expect(conflicts[0]?.sides[0]?.undeclared).toEqual(['phone']);
+      expect(
+        JSON.stringify([responses, conflicts, notifications]).replaceAll('"undeclared":["phone"]', ''),
+      ).not.toMatch(/secret|phone|nickname|survey/);
       await expect(client.read({ type: 'survey', id: '1' })).rejects.toMatchObject({ code: 'unknown_type' });
     }
   });

@@ -2,7 +2,13 @@ import { Option, type Command } from 'commander';
 import { encodeVersion, parseETag, tagIn } from '@atoll/api/etag.js';
 import type { Conflict, ConflictCount, ConflictSide, EntityRead, EntityRef } from '@atoll/api/types.js';
 import { newMutationId } from '@atoll/client';
-import { conditionOfRestore, fieldsOfPastRestore, restoreSide, type RegionClient } from '@atoll/client/admin';
+import {
+  conditionOfRestore,
+  fieldsOfPastRestore,
+  fitToRelease,
+  restoreSide,
+  type RegionClient,
+} from '@atoll/client/admin';
 import { pagesOf, unchangedFields } from '@atoll/client/internal';
 import { parseDot } from '@atoll/core/clocks/dot.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
@@ -70,13 +76,10 @@ export function addConflictCommands(cli: Command, invocation: Invocation): void 
         });
         output.answer(page, () => {
           output.table(conflictTable(page.conflicts, flags));
-          for (const entity of page.skipped)
-            output.say(
-              `skipped ${entity.type}/${entity.id}: its stored data is damaged; run atoll verify --deep`,
-            );
+          for (const entity of page.skipped) output.say(describeSkipped(entity));
           if (page.next !== null) output.say(`next page: --after ${page.next}`);
         });
-        return exitCodes.ok;
+        return page.skipped.length > 0 ? exitCodes.failedCheck : exitCodes.ok;
       }),
     );
 
@@ -136,12 +139,15 @@ export function addConflictCommands(cli: Command, invocation: Invocation): void 
           showWrite(written, output);
           for (const field of written.left) output.say(`not restored: ${describeLeft(field)}`);
         });
-        return exitCodes.ok;
+        return written.left.length > 0 ? exitCodes.failedCheck : exitCodes.ok;
       }),
     );
 }
 
 const stateOf = ({ past }: StateFlags) => (past === true ? 'past' : 'open');
+
+const describeSkipped = ({ type, id }: EntityRef) =>
+  `skipped ${type}/${id}: its stored data is damaged; run atoll verify --deep`;
 
 interface EntityConflicts {
   readonly entity: EntityRead;
@@ -155,8 +161,10 @@ async function readConflicts(
 ): Promise<EntityConflicts> {
   const entity = await region.read(ref);
   const conflicts: Conflict[] = [];
-  for await (const page of pagesOf((after) => region.conflicts({ ...ref, state: stateOf(flags), after })))
+  for await (const page of pagesOf((after) => region.conflicts({ ...ref, state: stateOf(flags), after }))) {
+    if (page.skipped.length > 0) throw new CommandFailed(exitCodes.failedCheck, describeSkipped(ref));
     conflicts.push(...page.conflicts);
+  }
   return { entity, conflicts };
 }
 
@@ -181,14 +189,16 @@ async function resolve(regions: readonly RegionClient[], ref: EntityRef, flags: 
       'the entity has another version than --observed; run atoll conflicts show again',
     );
   const { conflict, side } = chooseSide(conflicts, flags);
-  const plan = restoreSide(type, { ...conflict, version: observed }, side, { ...entity, version: observed });
-  if ('reason' in plan) throw new CommandFailed(exitCodes.rejected, plan.reason);
-  const name = flags.writeIn ?? plan.region ?? region.region;
+  const whole = restoreSide(type, { ...conflict, version: observed }, side, { ...entity, version: observed });
+  if ('reason' in whole) throw new CommandFailed(exitCodes.rejected, whole.reason);
+  const name = flags.writeIn ?? whole.region ?? region.region;
   const writer = regions.find((one) => one.region === name);
   if (writer === undefined)
     throw usage(
       `this restore must go to the region ${name}; add its endpoint, or name another one in --write-in`,
     );
+  const plan = fitToRelease(whole, name, await describeType(writer, ref.type));
+  if ('reason' in plan) throw new CommandFailed(exitCodes.rejected, plan.reason);
   const mutationId = plan.mutationId ?? newMutationId(name);
   const fields = fieldsOfPastRestore(conflict, plan, entity.value);
   if (fields && (!observedVector || (await wasWrittenSince(region, entity, fields, observedVector))))

@@ -5,11 +5,12 @@ import type { RegionClient, WriteOptions } from '@atoll/client/admin';
 import type {
   ConflictPlace,
   EntityRead,
+  EntityRef,
   EntityTypeDescription,
   HistoryEntry,
   WriteResult,
 } from '@atoll/api/types.js';
-import { exitCodes } from '../terminal/exit.js';
+import { CommandFailed, exitCodes } from '../terminal/exit.js';
 import type { Output } from '../terminal/output.js';
 import {
   addEndpointOptions,
@@ -192,6 +193,28 @@ export async function describeType(
   type: string,
 ): Promise<EntityTypeDescription | undefined> {
   return (await region.types()).find(({ name }) => name === type);
+}
+
+/**
+ * Rejects a mistyped id. A read that fails proves nothing: the token may only erase, or the type may be removed.
+ *
+ * @throws CommandFailed if none of the regions has an event of the entity
+ */
+export async function requireWritten(regions: readonly RegionClient[], entity: EntityRef): Promise<void> {
+  for (const region of regions) {
+    try {
+      const { seen, quarantined } = await region.read(entity);
+      if (quarantined || Object.keys(seen).length > 0) return;
+    } catch (error) {
+      if (error instanceof AtollError) return;
+      throw error;
+    }
+  }
+  const names = regions.map(({ region }) => region).join(', ');
+  throw new CommandFailed(
+    exitCodes.rejected,
+    `${entity.type}/${entity.id} was never written in ${names}; check the id`,
+  );
 }
 
 function writeOptions(

@@ -138,6 +138,7 @@ const silentMillis = 3_000;
 async function removeFromOthers(output: Output, name: string, flags: RegionFlags): Promise<number> {
   const all = await connectRegions(flags);
   const others = all.filter(({ region }) => region !== name);
+  if (others.length === 0) throw usage(`the other regions remove ${name}: give their endpoints`);
   // It may be partitioned from the others, and still serve its clients.
   const removed = all.find(({ region }) => region === name);
   if (removed && flags.apply === true && (await removed.isReady(silentMillis)) !== undefined) {

@@ -1,7 +1,9 @@
 import type { Command } from 'commander';
-import { awaitConvergence } from '@atoll/client/admin';
+import { RequestRejected } from '@atoll/client';
+import { awaitConvergence, readLinks } from '@atoll/client/admin';
+import { retryCall } from '@atoll/client/internal';
 import { exitCodes } from '../terminal/exit.js';
-import { addEndpointOptions, connectRegions, type EndpointFlags } from './endpoints.js';
+import { addEndpointOptions, chooseRegion, connectRegions, type EndpointFlags } from './endpoints.js';
 import { readCount, type Invocation } from './invocation.js';
 
 interface WaitFlags extends EndpointFlags {
@@ -19,14 +21,26 @@ export function addWaitCommand(cli: Command, invocation: Invocation): void {
         const regions = await connectRegions(flags);
         const quarantined = await awaitConvergence(regions, flags.maxWait);
         const names = regions.map(({ region }) => region);
-        output.answer({ converged: names, quarantined }, () => {
+        const links = await retryCall(() => readLinks(chooseRegion(regions, undefined))).catch(
+          (error: unknown) => {
+            if (!(error instanceof RequestRejected) || error.code !== 'permission_denied') throw error;
+            output.warn('not checked whether further regions exist: that needs the role observe');
+            return [];
+          },
+        );
+        const notAsked = links.flatMap(({ region, removed }) =>
+          removed || names.includes(region) ? [] : region,
+        );
+        output.answer({ converged: names, notAsked, quarantined }, () => {
           output.say(`converged: ${names.join(', ')}`);
+          for (const region of notAsked) output.say(`${region}: not asked, because it has no endpoint`);
           for (const { region, events } of quarantined)
             output.say(
               `${region} has received ${events.slice(0, 5).join(', ')}, but quarantined ${events.length === 1 ? 'it' : 'them'}: follow the runbook atoll-events-quarantined`,
             );
         });
-        return exitCodes.ok;
+        if (quarantined.length > 0) return exitCodes.failedCheck;
+        return notAsked.length > 0 ? exitCodes.notConverged : exitCodes.ok;
       }),
     );
 }

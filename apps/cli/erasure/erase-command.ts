@@ -9,10 +9,11 @@ import {
 } from '@atoll/client/admin';
 import {
   addEndpointOptions,
-  connectRegion,
+  chooseRegion,
   connectRegions,
   type EndpointFlags,
 } from '../commands/endpoints.js';
+import { requireWritten } from '../commands/entities.js';
 import type { Invocation } from '../commands/invocation.js';
 import { exitCodes, usage } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
@@ -52,7 +53,11 @@ export function addEraseCommand(cli: Command, invocation: Invocation): void {
           throw usage('--status takes no --reason and no --apply');
         if (status) return showStatus(output, await connectRegions(flags), { type, id });
         if (reason === undefined) throw usage('give --reason, or --status');
-        const result = await eraseEntity(await connectRegion(flags), { type, id, reason, dryRun: !apply });
+        const regions = await connectRegions(flags);
+        const region = chooseRegion(regions, flags.region);
+        // A region also erases an entity that it does not know, because its writes may still arrive.
+        await requireWritten([region, ...regions.filter((other) => other !== region)], { type, id });
+        const result = await eraseEntity(region, { type, id, reason, dryRun: !apply });
         output.answer(result, () => {
           output.say(`${result.region}: ${type}/${id} ${result.exists ? 'has a value' : 'has no value'}`);
           output.say(

@@ -1,11 +1,20 @@
 import { isDeepStrictEqual } from 'node:util';
 import { pageSizeMax } from '@atoll/api/limits.js';
-import type { EntityTypeDescription, FieldOperation, ListedEntity } from '@atoll/api/types.js';
+import type {
+  EntityRef,
+  EntityTypeDescription,
+  FieldOperation,
+  Json,
+  ListedEntity,
+} from '@atoll/api/types.js';
 import { newMutationId, RequestRejected } from '@atoll/client';
 import { readTopology, type RegionClient } from '@atoll/client/admin';
 import { pagesOf, retryCall } from '@atoll/client/internal';
 import { chunksOf } from '@atoll/core/encoding/collections.js';
 import { groupSizeMax } from '@atoll/core/events/event.js';
+import { definitionOf } from '@atoll/core/policies/definition-of.js';
+import { isRegister } from '@atoll/core/policies/policy-definition.js';
+import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
 import { CommandFailed, exitCodes, usage } from '../terminal/exit.js';
 
 export interface ClearOptions {
@@ -56,6 +65,39 @@ export async function requireRemovedEverywhere(
     const message = `${other.region} and ${region.region} differ in ${subject}; deploy the removal everywhere, and retry the command`;
     throw new CommandFailed(exitCodes.notConverged, message);
   }
+}
+
+/**
+ * No entity has a mistyped field, and none has a field that is cleared already. Only the catalog of the region tells them apart. The
+ * region checks the name before the entity, so any id serves.
+ *
+ * @throws CommandFailed, RequestRejected, NoResponse
+ */
+export async function requireKnownFields(
+  region: RegionClient,
+  type: string,
+  fields: readonly string[],
+): Promise<void> {
+  for (const field of fields) {
+    try {
+      await dryRun(region, { type, id: 'any' }, [[{ field, op: 'clear' }]]);
+    } catch (error) {
+      const code = error instanceof RequestRejected ? error.code : undefined;
+      if (code === 'unknown_field')
+        throw usage(
+          `${type} has no field '${field}', and never stored one; atoll clear ${type} lists the removed fields`,
+        );
+      if (code !== 'precondition_failed' && code !== 'invalid_value') throw error;
+    }
+  }
+}
+
+/** Whether a value schema of the field can have lost a property. */
+export function canHaveProperties(policy: Json): boolean {
+  let definition = definitionOf(policy);
+  while (definition.entry) definition = definition.entry;
+  const { valueSchema } = definition;
+  return isRegister(definition) && valueSchema !== undefined && scalarTypeOf(valueSchema) === undefined;
 }
 
 /**
@@ -119,7 +161,7 @@ async function clearEntity(
 /** @param planned the operations of each change; `undefined` is a delete. @throws RequestRejected as the changes would */
 async function dryRun(
   region: RegionClient,
-  { type, id }: ListedEntity,
+  { type, id }: EntityRef,
   planned: readonly (readonly FieldOperation[] | undefined)[],
 ): Promise<void> {
   if (planned.length === 0) return;

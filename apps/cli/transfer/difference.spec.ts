@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { operationsMax } from '@atoll/api/limits.js';
-import type { EntityTypeDescription } from '@atoll/api/types.js';
+import type { EntityTypeDescription, FieldOperation } from '@atoll/api/types.js';
 import * as policies from '@atoll/core/crdt/policies.js';
 import type { AnyPolicy } from '@atoll/core/crdt/policy.js';
 import type { Json } from '@atoll/core/encoding/json.js';
@@ -17,7 +17,7 @@ import {
   withChanges,
   type ValueCase,
 } from '@atoll/test/properties/value-cases.js';
-import { difference, hasSplice, type Difference } from './difference.js';
+import { continuesText, difference, type Difference } from './difference.js';
 
 function described({ name, fields }: EntityType): EntityTypeDescription {
   const entries = [...fields].map(([field, { policy, fallback = null }]) => [
@@ -58,7 +58,12 @@ describe('the difference between the values of two generated histories', () => {
           expect([field.isOneWay, present !== null, planned.changes]).toEqual([true, true, []]);
           return;
         }
-        const reached = valueAfter(type, withChanges(type, history, planned.changes, hasSplice));
+        const reached = valueAfter(
+          type,
+          withChanges(type, history, planned.changes, (one) =>
+            continuesText(described(type), one as readonly FieldOperation[]),
+          ),
+        );
         expect(reached).toEqual(wanted);
         expect(difference(described(type), reached, wanted)).toEqual({ changes: [], left: [] });
       }),
@@ -72,7 +77,12 @@ describe('the difference', () => {
     difference(described(typeOf({ policy })), from === undefined ? null : { it: from }, { it: to });
   const created = (policy: AnyPolicy, to: Json): Json | undefined => {
     const type = typeOf({ policy });
-    return valueAfter(type, withChanges(type, [], between(policy, undefined, to).changes, hasSplice))?.it;
+    return valueAfter(
+      type,
+      withChanges(type, [], between(policy, undefined, to).changes, (one) =>
+        continuesText(described(type), one as readonly FieldOperation[]),
+      ),
+    )?.it;
   };
   const stock = policies.boundedCounter({ min: 0, max: 10 });
   const status = policies.orderedStatus(['open', 'paid']);

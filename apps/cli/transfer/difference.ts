@@ -3,7 +3,8 @@ import type { EntityTypeDescription, FieldOperation } from '@atoll/api/types.js'
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
-import type { Operation, Step } from '@atoll/core/policies/policy-definition.js';
+import type { Step } from '@atoll/core/policies/policy-definition.js';
+import { innermost } from '@atoll/core/policies/resolve-operation.js';
 import {
   cannotCreate,
   creationOf,
@@ -61,8 +62,13 @@ export function difference(
 }
 
 /** A splice continues the text of the change before it. It never shares a change with a further sibling. */
-export function hasSplice(operations: readonly { readonly op: string; readonly then?: unknown }[]): boolean {
-  return operations.some(({ op, then }) => (op === 'at' ? hasSplice([then as Operation]) : op === 'splice'));
+export function continuesText(
+  { fields }: EntityTypeDescription,
+  operations: readonly FieldOperation[],
+): boolean {
+  return operations.some(
+    (one) => innermost(definitionOf(fields[one.field]?.policy), one).operation.op === 'splice',
+  );
 }
 
 type FieldSteps = readonly [field: string, steps: readonly Step[]];

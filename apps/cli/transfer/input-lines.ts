@@ -226,6 +226,9 @@ function readHeader(cells: Cells, { type, ignored }: InputFormat): readonly stri
   if (cells instanceof CsvError) throw usage(`the header: ${describeCsvError(cells)}`);
   const names = cells.map((name) => name ?? '');
   if (!names.includes('id')) throw usage(`the header has no column "id": ${excerpt(names.join())}`);
+  const unknown = ignored.find((name) => !names.includes(name) && !Object.hasOwn(type.fields, name));
+  if (unknown !== undefined)
+    throw usage(`--ignore names ${excerpt(unknown)}, which is neither a column nor a field`);
   for (const [index, name] of names.entries()) {
     if (name !== 'id' && ignored.includes(name)) continue;
     if (names.indexOf(name) !== index) throw usage(`the header has the column ${excerpt(name)} twice`);

@@ -1,7 +1,7 @@
 import { fstatSync, statSync } from 'node:fs';
 import { open, stat, type FileHandle } from 'node:fs/promises';
 import type { EntityTypeDescription } from '@atoll/api/types.js';
-import type { RegionClient } from '@atoll/client/admin';
+import { awaitConvergence, type RegionClient } from '@atoll/client/admin';
 import { isDeclarableName } from '@atoll/core/crdt/field-key.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
@@ -10,7 +10,12 @@ import { exitCodeOf, exitCodes, usage, type ExitCode } from '../terminal/exit.js
 import { dryRunNote, type Output } from '../terminal/output.js';
 import { withProgress } from '../terminal/progress.js';
 import { checkedLines } from './checked-lines.js';
-import { clearRemoved, requireRemovedEverywhere } from './clear-removed.js';
+import {
+  canHaveProperties,
+  clearRemoved,
+  requireKnownFields,
+  requireRemovedEverywhere,
+} from './clear-removed.js';
 import { describeLeft } from './difference.js';
 import { ErrorGroups } from './error-groups.js';
 import { exportEntities, needsMark } from './export-entities.js';
@@ -148,10 +153,12 @@ export async function runExport(typeName: string, flags: EndpointFlags, output: 
   const region = await connectRegion(flags);
   const type = await requireType(region, typeName);
   let count = 0;
+  let isIncomplete = false;
   const progress = (): string => `exported ${count} ${count === 1 ? 'entity' : 'entities'}`;
   await withProgress(output, progress, async () => {
     for await (const entities of exportEntities(region, type)) {
       for (const { id, value, quarantined } of entities) {
+        isIncomplete ||= quarantined;
         if (quarantined) output.warn(`the value of ${excerpt(id)} is missing an event that is quarantined`);
         const line = { id, value, ...(needsMark(type) && { $export: true }) };
         output.each(line, () => output.say(JSON.stringify(line)));
@@ -162,7 +169,7 @@ export async function runExport(typeName: string, flags: EndpointFlags, output: 
     }
     output.warn(progress());
   });
-  return exitCodes.ok;
+  return isIncomplete ? exitCodes.failedCheck : exitCodes.ok;
 }
 
 /** `atoll undo`. */
@@ -211,11 +218,14 @@ export async function runUndo(
   });
   output.say(summary());
   if (!applies) output.say(dryRunNote);
-  return applies && counts.skipped + withLeft > 0 ? exitCodes.failedCheck : exitCodes.ok;
+  const isEmpty = Object.values(counts).every((count) => count === 0);
+  if (isEmpty) output.warn('no change matches; check the id, the caller and the times');
+  return applies && (isEmpty || counts.skipped + withLeft > 0) ? exitCodes.failedCheck : exitCodes.ok;
 }
 
 /** One pass usually clears everything, and the second one confirms it. */
 const clearPassesMax = 10;
+const convergenceMillisMax = 60_000;
 
 /** `atoll clear`. */
 export async function runClear(
@@ -241,7 +251,12 @@ export async function runClear(
     throw usage(
       `${typeName} is still declared, so name the fields to clear; without --apply, the command lists them`,
     );
-  if (applies) await requireRemovedEverywhere(regions, { region, typeName, type, fields });
+  if (applies) {
+    await requireRemovedEverywhere(regions, { region, typeName, type, fields });
+    // A value that arrives after the last pass would stay.
+    await awaitConvergence(regions, convergenceMillisMax);
+  }
+  await requireKnownFields(region, typeName, fields);
   const pass = () => clearRemoved({ region, typeName, type, fields, applies });
   const first = await pass();
   let last = first;
@@ -258,6 +273,15 @@ export async function runClear(
     if (last.rejection !== null) output.say(`rejected: ${last.rejection}`);
     if (!applies) output.say(dryRunNote);
   });
+  const untouched = Object.entries(type?.fields ?? {}).filter(
+    ([name]) => fields.includes(name) && !Object.hasOwn(byField, name),
+  );
+  for (const [name] of untouched)
+    output.warn(
+      `${typeName}.${name} is still declared and has no removed properties, so its values stay; to clear them, remove it from the schema`,
+    );
+  // An earlier run may have cleared the properties of an object.
+  if (applies && untouched.some(([, { policy }]) => !canHaveProperties(policy))) return exitCodes.failedCheck;
   if (!applies || last.found === 0) return exitCodes.ok;
   return last.rejected > 0 ? exitCodes.failedCheck : exitCodes.notConverged;
 }

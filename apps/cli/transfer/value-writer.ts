@@ -18,7 +18,7 @@ import { isObject, type Json } from '@atoll/core/encoding/json.js';
 import { groupSizeMax } from '@atoll/core/events/event.js';
 import type { LeftField } from '@atoll/core/policies/steps-between.js';
 import { excerpt } from '@atoll/core/policies/unreachable-value.js';
-import { describeLeft, difference, hasSplice, type Difference } from './difference.js';
+import { continuesText, describeLeft, difference, type Difference } from './difference.js';
 
 /** An entity and the value that it should get. */
 export interface Target {
@@ -110,6 +110,8 @@ export class ValueWriter {
         const futileReads = Math.max(...open.map((job) => job.futileReads));
         if (futileReads > 0) await sleep(backoffMillis(futileReads));
         await this.inHalves(open, (some) => this.plan(some));
+        if (!this.options.isDryRun)
+          await this.inHalves(open.filter(isSingleUpdate), (some) => this.skipUnchanged(some));
         await this.sendAll(open);
       }
     }
@@ -180,6 +182,20 @@ export class ValueWriter {
     }));
   }
 
+  /**
+   * A value schema can turn the wanted value into the present one, as with `toLowerCase()`. Only the region can tell, and it would
+   * store an event even then. If it rejects a change here, the write reports that.
+   */
+  private async skipUnchanged(jobs: readonly Job[]): Promise<void> {
+    if (jobs.length === 0) return;
+    const { region, type } = this.options;
+    const entities = jobs.map((job) => dryRunOf(job, type));
+    checkSize({ entities });
+    const { outcomes } = await this.retry(() => region.dryRun(entities));
+    for (const [index, outcome] of outcomes.entries())
+      if (outcome.ok && !outcome.changed) finish(jobs[index] as Job);
+  }
+
   /** Sends the changes of each job one after another, until it has an outcome or needs another read. */
   private async sendAll(jobs: readonly Job[]): Promise<void> {
     for (;;) {
@@ -201,7 +217,7 @@ export class ValueWriter {
     checkSize({ changes });
     const { outcomes, session } = await this.options.region.batch(changes, { session: this.session });
     this.session = session ?? this.session;
-    recordOutcomes(jobs, outcomes, (job, { write }) => advance(job, write));
+    recordOutcomes(jobs, outcomes, (job, { write }) => advance(job, this.options.type, write));
   }
 
   /** Sends all changes of each job together, because the region forgets the earlier ones. @throws as `sendNext` */
@@ -212,7 +228,6 @@ export class ValueWriter {
     const { outcomes } = await region.dryRun(entities);
     recordOutcomes(jobs, outcomes, (job, { changed }) => {
       recordEffect(job, changed);
-      job.changes = [];
       finish(job);
     });
   }
@@ -253,6 +268,10 @@ function spendsOwnIncrement(change: readonly FieldOperation[]): boolean {
   return change.length === 2 && first?.field === second?.field && change.some(({ op }) => op === 'spend');
 }
 
+function isSingleUpdate({ target, changes, wasAbsent }: Job): boolean {
+  return changes.length === 1 && !wasAbsent && target.value !== null;
+}
+
 class BatchTooLarge extends Error {}
 
 /** A region may close the connection instead of answering so large a request. */
@@ -264,17 +283,17 @@ function checkSize(body: object): void {
 const dryRunBytesMax = batchBodyBytesMax / 2;
 
 /** The versions after the first change are unknown. Without `observed`, the region takes that of the change before. */
-function dryRunOf({ target, changes: all }: Job, { name, consistency }: EntityTypeDescription): DryRunEntity {
+function dryRunOf({ target, changes: all }: Job, type: EntityTypeDescription): DryRunEntity {
   const changes: DryRunEntity['changes'][number][] = [];
   let bytes = 0;
   for (const { kind, operations = [], observed, ifMatch, restoring } of all.slice(0, groupSizeMax)) {
     if (bytes > dryRunBytesMax) break;
-    const keepsBasis = consistency !== 'strong' && !hasSplice(operations);
+    const keepsBasis = type.consistency !== 'strong' && !continuesText(type, operations);
     const basis = changes.length === 0 ? { observed, ifMatch } : keepsBasis && { observed };
     changes.push({ kind, operations, restoring, ...basis });
     bytes += Buffer.byteLength(JSON.stringify(operations));
   }
-  return { type: name, id: target.id, changes };
+  return { type: type.name, id: target.id, changes };
 }
 
 /** @throws RequestRejected if all outcomes are transient errors */
@@ -311,11 +330,12 @@ function newJob(target: Target): Job {
 /** Records a stored change. The next one is based on its version. */
 function advance(
   job: Job,
+  type: EntityTypeDescription,
   { version, changed }: { readonly version: string; readonly changed: boolean },
 ): void {
   recordEffect(job, changed);
   const [, next, ...later] = job.changes;
-  const basis = hasSplice(next?.operations ?? []) && { observed: version };
+  const basis = continuesText(type, next?.operations ?? []) && { observed: version };
   job.changes = next === undefined ? [] : [{ ...next, ifMatch: version, ...basis }, ...later];
   if (next === undefined) finish(job);
 }
@@ -326,6 +346,7 @@ function recordEffect(job: Job, changed: boolean): void {
 }
 
 function finish(job: Job): void {
+  job.changes = [];
   job.outcome = { kind: job.effect, left: job.left };
 }
 

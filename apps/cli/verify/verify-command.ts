@@ -14,6 +14,7 @@ import {
   connectRegions,
   type EndpointFlags,
 } from '../commands/endpoints.js';
+import { requireWritten } from '../commands/entities.js';
 import type { Invocation } from '../commands/invocation.js';
 import { exitCodes, usage } from '../terminal/exit.js';
 import { dryRunNote, type Output } from '../terminal/output.js';
@@ -69,6 +70,8 @@ export function addVerifyCommand(cli: Command, invocation: Invocation): void {
         const asked = flags.region === undefined ? regions : [chooseRegion(regions, flags.region)];
         const compare = () => verifyInFirst(asked, { type, id, deep: flags.deep === true }, output);
         const found = await compare();
+        if (type !== undefined && id !== undefined && found.outcome === 'equal')
+          await requireWritten(regions, { type, id });
         const repairs: Repaired[] = [];
         for (const finding of flags.repair ? found.findings : []) {
           const { state, reason } = await repairIn(regions, finding, flags);

@@ -3,6 +3,7 @@ import {
   AtollError,
   conditionOfRestore,
   fieldsOfPastRestore,
+  fitToRelease,
   newMutationId,
   unchangedFieldsInBrowser,
   type Restoration,
@@ -35,11 +36,12 @@ export async function readOpen(
 export async function sendRestoration(
   region: string,
   { type, entityId: id }: EntityPlace,
-  restoration: Restoration,
+  planned: Restoration,
   version: string,
   conflict: Conflict | undefined,
   shown?: { readonly value: JsonObject | null; readonly type: EntityTypeDescription },
 ): Promise<{ readonly write: WriteResult; readonly warning: string }> {
+  const restoration = await fitToWriter(planned, type);
   if ('reason' in restoration)
     throw new AtollError('invalid_request', `Nothing was written: ${restoration.reason}.`, {
       retryable: false,
@@ -61,4 +63,10 @@ export async function sendRestoration(
       )
       .join(' '),
   };
+}
+
+async function fitToWriter(planned: Restoration, type: string): Promise<Restoration> {
+  if ('reason' in planned || planned.region === undefined) return planned;
+  const there = (await clientOf(planned.region).types()).find(({ name }) => name === type);
+  return fitToRelease(planned, planned.region, there);
 }

@@ -52,6 +52,47 @@ export function restoreSide(
   side: ConflictSide,
   present: Present,
 ): Restoration {
+  const restoration = restoreDeclared(type, conflict, side, present);
+  const left = (side.undeclared ?? []).map((field) => ({ field, reason: notDeclared }));
+  if (left.length === 0 || restoration.kind === 'outdated') return restoration;
+  return 'reason' in restoration
+    ? { ...restoration, reason: `${restoration.reason}; ${describeReasons(left)}` }
+    : { ...restoration, left: [...restoration.left, ...left] };
+}
+
+const notDeclared = 'the release in this region does not declare it';
+
+/**
+ * The write for another region than the one that it was planned in. That region may run an older release, and would reject the whole
+ * write for one field that it does not declare.
+ *
+ * @param type as that region describes it
+ */
+export function fitToRelease(
+  write: Write,
+  region: string,
+  type: EntityTypeDescription | undefined,
+): Restoration {
+  const written = new Set(write.operations.map(({ field }) => field));
+  const missing = [...written].filter((field) => !Object.hasOwn(type?.fields ?? {}, field));
+  if (missing.length === 0) return write;
+  const reason = `the restore goes to ${region}, whose release does not declare it`;
+  const left = [...write.left, ...missing.map((field) => ({ field, reason }))];
+  const operations = write.operations.filter(({ field }) => !missing.includes(field));
+  if (operations.length > 0) return { ...write, operations, left };
+  return { kind: 'impossible', reason: `${describeReasons(left)}; retry after the deploy` };
+}
+
+function describeReasons(left: readonly LeftField[]): string {
+  return left.map(({ field, reason }) => `field "${field}": ${reason}`).join('; ');
+}
+
+function restoreDeclared(
+  type: EntityTypeDescription,
+  conflict: Conflict,
+  side: ConflictSide,
+  present: Present,
+): Restoration {
   const isOpen = conflict.metBy === null;
   if (isOpen && conflict.version !== present.version)
     return { kind: 'outdated', reason: 'the entity has changed; read it and its conflicts again' };
@@ -169,8 +210,8 @@ function updateOf(
   mutationId?: string,
 ): Restoration {
   if (plan.operations.length === 0) {
-    const reasons = plan.left.map(({ field, reason }) => `field "${field}": ${reason}`);
-    return { kind: 'impossible', reason: reasons.join('; ') || 'the side has no change that can be written' };
+    const reason = describeReasons(plan.left) || 'the side has no change that can be written';
+    return { kind: 'impossible', reason };
   }
   const addsUp = plan.operations.some(({ field }) => definitionOf(fields[field]?.policy).addsUp);
   const region = addsUp ? regionOfDelete(conflict) : undefined;
@@ -227,8 +268,9 @@ function planFields(
   const left: LeftField[] = [];
   const operations = entries.flatMap(([field, entry]) => {
     const declared = propertyOf(fields, field);
-    if (declared === undefined) return [];
     try {
+      // The conflict can come from a region with another release.
+      if (declared === undefined) throw new UnreachableValue(notDeclared);
       const own = operationsOf(definitionOf(declared.policy), entry, field);
       return own.map((operation) => ({ field, ...operation }));
     } catch (error) {
@@ -242,7 +284,11 @@ function planFields(
 
 /** The operations that give each field its earlier value. */
 function planValue(type: EntityTypeDescription, present: Present, earlier: JsonObject): Plan {
-  return planFields(type, Object.entries(earlier), (definition, value, field) => {
+  const entries = Object.entries(earlier).filter(
+    ([field, value]) =>
+      Object.hasOwn(type.fields, field) || !sameValue(value, valueAt(present.value, [field])),
+  );
+  return planFields(type, entries, (definition, value, field) => {
     const from = writtenValue(type, field, present.value?.[field] ?? null);
     // A required field cannot be left out or cleared, so its default is written.
     const to = type.fields[field]?.required ? (value ?? from) : writtenValue(type, field, value);

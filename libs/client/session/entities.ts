@@ -4,7 +4,12 @@ import type { EntityValue, IndexName, EntityEvent, EventInput, EntityUpdate, New
 import { AtollError, invalidRequest } from '../errors.js';
 import { pagesOf } from '../pages.js';
 import { selectParameter } from '../region-calls.js';
-import { conditionOfRestore, fieldsOfPastRestore, restoreSide } from '../restore/restore-side.js';
+import {
+  conditionOfRestore,
+  fieldsOfPastRestore,
+  fitToRelease,
+  restoreSide,
+} from '../restore/restore-side.js';
 import { unchangedFields } from '../restore/unchanged-fields.js';
 import {
   checkWholeValues,
@@ -522,8 +527,11 @@ export class Entities<E> implements EntityApi<E> {
 
   async restore(conflict: Conflict<E>, side: ConflictSide, options: RestoreOptions<E>): Promise<Restored> {
     const { context, type } = this;
-    const types = await context.failover.call((region, signal) => region.types({ signal }));
-    const description = types.find(({ name }) => name === type);
+    const describeIn = async (onlyRegion?: string) => {
+      const types = await context.failover.call((region, signal) => region.types({ signal }), { onlyRegion });
+      return types.find(({ name }) => name === type);
+    };
+    const description = await describeIn();
     if (description === undefined || conflict.type !== type)
       throw new AtollError('invalid_request', `expected a conflict of the type ${type}`, {
         retryable: false,
@@ -533,13 +541,17 @@ export class Entities<E> implements EntityApi<E> {
     // Bookkeeping changes the version too. Only the region can tell it from a write, by If-Match.
     const version = commonVersion(basedOn.version, conflict.version ?? basedOn.version);
     const present = { value: basedOn.value as JsonObject | null, version };
-    const plan = restoreSide(description, { ...(conflict as AnyConflict), version }, side, present);
-    if ('reason' in plan) throw new AtollError('invalid_request', plan.reason, { retryable: false });
-    const region = named ?? plan.region;
+    const whole = restoreSide(description, { ...(conflict as AnyConflict), version }, side, present);
+    const region = 'reason' in whole ? undefined : (named ?? whole.region);
     if (region !== undefined && !context.failover.names.includes(region)) {
       const detail = `this restore must go to the region ${region}; add it to the client, or name another one in the option 'region'`;
       throw new AtollError('invalid_request', detail, { retryable: false });
     }
+    const plan =
+      'reason' in whole || region === undefined
+        ? whole
+        : fitToRelease(whole, region, await describeIn(region));
+    if ('reason' in plan) throw new AtollError('invalid_request', plan.reason, { retryable: false });
     const change =
       plan.kind === 'delete'
         ? { delete: true }

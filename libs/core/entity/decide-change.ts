@@ -1,6 +1,8 @@
 import { attemptsOf } from '../crdt/attempts.js';
 import { checkValue } from '../crdt/check-value.js';
+import { nameInKey, policyOf } from '../crdt/field-key.js';
 import { assert } from '../encoding/assert.js';
+import { sameValue } from '../encoding/canonical-json.js';
 import { getOrPut } from '../encoding/collections.js';
 import type { Json, JsonObject } from '../encoding/json.js';
 import { sameDot, type Dot } from '../clocks/dot.js';
@@ -9,7 +11,13 @@ import { covers, includes, type VersionVector } from '../clocks/version-vector.j
 import { eventDataLengthMax, type DomainEvent } from '../events/annotations.js';
 import { operationsMax, type FieldChange, type FieldKey } from '../events/event.js';
 import type { RegisterChange } from '../crdt/registers/register-change.js';
-import { declaredFields, fieldOfOperation, unknownField, type DeclaredField } from './declared-fields.js';
+import {
+  declaredFields,
+  fieldOfOperation,
+  knownKeys,
+  unknownField,
+  type DeclaredField,
+} from './declared-fields.js';
 import { writtenVersion, type EntityState } from './entity-state.js';
 import { addsSomething, isDeclared, type EntityType } from './entity-type.js';
 import { clearingOperations, type ClearObstacle } from './undeclared-data.js';
@@ -159,11 +167,13 @@ export function decideChange(
     const { change, carried } = decided;
     const stamped = { change, carried, event: stamp };
     hasEffect ||= (!exists && !onlyRemoves(policy, change)) || !isNoop(policy, before, stamped);
-    if (hasLaterOn(operations, fieldKey, index))
+    if (command.isDryRun || hasLaterOn(operations, fieldKey, index))
       (newStates ??= new Map()).set(fieldKey, policy.evolve(before, stamped));
     const written = { fieldKey, change: policy.writeChange(change) };
     changes.push(carried === undefined ? written : { ...written, carried });
   }
+  // Operations can cancel out: a set in lower case loses 'ann', and gets 'Ann'. Only a dry run pays for this comparison.
+  if (command.isDryRun && exists && newStates) hasEffect &&= changesValue(state, newStates);
   if (command.isRestoring) return { kind: 'accepted', changes, hasEffect };
   return (exists ? undefined : checkRequired(type, changes)) ?? { kind: 'accepted', changes, hasEffect };
 }
@@ -239,6 +249,8 @@ function planOperations(
     });
     const room = operationsMax - (command.operations.length - at - 1) - operations.length;
     if (operation.op === 'clear' && Object.keys(operation).length === 1) {
+      if (![...knownKeys(type), ...state.fields.keys()].some((key) => nameInKey(key) === name))
+        return rejectUndeclared(type, name, at);
       // Otherwise the event would create the entity.
       if (!state.exists) return reject('precondition_failed', '', 'the entity does not exist.');
       if (cleared?.has(name)) continue;
@@ -308,6 +320,13 @@ function basisOf({ ifMatch, hasObserved }: EntityCommand): ResolutionContext['ba
   if (ifMatch === 'absent') return ifMatch;
   if (typeof ifMatch === 'object') return 'version';
   return hasObserved ? 'observed' : 'none';
+}
+
+function changesValue({ fields }: EntityState, newStates: ReadonlyMap<FieldKey, unknown>): boolean {
+  return [...newStates].some(([fieldKey, after]) => {
+    const policy = policyOf(fieldKey);
+    return !sameValue(policy.value(fields.get(fieldKey) ?? policy.initial()), policy.value(after));
+  });
 }
 
 function hasLaterOn(operations: readonly PlannedOperation[], fieldKey: FieldKey, index: number): boolean {

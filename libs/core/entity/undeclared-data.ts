@@ -6,7 +6,7 @@ import { nameInKey, policyOf } from '../crdt/field-key.js';
 import { withoutUndeclared } from '../crdt/check-value.js';
 import type { Operation, ValueSchema } from '../crdt/policy.js';
 import { sameValue } from '../encoding/canonical-json.js';
-import type { Json, JsonObject } from '../encoding/json.js';
+import { propertyOf, type Json, type JsonObject } from '../encoding/json.js';
 import type { FieldKey } from '../events/event.js';
 import { definitionOf } from '../policies/definition-of.js';
 import { isRegister, type PolicyDefinition } from '../policies/policy-definition.js';
@@ -83,6 +83,21 @@ export function undeclaredValues(type: EntityType, state: Pick<EntityState, 'fie
   return Object.fromEntries(
     findUndeclared(type, state).map(({ fieldKey, value }) => [nameInKey(fieldKey), value]),
   );
+}
+
+/** The names of the undeclared fields that differ between two states. An undo or a restore cannot write them. */
+export function changedUndeclared(
+  type: EntityType,
+  earlier: EntityState,
+  present: EntityState,
+): readonly string[] {
+  // Without declared fields: their undeclared properties are written with their values.
+  const valuesOf = ({ fields }: EntityState) =>
+    undeclaredValues(type, { fields: new Map([...fields].filter(([key]) => !declaredName(type, key))) });
+  const [before, now] = [valuesOf(earlier), valuesOf(present)];
+  return Object.keys({ ...before, ...now })
+    .filter((name) => !sameValue(propertyOf(before, name) ?? null, propertyOf(now, name) ?? null))
+    .sort();
 }
 
 /** What the operation `clear` stands for. The fields have no value schema, which could change what remains. */

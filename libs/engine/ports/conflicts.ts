@@ -40,6 +40,8 @@ export interface ConflictSide extends Pick<Event, 'time' | 'kind'> {
   readonly note: string | undefined;
   /** Only of an update, where `removed` is computed: the entity before the delete reached its region. */
   readonly value?: JsonObject | undefined;
+  /** Only at `*`: the fields that a restore of this side would write, if the release declared them. */
+  readonly undeclared?: readonly string[];
 }
 
 export interface ListedConflict extends Named<Place> {

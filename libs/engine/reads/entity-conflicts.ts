@@ -9,20 +9,21 @@ import {
   sidesOf,
 } from '@atoll/core/conflicts/conflicts.js';
 import { attemptsOf, canonicalDotOf, compareEvents, includesAttemptOf } from '@atoll/core/crdt/attempts.js';
-import { policyOf, scopeOfChange } from '@atoll/core/crdt/field-key.js';
+import { nameInKey, policyOf, scopeOfChange } from '@atoll/core/crdt/field-key.js';
 import type { ChangeScope } from '@atoll/core/crdt/policy.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { canonicalText, compareUtf8 } from '@atoll/core/encoding/canonical-json.js';
-import { declaredName, named, type Named } from '@atoll/core/entity/declared-fields.js';
+import { declaredName, entityValue, named, type Named } from '@atoll/core/entity/declared-fields.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import { withoutErased } from '@atoll/core/entity/erasure.js';
+import { changedUndeclared } from '@atoll/core/entity/undeclared-data.js';
 import type { Conflict, Event, FieldChange, Place } from '@atoll/core/events/event.js';
 import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
 import { eventsWithMet } from '../entity-log/events-with-met.js';
 import type { LogFault } from '../entity-log/read-failures.js';
 import type { ConflictDecision, ConflictSide, ListedConflict } from '../ports/conflicts.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import { valueAtVersion, valueWithoutDelete } from './value-at-version.js';
+import { stateAtVersion, stateWithoutDelete } from './state-at-version.js';
 
 /** How far the conflicts of an entity are listed: open ones up to a place, past ones up to an entry of an event's `met`. */
 export interface PositionInEntity {
@@ -149,8 +150,21 @@ export class EntityConflicts {
       const isWritable =
         fieldKey !== everyField ||
         !(this.wasDeleted(conflict, event) || (!kept && this.mayBeRestored(event)));
-      const changes = named(type, isWritable ? event.changes.filter((one) => this.isAt(conflict, one)) : []);
-      return [{ dot, kept, time, kind, caller, note, changes }];
+      const changes = isWritable ? event.changes.filter((one) => this.isAt(conflict, one)) : [];
+      const hidden = changes.filter((one) => declaredName(type, one.fieldKey) === undefined);
+      const undeclared = [...new Set(hidden.map((one) => nameInKey(one.fieldKey)))];
+      return [
+        {
+          dot,
+          kept,
+          time,
+          kind,
+          caller,
+          note,
+          changes: named(type, changes),
+          ...(hidden.length > 0 && { undeclared }),
+        },
+      ];
     });
     const policy = fieldKey === everyField ? type.onDelete : policyOf(fieldKey).name;
     return {
@@ -188,26 +202,32 @@ export class EntityConflicts {
     const { entityLog, logged } = this;
     const events = sidesOf(conflict).flatMap((dot) => this.attemptOfSide(conflict, dot) ?? []);
     const isWrittenAgain = this.isWrittenAfterDelete(sidesOf(conflict).flatMap((dot) => this.attempts(dot)));
+    const { type, present } = logged;
+    const valueOf = (state: EntityState | undefined) => state && entityValue(type, state);
+    const undeclaredIn = (state: EntityState | undefined) =>
+      state && { undeclared: changedUndeclared(type, state, present) };
     const sides: ConflictSide[] = [];
     for (const side of this.listed(conflict).sides) {
       const hasValue = side.kind === 'update' && !(side.kept && isWrittenAgain);
       // Each attempt can follow other writes, and the side stands for all of them.
       const missed = this.attempts(side.dot).filter((attempt) => this.isMissedHead(attempt));
       const attempts = missed.sort(compareEvents).slice(isWrittenAgain ? -1 : 0);
-      sides.push(hasValue ? { ...side, value: await valueWithoutDelete(entityLog, logged, attempts) } : side);
+      const state = hasValue ? await stateWithoutDelete(entityLog, logged, attempts) : undefined;
+      sides.push(hasValue ? { ...side, value: valueOf(state), ...undeclaredIn(state) } : side);
     }
     const deletion = events.sort(compareEvents).findLast(({ kind }) => kind === 'delete');
     if (!deletion || isWrittenAgain) return { sides };
-    const removed = await valueAtVersion(entityLog, logged, deletion.context);
+    const removed = valueOf(await stateAtVersion(entityLog, logged, deletion.context));
     const edits = sides.filter(({ kind, kept }) => kind === 'update' && kept);
     if (edits.length < 2) return { sides, removed, withoutDelete: edits[0]?.value };
     const attempts = edits
       .flatMap(({ dot }) => this.attempts(dot))
       .filter((attempt) => this.isMissedHead(attempt));
+    const merged = await stateWithoutDelete(entityLog, logged, attempts, deletion.context);
     return {
-      sides,
+      sides: sides.map((side) => (edits.includes(side) ? { ...side, ...undeclaredIn(merged) } : side)),
       removed,
-      withoutDelete: await valueWithoutDelete(entityLog, logged, attempts, deletion.context),
+      withoutDelete: valueOf(merged),
     };
   }
 

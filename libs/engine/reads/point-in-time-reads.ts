@@ -7,13 +7,11 @@ import {
   union,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
-import { sameValue } from '@atoll/core/encoding/canonical-json.js';
-import { propertyOf, type Json } from '@atoll/core/encoding/json.js';
-import { declaredFields, declaredName } from '@atoll/core/entity/declared-fields.js';
+import type { Json } from '@atoll/core/encoding/json.js';
+import { declaredFields } from '@atoll/core/entity/declared-fields.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
-import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { PeriodChanges, type Period } from '@atoll/core/entity/period-changes.js';
-import { undeclaredValues } from '@atoll/core/entity/undeclared-data.js';
+import { changedUndeclared } from '@atoll/core/entity/undeclared-data.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
@@ -250,14 +248,4 @@ export class PointInTimeReads {
       },
     };
   }
-}
-
-function changedUndeclared(type: EntityType, earlier: EntityState, present: EntityState): readonly string[] {
-  // Without declared fields: an undo writes their undeclared properties again.
-  const valuesOf = ({ fields }: EntityState) =>
-    undeclaredValues(type, { fields: new Map([...fields].filter(([key]) => !declaredName(type, key))) });
-  const [before, now] = [valuesOf(earlier), valuesOf(present)];
-  return Object.keys({ ...before, ...now })
-    .filter((name) => !sameValue(propertyOf(before, name) ?? null, propertyOf(now, name) ?? null))
-    .sort();
 }

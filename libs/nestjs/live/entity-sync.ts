@@ -1,5 +1,5 @@
 import { decodeVersion, encodeVersion } from '@atoll/api/etag.js';
-import type { EntityRef, Json, JsonObject, ListedEntity, Seen } from '@atoll/api/types.js';
+import type { EntityRef, FieldOperation, Json, JsonObject, ListedEntity, Seen } from '@atoll/api/types.js';
 import { AtollError, RequestRejected } from '@atoll/client';
 import {
   classifyFailure,
@@ -9,6 +9,7 @@ import {
   equivalentOperation,
   RequestIds,
   hashOfText,
+  innermost,
   isBasedOnRead,
   pathOfCondition,
   union,
@@ -243,10 +244,11 @@ export class EntitySync {
       const { field, op } = operation;
       // It reaches data that no rule can see.
       if (op === 'clear') return rejection('permission_denied', `Only the service can clear '${field}'.`);
+      const definition = definitionOf(fields[field]?.policy);
       // A rule that limits `by` would allow any value.
-      if (innermostOp(operation) === 'reset')
+      if (innermost(definition, operation).operation.op === 'reset')
         return rejection('permission_denied', `Only the service can set the counter '${field}'.`);
-      const shown = equivalentOperation(definitionOf(fields[field]?.policy), operation);
+      const shown = equivalentOperation(definition, operation);
       if (shown === undefined)
         return rejection('unknown_operation', `A browser cannot set '${field}' to this value.`);
       const rejected = rejection(
@@ -330,7 +332,8 @@ export class EntitySync {
     const observed = observedBy(change, fields);
     // Without `known`, the region uses `observed`, which can be missing the browser's own changes.
     const read = (change.isBlind ? undefined : (change.readVersion ?? change.version)) ?? observed;
-    const known = read && operations.some(replacesValue) && recent.knownAt(read, present);
+    const known =
+      read && operations.some((one) => replacesValue(fields, one)) && recent.knownAt(read, present);
     const conditions = { ...(unchanged && { unchanged }), ...(seen && { seen }), ...(known && { known }) };
     const options = {
       mutationId,
@@ -383,13 +386,8 @@ function observedBy(
   return observed ?? (isBasedOnRead(fields, operations) ? version : undefined);
 }
 
-/** The name of the operation inside nested maps. */
-function innermostOp({ op, then }: JsonObject): Json | undefined {
-  return op === 'at' && then ? innermostOp(then as JsonObject) : op;
-}
-
-function replacesValue(operation: JsonObject): boolean {
-  const op = innermostOp(operation);
+function replacesValue(fields: FieldDescriptions, operation: FieldOperation): boolean {
+  const { op } = innermost(definitionOf(fields[operation.field]?.policy), operation).operation;
   return op === 'set' || op === 'serverTime';
 }
 

@@ -65,6 +65,7 @@ function conflictResponse(context: ApiContext, conflict: ListedConflict, query: 
       note: side.note ?? null,
       kind: side.kind,
       changes: changesForClients(side.changes),
+      ...(side.undeclared?.length && { undeclared: side.undeclared }),
       ...(hasValues && side.kind === 'update' && { value: valueForClients(context, entity, side.value) }),
     })),
     metBy: metBy ? formatDot(metBy, shard) : null,

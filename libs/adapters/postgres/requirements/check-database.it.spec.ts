@@ -2,6 +2,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { cart, entityRow, Writer } from '@atoll/test/contracts/event-log/fixtures.js';
 import { ScratchDatabase } from '@atoll/test/integration/scratch-database.js';
 import { DatabaseRejected } from '../failures.js';
+import { migrations } from '../migrations.js';
 import {
   openPostgresEventLog,
   type PostgresEventLog,
@@ -159,4 +160,18 @@ test('an inspection finds what a start would reject or stop for, and changes not
     `insert into atoll.migration (number, name, oldest_protocol_version) values (99, 'later', 99)`,
   );
   expect(await textsOf()).toEqual([expect.stringContaining('upgrade Atoll')]);
+});
+
+test('an inspection also checks the content while a migration is pending', async () => {
+  await open();
+  const steps = [...migrations, { number: 99, name: 'later', sql: '' }];
+  const inspect = (region: string) =>
+    inspectDatabase({ url: database.url, region, shards: 4, trustStorage: true }, steps);
+  expect(await inspect('eu')).toMatchObject({
+    problems: [],
+    facts: expect.arrayContaining(['the next start applies 1 migrations']),
+  });
+  expect((await inspect('us')).problems).toMatchObject([
+    { problem: expect.stringContaining(`belongs to region 'eu'`) },
+  ]);
 });

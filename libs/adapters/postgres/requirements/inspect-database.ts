@@ -7,7 +7,7 @@ import { ConnectionFailed, Connections } from '../connections.js';
 import { readCatalog } from '../catalog.js';
 import { DatabaseRejected, messageOf } from '../failures.js';
 import { pendingMigrations } from '../migrate.js';
-import { migrations } from '../migrations.js';
+import { migrations, type Migration } from '../migrations.js';
 import { defaults, needsOf, type PostgresEventLogOptions } from '../postgres-event-log.js';
 import { findRegion } from '../region-identity.js';
 import { checkDatabase, checkPooler, error, warning } from './check-database.js';
@@ -26,7 +26,10 @@ export interface DatabaseReport {
 type Options = typeof defaults & PostgresEventLogOptions;
 
 /** Finds what `openPostgresEventLog` would reject or report. It changes nothing, blocks no process of the region, and never throws. */
-export async function inspectDatabase(given: PostgresEventLogOptions): Promise<DatabaseReport> {
+export async function inspectDatabase(
+  given: PostgresEventLogOptions,
+  steps = migrations,
+): Promise<DatabaseReport> {
   const options = { ...defaults, ...given };
   const needs = needsOf(options);
   const connections = new Connections({ ...options, connections: 1, acquireMillisMax: 0 });
@@ -43,7 +46,7 @@ export async function inspectDatabase(given: PostgresEventLogOptions): Promise<D
       ];
       const content = problems.some(({ severity }) => severity === 'error')
         ? nothing
-        : await inspectContent(client, options);
+        : await inspectContent(client, options, steps);
       const facts = [
         `version ${rows[0]?.version}`,
         isPooled ? 'behind a pooler' : 'direct connection',
@@ -80,20 +83,19 @@ function problemOf(thrown: unknown): DeploymentProblem {
 }
 
 /** @throws DatabaseRejected */
-async function inspectContent(client: ClientBase, options: Options): Promise<DatabaseReport> {
+async function inspectContent(
+  client: ClientBase,
+  options: Options,
+  steps: readonly Migration[],
+): Promise<DatabaseReport> {
   const server = await readServerIdentity(client);
   const isWithheld = server.systemIdentifier === '0' || server.timeline === 0;
   const facts = isWithheld ? ['it withholds its identity, so a failover is checked like a restart'] : [];
-  const pending = (await pendingMigrations(client)).length;
-  if (pending === migrations.length) return { ...nothing, facts: [...facts, 'empty until the first start'] };
-  // The statements below need the current database schema.
-  if (pending > 0)
-    return {
-      problems: [],
-      facts: [...facts, `the next start applies ${pending} migrations`],
-      hasStarted: true,
-    };
+  const pending = (await pendingMigrations(client, steps)).length;
+  if (pending === steps.length) return { ...nothing, facts: [...facts, 'empty until the first start'] };
+  if (pending > 0) facts.push(`the next start applies ${pending} migrations`);
 
+  // The doctor runs before an upgrade, so these statements must also work on the tables of the previous release.
   const found = await findRegion(client, options, server);
   const problems: DeploymentProblem[] = [];
   if (found.kind === 'own' && found.loss !== undefined)

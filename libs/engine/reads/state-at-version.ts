@@ -6,8 +6,7 @@ import {
   withDot,
   type VersionVector,
 } from '@atoll/core/clocks/version-vector.js';
-import type { JsonObject } from '@atoll/core/encoding/json.js';
-import { entityValue } from '@atoll/core/entity/declared-fields.js';
+import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { Event } from '@atoll/core/events/event.js';
 import type { EntityLog, LoggedEntity } from '../entity-log/entity-log.js';
 import { errorOf } from '../entity-log/read-failures.js';
@@ -16,17 +15,17 @@ import { errorOf } from '../entity-log/read-failures.js';
 const eventsMax = 5_000;
 
 /**
- * The value of the entity at an earlier version, such as the context of a delete. Computed from the log, so all regions return the same.
+ * The state of the entity at an earlier version, such as the context of a delete. Computed from the log, so all regions return the same.
  *
- * @returns `undefined` if the entity did not exist, the value needs more than `eventsMax` events, or the base snapshot is later than
+ * @returns `undefined` if the state needs more than `eventsMax` events, or the base snapshot is later than
  *   the version
  * @throws OperatingError entity_damaged, entity_quarantined; LogUnavailable
  */
-export async function valueAtVersion(
+export async function stateAtVersion(
   entityLog: EntityLog,
   logged: LoggedEntity,
   version: VersionVector,
-): Promise<JsonObject | undefined> {
+): Promise<EntityState | undefined> {
   let count = 0;
   const result = await entityLog.replay(
     logged,
@@ -37,21 +36,21 @@ export async function valueAtVersion(
     },
   );
   if (result.kind === 'damaged' || result.kind === 'unreadable') throw errorOf(result);
-  return result.kind === 'replayed' ? entityValue(logged.type, result.state) : undefined;
+  return result.kind === 'replayed' ? result.state : undefined;
 }
 
 /**
- * The value after some attempts of an update that missed a delete, and after the later updates that missed it too. Those that only remove are no
- * sides of the conflict, but a restore must not undo them. Results and errors are those of `valueAtVersion`.
+ * The state after some attempts of an update that missed a delete, and after the later updates that missed it too. Those that only remove are no
+ * sides of the conflict, but a restore must not undo them. Results and errors are those of `stateAtVersion`.
  *
- * @param minimumVersion further events that the value must have
+ * @param minimumVersion further events that the state must have
  */
-export async function valueWithoutDelete(
+export async function stateWithoutDelete(
   entityLog: EntityLog,
   logged: LoggedEntity,
   attempts: readonly Event[],
   minimumVersion = emptyVector,
-): Promise<JsonObject | undefined> {
+): Promise<EntityState | undefined> {
   const above = attempts.reduce((all, { context, dot }) => union(all, withDot(context, dot)), minimumVersion);
   const firstDeletes = new Map<Actor, Dot>();
   const laterVersions: VersionVector[] = [];
@@ -71,5 +70,5 @@ export async function valueWithoutDelete(
   const version = laterVersions
     .filter((later) => !deletes.some((dot) => includes(later, dot)))
     .reduce((all, later) => union(all, later), above);
-  return valueAtVersion(entityLog, logged, version);
+  return stateAtVersion(entityLog, logged, version);
 }
