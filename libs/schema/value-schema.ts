@@ -1,6 +1,7 @@
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import type { ValueSchema } from '@atoll/core/crdt/policy.js';
+import { changedPartsMax, findFallback } from './find-fallback.js';
 import { SchemaError } from './schema-error.js';
 import { examplesWith, jsonExamples } from '@atoll/core/policies/example-values.js';
 import type { StandardIssue, StandardSchema } from './standard-schema.js';
@@ -15,7 +16,7 @@ type Checked = ReturnType<ValueSchema['check']>;
  * pointers.
  *
  * The stored value is the value schema's output, for example a trimmed string. Clients may send back what they have read, so the value schema
- * must accept its output without changing it again.
+ * must accept its output without changing it again. A value is invalid if a fallback would replace a part of it.
  *
  * @throws SchemaError if the value is not a Standard Schema, validates asynchronously, or accepts no value that can be stored
  */
@@ -29,7 +30,7 @@ export function toValueSchema(schema: StandardSchema): ValueSchema {
       input: withoutRemarks(jsonSchemaOf(standard, 'input')),
       output: withoutRemarks(jsonSchemaOf(standard, 'output')),
     }),
-    check: (value) => check(standard, value),
+    check: (value) => checkWithoutFallbacks(standard, value),
   };
 }
 
@@ -53,6 +54,20 @@ function asynchronous(): SchemaError {
   );
 }
 
+function checkWithoutFallbacks(standard: Standard, value: Json): Checked {
+  const checked = check(standard, value);
+  if (checked.kind === 'invalid' || sameJson(checked.value, value)) return checked;
+  const found = findFallback((probe) => tryExample(standard, probe).output, value, checked.value);
+  if (found === undefined) return checked;
+  if (found === 'too-many')
+    return rejectionOfInput(
+      `The value schema replaces more than ${changedPartsMax} parts of this value. Send them as it stores them.`,
+    );
+  const message =
+    'The value schema of this release would replace this value with a fallback. Send a value that it keeps, or deploy the release that accepts this one.';
+  return { kind: 'invalid', path: pointer(found), message };
+}
+
 function check(standard: Standard, value: Json): Checked {
   const result = standard.validate(value);
   if (isThenable(result)) throw asynchronous();
@@ -60,7 +75,7 @@ function check(standard: Standard, value: Json): Checked {
   const json = toJson(result.value);
   if (json === undefined) return rejection("the value schema's output for this value is not JSON");
   if (sameJson(json, value) || keeps(standard, json)) return { kind: 'valid', value: json };
-  return rejection('the value schema does not accept its own output for this value unchanged');
+  return rejectionOfInput('the value schema does not accept its own output for this value unchanged');
 }
 
 /**
@@ -94,11 +109,12 @@ function assertUsable(standard: Standard): void {
 function tryExample(
   standard: Standard,
   value: unknown,
-): { readonly isAccepted: boolean; readonly isPromise: boolean } {
+): { readonly isAccepted: boolean; readonly isPromise: boolean; readonly output?: Json | undefined } {
   try {
     const result = standard.validate(value);
-    const isPromise = isThenable(result);
-    return { isPromise, isAccepted: !isPromise && result.issues === undefined };
+    if (isThenable(result)) return { isPromise: true, isAccepted: false };
+    if (result.issues !== undefined) return { isPromise: false, isAccepted: false };
+    return { isPromise: false, isAccepted: true, output: toJson(result.value) };
   } catch {
     return { isPromise: false, isAccepted: false };
   }
@@ -119,6 +135,10 @@ function rejection(message: string): Checked {
   return { kind: 'invalid', path: '', message };
 }
 
+function rejectionOfInput(message: string): Checked {
+  return { kind: 'invalid', path: '', message, isRestorable: true };
+}
+
 function keeps(standard: Standard, made: Json): boolean {
   const again = standard.validate(made);
   if (isThenable(again)) throw asynchronous();
@@ -136,7 +156,14 @@ function invalid(issues: readonly StandardIssue[]): Checked {
     kind: 'invalid',
     path: pointer(first?.path ?? []),
     message: first?.message ?? 'the value is not valid',
+    ...(first && issues.every(isOfRefinement) && { isRestorable: true }),
   };
+}
+
+/** Standard Schema has no kinds of issues. These are the names for a user's own condition in zod, arktype and valibot. */
+function isOfRefinement(issue: StandardIssue): boolean {
+  const { code, type } = issue as { readonly code?: unknown; readonly type?: unknown };
+  return ['custom', 'predicate', 'check', 'partial_check', 'raw_check'].includes(String(code ?? type));
 }
 
 /** RFC 6901. */

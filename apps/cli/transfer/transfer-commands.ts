@@ -23,7 +23,7 @@ export function addTransferCommands(cli: Command, invocation: Invocation): void 
     .option('--apply', 'with --mirror: make the changes; without it, they are only counted')
     .option(
       '--restoring',
-      'the lines are an export: required fields may be missing, and undeclared properties are kept',
+      'the lines are an export: required fields may be missing, and values are stored unchanged',
     )
     .option('--ignore <names>', 'columns or keys that are not imported, separated by commas', readNames)
     .option('--rejected <file>', 'write the rejected lines to this file')

@@ -16,6 +16,8 @@ useFastClock();
 
 const { addWinsSet, boundedCounter, counter, entity, lastWriterWins } = schema;
 const fields = { title: lastWriterWins(), tags: addWinsSet(), votes: counter(), body: schema.text() };
+let today = '2026-01-01';
+const futureDay = z.iso.date().refine((day) => day > today);
 const releaseWith = (size: z.ZodType<string, string>) =>
   schema.defineAtoll({
     entities: {
@@ -27,6 +29,11 @@ const releaseWith = (size: z.ZodType<string, string>) =>
           byUser: schema.addWinsMap(schema.multiValue(size)),
         },
       }),
+      booking: entity({
+        fields: { title: lastWriterWins(futureDay, { required: true }), votes: counter() },
+        consistency: 'strong',
+      }),
+      coat: entity({ fields: { title: lastWriterWins(size, { required: true }), votes: counter() } }),
       card: entity({ fields }),
       task: entity({ fields: { title: lastWriterWins(z.string(), { required: true }), votes: counter() } }),
       quota: entity({ fields: { units: boundedCounter({ min: 0, max: 10 }) } }),
@@ -143,6 +150,27 @@ const units = (op: string, by: number): FieldOperation => ({ field: 'units', op,
 const best = (value: number): FieldOperation => ({ field: 'best', op: 'raise', value });
 
 describe('atoll undo', () => {
+  it('restores a required date that has passed', async () => {
+    await write(client('app'), 'booking/1', [title('2026-02-01'), vote]);
+    const since = await now();
+    await write(client('script'), 'booking/1', 'delete');
+    today = '2026-03-01';
+    expect(await undo(`booking --since ${since} --apply`)).toMatchObject({
+      1: { result: 'restored', left: [] },
+    });
+    expect(await valueOf('booking/1')).toEqual({ title: '2026-02-01', votes: 1 });
+  });
+
+  it('does not restore an entity without the value of a required field', async () => {
+    await write(client('app', 'eu'), 'coat/1', [title('XL'), vote]);
+    const since = await now();
+    await write(client('script', 'eu'), 'coat/1', 'delete');
+    expect(await undo(`coat --since ${since} --apply`)).toMatchObject({
+      1: { result: 'skipped', reason: expect.stringContaining('"XL"') as string },
+    });
+    expect(await valueOf('coat/1')).toBeNull();
+  });
+
   it.each(['card', 'page', 'account'])(
     'restores, reverts and deletes a %s, and only with --apply',
     async (type) => {

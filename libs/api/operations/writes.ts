@@ -68,7 +68,7 @@ const annotations = {
 
 const restoring = z.boolean().optional().meta({
   description:
-    'The change writes stored data again: required fields may be missing or null, and values keep properties that the value schema does not have',
+    'The change writes stored data again: required fields may be missing or null, and values are stored as sent, without the transforms and refinements of the value schema',
 });
 
 const changeRequest = z

@@ -52,8 +52,8 @@ export interface Note {
 
 export interface Restoring {
   /**
-   * Set it when you write back a value that you have read. Required fields may then be missing or `null`, and undeclared
-   * properties are kept.
+   * Set it when you write back a value that you have read. Required fields may then be missing or `null`, and values are
+   * stored as sent, without transforms and refinements. Do not set it for a user's input.
    */
   readonly restoring?: boolean;
 }

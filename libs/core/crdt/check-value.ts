@@ -1,15 +1,18 @@
 import { canonicalText, sameValue } from '../encoding/canonical-json.js';
+import { getOrPut } from '../encoding/collections.js';
 import { isObject, propertyOf, type Json } from '../encoding/json.js';
 import type { ValueSchema } from './policy.js';
 import { pointer } from './validation.js';
 
-/** The writes that a register has now. `all`: the client writes stored data again, and each property counts as stored. */
+/** The writes that a register has now. `all`: the client writes stored data again, and each part counts as stored. */
 export type StoredValues = readonly { readonly value: Json }[] | 'all';
 
-/** A property that the value schema drops. */
-interface Dropped {
-  /** Names of properties, and positions in arrays. */
-  readonly path: readonly (string | number)[];
+/** Names of properties, and positions in arrays. */
+type Path = readonly (string | number)[];
+
+/** A property or an item within a value. */
+interface Part {
+  readonly path: Path;
   readonly value: Json;
 }
 
@@ -18,6 +21,7 @@ interface Dropped {
  *
  * Another release may declare that property. A client that has read it sends it back, and must not delete it. So the value is valid as
  * it was sent, if the register has each of these properties already, and the value schema changes nothing else (PROTOCOL §12).
+ * Likewise, transforms apply only to the parts that the register does not have.
  */
 export function checkValue(
   schema: ValueSchema,
@@ -25,13 +29,23 @@ export function checkValue(
   stored: StoredValues,
 ): ReturnType<ValueSchema['check']> {
   const checked = schema.check(value);
-  if (checked.kind === 'invalid') return checked;
-  const dropped: Dropped[] = [];
+  const asSent = { kind: 'valid', value } as const;
+  if (checked.kind === 'invalid') {
+    const isKept = checked.isRestorable && (stored === 'all' || partsOf(stored)([], value));
+    return isKept ? asSent : checked;
+  }
+  if (stored === 'all') return asSent;
+  if (sameValue(value, checked.value)) return checked;
+  const isStored = partsOf(stored);
+  const dropped: Part[] = [];
   const kept = withoutDropped(value, checked.value, [], dropped);
+  const result = sameValue(kept, checked.value)
+    ? checked
+    : withStoredParts(schema, kept, checked.value, isStored);
   const [first] = dropped;
-  if (!first) return checked;
-  const added = stored === 'all' ? undefined : findAdded(dropped, stored);
-  if (!added && sameValue(kept, checked.value)) return { kind: 'valid', value };
+  if (!first || result.kind === 'invalid') return result;
+  const added = dropped.find((one) => !isStored(one.path, one.value));
+  if (!added && sameValue(kept, result.value)) return asSent;
   const message = added
     ? 'The value schema of this release does not have this property, and would drop it. Leave it out, or deploy the release that has it.'
     : 'The value schema of this release does not have this stored property, and also changes other parts of the value. Send these parts as it stores them.';
@@ -42,16 +56,56 @@ export function checkValue(
   };
 }
 
+/** The output of the value schema, in which each stored part of the input is as it was sent. */
+function withStoredParts(
+  schema: ValueSchema,
+  input: Json,
+  output: Json,
+  isStored: HasPart,
+): ReturnType<ValueSchema['check']> {
+  const isInOutput = partsOf([{ value: output }]);
+  const rewritten: Part[] = [];
+  function putBack(sent: Json, made: Json | undefined, path: Path): Json | undefined {
+    if (sent === made) return made;
+    // An object still gets the defaults of its missing properties.
+    if (!(isObject(sent) && isObject(made)) && isStored(path, sent) && !isInOutput(path, sent)) {
+      rewritten.push({ path, value: sent });
+      return sent;
+    }
+    if (Array.isArray(sent)) {
+      const items = Array.isArray(made) ? (made as readonly Json[]) : undefined;
+      const kept = (sent as readonly Json[]).map((item, at) => putBack(item, items?.[at], [...path, at]));
+      return items?.map((item, at) => (at < kept.length ? (kept[at] as Json) : item)) ?? made;
+    }
+    if (!isObject(sent)) return made;
+    const properties = isObject(made) ? made : undefined;
+    const kept = Object.entries(sent).flatMap(([name, inner]) => {
+      const part = putBack(inner, propertyOf(properties, name), [...path, name]);
+      return part === undefined ? [] : [[name, part] as const];
+    });
+    return properties ? { ...properties, ...Object.fromEntries(kept) } : made;
+  }
+  const merged = putBack(input, output, []) as Json;
+  const [first] = rewritten;
+  if (!first || sameValue(merged, input)) return { kind: 'valid', value: merged };
+  // If the value schema also sorts or removes items, a stored item may be missing, or have taken the position of another.
+  const isInMerged = partsOf([{ value: merged }]);
+  if (
+    rewritten.every(({ path, value }) => isInMerged(path, value)) &&
+    sameValue(outputOf(schema, merged) ?? null, output)
+  )
+    return { kind: 'valid', value: merged };
+  const message =
+    'The value schema would change or remove this stored part. Send the whole value as the value schema stores it.';
+  return { kind: 'invalid', path: pointerOf(first.path), message };
+}
+
 /**
  * A stored value without the properties that the value schema would drop; `undefined` if the value schema rejects an object.
  *
  * @param dropped gets these properties
  */
-export function withoutUndeclared(
-  schema: ValueSchema,
-  value: Json,
-  dropped: Dropped[] = [],
-): Json | undefined {
+export function withoutUndeclared(schema: ValueSchema, value: Json, dropped: Part[] = []): Json | undefined {
   if (typeof value !== 'object' || value === null) return value;
   try {
     const checked = schema.check(value);
@@ -68,7 +122,7 @@ export function withoutUndeclared(
  * @throws Error if the value is missing one that has no single place or value: it is within an array, or the siblings differ in it
  */
 export function withUndeclaredOf(siblings: readonly Json[], schema: ValueSchema, merged: Json): Json {
-  const dropped: Dropped[] = [];
+  const dropped: Part[] = [];
   for (const sibling of siblings) withoutUndeclared(schema, sibling, dropped);
   const places = new Map(dropped.map(({ path }) => [placeOf(path), path]));
   let value = merged;
@@ -91,18 +145,13 @@ function withProperty(object: Json | undefined, [name, ...rest]: readonly string
   return { ...object, [name]: withProperty(propertyOf(object, name), rest, value) };
 }
 
-const placeOf = (path: Dropped['path']): string =>
+const placeOf = (path: Path): string =>
   JSON.stringify(path.map((step) => (typeof step === 'number' ? 0 : step)));
 
-const pointerOf = (path: Dropped['path']): string => path.map((step) => pointer(String(step))).join('');
+const pointerOf = (path: Path): string => path.map((step) => pointer(String(step))).join('');
 
 /** The input with only the properties that the output has too. Adds the others to `dropped`. */
-function withoutDropped(
-  input: Json,
-  output: Json | undefined,
-  path: Dropped['path'],
-  dropped: Dropped[],
-): Json {
+function withoutDropped(input: Json, output: Json | undefined, path: Path, dropped: Part[]): Json {
   if (Array.isArray(input) && Array.isArray(output) && input.length === output.length)
     return (input as readonly Json[]).map((item, at) =>
       typeof item === 'object' ? withoutDropped(item, output[at] as Json, [...path, at], dropped) : item,
@@ -117,18 +166,18 @@ function withoutDropped(
   return Object.fromEntries(kept);
 }
 
-/** The first property that no stored value has. Positions in arrays are ignored, because clients insert and sort items. */
-function findAdded(dropped: readonly Dropped[], stored: Exclude<StoredValues, 'all'>): Dropped | undefined {
-  const textsByPath = new Map<string, ReadonlySet<string>>();
-  return dropped.find(({ path, value }) => {
-    const place = placeOf(path);
-    const texts = textsByPath.get(place) ?? new Set(valuesAt(stored, path).map((one) => canonicalText(one)));
-    textsByPath.set(place, texts);
-    return !texts.has(canonicalText(value));
-  });
+type HasPart = (path: Path, part: Json) => boolean;
+
+/** Looks up the parts of these values. Positions in arrays are ignored, because clients insert and sort items. */
+function partsOf(values: Exclude<StoredValues, 'all'>): HasPart {
+  const textsByPlace = new Map<string, ReadonlySet<string>>();
+  return (path, part) => {
+    const readTexts = () => new Set(valuesAt(values, path).map((one) => canonicalText(one)));
+    return getOrPut(textsByPlace, placeOf(path), readTexts).has(canonicalText(part));
+  };
 }
 
-function valuesAt(stored: Exclude<StoredValues, 'all'>, path: Dropped['path']): readonly Json[] {
+function valuesAt(stored: Exclude<StoredValues, 'all'>, path: Path): readonly Json[] {
   let values = stored.map(({ value }) => value);
   for (const step of path)
     values = values.flatMap((value): readonly Json[] => {
@@ -139,11 +188,15 @@ function valuesAt(stored: Exclude<StoredValues, 'all'>, path: Dropped['path']): 
   return values;
 }
 
-/** What a restoring write of the value would store; `undefined` if the value schema rejects it, or a transform throws. */
-export function outputOf(schema: ValueSchema | undefined, value: Json): Json | undefined {
+/** What a write of the value would store; `undefined` if the value schema rejects it, or a transform throws. */
+export function outputOf(
+  schema: ValueSchema | undefined,
+  value: Json,
+  stored: StoredValues = [],
+): Json | undefined {
   if (!schema || value === null) return value;
   try {
-    const checked = checkValue(schema, value, 'all');
+    const checked = checkValue(schema, value, stored);
     return checked.kind === 'valid' ? checked.value : undefined;
   } catch {
     return undefined;

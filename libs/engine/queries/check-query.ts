@@ -107,10 +107,7 @@ export function storedBound(policy: AnyPolicy | undefined, bound: Bound): Bound 
 /** An invalid key stays as it is: it can be a prefix, or a value of an earlier release. */
 export function storedKey(schema: ValueSchema | undefined, key: Json): Json {
   const stored = outputOf(schema, key);
-  if (stored === undefined || sameValue(stored, key)) return key;
-  // A value schema can replace all invalid values by one fallback, as `catch` of zod does.
-  const fallback = outputOf(schema, [{}]);
-  return fallback !== undefined && sameValue(stored, fallback) ? key : stored;
+  return stored === undefined ? key : stored;
 }
 
 /** Checks a query against the schema of its type. @throws OperatingError unknown_index, invalid_request, invalid_value */

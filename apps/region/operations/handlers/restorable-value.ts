@@ -48,7 +48,7 @@ export function restorableValue(
 }
 
 function restorableField(
-  { policy }: Field,
+  { policy, isRequired }: Field,
   earlier: Json,
   present: Json | undefined,
   deletedUnits: Json | undefined,
@@ -59,10 +59,12 @@ function restorableField(
     return restorableUnits(earlier as JsonObject, now as JsonObject, deletedUnits);
   let rejected: Json | undefined;
   const value = acceptedPart(definition, earlier, present, (one) => {
-    const output = outputOf(policy.valueSchema, one);
+    const output = outputOf(policy.valueSchema, one, 'all');
     if (output === undefined) rejected ??= one;
     return output;
   });
+  // The entity must not come back without a required value. The region rejects this write, so the undo skips the entity.
+  if (isRequired && value === undefined) return { value: earlier };
   return {
     value,
     ...(rejected !== undefined && { reason: `its value schema no longer accepts ${excerpt(rejected)}` }),

@@ -3,6 +3,7 @@ import { ChunkedMap } from '../../encoding/chunked-map.js';
 import type { Json } from '../../encoding/json.js';
 import { parseJson } from '../../encoding/parse-json.js';
 import { joinMembers, jsonOfChunks } from '../cached-json.js';
+import { checkValue, type StoredValues } from '../check-value.js';
 import type { Decision, MergePolicy, Operation, ValueSchema } from '../policy.js';
 import { storedObject } from '../state-codec.js';
 import { hasExactly, invalidValue, isStorable, unknownOperation, wrongArguments } from '../validation.js';
@@ -78,9 +79,13 @@ function observedRemoveSet<Presence>(
 
     initial: () => new ChunkedMap(),
     isInitial: (state) => state.isEmpty,
-    decide(state, operation) {
+    decide(state, operation, { isRestoring }) {
       const has = (element: Element): boolean => state.get(canonicalText(element)) !== undefined;
-      const decision = decide({ name, schema, has }, operation);
+      const storedFor = (value: Element): StoredValues => {
+        if (isRestoring) return 'all';
+        return presencePolicy.isPresent(presenceAt(state, canonicalText(value))) ? [{ value }] : [];
+      };
+      const decision = decide({ name, schema, has, storedFor }, operation);
       if (decision.kind === 'rejected' || decision.change.op === 'remove') return decision;
       const presence = presenceAt(state, canonicalText(decision.change.element));
       return { ...decision, carried: presencePolicy.carriedByAdd(presence) };
@@ -151,9 +156,10 @@ interface DecidingSet {
   readonly name: string;
   readonly schema: ValueSchema | undefined;
   readonly has: (element: Element) => boolean;
+  readonly storedFor: (element: Element) => StoredValues;
 }
 
-function decide({ name, schema, has }: DecidingSet, operation: Operation): Decision<SetChange> {
+function decide({ name, schema, has, storedFor }: DecidingSet, operation: Operation): Decision<SetChange> {
   if (operation.op !== 'add' && operation.op !== 'remove') {
     return unknownOperation(name, operation, ['add', 'remove']);
   }
@@ -163,7 +169,8 @@ function decide({ name, schema, has }: DecidingSet, operation: Operation): Decis
   if (!isElement(element)) {
     return invalidValue('/element', 'An element must be a string, a number or a boolean.');
   }
-  const checked = schema?.check(element) ?? { kind: 'valid', value: element };
+  if (!schema) return { kind: 'accepted', change: { op, element } };
+  const checked = checkValue(schema, element, storedFor(element));
   if (checked.kind === 'valid' && isElement(checked.value))
     return { kind: 'accepted', change: { op, element: checked.value } };
   // Elements that an earlier version of the value schema accepted can be removed.
