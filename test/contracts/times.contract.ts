@@ -30,7 +30,15 @@ function schemaWith(time: z.ZodType<string, string>) {
       byText: { by: ['text'], orderBy: 'until' },
     },
   });
-  return defineAtoll({ entities: { visit, order: visit } });
+  const shift = entity({
+    fields: {
+      local: lastWriterWins(z.iso.datetime({ local: true })),
+      clock: lastWriterWins(z.iso.time()),
+      day: lastWriterWins(z.iso.date()),
+    },
+    indexes: { local: { orderBy: 'local' }, clock: { orderBy: 'clock' }, day: { orderBy: 'day' } },
+  });
+  return defineAtoll({ entities: { visit, order: visit, shift } });
 }
 
 /** eu runs an earlier release, in which the times are any strings. */
@@ -100,6 +108,8 @@ export function timesContract(start: () => Promise<{ servers: MemoryApiServers; 
     session = (await connect('us')).session({ token: writer.token });
     await session.order.create('may', { at: new Date(may).toISOString(), text: may, until: may });
     await session.order.create('june', { at: new Date(june).toISOString(), text: may, until: 'never' });
+    await session.shift.create('may', { local: '2026-05-01T00:00:00', clock: '09:00', day: '2026-05-01' });
+    await session.shift.create('june', { local: '2026-06-01T00:00', clock: '17:00:00.5', day: '2026-06-01' });
   }, 2 * apiServerStartMillisMax);
   afterAll(async () => {
     for (const client of clients) client.close();
@@ -215,6 +225,22 @@ export function timesContract(start: () => Promise<{ servers: MemoryApiServers; 
     { filter: { at: { gte: '2026-05-01T00:00:00' } } },
   ])('rejects %j, which is no instant', async (query) => {
     await expect(session.order.query('byTime', query)).rejects.toMatchObject({ code: 'invalid_value' });
+  });
+
+  it.each([
+    ['local', { gte: '2026-05-01T00:00:00.000', lt: '2026-06-01T00:00:00' }],
+    ['local', { gte: new Date(may), lt: new Date(june) }],
+    ['clock', { gte: '09:00:00', lt: '17:00:00.5009' }],
+    ['day', { gte: '2026-05-01', lt: '2026-06' }],
+  ] as const)('compares the field %s, which has no zone, with %j', async (field, range) => {
+    for (const query of [{ range }, { filter: { [field]: range } }])
+      expect(idsOf((await session.shift.query(field, { ...query, ...patient })).entities)).toEqual(['may']);
+  });
+
+  it.each(['day', 'clock'] as const)('rejects a Date for the field %s, which has no zone', async (field) => {
+    const range = { gte: new Date(may) };
+    for (const query of [{ range }, { filter: { [field]: range } }])
+      await expect(session.shift.query(field, query)).rejects.toMatchObject({ code: 'invalid_value' });
   });
 
   it('rejects a bound for a status', async () => {

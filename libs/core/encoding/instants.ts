@@ -10,8 +10,12 @@ export const dayPattern = `(?:[0-9]{4}-(?:${monthAndDay})|(?:[0-9]{2}${multipleO
 /** Before time zones were introduced, offsets had seconds: `+00:19:32`. */
 const zone = `(?:[Zz]|[+-]${hours}(?::?${sixty}(?::${sixty})?)?)`;
 
+const timeOfDay = `${hours}:${sixty}(?::${sixty}(?:[.][0-9]+)?)?`;
+
 /** A time with a zone, as RFC 3339 or Postgres write it. Seconds are optional. */
-export const instantPattern = `^${dayPattern}[Tt ]${hours}:${sixty}(?::${sixty}(?:[.][0-9]+)?)?${zone}$`;
+export const instantPattern = `^${dayPattern}[Tt ]${timeOfDay}${zone}$`;
+export const optionalZonePattern = `^${dayPattern}[Tt ]${timeOfDay}${zone}?$`;
+export const timeOfDayPattern = `^${timeOfDay}$`;
 
 const instant = new RegExp(instantPattern);
 const parts = /^(.{10}).(.{5})(?::(\d\d)\.?(\d*))?(?:([+-])(\d\d):?(\d\d)?:?(\d\d)?)?/;
@@ -30,4 +34,9 @@ export function toIsoTime(text: string): string | undefined {
   const offsetMillis = offset.reduce((sum, digits = '0') => sum * 60 + Number(digits), 0) * 1000;
   // eslint-disable-next-line no-restricted-globals -- it reads no clock
   return new Date(localMillis + (sign === '-' ? offsetMillis : -offsetMillis)).toISOString();
+}
+
+/** As `toIsoTime`, for a time without a zone. With a day, it is read as UTC. A time of day gets the form `09:00:00.000`. */
+export function zonelessToIsoTime(text: string): string | undefined {
+  return toIsoTime(`${text}Z`) ?? toIsoTime(`1970-01-01T${text}Z`)?.slice(11, -1);
 }

@@ -1,5 +1,5 @@
 import { canonicalText, compareUtf8 } from '../encoding/canonical-json.js';
-import { toIsoTime } from '../encoding/instants.js';
+import { toIsoTime, zonelessToIsoTime } from '../encoding/instants.js';
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
 import type { FieldKey } from '../events/event.js';
 import type { KeyShape } from '../policies/policy-definition.js';
@@ -76,7 +76,7 @@ export function comparedKey(times: Times | undefined, key: Json): Json {
   // The year 10000 begins with a plus, which sorts before the digits. A colon sorts after them.
   const instant = toIsoTime(key)?.replace('+', ':');
   // Another release may have stored any string. In an array it matches no bound, like its null in the SQL view.
-  return instant ?? (times === 'only' ? [key] : key);
+  return instant ?? (times === 'only' ? [key] : (zonelessToIsoTime(key) ?? key));
 }
 
 /** The index keys in the value of a field, as it is stored or as reads show it. A value of another shape is its own key. */

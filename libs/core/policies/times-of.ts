@@ -5,10 +5,12 @@ import { formatsOf } from './scalar-type.js';
 /** `only`: the value schema declares that each value is an instant. `some`: other values may be valid too, such as `'never'`. */
 export type Times = 'only' | 'some';
 
-/** In the past and in the future, with each usual precision. */
-const localTimes = ['2001', '2999'].flatMap((year) =>
-  ['', ':00', ':00.000', ':00.000000', ':00.000000000'].map((seconds) => `${year}-01-01T00:00${seconds}`),
-);
+/** In the past and in the future. */
+const days = ['2001-01-01', '2999-01-01'];
+/** With each usual precision. */
+const timesOfDay = ['', ':00', ':00.000', ':00.000000', ':00.000000000'].map((seconds) => `00:00${seconds}`);
+const localTimes = days.flatMap((day) => timesOfDay.map((time) => `${day}T${time}`));
+const instants = localTimes.map((time) => `${time}Z`);
 
 /** Each query with a filter needs one. */
 const known = new WeakMap<AnyPolicy, Times | undefined>();
@@ -19,15 +21,30 @@ export function timesOf(policy: AnyPolicy): Times | undefined {
   return known.get(policy);
 }
 
-function findTimes({ valueSchema }: AnyPolicy): Times | undefined {
-  const accepts = (text: string): boolean => outputOf(valueSchema, text) === text;
-  const formats = formatsOf(valueSchema?.description);
+function findTimes(policy: AnyPolicy): Times | undefined {
+  const formats = formatsOf(policy.valueSchema?.description);
   // Some libraries also give this format to times without a zone.
   if (formats.includes('date-time'))
-    return formats.length === 1 && !localTimes.some(accepts) ? 'only' : 'some';
-  // A pipe hides the format, and zod 3 has no JSON Schema. Such a value schema accepts a time, but not its 13th month.
-  const checksTimes = localTimes.some(
-    (time) => accepts(`${time}Z`) && !accepts(`${time.replace('-01', '-13')}Z`),
+    return formats.length === 1 && !localTimes.some((time) => accepts(policy, time)) ? 'only' : 'some';
+  return checksAny(policy, [...instants, ...timesOfDay]) ? 'some' : undefined;
+}
+
+/** Whether a field has days or times of day, and no instants. */
+export function hasPartsOfTimes(policy: AnyPolicy): boolean {
+  const hasDays = formatsOf(policy.valueSchema?.description).includes('date');
+  return (hasDays || checksAny(policy, [...days, ...timesOfDay])) && !checksAny(policy, instants);
+}
+
+/**
+ * A pipe hides the format, and zod 3 has no JSON Schema. A value schema checks a form if it accepts an example, but not with
+ * 99 as its month or minute.
+ */
+function checksAny(policy: AnyPolicy, examples: readonly string[]): boolean {
+  return examples.some(
+    (text) => accepts(policy, text) && !accepts(policy, text.replace(/(?<=[-:])\d\d/, '99')),
   );
-  return checksTimes ? 'some' : undefined;
+}
+
+function accepts({ valueSchema }: AnyPolicy, text: string): boolean {
+  return outputOf(valueSchema, text) === text;
 }

@@ -3,6 +3,7 @@ import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
 import type { AnyPolicy, ValueSchema } from '@atoll/core/crdt/policy.js';
 import { isStorable, pointer } from '@atoll/core/crdt/validation.js';
 import { sameValue } from '@atoll/core/encoding/canonical-json.js';
+import { toIsoTime } from '@atoll/core/encoding/instants.js';
 import { isObject, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import {
@@ -16,7 +17,7 @@ import {
 } from '@atoll/core/entity/index-definition.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
-import { timesOf } from '@atoll/core/policies/times-of.js';
+import { hasPartsOfTimes, timesOf } from '@atoll/core/policies/times-of.js';
 import type { Hashing } from '../ports/record-auth.js';
 import type { IndexQuery } from '../ports/stores/index-store.js';
 
@@ -226,6 +227,13 @@ type QueriedField = Pick<IndexedField, 'name' | 'shape' | 'times'>;
 /** @returns its `comparedKey` */
 export function checkBound(type: EntityType, field: QueriedField, bound: Bound, path: string): Bound {
   const key = checkKey(type, field, bound, path);
+  const policy = type.fields.get(field.name)?.policy;
+  if (field.times !== 'only' && policy && toIsoTime(String(bound)) && hasPartsOfTimes(policy))
+    throw invalid(
+      'invalid_value',
+      path,
+      `The field '${field.name}' has days or times of day, so a bound cannot be an instant. Use a string such as 2026-05-01 or 09:00.`,
+    );
   if (typeof key !== 'object') return key;
   throw invalid(
     'invalid_value',

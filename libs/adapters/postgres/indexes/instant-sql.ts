@@ -1,6 +1,6 @@
 /** `toIsoTime` and `comparedKey` of libs/core as SQL. No expression fails, or depends on `DateStyle` or `TimeZone`. */
 
-import { instantPattern } from '@atoll/core/encoding/instants.js';
+import { instantPattern, optionalZonePattern, timeOfDayPattern } from '@atoll/core/encoding/instants.js';
 import type { Times } from '@atoll/core/policies/times-of.js';
 import { literal } from '../sql-text.js';
 
@@ -27,9 +27,14 @@ export function comparedKeySql(times: Times | undefined, key: string): string {
   const text = `(${key} #>> '{}')`;
   const later = laterUtcSql(text);
   const year = `(extract(year from ${later})::int - ${addedYears})`;
+  const otherStrings =
+    times === 'only'
+      ? `when ${text} !~ '${instantPattern}' then jsonb_build_array(${key})`
+      : `when ${text} ~ '${timeOfDayPattern}' then to_jsonb(overlay('00:00:00.000'::text placing left(${text}, 12) from 1))
+    when ${text} !~ '${optionalZonePattern}' then ${key}`;
   return `(case
     when jsonb_typeof(${key}) <> 'string' then ${key}
-    when ${text} !~ '${instantPattern}' then ${times === 'only' ? `jsonb_build_array(${key})` : key}
+    ${otherStrings}
     when ${text} like '%T__:__:__.___Z' then ${key}
     else to_jsonb(
       case ${year} when -1 then '-000001' when 10000 then ':010000' else lpad(${year}::text, 4, '0') end
