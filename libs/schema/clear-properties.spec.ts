@@ -53,3 +53,13 @@ describe('clear, after a narrower object was put first in a union', () => {
     expect(clear(narrow.or(wide.extend({ missing: z.int() })), declared)).toBe('uncertain');
   });
 });
+
+describe('clear, when a fallback drops a declared property', () => {
+  it('keeps the property, or fails if there is no JSON Schema', () => {
+    const stored = { plan: 'team', old: 1 };
+    const visible = z.object({ plan: z.enum(['free']).optional().catch(undefined) });
+    const hidden = z3.object({ plan: z3.enum(['free']).optional().catch(undefined) });
+    expect(clear(visible, stored)).toEqual([{ plan: 'team' }]);
+    expect(clear(hidden, stored)).toBe('uncertain');
+  });
+});

@@ -4,13 +4,19 @@
  * Standard Schema does not say why an output differs from its input. So each changed part is replaced with nonsense, and validated
  * again. A transform such as `trim` then fails or returns another output. A fallback returns the same output.
  */
+import { findDropped, partsOf, placeOf, pointerOf, type Path } from '@atoll/core/crdt/check-value.js';
 import { canonicalText, sameValue } from '@atoll/core/encoding/canonical-json.js';
 import { isObject, propertyOf, type Json, type JsonObject } from '@atoll/core/encoding/json.js';
+import { parseJson } from '@atoll/core/encoding/parse-json.js';
 
-type Path = readonly (string | number)[];
+/** Returns the output of the value schema, or the paths of its issues. */
+type Parse = (value: Json) => { readonly output?: Json | undefined; readonly issuePaths?: readonly string[] };
 
-/** Returns the output of the value schema, or `undefined` for an invalid value. */
-type Parse = (value: Json) => Json | undefined;
+/** `dropped`: a property within an array whose length has changed. `checkValue` cannot pair the items of such an array. */
+interface Finding {
+  readonly kind: 'fallback' | 'dropped' | 'too-many';
+  readonly path: Path;
+}
 
 interface ChangedPart {
   readonly path: Path;
@@ -22,29 +28,35 @@ interface ChangedPart {
 
 /** Each part costs a few validations of the whole value. */
 export const changedPartsMax = 256;
-/** Further parts that have only another spelling count as transformed. */
-const respelledPartsMax = { inValue: 64, inArray: 8 };
+/** If more parts have only another spelling, they are first probed together. */
+const respelledPartsMax = 64;
+const splitsMax = 4;
 const tupleLengthMax = 16;
 
 const otherType: Json = [[{}]];
 
-/** The path of a sent part that a fallback has replaced. */
-export function findFallback(parse: Parse, sent: Json, output: Json): Path | 'too-many' | undefined {
+/** The first sent part that a fallback has replaced, or that is lost in another way. */
+export function findFallback(parse: Parse, sent: Json, output: Json): Finding | undefined {
   let partsLeft = changedPartsMax;
-  function search(value: Json, result: Json, within: Path): Path | 'too-many' | undefined {
-    const parts = [...changedParts(partAt(value, within) ?? null, partAt(result, within), within)];
-    const replaced = parts.filter((part) => !isRespelled(part));
-    partsLeft -= replaced.length;
-    if (partsLeft < 0) return 'too-many';
-    for (const part of [...replaced, ...sampleOf(parts.filter(isRespelled))]) {
+  function search(value: Json, result: Json, within: Path): Finding | undefined {
+    const changed = [...changedParts(partAt(value, within) ?? null, partAt(result, within), within)];
+    const parts = [
+      ...changed.filter((part) => !isRespelled(part)),
+      ...suspectsAmong(changed.filter(isRespelled), parse, value),
+    ];
+    partsLeft -= parts.length;
+    if (partsLeft < 0) return { kind: 'too-many', path: [] };
+    for (const part of parts) {
       const array = part.path.slice(0, -1);
       // Alone in its array, an item is neither a duplicate nor beyond a maximum length.
       const alone = part.isUnpaired && withPart(value, array, [part.sent]);
-      const ofAlone = alone && parse(alone);
+      const ofAlone = alone && parse(alone).output;
+      const dropped = alone && findDropped(part.sent, partAt(ofAlone ?? result, [...array, 0]));
+      if (dropped) return { kind: 'dropped', path: [...part.path, ...dropped] };
       if (alone && ofAlone) {
         const found = search(alone, ofAlone, [...array, 0]);
-        if (found) return found === 'too-many' ? found : part.path;
-      } else if (isIgnored(parse, value, result, part)) return part.path;
+        if (found) return { ...found, path: part.path };
+      } else if (isIgnored(parse, value, result, part)) return { kind: 'fallback', path: part.path };
     }
     return undefined;
   }
@@ -74,19 +86,63 @@ function* changedParts(sent: Json, output: Json | undefined, path: Path): Genera
 
 function isRespelled({ sent, output }: ChangedPart): boolean {
   if (typeof sent === 'number' && typeof output === 'number') return Math.abs(sent - output) < 1;
-  return output !== undefined && spellingOf(sent) === spellingOf(output);
+  return typeof sent !== 'object' && output !== undefined && spellingOf(sent) === spellingOf(output);
 }
 
-/** The items of an array usually share one value schema, so they must not use up the checks of other properties. */
-function sampleOf(parts: readonly ChangedPart[]): readonly ChangedPart[] {
-  const counts = new Map<string, number>();
-  const sample = parts.filter(({ path }) => {
-    const place = path.filter((step) => typeof step === 'string').join('/');
-    const count = counts.get(place) ?? 0;
-    counts.set(place, count + 1);
-    return count < respelledPartsMax.inArray;
-  });
-  return sample.slice(0, respelledPartsMax.inValue);
+/**
+ * The parts that need a check of their own. A check of each of 1,000 trimmed strings would take quadratic time, so all are replaced
+ * with nonsense at once. A part has no fallback if its nonsense causes an issue, or makes its output disappear.
+ */
+function suspectsAmong(all: readonly ChangedPart[], parse: Parse, value: Json): readonly ChangedPart[] {
+  if (all.length <= respelledPartsMax) return all;
+  function probe(
+    parts: readonly ChangedPart[],
+    nonsenseFor: (part: ChangedPart) => Json,
+    splits: number,
+  ): readonly ChangedPart[] {
+    if (parts.length === 0 || splits > splitsMax) return parts;
+    const copy = parseJson(JSON.stringify(value)) as Json;
+    for (const part of parts)
+      Reflect.set(
+        partAt(copy, part.path.slice(0, -1)) as object,
+        String(part.path.at(-1)),
+        nonsenseFor(part),
+      );
+    const { output, issuePaths = [] } = parse(copy);
+    if (output !== undefined) {
+      const isInOutput = partsOf([{ value: output }]);
+      const left = parts.filter((part) => isInOutput(part.path, part.output ?? null));
+      return [...new Map(left.map((part) => [placeOf(part.path) + canonicalText(part.sent), part])).values()];
+    }
+    // A union reports one issue for a whole object, so neighbours go into different halves.
+    const left = withoutRejected(parts, issuePaths);
+    return [0, 1].flatMap((half) =>
+      probe(
+        left.filter((_part, at) => at % 2 === half),
+        nonsenseFor,
+        splits + 1,
+      ),
+    );
+  }
+  return [...new Set([...probe(all, () => otherType, 0), ...probe(all, nonsenseOfSameType, 0)])];
+}
+
+function nonsenseOfSameType({ sent, output }: ChangedPart): Json {
+  if (typeof sent === 'string') return ''.padEnd(sent.length || 1, 'qZ7');
+  return Number(sent) < Number(output) ? -1_000_003.5 : 1_000_003.5;
+}
+
+/** Leaves out each part that is the only possible cause of an issue. */
+function withoutRejected(
+  parts: readonly ChangedPart[],
+  issuePaths: readonly string[],
+): readonly ChangedPart[] {
+  const causes = new Map(issuePaths.map((path): [string, ChangedPart[]] => [path, []]));
+  for (const part of parts)
+    for (let length = 0; length <= part.path.length; length += 1)
+      causes.get(pointerOf(part.path.slice(0, length)))?.push(part);
+  const rejected = new Set([...causes.values()].filter(({ length }) => length === 1).flat());
+  return parts.filter((part) => !rejected.has(part));
 }
 
 function spellingOf(value: Json): string {
@@ -98,7 +154,7 @@ function spellingOf(value: Json): string {
 }
 
 function isIgnored(parse: Parse, value: Json, result: Json, { path, sent, output }: ChangedPart): boolean {
-  const parseWith = (part: Json): Json | undefined => parse(withPart(value, path, part));
+  const parseWith = (part: Json): Json | undefined => parse(withPart(value, path, part)).output;
   const givesSame = (part: Json): boolean => agreeOn(value, result, parseWith(part));
   const ofOtherType = parseWith(otherType);
   if (ofOtherType !== undefined) {

@@ -27,6 +27,10 @@ const plan = known.catch('free');
 const lower = z.string().trim().toLowerCase();
 const sorted = (item: z.ZodType<string>) => z.array(item).transform((all) => [...new Set(all)].sort());
 const many = Array.from({ length: 300 }, (_, at) => ` Name ${at}`);
+const byName = Object.fromEntries(many.map((name) => [name, name]));
+const lenientPlan = lower.pipe(known).catch('free');
+const row = z.union([z.object({ a: lower, b: lower }), z.object({ a: plan })]);
+const rows = many.map((name) => ({ a: name, b: name }));
 let ids = 0;
 const newId = () => (ids += 1);
 
@@ -49,6 +53,9 @@ describe('a fallback', () => {
     ['a function', z.int().catch(newId), 'none', ''],
     ['a value with a new id', z.object({ id: z.int().default(newId), plan }), { plan: 'team' }, '/plan'],
     ['a large value', z.object({ many: z.array(lower), plan }), { many, plan: 'free+' }, '/plan'],
+    ['a late item', z.array(lenientPlan), [...many.map(() => 'PRO'), 'free+'], '/300'],
+    ['a late variant', z.array(row), [...rows, { a: 'Free' }], '/300/a'],
+    ['a late property', z.object({ plan }).catchall(lower), { ...byName, plan: 'Free' }, '/plan'],
   ])('replaces nothing that was sent: %s', (_what, schema, value, path) => {
     expect(write(schema, value)).toBe(`/value${path}`);
     expect(write(schema, value, value)).toBe(`/value${path}`);
@@ -93,6 +100,32 @@ describe('a transform', () => {
     [sorted(lower), ['a', 'c'], ['a', 'c', 'B', 'a'], ['a', 'b', 'c']],
   ])('leaves the parts that are stored (%#)', (schema, stored, sent, value) => {
     expect(write(schema, sent, stored)).toEqual({ value });
+  });
+
+  it.each<[string, z.ZodType, (at: number) => Json]>([
+    ['strings', z.array(lower), (at) => ` Name ${at}`],
+    ['strings in zod 3', z3.array(z3.string().trim()) as never, (at) => ` ${at}`],
+    ['strings with an unused fallback', z.array(lower.catch('')), (at) => ` Name ${at}`],
+    ['repeated strings', z.array(lower), (at) => (at % 2 ? 'DE' : 'de')],
+    ['sorted strings', sorted(lower), (at) => `Name ${at % 900}`],
+    ['addresses', z.array(z.email().toLowerCase()), (at) => `Ann${at}@example.com`],
+    ['variants', z.array(z.object({ a: lower, b: lower }).or(z.int())), (at) => ({ a: `A${at}`, b: 'B' })],
+    ['numbers', z.array(z.number().transform(Math.round)), (at) => at + 0.25],
+  ])('changes 1,000 %s', (_what, schema, itemAt) => {
+    const sent = Array.from({ length: 1_000 }, (_, at) => itemAt(at));
+    expect(write(schema, sent)).toEqual({ value: schema.parse(sent) });
+  });
+
+  it.each([0, 2])('drops no property when it shortens an array of at least %i items', (lengthMin) => {
+    const lines = z
+      .array(z.object({ count: z.int() }))
+      .min(lengthMin)
+      .transform((all) => all.filter(({ count }) => count > 0));
+    const declared = [{ count: 1 }, { count: 2 }];
+    const sent: Json = [{ count: 0 }, ...declared, { count: 3, note: 'gift' }];
+    expect(write(lines, sent)).toBe('/value/3/note');
+    expect(write(lines, sent, sent)).toEqual({ value: sent });
+    expect(write(lines, [{ count: 0 }, ...declared])).toEqual({ value: declared });
   });
 
   it('is rejected if it both changes and moves a stored item', () => {

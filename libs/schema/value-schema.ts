@@ -57,15 +57,21 @@ function asynchronous(): SchemaError {
 function checkWithoutFallbacks(standard: Standard, value: Json): Checked {
   const checked = check(standard, value);
   if (checked.kind === 'invalid' || sameJson(checked.value, value)) return checked;
-  const found = findFallback((probe) => tryExample(standard, probe).output, value, checked.value);
+  const found = findFallback((probe) => tryExample(standard, probe), value, checked.value);
   if (found === undefined) return checked;
-  if (found === 'too-many')
+  if (found.kind === 'too-many')
     return rejectionOfInput(
       `The value schema replaces more than ${changedPartsMax} parts of this value. Send them as it stores them.`,
     );
+  const path = pointer(found.path);
+  if (found.kind === 'dropped')
+    return rejectionOfInput(
+      'The value schema of this release would drop a property here, and also changes the length of its array. Send only the items that it keeps, or deploy the release that has the property.',
+      path,
+    );
   const message =
     'The value schema of this release would replace this value with a fallback. Send a value that it keeps, or deploy the release that accepts this one.';
-  return { kind: 'invalid', path: pointer(found), message };
+  return { kind: 'invalid', path, message };
 }
 
 function check(standard: Standard, value: Json): Checked {
@@ -109,11 +115,21 @@ function assertUsable(standard: Standard): void {
 function tryExample(
   standard: Standard,
   value: unknown,
-): { readonly isAccepted: boolean; readonly isPromise: boolean; readonly output?: Json | undefined } {
+): {
+  readonly isAccepted: boolean;
+  readonly isPromise: boolean;
+  readonly output?: Json | undefined;
+  readonly issuePaths?: readonly string[];
+} {
   try {
     const result = standard.validate(value);
     if (isThenable(result)) return { isPromise: true, isAccepted: false };
-    if (result.issues !== undefined) return { isPromise: false, isAccepted: false };
+    if (result.issues !== undefined)
+      return {
+        isPromise: false,
+        isAccepted: false,
+        issuePaths: result.issues.map(({ path = [] }) => pointer(path)),
+      };
     return { isPromise: false, isAccepted: true, output: toJson(result.value) };
   } catch {
     return { isPromise: false, isAccepted: false };
@@ -135,8 +151,8 @@ function rejection(message: string): Checked {
   return { kind: 'invalid', path: '', message };
 }
 
-function rejectionOfInput(message: string): Checked {
-  return { kind: 'invalid', path: '', message, isRestorable: true };
+function rejectionOfInput(message: string, path = ''): Checked {
+  return { kind: 'invalid', path, message, isRestorable: true };
 }
 
 function keeps(standard: Standard, made: Json): boolean {

@@ -27,6 +27,7 @@ const constants: Readonly<Record<string, string>> = {
   'Time to upload each 60 kB': 'api/limits requestReceiveMillisMax',
   '`Atoll-Max-Wait`': 'api/limits maxWaitMillisMax',
   'Operations of a change': 'core/events/event operationsMax',
+  'Parts of a value that transforms replace': 'schema/find-fallback changedPartsMax',
   'Changes of a batch': 'api/limits batchChangesMax',
   'Entities of a transaction': 'core/events/event groupSizeMax',
   'Stored event': 'engine/ports/limits eventBytesMax',

@@ -8,7 +8,7 @@ import { pointer } from './validation.js';
 export type StoredValues = readonly { readonly value: Json }[] | 'all';
 
 /** Names of properties, and positions in arrays. */
-type Path = readonly (string | number)[];
+export type Path = readonly (string | number)[];
 
 /** A property or an item within a value. */
 interface Part {
@@ -145,10 +145,18 @@ function withProperty(object: Json | undefined, [name, ...rest]: readonly string
   return { ...object, [name]: withProperty(propertyOf(object, name), rest, value) };
 }
 
-const placeOf = (path: Path): string =>
+/** The same string for all paths that differ only in their positions in arrays. */
+export const placeOf = (path: Path): string =>
   JSON.stringify(path.map((step) => (typeof step === 'number' ? 0 : step)));
 
-const pointerOf = (path: Path): string => path.map((step) => pointer(String(step))).join('');
+export const pointerOf = (path: Path): string => path.map((step) => pointer(String(step))).join('');
+
+/** The path of the first property that the input has, and the output does not. */
+export function findDropped(input: Json, output: Json | undefined): Path | undefined {
+  const dropped: Part[] = [];
+  withoutDropped(input, output, [], dropped);
+  return dropped[0]?.path;
+}
 
 /** The input with only the properties that the output has too. Adds the others to `dropped`. */
 function withoutDropped(input: Json, output: Json | undefined, path: Path, dropped: Part[]): Json {
@@ -169,7 +177,7 @@ function withoutDropped(input: Json, output: Json | undefined, path: Path, dropp
 type HasPart = (path: Path, part: Json) => boolean;
 
 /** Looks up the parts of these values. Positions in arrays are ignored, because clients insert and sort items. */
-function partsOf(values: Exclude<StoredValues, 'all'>): HasPart {
+export function partsOf(values: Exclude<StoredValues, 'all'>): HasPart {
   const textsByPlace = new Map<string, ReadonlySet<string>>();
   return (path, part) => {
     const readTexts = () => new Set(valuesAt(values, path).map((one) => canonicalText(one)));
