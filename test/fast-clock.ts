@@ -17,7 +17,7 @@ const skippedMillisMax = 45_000;
  *
  * The clock moves by itself: fast while the process only waits, and at most at the real speed while it works. So a timeout of seconds
  * passes quickly, and a pause of a busy machine does not count. All servers and clients of the tests must run in this process.
- * `AbortSignal.timeout`, the time limits of tests and those of polls stay real. Each poll also moves the clock by its interval.
+ * `AbortSignal.timeout` and the time limits of sockets, tests and polls stay real. Each poll also moves the clock by its interval.
  */
 export function useFastClock(): void {
   let clock: ReturnType<typeof startClock> | undefined;

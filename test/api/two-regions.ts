@@ -13,6 +13,11 @@ import { runAtoll } from './run-atoll.js';
 const names = ['us', 'eu'] as const;
 type Region = (typeof names)[number];
 
+type ClientOptions = Omit<Parameters<typeof combineRegions>[1], 'nearest'> & {
+  /** The timeout of one request. It also sets that of a silent socket, which runs in real time. */
+  readonly requestMillis?: number;
+};
+
 /** Regions in memory for the tests of one file, each behind a door. After each test, the doors are open and the link is healed. */
 export function useTwoRegions<S extends Atoll>(schema: S, tokens: readonly StaticToken[] = []) {
   useFastClock();
@@ -39,11 +44,16 @@ export function useTwoRegions<S extends Atoll>(schema: S, tokens: readonly Stati
 
   function client(
     nearest: Region,
-    options: Omit<Parameters<typeof combineRegions>[1], 'nearest'> = {},
+    { requestMillis, ...options }: ClientOptions = {},
     token = tokens[0]?.token,
   ): AtollClient<S> {
     const regions = names.map((region) =>
-      createRegionClient({ region, url: doors[region].url, ...(token && { token }) }),
+      createRegionClient({
+        region,
+        url: doors[region].url,
+        ...(token && { token }),
+        ...(requestMillis && { timeoutMillis: requestMillis }),
+      }),
     );
     const atoll = combineRegions<S>(regions, { nearest, ...options });
     clients.set(atoll, regions);
