@@ -67,7 +67,9 @@ describe.each(['task', 'account'])('a dry run of a %s', (type) => {
     const before = stored();
     for (const id of ['old', 'new']) {
       const changes = [{ operations: [title] }, units('increment', 7), units('spend', 7)];
-      await expectOutcome(id, changes, { ok: true, changed: true });
+      // The existing entity ends with the value that it had.
+      await expectOutcome(id, changes, { ok: true, changed: id === 'new' });
+      await expectOutcome(id, changes.slice(0, 2), { ok: true, changed: true });
       await expectOutcome(id, [...changes, units('spend', 1)], {
         error: { code: 'insufficient_escrow', errors: [{ path: '/entities/0/changes/3/operations/0/by' }] },
       });

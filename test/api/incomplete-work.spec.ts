@@ -105,27 +105,43 @@ describe('a command that cannot do what it was asked for', () => {
     expect(result.code).toBe(2);
   });
 
-  it('fails for a mistyped --ignore, and does not import the column', async () => {
-    const result = await atoll(
-      'import user --csv --update --ignore naem',
-      await fileWith('id,name\nann,x\n'),
-    );
+  it.each([
+    ['--csv --update', 'id,name\nann,x\n'],
+    ['--update', '{"id":"ann","name":"x"}\n'],
+  ])('fails for a mistyped --ignore, and imports nothing, with %s', async (flags, text) => {
+    const result = await atoll(`import user ${flags} --ignore naem`, await fileWith(text));
     expect(result).toMatchObject({ code: 2, err: expect.stringContaining('"naem"') });
     expect((await at.us.read({ type: 'user', id: 'ann' })).value).toMatchObject({ name: 'Ann' });
   });
 });
 
-it.each([{ name: 'Ann' }, { tags: ['Ann', 'b'] }, { byApp: { shop: ['Ann'] } }])(
-  'a second import of %j writes no event, although the value schema transforms it',
-  async (value) => {
-    const id = randomUUID();
-    const file = await fileWith(JSON.stringify({ id, ...value }));
-    const mirror = () => atoll('import login --mirror --apply --expect-rows 1', file);
-    expect((await mirror()).out).toContain('1 created');
-    expect((await mirror()).out).toContain('1 unchanged');
-    expect((await at.us.history({ type: 'login', id }, {})).entries).toHaveLength(1);
-  },
-);
+it('an import ignores a key that only a later line has', async () => {
+  const file = await fileWith('{"id":"a","name":"a"}\n{"id":"b","name":"b","old":1}\n');
+  expect(await atoll('import user --ignore old,visits', file)).toMatchObject({ code: 0 });
+});
+
+it.each([
+  ['erase', 'erase user erase --reason ticket --apply'],
+  ['undo', 'undo user undo --since 2020-01-01T00:00Z --apply'],
+])('a retried %s succeeds, and the entity can be verified', async (id, line) => {
+  await write('us', 'user', id, set('name', 'Ann'));
+  for (const command of [line, line, 'wait --converged', `verify user ${id}`])
+    expect(await atoll(command), command).toMatchObject({ code: 0 });
+});
+
+it.each([
+  ['a register', { name: 'Ann' }],
+  ['a set', { tags: ['Ann', 'b'] }],
+  ['a map', { byApp: { shop: ['Ann'] } }],
+  ['a set that needs two changes', { tags: Array.from({ length: 501 }, (_, index) => `Tag${index}`) }],
+])('a second import of %s writes no event, although the value schema transforms it', async (_name, value) => {
+  const id = randomUUID();
+  const file = await fileWith(JSON.stringify({ id, ...value }));
+  const mirror = () => atoll('import login --mirror --apply --expect-rows 1', file);
+  expect((await mirror()).out).toContain('1 created');
+  expect((await mirror()).out).toContain('1 unchanged');
+  expect((await at.us.history({ type: 'login', id }, {})).entries).toHaveLength(1);
+});
 
 describe.each(['user', 'guest'] as const)('the restore of a %s that the older region has deleted', (type) => {
   async function conflicting() {

@@ -2,7 +2,13 @@ import { randomUUID } from 'node:crypto';
 import { open, unlink, type FileHandle } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { readCsvLines, readJsonLines, type InputFormat, type InputLine } from './input-lines.js';
+import {
+  ignoredNonFields,
+  readCsvLines,
+  readJsonLines,
+  type InputFormat,
+  type InputLine,
+} from './input-lines.js';
 
 /**
  * The lines of a file, or of standard input. The input is read twice, so a broken row is found before the first line is returned.
@@ -14,7 +20,7 @@ import { readCsvLines, readJsonLines, type InputFormat, type InputLine } from '.
  * USA"
  * ```
  *
- * JSON from a pipe is read only once: an object does not end by accident.
+ * JSON from a pipe is read only once, because an object does not end by accident, unless a name in `--ignore` needs a check.
  *
  * @throws as `readCsvLines` and `readJsonLines`
  */
@@ -30,7 +36,7 @@ export async function* checkedLines(
   }
   if (file && (await file.stat()).isFile()) return yield* readTwice(file);
   const pipe: AsyncIterable<Buffer> = file?.createReadStream({ autoClose: false }) ?? process.stdin;
-  if (!format.isCsv) return yield* readLines(pipe, format);
+  if (!format.isCsv && ignoredNonFields(format).length === 0) return yield* readLines(pipe, format);
   const path = join(tmpdir(), `atoll-import-${randomUUID()}`);
   const copy = await open(path, 'wx+', 0o600);
   try {

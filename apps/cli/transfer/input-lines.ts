@@ -70,13 +70,14 @@ function brokenRow(number: number, reason: string): CommandFailed {
 /**
  * Reads one JSON object per line: `{ id, value }`, or `id` beside the fields. Skips empty lines.
  *
- * @throws CommandFailed if a line is not JSON, or is too long
+ * @throws CommandFailed if a line is not JSON or is too long; at the end, if an ignored name is neither a key nor a field
  */
 export async function* readJsonLines(
   input: AsyncIterable<Buffer>,
   { type, ignored }: InputFormat,
 ): AsyncGenerator<InputLine> {
   const timeFields = timeFieldsOf(type);
+  const unseen = new Set(ignoredNonFields({ type, ignored }));
   let isFirst = true;
   for await (const line of splitLines(input)) {
     if (isBlank(line)) continue;
@@ -85,6 +86,7 @@ export async function* readJsonLines(
     const json = tryJson(line.bytes.toString());
     if (json instanceof SyntaxError)
       throw brokenRow(line.number, `not JSON: ${json.message}; write one object per line, as jq -c does`);
+    for (const name of unseen) if (hasKey(json, name)) unseen.delete(name);
     yield readLine(line, (text) => {
       checkJson(text, json);
       if (!isObject(json)) throw new BadLine(`expected a JSON object, got ${excerpt(json)}`);
@@ -102,6 +104,25 @@ export async function* readJsonLines(
       );
     });
   }
+  const [unknown] = unseen;
+  if (unknown !== undefined && !isFirst) throw unknownIgnored(unknown);
+}
+
+/** The input must have each of these names. Otherwise it is mistyped, and the import would write the field that was meant. */
+export function ignoredNonFields({ type, ignored }: InputFormat): readonly string[] {
+  return ignored.filter((name) => !Object.hasOwn(type.fields, name));
+}
+
+function unknownIgnored(name: string): CommandFailed {
+  return usage(
+    `--ignore names ${excerpt(name)}, which is neither a field nor in the input; correct or remove it`,
+  );
+}
+
+function hasKey(line: Json, name: string): boolean {
+  return (
+    isObject(line) && [line, line.value].some((fields) => isObject(fields) && Object.hasOwn(fields, name))
+  );
 }
 
 /** Whether `value` holds the fields. @throws BadLine if the line may be an export from before the type had a field `value` */
@@ -226,9 +247,8 @@ function readHeader(cells: Cells, { type, ignored }: InputFormat): readonly stri
   if (cells instanceof CsvError) throw usage(`the header: ${describeCsvError(cells)}`);
   const names = cells.map((name) => name ?? '');
   if (!names.includes('id')) throw usage(`the header has no column "id": ${excerpt(names.join())}`);
-  const unknown = ignored.find((name) => !names.includes(name) && !Object.hasOwn(type.fields, name));
-  if (unknown !== undefined)
-    throw usage(`--ignore names ${excerpt(unknown)}, which is neither a column nor a field`);
+  const unknown = ignoredNonFields({ type, ignored }).find((name) => !names.includes(name));
+  if (unknown !== undefined) throw unknownIgnored(unknown);
   for (const [index, name] of names.entries()) {
     if (name !== 'id' && ignored.includes(name)) continue;
     if (names.indexOf(name) !== index) throw usage(`the header has the column ${excerpt(name)} twice`);

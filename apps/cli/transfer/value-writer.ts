@@ -110,8 +110,10 @@ export class ValueWriter {
         const futileReads = Math.max(...open.map((job) => job.futileReads));
         if (futileReads > 0) await sleep(backoffMillis(futileReads));
         await this.inHalves(open, (some) => this.plan(some));
-        if (!this.options.isDryRun)
-          await this.inHalves(open.filter(isSingleUpdate), (some) => this.skipUnchanged(some));
+        if (!this.options.isDryRun) {
+          const updates = open.filter((job) => isUpdate(job) && fitsDryRun(job, this.options.type));
+          await this.inHalves(updates, (some) => this.skipUnchanged(some));
+        }
         await this.sendAll(open);
       }
     }
@@ -268,8 +270,12 @@ function spendsOwnIncrement(change: readonly FieldOperation[]): boolean {
   return change.length === 2 && first?.field === second?.field && change.some(({ op }) => op === 'spend');
 }
 
-function isSingleUpdate({ target, changes, wasAbsent }: Job): boolean {
-  return changes.length === 1 && !wasAbsent && target.value !== null;
+function isUpdate({ target, changes, wasAbsent }: Job): boolean {
+  return changes.length > 0 && !wasAbsent && target.value !== null;
+}
+
+function fitsDryRun(job: Job, type: EntityTypeDescription): boolean {
+  return dryRunOf(job, type).changes.length === job.changes.length;
 }
 
 class BatchTooLarge extends Error {}

@@ -1,8 +1,7 @@
 import { attemptsOf } from '../crdt/attempts.js';
 import { checkValue } from '../crdt/check-value.js';
-import { nameInKey, policyOf } from '../crdt/field-key.js';
+import { nameInKey } from '../crdt/field-key.js';
 import { assert } from '../encoding/assert.js';
-import { sameValue } from '../encoding/canonical-json.js';
 import { getOrPut } from '../encoding/collections.js';
 import type { Json, JsonObject } from '../encoding/json.js';
 import { sameDot, type Dot } from '../clocks/dot.js';
@@ -167,13 +166,11 @@ export function decideChange(
     const { change, carried } = decided;
     const stamped = { change, carried, event: stamp };
     hasEffect ||= (!exists && !onlyRemoves(policy, change)) || !isNoop(policy, before, stamped);
-    if (command.isDryRun || hasLaterOn(operations, fieldKey, index))
+    if (hasLaterOn(operations, fieldKey, index))
       (newStates ??= new Map()).set(fieldKey, policy.evolve(before, stamped));
     const written = { fieldKey, change: policy.writeChange(change) };
     changes.push(carried === undefined ? written : { ...written, carried });
   }
-  // Operations can cancel out: a set in lower case loses 'ann', and gets 'Ann'. Only a dry run pays for this comparison.
-  if (command.isDryRun && exists && newStates) hasEffect &&= changesValue(state, newStates);
   if (command.isRestoring) return { kind: 'accepted', changes, hasEffect };
   return (exists ? undefined : checkRequired(type, changes)) ?? { kind: 'accepted', changes, hasEffect };
 }
@@ -320,13 +317,6 @@ function basisOf({ ifMatch, hasObserved }: EntityCommand): ResolutionContext['ba
   if (ifMatch === 'absent') return ifMatch;
   if (typeof ifMatch === 'object') return 'version';
   return hasObserved ? 'observed' : 'none';
-}
-
-function changesValue({ fields }: EntityState, newStates: ReadonlyMap<FieldKey, unknown>): boolean {
-  return [...newStates].some(([fieldKey, after]) => {
-    const policy = policyOf(fieldKey);
-    return !sameValue(policy.value(fields.get(fieldKey) ?? policy.initial()), policy.value(after));
-  });
 }
 
 function hasLaterOn(operations: readonly PlannedOperation[], fieldKey: FieldKey, index: number): boolean {
