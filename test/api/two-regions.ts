@@ -1,3 +1,4 @@
+import type { Server } from 'node:http';
 import { afterAll, afterEach, beforeAll } from 'vitest';
 import type { AtollClient, Session } from '@atoll/client';
 import { createRegionClient, type RegionClient } from '@atoll/client/admin';
@@ -28,6 +29,8 @@ export function useTwoRegions<S extends Atoll>(schema: S, tokens: readonly Stati
     servers = await MemoryApiServers.started(tokens, { us: schema, eu: schema });
     for (const region of names) {
       doors[region] = new Door(Number(new URL((await servers.listen(region)).base).port));
+      // This limit runs in real time. On a busy machine, it would close a feed before the fast clock reaches its next heartbeat.
+      (servers.at(region).app.getHttpServer() as Server).setTimeout(0);
       await doors[region].open();
     }
   }, apiServerStartMillisMax);
