@@ -1,3 +1,4 @@
+import type { Actor } from '@atoll/core/clocks/dot.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
@@ -33,6 +34,17 @@ export async function askAboutDatabases(
 /** Whether the responding region has removed `region` in at least one shard. */
 export function hasRemoved({ removed }: Pick<DatabaseResponse, 'removed'>, region: string): boolean {
   return removed.some(([one]) => one === region);
+}
+
+/** Whether the responding region names a database as removed. */
+export function hasRemovedActor({ removed }: DatabaseResponse, actor: Actor): boolean {
+  return removed.some(([, actors]) => actors.includes(actor));
+}
+
+/** Whether the responding region has ended the stream of a database that it never knew, as `LostStreams` does. */
+export function hasGivenUp(response: DatabaseResponse, actor: Actor): boolean {
+  if (hasRemovedActor(response, actor) || response.replacementRecord?.replaces.includes(actor)) return false;
+  return response.streams.some((stream) => stream.actor === actor && stream.end === 0);
 }
 
 /**

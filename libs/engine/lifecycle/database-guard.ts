@@ -27,7 +27,9 @@ import { Interval } from '../runtime/interval.js';
 import {
   askAboutDatabases,
   disputesRemovals,
+  hasGivenUp,
   hasRemoved,
+  hasRemovedActor,
   isWitness,
   type DatabaseResponses,
 } from './ask-about-databases.js';
@@ -152,13 +154,16 @@ export class DatabaseGuard {
    * @throws LogUnavailable
    */
   private async judgeResponse(region: string, response: DatabaseResponse): Promise<void> {
-    const { clock, lifecycle, log, regions } = this.parts;
+    const { clock, identity, lifecycle, log, regions } = this.parts;
     this.responded.set(region, { ...response, atMillis: clock.monotonicMillis() });
     this.rejectIfRemovedByMost(regions);
     if (lifecycle.isStopped || !this.removers().has(region)) return;
     const owners = await log.ownership.owners();
-    if (!owners.some(({ actors }) => disputesRemovals(actors, region, response)))
-      this.noteLoss(`it was removed in region '${region}', so its further writes could be lost`);
+    if (owners.some(({ actors }) => disputesRemovals(actors, region, response))) return;
+    const cause = hasGivenUp(response, identity.actor)
+      ? `region '${region}' has given up its events`
+      : `it was removed in region '${region}'`;
+    this.noteLoss(`${cause}, so its further writes could be lost`);
   }
 
   private async run(): Promise<void> {
@@ -353,11 +358,13 @@ export class DatabaseGuard {
       this.noteLoss('it was removed, and the other regions continue without its database');
   }
 
-  /** The last responses that name this database as removed. */
+  /** The last responses that name this database as removed. Giving up its events has the same effect. */
   private removers(): DatabaseResponses {
     const { actor } = this.parts.identity;
     return new Map(
-      [...this.responded].filter(([, { removed }]) => removed.some(([, actors]) => actors.includes(actor))),
+      [...this.responded].filter(
+        ([, response]) => hasRemovedActor(response, actor) || hasGivenUp(response, actor),
+      ),
     );
   }
 

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { recreateTopic } from '@atoll/test/simulation/harness/cluster-faults.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { like, likesIn, removeIn, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 
@@ -110,6 +111,27 @@ it('an unfinished removal stops a region until it joins, and a backup with that 
   await join(world, 'us');
   await expectToKeepServing(world, ['us', 'eu', 'ap']);
   expect(await likesIn(world, 'us')).toBe(4);
+});
+
+it('a database whose events were given up stops if it is found later, also while a region is silent', async () => {
+  const regions = ['us', 'eu', 'ap'];
+  const world = await started();
+  const { session } = await like(world, 'ap');
+  await like(world, 'eu', 'b', { consistency: 'causal', session });
+  await world.converged();
+  for (const region of regions) await stop(world, region);
+  const found = snapshotOf(world, 'ap');
+  for (const region of regions) recreateTopic(world.clusters.cluster(region), 'ap');
+  await Promise.all(
+    regions.map((region) =>
+      world.restore(region, world.emptyDatabase(region).withActor(`${region}~joining`, [`${region}~empty`])),
+    ),
+  );
+  await world.clock.advance(30_000);
+  expect(await likesIn(world, 'us', 'b')).toBe(1);
+  world.links.isolate('ap', ['eu']);
+  await world.restore('ap', found);
+  expect(world.region('ap').lifecycle.rejection?.message).toMatch("region 'us' has given up its events");
 });
 
 describe('both sides of a network partition have removed each other', () => {
