@@ -281,6 +281,12 @@ async function recover(run: Run): Promise<void> {
     await restartAfterCompaction(run, swarm.archive);
     await eventually(world, whyNotWell);
   }
+  if (world.observer.isForked && swarm.has('repair')) {
+    // After an unnoticed restore, a start can find a lost event in Kafka. The repair phase restarts processes, and such an event
+    // would overwrite a row that it has damaged.
+    for (const region of world.regions) for (const process of world.processesOf(region)) process.crash();
+    await eventually(world, async () => world.whyNotStarted() ?? (await whyNotWell()));
+  }
   if (swarm.has('moves')) await finishMoves(run);
   for (const region of world.regions) await probe(world, region);
   if (!world.observer.isForked) await run.browsers?.checkLiveness((whyNot) => eventually(world, whyNot));
