@@ -196,6 +196,16 @@ export function wasDecided(termStarts: TermStarts, event: StrongEvent): boolean 
   return false;
 }
 
+/**
+ * Whether an event proves that decided entries are lost. A leader writes only after its term start is decided, and no election
+ * discards a decided entry. So the term start of an event is discarded only if the log itself was lost.
+ */
+export function isOfLostTerm(termStarts: TermStarts, decided: Position, event: StrongEvent): boolean {
+  const termStart = findTermStart(termStarts, event.epoch);
+  if (termStart?.leader !== event.actor) return false;
+  return statusOf(termStarts, decided, { ...event, seq: termStart.seq }) === 'discarded';
+}
+
 function statusWithinEpoch(
   termStart: TermStart,
   last: number,

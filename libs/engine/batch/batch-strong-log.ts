@@ -21,6 +21,7 @@ import {
 import {
   statusOf,
   createTermStart,
+  isOfLostTerm,
   positionOf,
   type LogStatus,
   type TermStart,
@@ -274,7 +275,12 @@ export class BatchStrongLog {
     committed.hasNewMembership ||= this.hasNewMembership;
     for (const row of this.added.values()) committed.addUndecided(row, this.context.undecidedBytesMax);
     for (const dot of this.removed.values()) committed.removeUndecided(dot);
-    for (const { dot } of this.discarded) committed.addDiscarded(dot);
+    for (const { dot, epoch: text } of this.discarded) {
+      committed.addDiscarded(dot);
+      const epoch = parseEpoch(text);
+      if (epoch && isOfLostTerm(this.consensus.termStarts, this.decided, { epoch, ...dot }))
+        committed.leaderOfLostTerm = dot.actor;
+    }
     return hasChanges;
   }
 }

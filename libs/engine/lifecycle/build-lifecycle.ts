@@ -97,6 +97,7 @@ export function buildLifecycle(
     region: lifecycle,
     forks: new Forks(context, { entityLog, workQueue, requests, peerTracker, lostCommits }),
     joining,
+    waits,
     handlers: {
       ...lifecycleHandlers(context, {
         replacementRecords,

@@ -196,6 +196,33 @@ describe('all databases are lost, and nothing is left of the database of ap', ()
     for (const region of regions) expect(await likesIn(world, region, 'b')).toBe(1);
   });
 
+  const reportsOf = (world: MemoryWorld, name: string) =>
+    world.telemetry
+      .get(name)!
+      .problems()
+      .filter(({ subject }) => subject === 'lost events');
+
+  it('reports the strong writes of the next leader as lost, but not a write that an election discards', async () => {
+    const world = await started({ shards: 1 });
+    expect((await book(world, 'ap', 'free')).dot.actor).toBe('ap~1');
+    await world.converged();
+    world.links.isolate('ap', ['us', 'eu']);
+    await expect(book(world, 'ap', 'held')).rejects.toThrow();
+    const { dot } = await book(world, 'us', 'sold');
+    world.links.healAll();
+    await world.converged();
+    await world.clock.advance(2_000);
+    expect(await seatIn(world, 'ap')).toBe('sold');
+    for (const region of regions) expect(reportsOf(world, region)).toEqual([]);
+
+    await loseAll(world);
+    for (const region of regions)
+      expect(reportsOf(world, region)).toMatchObject([
+        { problem: expect.stringContaining(`strong writes of the leader ${dot.actor}`) as unknown },
+      ]);
+    expect(await seatIn(world, 'us')).toBeUndefined();
+  });
+
   describe('after a causal write in another shard', () => {
     async function written() {
       const world = await started({ types: likes });
@@ -206,12 +233,6 @@ describe('all databases are lost, and nothing is left of the database of ap', ()
       await like(world, 'eu', id, { consistency: 'causal', session });
       return { world, id };
     }
-
-    const reportsOf = (world: MemoryWorld, name: string) =>
-      world.telemetry
-        .get(name)!
-        .problems()
-        .filter(({ subject }) => subject === 'lost events');
 
     it('each region gives the dependency up and reports it, also if two processes own the shards', async () => {
       const { world, id } = await written();

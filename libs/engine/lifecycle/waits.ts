@@ -87,6 +87,19 @@ export class Waits {
     });
   }
 
+  /** The strong log of a shard continues without the term of a leader that had served. */
+  noteLostTerm(shard: number, leader: Actor): void {
+    this.context.telemetry.log('warn', 'a shard gave up the events of a lost database', {
+      shard,
+      actor: leader,
+    });
+    this.reportLoss(`${shard} lost term`, {
+      subject: 'lost events',
+      problem: `shard ${shard} discarded the strong writes of the leader ${leader}, because a part of its strong log was lost`,
+      remedy: 'check the entities of strong types, and repeat the writes that are missing',
+    });
+  }
+
   private reportLoss(key: string, loss: Wait & Pick<Entry, 'subject'>): void {
     const now = this.context.clock.monotonicMillis();
     this.entries.set(key, { ...loss, fromMillis: now, untilMillis: now + givenUpReportMillis });

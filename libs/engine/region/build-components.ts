@@ -193,7 +193,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     peerAccess,
     protocolVersions,
   });
-  const awaitedStreams = new AwaitedStreams(context, { workQueue, owners, router });
+  const awaitedStreams = new AwaitedStreams(context, { workQueue, owners, router, waits: lifecycle.waits });
 
   // The commands of operators. They reach the owner of each shard through the router.
   const leaderAdmin = new LeaderAdmin(context, { router, memberships });

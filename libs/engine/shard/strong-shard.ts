@@ -1,4 +1,4 @@
-import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
+import { dotKey, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import {
   formatEpoch,
@@ -80,6 +80,8 @@ export class StrongShard {
   excludedVoter: { readonly region: string; readonly membership: number } | undefined;
   /** A new membership was applied, and has to be read. */
   hasNewMembership = false;
+  /** A leader whose writes were discarded because the log was lost. It is cleared when the loss is reported. */
+  leaderOfLostTerm: Actor | undefined;
   /** This leader has received no acks of a majority for an election timeout. */
   hasLostMajority = false;
   /** Undecided events by dot, in order of arrival. */

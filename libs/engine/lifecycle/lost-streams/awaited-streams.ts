@@ -7,11 +7,13 @@ import type { RequestRouter } from '../../protocol/request-router.js';
 import { isTransient } from '../../runtime/errors.js';
 import { Interval } from '../../runtime/interval.js';
 import type { RegionContext } from '../../runtime/region-context.js';
+import type { Waits } from '../waits.js';
 
 export interface AwaitedStreamsParts {
   readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
   readonly owners: Pick<ShardOwners, 'ownerOf'>;
   readonly router: Pick<RequestRouter, 'sendToOwner'>;
+  readonly waits: Pick<Waits, 'noteLostTerm'>;
 }
 
 const pauseMillis = 1_000;
@@ -32,7 +34,10 @@ export class AwaitedStreams {
     private readonly context: RegionContext,
     private readonly parts: AwaitedStreamsParts,
   ) {
-    this.interval = new Interval(context.clock, pauseMillis, () => this.giveUpOverdue());
+    this.interval = new Interval(context.clock, pauseMillis, () => {
+      this.reportLostTerms();
+      return this.giveUpOverdue();
+    });
   }
 
   start(): void {
@@ -41,6 +46,17 @@ export class AwaitedStreams {
 
   stop(): Promise<void> {
     return this.interval.stop();
+  }
+
+  /** Strong events do not wait for a lost database: the next election discards them. So they are only reported. */
+  private reportLostTerms(): void {
+    const { waits, workQueue } = this.parts;
+    for (const shard of workQueue.owned()) {
+      const strong = workQueue.stateOf(shard)?.strong;
+      if (strong?.leaderOfLostTerm === undefined) continue;
+      waits.noteLostTerm(shard, strong.leaderOfLostTerm);
+      strong.leaderOfLostTerm = undefined;
+    }
   }
 
   private async giveUpOverdue(): Promise<void> {
