@@ -1,3 +1,7 @@
+/**
+ * A batch is decided without I/O, so it gets all its inputs in a `BatchContext`. If it needs data that was not loaded,
+ * it throws `Missing`. `ShardDecision` then loads the data, and decides the batch again.
+ */
 import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import {
@@ -15,7 +19,7 @@ import type { Limits } from '../ports/limits.js';
 import type { BatchData } from './batch-data.js';
 import type { Hashing, RecordAuth } from '../ports/record-auth.js';
 
-/** What the decisions of a batch in one shard depend on, as it was when the batch began. `BatchLoader` creates it. */
+/** The inputs of a batch in one shard, as they were when the batch began. `BatchLoader` creates it. */
 export interface BatchContext {
   readonly types: EntityTypes;
   readonly catalog: Catalog;
@@ -25,7 +29,7 @@ export interface BatchContext {
   readonly auth: Pick<RecordAuth, 'sign'>;
   /** Wall time. While this region's clock is not trusted, it is the time of the other regions' clocks. */
   readonly nowMillis: number;
-  /** If false, the region creates no events (PROTOCOL §10). */
+  /** Whether the wall clock agrees with the other clocks. If it does not, the region creates no events (PROTOCOL §10). */
   readonly isClockTrusted: boolean;
   readonly limits: Limits;
   readonly shardCount: number;
@@ -39,7 +43,10 @@ export interface BatchContext {
   readonly mayRevoke: ClusterView['mayRevoke'];
   /** The events of this shard that every region has applied. */
   readonly stable: VersionVector;
-  /** By replaced actor: the number of its last event in this shard. What it wrote after that is lost. */
+  /**
+   * The number of the last surviving event in this shard, for each actor whose database was replaced. Its later events
+   * are lost.
+   */
   readonly lastSeqs: ReadonlyMap<Actor, number>;
   readonly data: BatchData;
 }
@@ -47,7 +54,7 @@ export interface BatchContext {
 /** An event before it gets its place in the stream of this region. */
 export type UnstampedEvent = Omit<Event, 'time' | 'prev' | 'shard'>;
 
-/** What this region knows of the others, for a decision about escrow. */
+/** The facts about other regions that a bounded counter needs to decide a command. */
 export function clusterViewOf(
   { stable, ownActor, actorOf, mayRevoke }: BatchContext,
   mutationId: string,
@@ -60,7 +67,11 @@ export function clusterViewOf(
   };
 }
 
-/** Checks an event against the catalog. @throws Missing if the catalog has to get its type or its keys first */
+/**
+ * Checks an event against the catalog, the database's list of types and field keys.
+ *
+ * @throws Missing if the catalog has to get its type or its keys first
+ */
 export function requireInCatalog(
   { catalog, types }: Pick<BatchContext, 'catalog' | 'types'>,
   event: Pick<Event, 'entity' | 'options' | 'changes'>,

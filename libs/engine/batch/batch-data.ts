@@ -8,8 +8,11 @@ import type { CachedEntity } from '../shard/entity-cache.js';
 export type Obstacle = 'damaged' | 'merge_failed';
 
 /**
- * What a batch knows of one shard besides its own changes. `BatchLoader` fills it before the batch is decided, and adds what the
- * decision was missing. Kept until the batch is committed.
+ * The stored data that a batch may read in one shard. A batch does no I/O, so `BatchLoader` fills this object first,
+ * and adds to it when the decision throws `Missing`. It outlives the repeated decisions of the batch.
+ *
+ * "Not loaded" differs from "does not exist". An absent key means the former. A key with `undefined` or an empty list
+ * means the latter.
  */
 export class BatchData {
   /** The received and unapplied events whose mutation records are loaded. The batch may apply them. */
@@ -30,12 +33,12 @@ export class BatchData {
     this.entities.set(key, entity);
   }
 
-  /** Whether `entity` knows the entity. */
+  /** Whether the entity was looked up, even if it has no row. */
   hasEntity(key: string): boolean {
     return this.entities.has(key);
   }
 
-  /** `undefined` if the entity has no events. */
+  /** The committed entity, or `undefined` if it has no row or was not loaded. */
   entity(key: string): CachedEntity | undefined {
     return this.entities.get(key);
   }
@@ -68,7 +71,7 @@ export class BatchData {
     this.attempts.set(dotKey(dot), event);
   }
 
-  /** Whether `attempt` knows the dot. */
+  /** Whether the attempt with this dot was looked up, even if it was compacted. */
   hasAttempt(dot: Dot): boolean {
     return this.attempts.has(dotKey(dot));
   }
@@ -86,7 +89,10 @@ export class BatchData {
     return this.obstacles.size > 0 ? this.obstacles.get(dotKey(dot)) : undefined;
   }
 
-  /** The entity does not change in this batch: its received events stay pending, and its commands are rejected. */
+  /**
+   * Marks an entity as damaged. It does not change in this batch: its received events stay pending, and its commands
+   * are rejected.
+   */
   addFault(key: string, fault: LogFault): void {
     this.faults.set(key, fault);
   }

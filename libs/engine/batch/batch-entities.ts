@@ -4,7 +4,10 @@ import type { BatchContext } from './batch-context.js';
 import type { BatchCounts } from './batch-result.js';
 import { WorkingEntity } from './working-entity.js';
 
-/** The entities that a batch reads and changes. */
+/**
+ * The entities that a batch reads and changes. Each gets one working copy on first use, so later items of the batch see
+ * the changes of earlier ones. Only `changedEntities`, a subset of `working`, are written.
+ */
 export class BatchEntities {
   /** The erasures that the batch has applied. */
   readonly erasures: Event[] = [];
@@ -25,7 +28,12 @@ export class BatchEntities {
     return created;
   }
 
-  /** Applies an event that is ready. @param attempts the applied events of the same command @throws InvariantViolation */
+  /**
+   * Applies an event that is ready.
+   *
+   * @param attempts the applied events of the same command
+   * @throws InvariantViolation
+   */
   apply(event: Event, attempts: readonly Event[]): void {
     const { counts } = this;
     const entity = this.of(event.entity);
@@ -43,7 +51,11 @@ export class BatchEntities {
     if (entity.stored && !this.isFaulty(entity)) this.changedEntities.add(entity);
   }
 
-  /** Publishes the state of an entity after this batch. @returns false if the entity is damaged */
+  /**
+   * Publishes the state of an entity after this batch.
+   *
+   * @returns false if the entity is damaged
+   */
   publishSnapshot(ref: EntityRef): boolean {
     const entity = this.of(ref);
     entity.needsSnapshot = !this.isFaulty(entity);
@@ -69,12 +81,15 @@ export class BatchEntities {
     return found;
   }
 
-  /** Its row must not enter the cache: only rows from the database are checked. */
+  /**
+   * Whether the entity's row or log is damaged. Such a row must not enter the cache: only rows from the database are
+   * checked.
+   */
   private isFaulty({ key }: WorkingEntity): boolean {
     return this.context.data.faultOf(key) !== undefined;
   }
 
-  /** In the order of their first change. */
+  /** The changed entities, in the order of their first change. */
   changed(): readonly WorkingEntity[] {
     return [...this.changedEntities];
   }

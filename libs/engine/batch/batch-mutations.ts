@@ -1,3 +1,14 @@
+/**
+ * A client retries a command under the same mutation id, and the command must take effect once. So the event of a
+ * command gets a mutation record, which maps that id to the id of the event (its dot). The records have two uses:
+ *
+ * - A retry in a region that has the record gets the first outcome.
+ * - A retry in another region can arrive before the first event, and creates a second event. Both are attempts of one
+ *   command. When they meet, the records reveal that, and `evolve` lets only one take effect (PROTOCOL §5).
+ *
+ * An id that Atoll creates contains a region and a time (`originOf`). Any other id is an idempotency key that a client
+ * has chosen.
+ */
 import { sameDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes } from '@atoll/core/clocks/version-vector.js';
 import { isLaterUse } from '@atoll/core/crdt/attempts.js';
@@ -40,7 +51,11 @@ export class BatchMutations {
     return dot.actor !== this.context.ownActor && originOf(id) === undefined;
   }
 
-  /** All records of a mutation id, of all callers. @throws Missing */
+  /**
+   * All records of a mutation id, of all callers.
+   *
+   * @throws Missing
+   */
   rowsOf(id: string): readonly MutationRow[] {
     const before = this.context.data.mutations(id);
     if (!before) throw new Missing({ kind: 'mutations', id });
@@ -59,7 +74,11 @@ export class BatchMutations {
     return addedById;
   }
 
-  /** As `duplicatesAmong`, of the committed records and those of the batch. @throws Missing */
+  /**
+   * The records of the other attempts of the event's command, among the committed records and those of the batch.
+   *
+   * @throws Missing
+   */
   duplicatesOf(event: Event): readonly MutationRow[] {
     return event.epoch === undefined ? duplicatesAmong(this.rowsOf(event.mutation.id), event) : noRows;
   }
@@ -110,7 +129,10 @@ export function duplicatesAmong(rows: readonly MutationRow[], event: Event): rea
   );
 }
 
-/** Those of the duplicates that `evolve` needs: the applied ones. An erased attempt does not count, unless the command is the erasure (§17). */
+/**
+ * The dots of the duplicates that are applied already. `evolve` needs their events. An erased attempt does not count,
+ * unless the command is the erasure (§17).
+ */
 export function appliedAttempts(
   duplicates: readonly MutationRow[],
   { seen, erased }: EntityState,

@@ -11,6 +11,7 @@ export interface RejectedDecision {
   readonly error: OperatingError;
 }
 
+/** The outcome of a command in a batch. The client gets it only after the batch is committed. */
 export type CommandDecision =
   | {
       readonly kind: 'accepted';
@@ -20,7 +21,7 @@ export type CommandDecision =
       readonly hasUnread: boolean;
       /** Events of the further parts of an atomic change. */
       readonly also: readonly Event[];
-      /** Only of a causal command. */
+      /** The events that the changed entities depend on. Only a causal command has them. */
       readonly dependencies?: Dependencies;
     }
   /** The command was executed before, under the same mutation id. */
@@ -33,7 +34,7 @@ export type CommandDecision =
   | RejectedDecision;
 
 /**
- * What happened to a received event. `early`: events before it are missing. `fork`: two events have the same dot.
+ * The outcome of a received event. `early`: events before it are missing. `fork`: two events have the same dot.
  * `stopped`: the stream of its actor was stopped because of an earlier fork.
  */
 export type StoreDecision = 'stored' | 'duplicate' | 'early' | 'fork' | 'stopped';
@@ -60,7 +61,7 @@ export interface BatchCounts {
     readonly reason: QuarantinedReason;
     readonly events: number;
   }[];
-  /** One for each applied event that has become a side of a conflict. */
+  /** This list has an entry for each applied event that has become a side of a conflict. */
   readonly conflicts: { readonly type: string; readonly policy: string }[];
 }
 

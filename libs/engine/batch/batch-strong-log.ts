@@ -1,3 +1,16 @@
+/**
+ * The Raft steps that have to be durable, as part of a batch: a vote (`promise`), the first entry of a new leader
+ * (`startTerm`), and the outcome of each strong event. An epoch is Raft's term.
+ *
+ * A strong event is stored before a majority has it, and a new leader may still discard it. So it stays unapplied while
+ * it is undecided, and no reader sees it. Usually one batch stores the event, the acks arrive, and a later batch calls
+ * `applyDecided`.
+ *
+ * Invariants:
+ * - Each undecided event also has a pending row in `unapplied`. That row survives a restart.
+ * - The leader creates no event for an entity that has an undecided one, because it would decide on an outdated state.
+ * - `decided` is fixed for the whole batch. `consensus`, `added` and `removed` reach `committed` only in `afterCommit`.
+ */
 import { dotKey, sameDot, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -54,7 +67,11 @@ export interface BatchStrongLogContext {
   /** @throws Missing */
   readonly storedEvent: (row: Pick<Event, 'dot' | 'entity'>) => Event;
   readonly undecidedBytesMax: number;
-  /** Applies all events of a group, or none. @throws Missing */
+  /**
+   * Applies all events of a group, or none.
+   *
+   * @throws Missing
+   */
   readonly applyTogether: (group: readonly Event[]) => void;
 }
 
@@ -62,7 +79,7 @@ export interface BatchStrongLogContext {
 export class BatchStrongLog {
   private consensus: ConsensusState;
   private readonly committed: StrongShard;
-  /** Everything up to here is decided. Elections and acks move it between batches. */
+  /** Raft's commit index: all events up to this position are decided. Elections and acks move it between batches. */
   private readonly decided: Position;
   private readonly added = new Map<string, UndecidedEvent>();
   private addedBytes = 0;
@@ -163,7 +180,11 @@ export class BatchStrongLog {
     return termStart;
   }
 
-  /** Handles a strong event of another region, or a group of them, after they were stored. @throws Missing */
+  /**
+   * Handles a strong event of another region, or a group of them, after they were stored.
+   *
+   * @throws Missing
+   */
   receive(events: readonly Event[]): void {
     const [first] = events;
     const termStart = first && readTermStart(first);
@@ -214,7 +235,11 @@ export class BatchStrongLog {
     }
   }
 
-  /** Discards eventual events, which is recorded in the same way. @throws Missing */
+  /**
+   * Discards eventual events that can never be applied. They get the same rows as discarded strong events.
+   *
+   * @throws Missing
+   */
   discard(events: readonly Event[]): void {
     this.resolve(events, 'discarded');
   }
@@ -267,7 +292,11 @@ export class BatchStrongLog {
     return { ...(!isSame && { promised: formatEpoch(consensus.promised) }), discarded, discardedMutations };
   }
 
-  /** Copies the changes to the committed state. @returns whether there were any */
+  /**
+   * Copies the changes to the committed state.
+   *
+   * @returns whether there were any
+   */
   afterCommit(): boolean {
     const { committed } = this;
     const hasChanges = this.consensus !== committed.consensus || this.added.size > 0 || this.removed.size > 0;

@@ -1,3 +1,17 @@
+/**
+ * An operator can move a type between eventual (every region writes) and strong (only the shard's leader writes). The
+ * leader may begin strong writes only when all regions have stopped their eventual ones, and it has their events. So a
+ * move is a sequence of records in the shard's log (ADR 0009):
+ *
+ *     eventual ── closing ──► no writes; each region records `closed` ── became-strong ──► strong
+ *        ▲ ▲                     │                                                           │
+ *        │ └────── aborted ──────┘                                                           │
+ *        └─────────────────────────────────── became-eventual ───────────────────────────────┘
+ *
+ * The leader writes all records but `closed`, and they take effect when a majority stores them. The end of a move
+ * begins a new phase of the type. Its `requiredVector` lists the earlier events that a region needs before it writes in
+ * that phase.
+ */
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { includes, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -47,11 +61,7 @@ export type RecordResult =
 
 const done: RecordResult = { kind: 'done' };
 
-/**
- * Which types of a shard are written as strong, with the changes of one batch. A type moves by records in the shard's
- * log (ADR 0009): the leader writes `closing`, each region answers with `closed`, and the leader ends the move with
- * `became-strong`.
- */
+/** Tracks which types of a shard are written as strong, with the changes of one batch. */
 export class BatchTypeMoves {
   private moves: TypeMoves;
 
@@ -112,7 +122,7 @@ export class BatchTypeMoves {
     if (record) this.moves = withRecord(this.moves, record);
   }
 
-  /** On the leader: begins a move, or aborts one that has not ended. */
+  /** Begins a move, or aborts one that has not ended. Only the leader can do so. */
   begin(type: EntityType, { to, phase, isAbort }: PhaseRequest): RecordResult {
     const { kind, isClosing, requiredVector, ...current } = this.modeOf(type);
     if (current.phase !== phase) return done;
@@ -126,14 +136,14 @@ export class BatchTypeMoves {
     return this.record({ kind: 'became-eventual', type: type.name, phase, requiredVector: strongLog });
   }
 
-  /** On the leader: ends the move to strong, unless it was aborted meanwhile. */
+  /** Ends the move to strong, unless it was aborted meanwhile. Only the leader can do so. */
   open(type: EntityType, phase: number, requiredVector: VersionVector): RecordResult {
     const mode = this.modeOf(type);
     if (!mode.isClosing || mode.phase !== phase) return done;
     return this.record({ kind: 'became-strong', type: type.name, phase, requiredVector });
   }
 
-  /** On every region: confirms that it creates no more eventual events of the type. */
+  /** Records that this region creates no more eventual events of the type. */
   close(type: EntityType): void {
     const { phase, isClosing, closed } = this.modeOf(type);
     const { ownActor, append } = this.context;
@@ -166,7 +176,11 @@ export class BatchTypeMoves {
     return { actor: ownActor, seq: cursor(ownActor).stored + 1 };
   }
 
-  /** Copies the changes to the committed state. @returns whether there were any */
+  /**
+   * Copies the changes to the committed state.
+   *
+   * @returns whether there were any
+   */
   afterCommit(): boolean {
     const { strong } = this.committed;
     const hasChanges = strong.moves !== this.moves;

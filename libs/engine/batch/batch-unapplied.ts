@@ -1,3 +1,14 @@
+/**
+ * Unapplied events are stored in the log, but still wait: for another event, a majority or an operator. A batch adds
+ * and removes such events, but must not change the shard's `UnappliedIndex` before its commit. So this class is an
+ * overlay, which shows `committed`, minus `removed`, plus `added`. Events are identified by their dots, and `key` is
+ * the key of an entity.
+ *
+ * Invariants:
+ * - No dot is in both `added` and `removed`. A row in `added` hides a committed row with the same dot.
+ * - `removed` has only dots that `committed` has. An event that waits only within the batch never gets a row.
+ * - `summaries` and `seqs` are copied on write. An entry replaces the committed entry as a whole.
+ */
 import { assert } from '@atoll/core/encoding/assert.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { dotKey, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
@@ -16,11 +27,11 @@ export class BatchUnapplied {
   private readonly added = new Map<string, UnappliedRow>();
   /** Rows of the committed index that the batch removes, by dot. */
   private readonly removed = new Map<string, UnappliedRow>();
-  /** Of the entities whose unapplied events the batch has changed. */
+  /** The summaries of the entities whose unapplied events the batch has changed. */
   private readonly summaries = new Map<string, UnappliedSummary>();
-  /** Those of `added` that wait for a causal dependency. */
+  /** The rows of `added` that wait for a causal dependency. */
   private readonly addedDependents = new DependentEvents();
-  /** Of the actors whose unapplied events the batch has changed. */
+  /** The sequence numbers of the actors whose unapplied events the batch has changed. */
   private readonly seqs = new Map<Actor, UnappliedSeqs>();
 
   constructor(private readonly committed: UnappliedIndex) {}
@@ -150,7 +161,7 @@ export class BatchUnapplied {
     return this.committed.hasDependents || !this.addedDependents.isEmpty;
   }
 
-  /** The events that wait for what `upTo` includes in that shard and `above` does not. */
+  /** The events whose dependency is in the given shard, after `above` and up to `upTo`. */
   dependentsOf(shard: number, above: VersionVector, upTo: VersionVector): readonly UnappliedRow[] {
     const before = this.committed
       .dependentsOf(shard, above, upTo)
@@ -183,7 +194,7 @@ export class BatchUnapplied {
     return this.seqsOf(actor)?.lowest ?? Infinity;
   }
 
-  /** The same for pending events, without undecided ones. */
+  /** Lowest sequence number of the actor's pending events, without undecided ones. */
   lowestPendingSeq(actor: Actor): number {
     return this.seqsOf(actor)?.lowestPending ?? Infinity;
   }

@@ -1,3 +1,11 @@
+/**
+ * A client can make a command depend on what it has read. The command fails with `precondition_failed` unless its
+ * conditions hold:
+ *
+ * - `unchanged`: the listed fields still have the values of which the client sends a digest.
+ * - `open`: the conflict that the command resolves is still as the client saw it.
+ * - `seen`: the command undoes no write or removal that the client has not seen.
+ */
 import { isOpenAsObserved } from '@atoll/core/conflicts/conflicts.js';
 import { findUnseenEffects } from '@atoll/core/conflicts/unseen-effects.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
@@ -50,7 +58,7 @@ export function checkSeen(
   );
 }
 
-/** Computes only these fields. The others can be large. */
+/** The canonical JSON of the named fields. The other fields can be large, and are not computed. */
 function textOfFields(type: EntityType, state: EntityState, names: readonly string[]): string {
   const value = entityValue(type, state, undefined, declaredFields(type, names)) ?? null;
   return canonicalText(comparedValue(value, (name) => type.fields.get(name)?.policy.description));

@@ -7,10 +7,17 @@ import { reject, type RejectedDecision } from './batch-result.js';
 
 /** No write makes a set in an index with `orderBy` larger than this. */
 const elementsMax = 100;
-/** Concurrent adds can exceed `elementsMax`, and must not block other fields. A set that is older than its index can have any size. */
+/**
+ * A change of the `orderBy` field may move this many index entries. The limit is above `elementsMax`, because
+ * concurrent adds can exceed that. A set that is older than its index can have any size.
+ */
 const movedEntriesMax = 1_000;
 
-/** Limits the cost of a new event: a change of the field `orderBy` moves the index entry of each element of the set (ADR 0031). */
+/**
+ * Rejects a new event that would make an index too costly. An index on a set has one entry per element, and each entry
+ * contains the `orderBy` field. For posts by tag and ordered by date, a new date thus rewrites one entry for each tag
+ * (ADR 0031).
+ */
 export function checkOrderedSets(
   type: EntityType,
   state: EntityState,

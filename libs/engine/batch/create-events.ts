@@ -1,3 +1,15 @@
+/**
+ * Turns a command into events: the `decide` step of event sourcing. Other regions cannot reject an event afterwards, so
+ * every check that needs the entity's state happens here. `createEvent` has these steps for each entity:
+ *
+ * 1. `checkReady`: may this region write the entity now?
+ * 2. `checkVersion`, `checkUnchanged`: do the client's preconditions hold?
+ * 3. `decideChange`: the merge policies turn the operations into changes.
+ * 4. The event is built, checked against the limits, encoded and hashed.
+ *
+ * A command with several parts is an atomic change, and its events are a group. Nothing here changes the state of the
+ * batch, so a rejected command needs no rollback. The caller stores the events.
+ */
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { tick, type HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
 import { boundMet, conflictsMetBy, metKeysBytes } from '@atoll/core/conflicts/conflicts.js';
@@ -62,7 +74,8 @@ export type CreatedEvents =
  * Creates one event for each part of a command, with consecutive sequence numbers. If one part is rejected, the command
  * is rejected as a whole (PROTOCOL §8).
  *
- * `met` never makes a command too large. If it does not fit, it gets the room that the changes leave.
+ * An event lists in `met` the open conflicts that it overwrites. That list is only informative, and must not make a
+ * command too large. So events that do not fit are measured without it, and then built with as much of it as fits.
  *
  * @throws Missing
  */
@@ -155,7 +168,7 @@ interface StreamPosition {
   readonly prev: string;
   readonly clock: HybridClock;
   readonly group: Event['group'];
-  /** How the command came here. Its type must be written in the same way. */
+  /** The consistency with which the command was routed. It is rejected if its type has another one by now. */
   readonly consistency: Consistency;
   readonly metBytesMax: number;
 }
@@ -251,7 +264,7 @@ function rejectionOf({ code, detail, path, properties = {} }: RejectedCommand): 
   return { kind: 'rejected', error: new OperatingError(code, detail, { fields, properties }) };
 }
 
-/** Whether the batch can decide changes of the entity now. */
+/** Returns a rejection if the batch cannot decide changes of the entity now. */
 function checkReady(
   { strong, moves, unapplied, context, mutations }: CreationContext,
   part: PreparedCommand,

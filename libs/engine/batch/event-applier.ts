@@ -1,3 +1,22 @@
+/**
+ * Causal delivery. The events of different regions arrive in any order, but an event may only be applied after the
+ * events that it had seen. For example, us adds tea to a cart (us:3), and eu then removes it (eu:7). If eu:7 arrives
+ * first, it has to wait, or the tea would stay.
+ *
+ *     stored ──► readinessOf ──► ready ─────────► applied; the entity's pending events are checked next
+ *                    ▲    ├────► pending          waits for one recorded cause, such as us:3
+ *                    │    └────► quarantined      waits for an operator or another release
+ *                    └── retryUnapplied, retryDependent
+ *
+ * If us loses its database before any surviving region has us:3, the wait would never end. The stream of us then has a
+ * known end (`lastSeqs`), and eu:7 is orphaned: it is discarded.
+ *
+ * Invariants:
+ * - An entity gets the events of one actor (the database of one region) in order. So only the first waiting event of
+ *   each actor can be ready.
+ * - The events of a group, which is an atomic change of several entities, are applied together or not at all.
+ * - A pending event records one cause, even if it has several. When that cause ends, all conditions are checked again.
+ */
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import { firstMissing, includes, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { checkPhase } from '@atoll/core/consensus/type-moves.js';
@@ -31,15 +50,26 @@ export interface EventApplierParts {
   readonly entities: BatchEntities;
   readonly mutations: BatchMutations;
   readonly counts: BatchCounts;
-  /** An event of the batch or of the log. @throws Missing */
+  /**
+   * An event of the batch or of the log.
+   *
+   * @throws Missing
+   */
   readonly storedEvent: (row: Pick<Event, 'dot' | 'entity'>) => Event;
-  /** See `ShardBatch.causalVector`. */
+  /** The events of this shard that satisfy causal dependencies, including those of this batch. */
   readonly causalVector: () => VersionVector;
   /** The last event of an actor that was stored before this batch. */
   readonly committedSeq: (actor: Actor) => number;
-  /** Records that these events are never applied. @throws Missing */
+  /**
+   * Records that these events are never applied.
+   *
+   * @throws Missing
+   */
   readonly discard: (group: readonly Event[]) => void;
-  /** Whether the event was written in the phase that its type is in. */
+  /**
+   * Whether the event was written in the phase that its type is in. A move between eventual and strong begins a new
+   * phase.
+   */
   readonly phaseOf: (type: EntityType, event: Event) => ReturnType<typeof checkPhase>;
 }
 
@@ -105,10 +135,11 @@ export class EventApplier {
   }
 
   /**
-   * Retries the events whose state can change although an earlier one still waits: those that are quarantined,
-   * and all if a stream has ended.
+   * Retries the events whose state can change although an earlier one still waits: those that are quarantined, and all
+   * if a stream has ended.
    *
-   * @returns whether one was applied or discarded @throws Missing
+   * @returns whether one was applied or discarded
+   * @throws Missing
    */
   private retryOthers(key: string): boolean {
     const mayBeOrphaned = this.context.lastSeqs.size > 0;
@@ -123,7 +154,12 @@ export class EventApplier {
     return hasProgress;
   }
 
-  /** Checks an unapplied event as if its entity were not quarantined. @returns whether it was applied or discarded @throws Missing */
+  /**
+   * Checks an unapplied event as if its entity were not quarantined.
+   *
+   * @returns whether it was applied or discarded
+   * @throws Missing
+   */
   private retry(row: UnappliedRow): boolean {
     const event = this.parts.storedEvent(row);
     const result = this.groupReadiness(event, () => false);
@@ -154,7 +190,11 @@ export class EventApplier {
     if (this.retryPending(row)) this.applyPending(this.parts.entities.of(entity));
   }
 
-  /** Applies a received eventual event if it is ready. @throws Missing */
+  /**
+   * Applies a received eventual event if it is ready.
+   *
+   * @throws Missing
+   */
   receive(event: Event): void {
     const duplicates = this.parts.mutations.duplicatesOf(event);
     // One region never executes a command twice.
@@ -166,7 +206,11 @@ export class EventApplier {
     this.applyTogether([event]);
   }
 
-  /** Applies all events of a group, or none: then all are pending, or all are quarantined. @throws Missing */
+  /**
+   * Applies all events of a group, or none: then all are pending, or all are quarantined.
+   *
+   * @throws Missing
+   */
   applyTogether(group: readonly Event[]): void {
     const results = group.map((event) => this.readinessOf(event, this.isQuarantined(event.entity)));
     const isAnyQuarantined = results.some(({ kind }) => kind === 'quarantined');
@@ -183,7 +227,11 @@ export class EventApplier {
     for (const event of group) this.applyPending(this.parts.entities.of(event.entity));
   }
 
-  /** Applies an event that is ready. It reads no other event than the applied attempts of its command. @throws Missing, MergeFailed */
+  /**
+   * Applies an event that is ready. It reads no other event than the applied attempts of its command.
+   *
+   * @throws Missing, MergeFailed
+   */
   private apply(event: Event): void {
     const { entities, mutations, storedEvent } = this.parts;
     const { data } = this.context;
@@ -202,7 +250,11 @@ export class EventApplier {
     }
   }
 
-  /** Applies the pending events of an entity that have become ready by what was just applied to it. @throws Missing */
+  /**
+   * Applies the pending events of an entity that have become ready by what was just applied to it.
+   *
+   * @throws Missing
+   */
   private applyPending(entity: WorkingEntity): void {
     if (this.unapplied.isEmpty) return;
     this.retryFirst(entity.key, (row) => {
@@ -212,7 +264,12 @@ export class EventApplier {
     });
   }
 
-  /** Checks a pending event again. @returns whether it was applied @throws Missing */
+  /**
+   * Checks a pending event again.
+   *
+   * @returns whether it was applied
+   * @throws Missing
+   */
   private retryPending(row: UnappliedRow): boolean {
     const event = this.parts.storedEvent(row);
     const result = this.groupReadiness(event, (other) => this.isQuarantined(other));
@@ -243,7 +300,11 @@ export class EventApplier {
     }
   }
 
-  /** Applies an event that was unapplied, and the rest of its group. @throws Missing */
+  /**
+   * Applies an event that was unapplied, and the rest of its group.
+   *
+   * @throws Missing
+   */
   private applyUnapplied(event: Event): void {
     const group = this.groupOf(event);
     for (const one of group) {
@@ -289,7 +350,11 @@ export class EventApplier {
     return first.dot.seq === wanted.seq || !includes(this.parts.storedEvent(first).context, wanted);
   }
 
-  /** Discards an unapplied event, and the rest of its group. @throws Missing */
+  /**
+   * Discards an unapplied event, and the rest of its group.
+   *
+   * @throws Missing
+   */
   private discardUnapplied(event: Event): void {
     const group = this.groupOf(event);
     for (const { dot, entity } of group) this.unapplied.remove({ dot, entity, state: 'pending' });
@@ -297,7 +362,11 @@ export class EventApplier {
     for (const one of group) if (one !== event) this.retryUnapplied(one.entity);
   }
 
-  /** Of a group, the first result that is not 'ready', because a group is applied as a whole. @throws Missing */
+  /**
+   * The readiness of the event's whole group: the first result that is not 'ready', if there is one.
+   *
+   * @throws Missing
+   */
   private groupReadiness(event: Event, isQuarantined: (entity: EntityRef) => boolean): Readiness {
     let result: Readiness = { kind: 'ready' };
     for (const one of this.groupOf(event)) {
@@ -307,7 +376,11 @@ export class EventApplier {
     return result;
   }
 
-  /** Whether an event can be applied to the batch's state, has to wait, or has to be quarantined. @throws Missing */
+  /**
+   * Whether an event can be applied to the batch's state, has to wait, or has to be quarantined.
+   *
+   * @throws Missing
+   */
   private readinessOf(event: Event, isEntityQuarantined: boolean): Readiness {
     const { context } = this;
     const { key, seen, erasures } = this.parts.entities.of(event.entity);
@@ -338,7 +411,10 @@ export class EventApplier {
     return obstacle ? notApplied[obstacle] : readiness;
   }
 
-  /** Only for an event that was not checked yet. A strong event needs no check: its log alone decides the order. */
+  /**
+   * Finds an unapplied event of the same actor and entity that the event has not seen. A pending event has passed this
+   * check before. A strong event needs no check: its log alone decides the order.
+   */
   private firstUnseenBy(event: Event): Dot | undefined {
     if (event.epoch !== undefined || this.unapplied.isEmpty) return undefined;
     return this.unapplied.findPending(entityKey(event.entity), event.dot)
@@ -371,7 +447,11 @@ export class EventApplier {
     });
   }
 
-  /** All events of the event's group, in order. @throws Missing */
+  /**
+   * All events of the event's group, in order.
+   *
+   * @throws Missing
+   */
   private groupOf(event: Event): readonly Event[] {
     const { group, dot, entity } = event;
     if (!group) return [event];
@@ -394,7 +474,10 @@ export class EventApplier {
   }
 }
 
-/** No policy reads an erased event (PROTOCOL §17), so only its shard has to fit. An erasure can therefore end a quarantine. */
+/**
+ * Strips an erased event for the check against the catalog. No policy reads such an event (PROTOCOL §17), so only its
+ * shard has to fit. An erasure can therefore end a quarantine.
+ */
 function withoutEffect(event: Event, type: EntityType | undefined): Event {
   const isInShard = type && type.partitionBy?.idBefore === event.options?.partitionBy?.idBefore;
   return { ...event, changes: [], ...(isInShard && { options: optionsOf(type) }) };

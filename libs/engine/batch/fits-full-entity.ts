@@ -1,3 +1,8 @@
+/**
+ * An entity that has reached its size limit rejects additions, but its users must be able to shrink it again. A
+ * comparison of sizes is not enough for that, because a removal from a CRDT can leave a tombstone that makes the state
+ * longer.
+ */
 import { cachedJson } from '@atoll/core/crdt/cached-json.js';
 import { policyOf } from '@atoll/core/crdt/field-key.js';
 import { isNoop, onlyRemoves } from '@atoll/core/crdt/policy.js';

@@ -3,12 +3,13 @@ import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityRow, WrittenRow } from '../ports/entity-row.js';
 import type { CachedEntity } from '../shard/entity-cache.js';
 
-/** Of the numbers and separators of one stored edit. */
+/** The estimated length of the numbers and separators of one stored edit. */
 const editLength = 16;
 
 /**
- * A large row as a patch of the row that was last written whole. Patches grow, so it is written whole again when all of them
- * together are as long as the row (ADR 0053).
+ * Chooses how to write a large row. Rewriting a long document for each typed character is expensive, so a commit writes
+ * only a patch: the difference from the row that was last written whole. Each patch replaces the previous one, so
+ * patches grow. When all patches so far add up to the length of the row, it is written whole again (ADR 0053).
  *
  * @param committed `undefined`: the row is written whole
  */

@@ -1,3 +1,15 @@
+/**
+ * A type can publish its changes to a public Kafka topic. Postgres and Kafka share no transaction, so a batch commits
+ * these records to an outbox table, and the relay sends them later. This file builds the records. Each has one of three
+ * causes:
+ *
+ * - `write`: an event was applied. The id of the record is derived from the command, so it is the same in every region.
+ * - `correction`: the value has changed without a new write. For example, a second region had executed the same retried
+ *   command with another result, or a repair has replaced the row.
+ * - `snapshot`: the current value was requested.
+ *
+ * The value in a record is that after the whole commit, and not that after the record's own event.
+ */
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { encodeVector } from '@atoll/core/clocks/version-vector.js';
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
@@ -19,15 +31,15 @@ interface PublishedEntity {
   readonly entity: EntityRef;
   readonly type: EntityType;
   readonly state: EntityState;
-  /** Of the value in its row, if that is known. */
+  /** The length of the value in its row, if that is known. */
   readonly valueLength?: number | undefined;
 }
 
-/** What a batch has done to such an entity. */
+/** A published entity with the changes of one batch. */
 interface PublishedChanges extends PublishedEntity {
   readonly before: EntityState;
   readonly applied: readonly Event[];
-  /** Those of them whose command had an applied attempt already. */
+  /** The events in `applied` whose command had an applied attempt already. */
   readonly laterAttempts: ReadonlySet<Event> | undefined;
   readonly needsSnapshot: boolean;
 }
@@ -48,7 +60,7 @@ interface Change extends Pick<OutboxRecord, 'id'> {
  */
 const repeatedLengthMax = 8 * 1024 * 1024;
 
-/** The values that the records of one commit have repeated, in all its shards. */
+/** The total length of the values that the records of one commit have repeated, in all its shards. */
 export interface RepeatedValues {
   length: number;
 }
@@ -93,7 +105,10 @@ function changesOf(entity: PublishedChanges, context: RecordContext): Change[] {
   return changes;
 }
 
-/** A transfer of escrow that a client has sent is a write. */
+/**
+ * Whether the regions created the event for their own bookkeeping. A transfer of escrow that a client has sent is a
+ * write.
+ */
 function isInternal(event: Event): boolean {
   return event.caller === undefined && !event.domainEvent && isBookkeeping(event);
 }
@@ -180,7 +195,10 @@ function publishedValue(type: EntityType, state: EntityState): JsonObject | unde
   return value;
 }
 
-/** @returns `undefined` if it is too large. If all fields are listed, the row shows that for most large values, which are then not computed */
+/**
+ * The JSON of the published fields, or `undefined` if it is too large. If all fields are published, the length of the
+ * row often shows that without computing the value.
+ */
 function valueJson(
   { type, state, valueLength = 0 }: PublishedEntity,
   { hashing }: RecordContext,
@@ -225,7 +243,10 @@ export function cloudEventOf(row: OutboxRow, { deployment, actor }: RegionIdenti
   return head + addToData(body.slice(1), `"actor":"${actor}","shard":${shard},"sequence":${sequence}`);
 }
 
-/** `data` is the last property of a record. Texts are joined, so that a value is encoded once and never parsed. */
+/**
+ * Appends properties to `data`, which must be the last property of the record. Texts are joined, so that a value is
+ * encoded once and never parsed.
+ */
 function addToData(json: string, properties: string): string {
   return `${json.slice(0, -2)},${properties}}}`;
 }

@@ -24,25 +24,31 @@ import { outboxRecords, type RepeatedValues } from './outbox-records.js';
 /** The part of `entityBytesMax` by which a batch can grow an entity unnoticed. */
 const unmeasuredShare = 1 / 16;
 
-/** An entity that a batch changes. Every event takes the same way: `apply` passes it to `evolve` (PROTOCOL §4). */
+/**
+ * The working copy of an entity in one batch. Local and received events take the same way: `apply` passes them to
+ * `evolve`, which merges them into the state (PROTOCOL §4). However many events there are, `toRow` gives one row at the
+ * end.
+ *
+ * `state` is always `committed` with the events in `added` applied. States are immutable, so the cache is not affected.
+ */
 export class WorkingEntity {
   state: EntityState;
   /** Whether its row must not be a patch. */
   isWrittenWhole = false;
   /** Whether its state is published even without a change. */
   needsSnapshot = false;
-  /** As it was before the batch; `undefined` if it had no row. */
+  /** The entity as it was before the batch; `undefined` if it had no row. */
   readonly stored: CachedEntity | undefined;
   /** The length of the state when it was last encoded, and the memory of the events since then, up to `countedEvents`. */
   private measuredLength: number;
   private unmeasuredBytes = 0;
   private countedEvents = 0;
-  /** Of the value in the result of `toRow`. */
+  /** The length of the value in the result of `toRow`. */
   private valueLength: number | undefined;
   private readonly committed: EntityState;
   /** The events that this batch has applied. */
   private readonly added: Event[] = [];
-  /** See `PublishedChanges`. */
+  /** The events in `added` whose command had an applied attempt already. They are not published as further writes. */
   private laterAttempts: Set<Event> | undefined;
 
   constructor(
@@ -64,7 +70,7 @@ export class WorkingEntity {
     return type;
   }
 
-  /** All applied events. */
+  /** The version of the entity, which includes all applied events. */
   get seen(): VersionVector {
     return this.state.seen;
   }
@@ -74,7 +80,12 @@ export class WorkingEntity {
     return this.state.erased?.by;
   }
 
-  /** Applies an event that is ready. @param attempts the applied events of the same command @throws InvariantViolation */
+  /**
+   * Applies an event that is ready.
+   *
+   * @param attempts the applied events of the same command
+   * @throws InvariantViolation
+   */
   apply(event: Event, attempts: readonly Event[]): void {
     const { type, counts } = this;
     const state = evolve(type, this.state, event, attempts);
@@ -138,7 +149,10 @@ export class WorkingEntity {
     return outboxRecords(changes, repeated, this.context);
   }
 
-  /** After each `checkpointEvents` events. */
+  /**
+   * Whether the number of events has reached another multiple of `checkpointEvents`. A checkpoint is a saved state that
+   * shortens replays.
+   */
   get needsCheckpoint(): boolean {
     const { checkpointEvents } = this.context.limits;
     const stepOf = ({ events }: EntityState): number => Math.floor(events / checkpointEvents);

@@ -1,6 +1,16 @@
 /**
  * The only file that reads the events of an entity. `npm run check` enforces that.
  *
+ * Histories, point-in-time reads and repairs all read old events. If a row were altered or missing, they would silently
+ * compute a wrong value. So rows are checked here. A hash reveals an altered row. A missing row is harder to find,
+ * because an actor (the database of one region) numbers its events per shard: a cart may have only us:3, us:8 and
+ * us:20. But the state of the cart refers to us:20, and the context of each event refers to the one before it. A break
+ * in that chain is a gap.
+ *
+ * Not every gap is damage. Compaction replaces old events with a base snapshot, and can run during a read. A checkpoint
+ * is a later saved state, which only shortens a replay. Events have ids called dots, and `present` is the entity's
+ * committed state.
+ *
  *     choose the start ──► read rows ──► check them ──► events, or a replay of them
  *     base snapshot or     in bounded        ├─ wrong hash, or a gap ──► damaged ─────┬─► the status names the entity
  *     checkpoint           statements        ├─ of a later release ────► unreadable ──┘
@@ -98,17 +108,20 @@ interface PointReads extends LoggedEntity {
 }
 
 export interface ReplayGoal {
-  /** `state`: after these events. `snapshot`: after as many of them as a base snapshot or a checkpoint can have (`Replay.snapshot`). */
+  /**
+   * `state` asks for the state after the events in `upTo`. `snapshot` asks for the state after as many of them as a
+   * base snapshot or a checkpoint can have (`Replay.snapshot`).
+   */
   readonly kind: 'state' | 'snapshot';
   readonly upTo: VersionVector;
-  /** See `ReplaySource`. */
+  /** An actor whose events are applied as late as possible, to test whether the state depends on the order. */
   readonly lateActor?: Actor | undefined;
 }
 
 export interface PageOptions {
   /** Receives each event once, in pages. */
   readonly visit?: (events: readonly Event[]) => void;
-  /** Is called between two pages, so a short history is always read. */
+  /** Ends the read early. It is called only between two pages, so a short history is always read. */
   readonly shouldStop?: () => boolean;
 }
 
@@ -127,7 +140,7 @@ export interface Replayed {
 
 type ArrivedEvent = StoredEvent & { readonly arrival: number };
 
-/** `event` is `undefined` if the row is altered. */
+/** A row of the log. `event` is `undefined` if the row is altered. */
 export interface InspectedRow {
   readonly dot: Dot;
   readonly event: Event | undefined;
@@ -142,9 +155,9 @@ interface Run {
 /** The next events of some actors. */
 interface Page {
   readonly runs: readonly Run[];
-  /** An actor with fewer events has no further ones. */
+  /** The number of events that were requested per actor. An actor with fewer events has no further ones. */
   readonly limit: number;
-  /** For the next page. It grows while the events are small. */
+  /** The limit for the next page. It grows while the events are small. */
   readonly nextLimit: number;
 }
 
@@ -156,13 +169,19 @@ export const entitiesAtOnce = 64;
 const statementSize: PageSize = { ...eventPage, limit: entitiesAtOnce * firstPageEvents };
 const oneRow: PageSize = { limit: 1, bytesMax: 1 };
 
-/** Of each actor in a page, which is decoded in one turn of the event loop. 1,024 ordinary events fit. */
+/**
+ * The size limit for the events of one actor in a page. A page is decoded in one turn of the event loop. 1,024 ordinary
+ * events fit.
+ */
 const actorPageBytesMax = 1024 * 1024;
 
 /** Unapplied events of an entity among which a damaged one is searched again. */
 const unappliedRowsMax = 1_000;
 
-/** Methods throw `LogUnavailable`. They report each `LogFault` to `faulty`, unless they state otherwise. */
+/**
+ * Reads, checks and replays the events of entities. Its methods throw `LogUnavailable`. They report each `LogFault` to
+ * `faulty`, unless they state otherwise.
+ */
 export class EntityLog {
   readonly faulty: FaultyEntities;
 
@@ -232,7 +251,10 @@ export class EntityLog {
     }
   }
 
-  /** As `replay`, for a caller that trusts neither the row nor the stored base snapshot. It reports no fault. */
+  /**
+   * Replays from a given start, for a caller that trusts neither the row nor the stored base snapshot. It reports no
+   * fault.
+   */
   async replayFrom(
     subject: OutlinedEntity,
     { start: latest, baseSnapshot }: Start,
@@ -318,7 +340,12 @@ export class EntityLog {
     return this.checkPointReads(logged, await this.read(pointRanges({ ...logged, dots })));
   }
 
-  /** As `eventsOf`, for the applied attempts that `evolve` needs, of several entities. @returns in the order of the requests */
+  /**
+   * Reads the applied attempts of retried commands, which `evolve` needs. It works like `eventsOf`, for several
+   * entities at once.
+   *
+   * @returns in the order of the requests
+   */
   async attemptsOf(requests: readonly PointReads[]): Promise<readonly (Events | LogFault)[]> {
     const runs = await this.read(requests.flatMap(pointRanges));
     const results: (Events | LogFault)[] = [];
@@ -387,7 +414,10 @@ export class EntityLog {
     return { kind: 'events', events: [event] };
   }
 
-  /** For users: the stored events that `above` does not include, also discarded ones, the latest arrival first. */
+  /**
+   * Reads a page of the history that users see: the stored events that `above` does not include, also discarded ones,
+   * the latest arrival first.
+   */
   async arrivals(
     logged: LoggedEntity,
     page: ArrivalPage,
@@ -452,7 +482,10 @@ export class EntityLog {
     return found.kind === 'found' ? found : this.faulty.report(subject, found);
   }
 
-  /** Reports no fault. */
+  /**
+   * Chooses where a replay starts: at the checkpoint if that is wanted and includes the base snapshot, or else at the
+   * base snapshot. It reports no fault.
+   */
   async chooseStart(
     { entity }: TypedEntity,
     baseSnapshot: BaseSnapshot,
@@ -465,14 +498,18 @@ export class EntityLog {
     return { kind: 'start', start: covers(checkpoint.seen, state.seen) ? checkpoint : state, baseSnapshot };
   }
 
-  /** As `checkedStates`, for one entity. */
+  /** Reads the committed state of one entity, and compares its version with the log. */
   async withPresent(subject: EntityInShard): Promise<FoundEntity> {
     const [found] = await this.checkedStates([subject]);
     assert(found !== undefined, 'one entity has one result');
     return found;
   }
 
-  /** Reads the committed states of entities of known types, and compares their versions with the log. @returns in the same order */
+  /**
+   * Reads the committed states of entities of known types, and compares their versions with the log.
+   *
+   * @returns in the same order
+   */
   async checkedStates(subjects: readonly EntityInShard[]): Promise<readonly FoundEntity[]> {
     const entities = subjects.map(({ entity }) => entity);
     const rows = await this.context.log.entities.prepare({ entities, mutations: [] });
@@ -579,7 +616,11 @@ export class EntityLog {
     }
   }
 
-  /** Reads ranges with as many statements as they need. @returns the first ones, if all have more than `bytesMax` */
+  /**
+   * Reads ranges with as many statements as they need.
+   *
+   * @returns the first ones, if all have more than `bytesMax`
+   */
   private async read(ranges: readonly EntityEventRange[], bytesMax = Infinity): Promise<Run[]> {
     const { runs, complete } = await this.readUntil(ranges, bytesMax);
     return runs.slice(0, complete);
@@ -627,7 +668,11 @@ export class EntityLog {
     return { kind: 'events', events };
   }
 
-  /** A replay also needs the policy of each change. @param runs of applied events */
+  /**
+   * Runs `check`, and also checks that this release knows the merge policy of each change.
+   *
+   * @param runs of applied events
+   */
   private checkForReplay({ entity, outline }: OutlinedEntity, runs: readonly Run[]): Events | LogFault {
     const checked = this.check(outline.seen, runs);
     if (checked.kind !== 'events') return checked;
@@ -635,7 +680,10 @@ export class EntityLog {
     return unknown ? unreadable(entity, unknown.dot) : checked;
   }
 
-  /** Compaction can run during a read. So the base snapshot is read again before a fault is reported. */
+  /**
+   * Decides whether a fault is damage or the result of compaction. Compaction can run during a read. So the base
+   * snapshot is read again before a fault is reported.
+   */
   private async explain(subject: TypedEntity, fault: LogFault): Promise<LogFault | Compacted> {
     const found = await this.baseSnapshot(subject);
     if (found.kind !== 'found') return found;
@@ -680,7 +728,10 @@ function rangesOf(
     .sort((a, b) => (a.actor < b.actor ? -1 : 1));
 }
 
-/** If the log does not have the event, the range returns the next one, which shows whether the event is missing. */
+/**
+ * Builds a range of one row for each dot. If the log does not have the event, the range returns the next one, which
+ * shows whether the event is missing.
+ */
 function pointRanges({ dots, present, ...subject }: PointReads): readonly EntityEventRange[] {
   return dots.map((dot) => rangeAt(subject, dot, Math.max(dot.seq, seqOf(present.seen, dot.actor))));
 }
@@ -700,7 +751,10 @@ function predecessorOf({ dot: { actor }, context }: Event): Dot {
   return { actor, seq: seqOf(context, actor) };
 }
 
-/** A later release may have applied a policy that this one does not know. No policy reads an erased event. */
+/**
+ * Whether this release can apply the event. A later release may have applied a policy that this one does not know. No
+ * policy reads an erased event.
+ */
 function canReplay(event: Event, erasures: VersionVector | undefined): boolean {
   if (event.isUnreadable) return false;
   return (

@@ -54,7 +54,12 @@ export class FaultyEntities {
     return fault;
   }
 
-  /** For reads, which do not compare a row with its log. @throws OperatingError entity_damaged if this version of the row was reported */
+  /**
+   * Rejects a row that is known to disagree with its log. Reads rely on this, because they do not compare the two
+   * themselves.
+   *
+   * @throws OperatingError entity_damaged if this version of the row was reported
+   */
   rejectWrongRow(entity: EntityRef, version: VersionVector): void {
     const fault = this.faults.size > 0 ? this.faults.get(entityKey(entity))?.fault : undefined;
     if (fault?.wrongVersion && compare(fault.wrongVersion, version) === 'equal') throw errorOf(fault);

@@ -1,3 +1,7 @@
+/**
+ * The ways in which reading the events of an entity can fail. They are returned as values, because each concerns only
+ * one entity, and callers react differently: background work can skip the entity, while a request fails with `errorOf`.
+ */
 import { formatDot, type Dot } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -9,7 +13,7 @@ import { isStorageError } from '../runtime/errors.js';
 export interface LogFault {
   /** `damaged`: stored data is altered or missing. `unreadable`: it is intact, and only a later release can read it. */
   readonly kind: 'damaged' | 'unreadable';
-  /** Absent if the fault is in a stored state. */
+  /** The id of the faulty event. It is absent if the fault is in a stored state. */
   readonly dot?: Dot;
   /** The version of the row, if the fault is that it does not fit the log. */
   readonly wrongVersion?: VersionVector;
@@ -81,8 +85,8 @@ export function stopped(entity: EntityRef): Unfinished<'stopped'> {
 }
 
 /**
- * For replays in the background. Otherwise one entity would stop the process after each start, and could not be repaired. The
- * error is logged, and does not count as damage.
+ * Turns an error of a background replay into a `Failed` value. Otherwise one entity would stop the process after each
+ * start, and could not be repaired. The error is logged, and does not count as damage.
  *
  * @throws LogUnavailable
  */

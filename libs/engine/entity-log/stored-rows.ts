@@ -1,3 +1,7 @@
+/**
+ * Decodes rows of the log without trusting them: a disk fault or a manual statement may have changed a row. An event is
+ * intact if its bytes match the hash, the id and the entity in the other columns.
+ */
 import { formatDot, sameDot } from '@atoll/core/clocks/dot.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
@@ -13,7 +17,7 @@ import { EventsMissing, reportGap } from '../runtime/log-gap.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { damaged, type LogFault } from './read-failures.js';
 
-/** Events of one statement. At least three of the largest ones fit. */
+/** The limits of one statement that reads events. At least three of the largest events fit. */
 export const eventPage: PageSize = { limit: 1_024, bytesMax: 8 * 1024 * 1024 };
 
 export function bytesOfRows(rows: readonly EventRow[]): number {
@@ -61,7 +65,8 @@ export function firstIntactEvents(
 }
 
 /**
- * Stored states have no hash, so only their decoder shows that they are malformed: it throws.
+ * Decodes a stored state, or returns `undefined` if it is malformed. Stored states have no hash, so only their decoder
+ * shows that they are malformed: it throws.
  *
  * @param decode must do nothing but decode, or its bugs count as damage
  */

@@ -1,3 +1,11 @@
+/**
+ * Causal writes can form a chain across shards: event A in shard 1, then B in shard 2 that depends on A, then C in
+ * shard 1 that depends on B. If each waited for the commit of its dependency, a receiving region would need one
+ * transaction per event, and could fall behind.
+ *
+ * So an event may rely on a dependency that the same transaction applies. The price is that these shards must commit
+ * together. Otherwise readers could see B without A.
+ */
 import { covers, emptyVector, union, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { Limits } from '../ports/limits.js';
 import type { ShardDecision } from './shard-decision.js';
@@ -8,14 +16,15 @@ export interface DependentsContext {
   readonly limits: Pick<Limits, 'batchItemsMax'>;
 }
 
-/** What other shards of a transaction relied on: that these events of each shard are applied. */
+/** The events of each shard that other shards of the transaction have assumed to be applied. */
 export type ReliedOn = ReadonlyMap<ShardDecision, VersionVector>;
 
 /**
- * Applies the events whose dependencies are applied in the same transaction, in whatever shards they are (PROTOCOL §2). If
- * there are more than a batch may have, the rest follows after the commit.
+ * Applies the events whose dependencies are applied in the same transaction, in whatever shards they are (PROTOCOL §2).
+ * If there are more than a batch may have, the rest follows after the commit.
  *
- * @returns If it is not empty, the shards depend on each other, and may be committed only together.
+ * @returns the assumptions that were made. If there are any, the shards depend on each other, and may be committed only
+ *   together.
  */
 export async function applyDependents(
   shards: readonly ShardDecision[],
@@ -30,7 +39,7 @@ export async function applyDependents(
     reliedOn.set(decision, union(reliedOn.get(decision) ?? emptyVector, vector));
     return vector;
   };
-  /** What each shard had applied when the events that wait for it were checked. */
+  /** The events that each shard had applied when the events that wait for it were checked. */
   const checked = new Map<ShardDecision, VersionVector>();
   const advanced = new Set(shards.filter(({ work }) => work.items.length > 0));
   let applied = 0;

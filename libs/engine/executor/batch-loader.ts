@@ -1,3 +1,16 @@
+/**
+ * A batch is decided without I/O, so its data has to be read first. Most of it is known from the items: the state of
+ * each entity, and the mutation records that show whether a command was executed before.
+ *
+ * But one event can end the wait of others. If eu:7 to eu:500 are pending until us:3 arrives, the batch with us:3 needs
+ * their data too. A decision that reaches unloaded data throws `Missing`, and starts again after `loadMissing`. One
+ * restart per event would take quadratic time. So most of this file guesses which events come next, and reads ahead.
+ *
+ * Invariants:
+ * - A wrong guess costs only time: an unused read, or another restart.
+ * - `loadMissing` supplies the data, records a fault or throws. So the restarts end.
+ * - A loaded entity is never replaced in `BatchData`, so each restart begins with the same state.
+ */
 import { dotKey, sameDot, type Dot } from '@atoll/core/clocks/dot.js';
 import {
   covers,
@@ -40,7 +53,7 @@ export interface BatchLoaderParts {
   readonly knowledge: RegionKnowledge;
 }
 
-/** What this process knows of the whole deployment, and decisions depend on. */
+/** The facts about other shards and regions that decisions depend on. */
 export interface RegionKnowledge {
   readonly actorOf: BatchContext['actorOf'];
   /** Cursors that satisfy dependencies, of any shard. */
@@ -107,7 +120,11 @@ export class BatchLoader {
     return loaded;
   }
 
-  /** Whether any shard has a record of one of these mutation ids. @throws LogUnavailable */
+  /**
+   * Whether any shard has a record of one of these mutation ids.
+   *
+   * @throws LogUnavailable
+   */
   async hasRecords(ids: readonly string[]): Promise<boolean> {
     const { mutations } = await this.context.log.entities.prepare({ entities: [], mutations: ids });
     return mutations.length > 0;
@@ -220,8 +237,8 @@ export class BatchLoader {
   }
 
   /**
-   * For how many unapplied events data is read at once. When the backlogs of two regions arrive at different speeds, each event of
-   * the slower one ends the wait of about one event of the other.
+   * The number of unapplied events whose data is read at once. When the backlogs of two regions arrive at different
+   * speeds, each event of the slower one ends the wait of about one event of the other.
    */
   private unappliedAtOnce({ items }: ShardWork): number {
     return Math.min(this.context.limits.fetchEventsMax, unappliedEventsMin + 2 * items.length);
@@ -297,7 +314,10 @@ export class BatchLoader {
     return 'loaded';
   }
 
-  /** None for the entities of the service itself: most have no row. */
+  /**
+   * The row to compare with its log, as a list of one. The list is empty for Atoll's internal entities, most of which
+   * have no row.
+   */
   private rowToCheck(entity: EntityRef, found: CachedEntity | undefined): readonly LoggedEntity[] {
     const { userTypes: types, identity } = this.context;
     const type = types.get(entity.type);
@@ -461,7 +481,7 @@ function keysOf(items: readonly Work[], kind: Work['kind']): ReadonlySet<string>
   return new Set(items.flatMap((item) => (item.kind === kind ? subjectsOf(item) : [])).map(({ key }) => key));
 }
 
-/** What one item of a batch needs. */
+/** A request to load a subject into the data of its shard. */
 interface Wanted {
   readonly data: BatchData;
   readonly subject: Subject;
@@ -475,6 +495,7 @@ interface WantedAttempts {
   readonly dots: readonly Dot[];
 }
 
+/** The entity and the mutation id whose stored data a command, event or task needs. */
 interface Subject {
   readonly key: string;
   readonly entity: EntityRef;

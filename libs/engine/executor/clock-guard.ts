@@ -1,3 +1,10 @@
+/**
+ * Timestamps decide which of two concurrent writes wins. A machine whose clock is an hour ahead would win all such
+ * conflicts, so it must not create events.
+ *
+ * Another clock cannot be read exactly, because the message takes time. So a sample has the time that the clock showed,
+ * and two bounds on the local monotonic clock between which it was read.
+ */
 import {
   medianMillis,
   offsetBounds,
@@ -22,7 +29,10 @@ const sampleMillisMax = 10_000;
  */
 export class ClockGuard {
   private readonly samples = new Map<string, ClockSample>();
-  /** The last samples with both bounds. A warning does not end with each heartbeat that echoes nothing. */
+  /**
+   * The last sample of each clock that has both bounds. A heartbeat that echoes none of ours gives no lower bound.
+   * Warnings use these samples, so they do not come and go with such heartbeats.
+   */
   private readonly bounded = new Map<string, ClockSample>();
   private readonly polls: Interval;
 
@@ -30,7 +40,11 @@ export class ClockGuard {
     this.polls = new Interval(context.clock, context.timing.clockPollMillis, () => this.poll());
   }
 
-  /** Reads the clock of Postgres once before any event gets a timestamp. @throws LogUnavailable */
+  /**
+   * Reads the clock of Postgres once before any event gets a timestamp.
+   *
+   * @throws LogUnavailable
+   */
   async start(): Promise<void> {
     await this.readDatabaseClock();
     this.polls.start();

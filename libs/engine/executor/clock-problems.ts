@@ -13,11 +13,12 @@ export const postgresClock = 'postgres';
 const warningShare = 1 / 15;
 
 /**
- * An error if this wall clock may not stamp events (PROTOCOL §10). Otherwise a warning for each clock that certainly differs: the
- * later of two concurrent writes can then lose.
+ * Describes clock differences for the status. It returns an error if this wall clock may not stamp events
+ * (PROTOCOL §10). Otherwise it returns a warning for each clock that certainly differs: the later of two concurrent
+ * writes can then lose.
  *
  * @param samples by the name of a region, or `postgresClock`
- * @param check of the latest samples, if `samples` are others
+ * @param check the result for the latest samples, if `samples` has older ones
  */
 export function clockProblems(
   samples: ReadonlyMap<string, ClockSample>,

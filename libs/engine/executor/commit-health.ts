@@ -5,7 +5,10 @@ import type { RegionContext } from '../runtime/region-context.js';
 
 /** A failed commit is retried after 50 ms. Only a longer failure makes the process not ready. */
 const briefMillis = 1_000;
-/** A restart of Postgres takes less. Until then commands wait, and afterwards they are rejected at once. */
+/**
+ * Commands wait through a failure of this length, which is enough for a restart of Postgres. Afterwards they are
+ * rejected at once.
+ */
 const restartMillis = 5_000;
 const checkMillis = 1_000;
 const logMillis = 60_000;
@@ -19,14 +22,17 @@ interface Failure {
 }
 
 /**
- * Whether the database stores what this process commits. A database whose disk is full or whose tables are locked answers reads and
- * renews leases all the same.
+ * Tracks whether the database stores what this process commits. A ping cannot show that: a database whose disk is full
+ * or whose tables are locked still answers reads. So this class watches the real commits.
+ *
+ * When they have failed for 1 s, the process is not ready (`problem`). After 5 s, it also rejects new commands
+ * (`rejection`). A commit that hangs for 5 s has both effects. One success ends a failure.
  */
 export class CommitHealth {
   private failure: Failure | undefined;
   private succeededMillis = -Infinity;
   private loggedMillis = -Infinity;
-  /** When each commit in progress began. */
+  /** The start times of the commits in progress. */
   private readonly inProgress = new Set<{ readonly beganMillis: number }>();
   private readonly checks: Interval;
 
@@ -70,12 +76,12 @@ export class CommitHealth {
     this.failure = { error, sinceMillis, lastMillis: now, isLogged: isLogged || isLogDue };
   }
 
-  /** Why this region stores nothing at the moment. */
+  /** The reason why this process is not ready, if commits fail. */
   get problem(): OperatingError | undefined {
     return this.problemFor(briefMillis);
   }
 
-  /** Why a command should not even wait. */
+  /** The error for new commands, if commits have failed for so long that waiting is useless. */
   get rejection(): OperatingError | undefined {
     return this.problemFor(restartMillis);
   }
@@ -107,7 +113,7 @@ export class CommitHealth {
     this.context.telemetry.log('info', 'the database stores writes again', { afterSeconds: seconds });
   }
 
-  /** Without work, no commit would show that the database has recovered. */
+  /** Tries a write after a failure. Without work, no commit would show that the database has recovered. */
   private async check(): Promise<void> {
     this.context.telemetry.gauge('writes_failing', this.problem ? 1 : 0);
     const isIdle =

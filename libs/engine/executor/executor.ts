@@ -1,3 +1,23 @@
+/**
+ * The loop that writes to the shards: take a batch, decide it in memory, commit it, update the memory, respond.
+ * `runBatch` shows these steps.
+ *
+ * Many unrelated items share one transaction, and the failure of one must not fail the others. So most of this file
+ * handles the outcomes of a batch:
+ *
+ *     committed        apply it; a shard that another process has taken ("fenced") is dropped
+ *     too-optimistic   decide it again without the shortcuts of `runBatch`
+ *     too-large        run it in parts
+ *     too-slow         run it in parts
+ *     rejected         halve it until the bad item is alone, and reject only that item
+ *     unknown          the response was lost: ask the database whether it has committed
+ *     unavailable      put the items back, and retry after a pause
+ *
+ * Invariants:
+ * - Readers, subscribers and clients see the effects of a batch only after its commit (INV-2).
+ * - A shard starts no batch while the outcome of its last commit is unknown.
+ * - The parts of a split batch keep the order of each shard's items.
+ */
 import { assert } from '@atoll/core/encoding/assert.js';
 import { dotKey, regionOf } from '@atoll/core/clocks/dot.js';
 import { withDot, type VersionVector } from '@atoll/core/clocks/version-vector.js';
@@ -73,7 +93,10 @@ type Sent =
     }
   | { readonly kind: 'unknown'; readonly shards: readonly DecidedShard[]; readonly error: CommitUnknown };
 
-/** Why nothing of a batch was committed. `too-optimistic`: it may succeed without the shortcuts of `runBatch`. */
+/**
+ * The reason why nothing of a batch was committed. `too-optimistic`: it may succeed without the shortcuts of
+ * `runBatch`.
+ */
 interface Failure {
   readonly kind: 'too-optimistic' | 'too-large' | 'too-slow' | 'rejected' | 'unavailable';
   readonly error?: unknown;
@@ -157,8 +180,9 @@ export class Executor {
   }
 
   /**
-   * One command or event must not end the process, for all others, again after each restart. So a bug in its decision, even a
-   * broken invariant, costs only that item: the batch works on a copy of the committed state.
+   * Loads and decides a batch, and returns any error as a `Failure`. An item that crashed the process would arrive
+   * again after each restart. So a bug in its decision, even a broken invariant, costs only that item. That is safe,
+   * because the batch works on a copy of the committed state.
    */
   private async decide(work: readonly ShardWork[], isOptimistic: boolean): Promise<DecidedBatch | Failure> {
     const { loader, causal } = this.parts;
@@ -258,7 +282,11 @@ export class Executor {
     this.context.telemetry.observe('batch_events', events);
   }
 
-  /** Copies the changes of a shard to its state in memory. @returns what notifies the other components */
+  /**
+   * Copies the changes of a shard to its state in memory.
+   *
+   * @returns what notifies the other components
+   */
   private changeState({ decision, commit }: DecidedShard): (() => void) | undefined {
     const { batch, work } = decision;
     const { state } = work.queues;
@@ -346,7 +374,10 @@ export class Executor {
     }
   }
 
-  /** The outcome of the commit is unknown. Raises the owner epoch, which ends the transaction, and reads it (PROTOCOL §2). */
+  /**
+   * Finds out whether a commit without a response has succeeded. It raises the owner epoch, so the transaction can no
+   * longer commit. The shard's batch number then shows the outcome (PROTOCOL §2).
+   */
   private async resolveUnknown(decided: readonly DecidedShard[]): Promise<readonly ShardWork[]> {
     this.context.telemetry.count('commit_unknown_total');
     const left: ShardWork[] = [];
@@ -427,7 +458,11 @@ export class Executor {
     return this.runParts(work, (items) => middleOf(items) ?? items.length >> 1);
   }
 
-  /** Runs a batch for each shard, or two for the items of a single shard. @param splitAt the length of the first half */
+  /**
+   * Runs a batch for each shard, or two for the items of a single shard.
+   *
+   * @param splitAt the length of the first half
+   */
   private async runParts(
     work: readonly ShardWork[],
     splitAt: (items: readonly Work[]) => number | undefined,
@@ -443,7 +478,10 @@ export class Executor {
     return left;
   }
 
-  /** Keeps the order: an event is dropped if its predecessor is not stored. */
+  /**
+   * Runs the first half of the items, and the second half only if none of the first is left. The order matters: an
+   * event is dropped if its predecessor is not stored.
+   */
   private async runHalves({ queues, items }: ShardWork, middle: number): Promise<readonly ShardWork[]> {
     const [left] = await this.runBatch([{ queues, items: items.slice(0, middle) }], false);
     const second = items.slice(middle);

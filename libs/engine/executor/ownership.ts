@@ -1,3 +1,19 @@
+/**
+ * A region can run several processes, but each shard must have one writer, which keeps the shard's state in memory. The
+ * processes agree on the owners through leases in Postgres. Each process repeats one round, `updateLeases`:
+ *
+ * 1. Check that the database is still the region's database, and whether its server has restarted.
+ * 2. Renew the leases, and forget the shards that another process has taken.
+ * 3. Read all owners. Take over free shards or release some, as `planOwnership` says.
+ *
+ * A restart of Postgres can hide a restore from a backup. The region would then give the numbers of lost events to new
+ * ones. So no shard is taken over until the restart is checked (`isServerChecked`, PROTOCOL §9).
+ *
+ * Invariants:
+ * - A takeover raises the owner epoch before it reads the shard, so it cannot miss a commit of the former owner.
+ * - The process forgets a shard before it releases the lease.
+ * - `leaseUntilMillis` in memory is earlier than the end of the lease in the database.
+ */
 import { emptyVector } from '@atoll/core/clocks/version-vector.js';
 import { typeMovesEntity, shardEntity } from '@atoll/core/consensus/records.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
@@ -17,9 +33,12 @@ import type { RegionContext } from '../runtime/region-context.js';
 const trustedLeasePart = 0.9;
 
 /**
- * `replaced`: the region uses another database now. `restarted`: the database server was started, and this process takes over no
- * shards before it is certain that no commits were lost. `uncertain`: the same, and some shards have no owner. `restored`: the database
- * is missing a commit of this process.
+ * A change of the database that a round has noticed.
+ *
+ * - `replaced`: the region uses another database now.
+ * - `restarted`: the server has restarted, and it is not yet certain that no commits were lost.
+ * - `uncertain`: as `restarted`, and some shards have no owner meanwhile.
+ * - `restored`: the database is missing a commit of this process.
  */
 export type DatabaseChange = 'replaced' | 'restarted' | 'uncertain' | 'restored';
 
@@ -45,9 +64,9 @@ export class Ownership {
   private running: Promise<void> | undefined;
   private stopping = false;
   private readonly startedMillis: number;
-  /** Of the database server, at the last renewal. */
+  /** Identifies the start of the database server, as read at the last renewal. */
   private serverStart: string | undefined;
-  /** Present after `leave`. Called after each round. */
+  /** Resolves the promise of `leave` after a round. While it is set, the process gives its shards away. */
   private onLeft: (() => void) | undefined;
 
   constructor(
@@ -133,7 +152,10 @@ export class Ownership {
     }
   }
 
-  /** A shard can stay in memory through a restore. While this process was paused, another owner may have created events in it. */
+  /**
+   * Notes in each owned shard where its own stream stood when Postgres restarted. A shard can stay in memory through a
+   * restore. While this process was paused, another owner may have created events in it.
+   */
   private noteServerStart(serverStart: string): void {
     const { workQueue } = this.parts;
     if (serverStart === this.serverStart) return;
@@ -196,7 +218,10 @@ export class Ownership {
     return clock.monotonicMillis() + timing.leaseMillis * trustedLeasePart;
   }
 
-  /** The count of renewals does not show a restore that has lost only the commits since the last renewal. */
+  /**
+   * Reads the owners, and checks that the database still has each batch that this process has committed. The count of
+   * renewals does not show a restore that has lost only the commits since the last renewal.
+   */
   private async readOwners(): Promise<readonly ShardOwner[] | 'restored'> {
     // Copied first, because further batches commit while the rows are on their way.
     const committed = new Map(this.parts.owners.committedBatches);
@@ -252,7 +277,12 @@ export class Ownership {
     telemetry.report('address', isShared ? [sharedAddress(address)] : []);
   }
 
-  /** @returns the fault of a record of the shard. The process must live, because it has to repair the record */
+  /**
+   * Takes a shard over, and loads its state.
+   *
+   * @returns the fault, if a record of the shard is damaged. It is not thrown, because the process has to stay alive
+   *   for the repair
+   */
   private async takeOver(shard: number): Promise<LogFault | undefined> {
     const { log, timing, telemetry } = this.context;
     const leaseUntilMillis = this.leaseEndMillis();

@@ -3,7 +3,7 @@ export interface ShardClaim {
   readonly shard: number;
   /** Process id; '' if the shard never had an owner. */
   readonly owner: string;
-  /** By the clock of the database. The lease has lapsed at 0 or below. */
+  /** The time left of the lease, by the clock of the database. The lease has lapsed at 0 or below. */
   readonly leaseRemainingMillis: number;
 }
 
@@ -15,8 +15,12 @@ export interface OwnershipPlan {
 }
 
 /**
- * Decides which shards a process takes over and releases, so that the live processes have equal shares. No process takes a
- * shard over while its lease runs (PROTOCOL §1).
+ * Decides which shards a process takes over and releases, so that the live processes have equal shares. No process
+ * takes a shard over while its lease runs (PROTOCOL §1).
+ *
+ * There is no coordinator: each process runs this function on the rows that it reads. With 16 shards and 3 processes, a
+ * process takes free shards until it has 6. It releases shards down to 5, but only if the free ones cannot bring the
+ * others up to 5.
  */
 export function planOwnership(input: {
   readonly self: string;

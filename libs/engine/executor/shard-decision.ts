@@ -1,3 +1,13 @@
+/**
+ * A `ShardBatch` does no I/O, but it can find halfway that it needs more data, and it cannot undo half a step. So this
+ * class keeps the work as a list of steps. When a step throws `Missing`, it loads the data, drops the batch, and runs
+ * all steps again on a new one.
+ *
+ * Invariants:
+ * - Between steps, `current` is the committed state with exactly the first `taken` steps.
+ * - A restart keeps `context.data`, so the next run has more data.
+ * - A command is never in both `decisions` and `deferred`. A deferred command stays deferred through restarts.
+ */
 import { entityKey } from '@atoll/core/events/event.js';
 import { MergeFailed, Missing, type BatchContext } from '../batch/batch-context.js';
 import type { CommandDecision } from '../batch/batch-result.js';
@@ -9,7 +19,10 @@ import type { BatchLoader } from './batch-loader.js';
 import type { ShardWork } from './take-batch.js';
 import type { CommandWork, TaskWork, Work } from './work-items.js';
 
-/** When the commands of one entity have taken so long, its further commands wait for the next batch. Other entities do not. */
+/**
+ * The time that the commands of one entity may take in a batch. Its further commands wait for the next batch, so one
+ * costly entity does not delay the others.
+ */
 const entityMillisMax = 100;
 
 interface DecisionParts extends Pick<RegionContext, 'clock' | 'telemetry'> {
@@ -75,7 +88,11 @@ export class ShardDecision {
     return this.current.counts.applied - applied;
   }
 
-  /** Takes all steps that were not taken yet. @throws LogUnavailable */
+  /**
+   * Takes all steps that were not taken yet.
+   *
+   * @throws LogUnavailable
+   */
   async decide(): Promise<void> {
     while (this.taken < this.steps.length) {
       try {
@@ -97,7 +114,10 @@ export class ShardDecision {
     }
   }
 
-  /** A bug in the merge of one entity must not stop the stream of its region. */
+  /**
+   * Marks an event whose merge has thrown, so the next run quarantines it. A bug in the merge of one entity must not
+   * stop the stream of its region.
+   */
   private quarantineNextTime({ event: { entity, dot }, cause }: MergeFailed): void {
     const { telemetry } = this.parts;
     this.context.data.addObstacle(dot, 'merge_failed');

@@ -4,7 +4,7 @@ import type { OutboxRecord } from '../ports/stores/outbox-store.js';
 import type { ShardImage, UnappliedRow } from '../ports/stores/shard-store.js';
 import type { ShardState } from '../shard/shard-state.js';
 
-/** What one batch committed to one shard. */
+/** The changes that one batch committed to one shard. */
 export interface CommittedBatch {
   /** Events of this region. */
   readonly own: readonly StoredEvent[];
@@ -21,11 +21,14 @@ export interface CommittedBatch {
   readonly isStrongLogChanged: boolean;
 }
 
-/** Notified by `Ownership` and `Executor`. `ShardSubscribers` implements it. */
+/**
+ * Lets the higher layers follow the shards of this process. `Ownership` and `Executor` call it, and `ShardSubscribers`
+ * implements it.
+ */
 export interface ShardListener {
   /** This process owns the shard, and has read its state. No batch was decided for it yet. */
   acquired(state: ShardState, image: ShardImage): void;
-  /** Called after the commit, never before (INV-2). */
+  /** A batch has changed the shard. This is called after the commit, never before (INV-2). */
   committed(state: ShardState, batch: CommittedBatch): void;
   /** Another process owns the shard, or may: everything about it is forgotten. Does nothing for a shard that is not owned. */
   lost(shard: number): void;

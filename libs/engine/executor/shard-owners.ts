@@ -23,17 +23,26 @@ interface WaitingRequest {
  */
 export class ShardOwners {
   private rows: ReadonlyMap<number, ShardOwner> = new Map();
-  /** Counted once per reading, because each request asks for `areAllJoined`. */
+  /**
+   * The number of shards in which this database has joined the other regions. It is counted once per `update`, because
+   * each request asks for `areAllJoined`.
+   */
   private joinedCount = 0;
-  /** How often the database has renewed its leases, also if it has forgotten some; 0 before the first renewal of this process. */
+  /**
+   * The highest count of lease renewals that the database has reported; 0 before the first renewal. A restore lowers
+   * the count in the database, but not this one.
+   */
   renewals = 0;
-  /** By shard: the number of the last batch that this process has committed. It stays when the shard is lost. */
+  /**
+   * The number of the last batch that this process has committed, by shard. A lower number in the database reveals a
+   * restore, so an entry stays when its shard is lost.
+   */
   readonly committedBatches = new Map<number, number>();
   /** Wakes `Ownership`, which reads the owners again. */
   readonly outdated = new Signal();
   /** Whether the database has failed the last attempt to renew the leases. */
   isDatabaseFailing = false;
-  /** Whether the last start of Postgres was checked at the last renewal (PROTOCOL §9). */
+  /** Whether, at the last renewal, the latest start of Postgres had been checked for lost commits (PROTOCOL §9). */
   isServerChecked = false;
   /** Addresses of the other live processes of the region. */
   peerProcesses: readonly string[] = [];
@@ -43,23 +52,31 @@ export class ShardOwners {
    */
   routes: readonly ProcessRoute[] = [];
   private live: readonly ProcessRow[] = [];
-  /** By shard without an owner: since when, in monotonic milliseconds. */
+  /** The time since which each vacant shard has had no owner, in monotonic milliseconds. */
   private vacantSince: ReadonlyMap<number, number> = new Map();
   private readonly waiting = new Set<WaitingRequest>();
 
-  /** The owner may have changed by now. */
+  /** The owner of a shard as it was last read. It may have changed by now. */
   ownerOf(shard: number): ShardOwner | undefined {
     return this.rows.get(shard);
   }
 
-  /** Where to send a request about the shard. @throws OperatingError owner_moved */
+  /**
+   * The address of the process that has the lease of the shard.
+   *
+   * @throws OperatingError owner_moved
+   */
   addressOf(shard: number): string {
     const owner = this.rows.get(shard);
     if (owner && owner.leaseRemainingMillis > 0) return owner.address;
     throw new OperatingError('owner_moved', `shard ${shard} has no owner at the moment`);
   }
 
-  /** Waits for the response of an owner. @throws PeerUnavailable as soon as a reading shows no lease at its address */
+  /**
+   * Waits for the response of an owner.
+   *
+   * @throws PeerUnavailable as soon as a reading shows no lease at its address
+   */
   whileLeased<T>(address: string, response: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       const request = { address, reject };
@@ -94,7 +111,7 @@ export class ShardOwners {
     return this.joinedCount > 0 && this.joinedCount === this.rows.size;
   }
 
-  /** An owner did not answer, or is none any more: the owners are to be read again soon. */
+  /** Asks `Ownership` to read the owners again soon. Call it when an owner does not respond, or has lost its shard. */
   refresh(): void {
     this.outdated.notify();
   }

@@ -1,3 +1,14 @@
+/**
+ * Chooses which queued items go into the next batch. Local items (commands, replays and tasks) compete with the
+ * received events of other regions. After a network partition, a backlog of events could fill every batch, and each
+ * write would wait for it. But if commands always went first, a busy region would never catch up.
+ *
+ * So the share of the events depends on the clients:
+ *
+ *     no client writes        all the room that local items leave
+ *     clients write           `eventsBesideWritesMax`, or as many as there are local items
+ *     commands are delayed    `eventsBesideDelayedWrites`, or as many as there are local items
+ */
 import type { Limits } from '../ports/limits.js';
 import {
   bytesOf,
@@ -32,7 +43,7 @@ export interface ShardWork {
 export interface BatchRules {
   readonly limits: Pick<Limits, 'batchItemsMax' | 'batchBytesMax'>;
   readonly nowMillis: number;
-  /** Rises with each batch. */
+  /** The number of this batch. It rises with each batch. */
   readonly batchNumber: number;
   /** Whether clients write at the moment. A command waits for the batch in progress, and then for its own. */
   readonly hasWriters: boolean;
@@ -47,7 +58,7 @@ export interface BatchRules {
 export interface TakenBatch {
   readonly work: readonly ShardWork[];
   readonly commands: number;
-  /** Sum over all commands. */
+  /** The total time that the commands have waited in the queue. */
   readonly waitedMillis: number;
   /** Received events that batches with delayed commands have taken beyond their share, because a record is taken whole. */
   readonly excessEvents: number;
@@ -59,7 +70,7 @@ interface PartialWork {
   readonly items: Work[];
 }
 
-/** How much more the batch may take, and a summary of its commands. */
+/** The room that is left in the batch, and a summary of its commands. */
 interface Progress {
   itemsLeft: number;
   bytesLeft: number;
@@ -67,12 +78,18 @@ interface Progress {
   waitedMillis: number;
 }
 
-/** Received events of a batch while clients write, unless it has more local items. They take about ten milliseconds. */
+/**
+ * A batch takes this many received events while clients write, unless it has more local items. They take about ten
+ * milliseconds.
+ */
 export const eventsBesideWritesMax = 128;
 
 /** The commands of a batch are delayed if they have waited longer on average. */
 const delayedMillis = 50;
-/** Received events of a batch with delayed commands, on average. Fewer would starve replication if the database is the cause. */
+/**
+ * A batch with delayed commands takes this many received events on average. Fewer would starve replication if the
+ * database is the cause.
+ */
 export const eventsBesideDelayedWrites = 64;
 
 /**

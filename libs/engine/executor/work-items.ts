@@ -1,3 +1,13 @@
+/**
+ * The four kinds of work that wait in the queues of a shard for its next batch:
+ *
+ * - command: a write that this region decides.
+ * - event: an event of another region, to be stored and applied.
+ * - replay: a request to check the waiting events of an entity again.
+ * - task: any other change of the shard, such as a vote in an election.
+ *
+ * A "replayed" command is something else: a retry that gets the outcome of its first attempt.
+ */
 import type { StoredEvent, EntityRef } from '@atoll/core/events/event.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { Dot } from '@atoll/core/clocks/dot.js';
@@ -13,12 +23,12 @@ export interface CommittedCommand {
   readonly dot: Dot;
   /** The events that the entity includes after the write. `undefined` for a replayed command: it is in the log. */
   readonly seen: VersionVector | undefined;
-  /** As `seen`. */
+  /** Whether the write had an effect. Like `seen`, it is `undefined` for a replayed command. */
   readonly changed: boolean | undefined;
   readonly replayed: boolean;
-  /** As in `WriteOutcome`. */
+  /** Whether the entity has concurrent values that the client has not read. */
   readonly hasUnread?: boolean;
-  /** Of the entity, for a causal command. */
+  /** The events that the entity depends on. Only a causal command has them. */
   readonly dependencies?: Dependencies;
   /** Outcomes of the other parts of an atomic change. Absent for a replayed command. */
   readonly also?: readonly PartOutcome[];
@@ -110,11 +120,11 @@ export interface ReplayWork {
 /** Other work on a shard, done in one of its batches. It resolves after the commit of the batch. */
 export interface TaskWork {
   readonly kind: 'task';
-  /** I/O before the batch is loaded. It must not reject. It is called again if the batch is repeated. */
+  /** Runs I/O before the batch is loaded. It must not reject. It is called again if the batch is repeated. */
   readonly before?: () => Promise<void>;
   /** The entities and mutation ids that it needs. Called when the batch is loaded. */
   readonly subjects: () => readonly { readonly entity: EntityRef; readonly mutationId: string | undefined }[];
-  /** Pure: the batch may be decided more than once. */
+  /** Does the work. It must be pure, because the batch may be decided more than once. */
   readonly run: (batch: ShardBatch) => unknown;
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: OperatingError) => void;
@@ -132,13 +142,19 @@ export function bytesOf(work: Work): number {
   return work.kind === 'event' ? eventBytes(work) : 0;
 }
 
-/** Whether it is a received event that is not the last one of its record or range. */
+/**
+ * Whether the item is a received event without a signature. Only the last event of a Kafka record or a fetched range is
+ * signed, and its signature covers the earlier ones. So a batch should not end at such an item.
+ */
 export function hasNoProof(work: Work | undefined): boolean {
   if (work?.kind !== 'event' || work.stored.proof) return false;
   return work.rest?.some(({ proof }) => proof) !== true;
 }
 
-/** Where the items can be split in two, near their middle, without splitting a received record; `undefined` if nowhere. */
+/**
+ * The index at which the items can be split in two, near their middle, without splitting a received record; `undefined`
+ * if nowhere.
+ */
 export function middleOf(items: readonly Work[]): number | undefined {
   for (let at = Math.max(1, items.length >> 1); at < items.length; at += 1)
     if (!hasNoProof(items[at - 1])) return at;
@@ -146,9 +162,9 @@ export function middleOf(items: readonly Work[]): number | undefined {
   return undefined;
 }
 
-/** First in, first out, without moving what is left at every step. */
+/** A first-in, first-out queue. Unlike an array, it does not move the remaining items at each `shift`. */
 export class Fifo<T> {
-  /** Those before `head` are cleared, so that they can be collected. */
+  /** The items before `head` are cleared, so that they can be collected. */
   private items: (T | undefined)[] = [];
   private head = 0;
 

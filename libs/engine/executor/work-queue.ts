@@ -1,3 +1,20 @@
+/**
+ * Work arrives one item at a time, but is committed in batches. It waits here, in three queues per shard: commands,
+ * received events, and replays with tasks (see `work-items.ts`).
+ *
+ * The shards are divided between two workers, so one batch can be decided while the other waits for Postgres. A worker
+ * calls `nextBatch`, then `putBack` for any items that it could not commit, and then `batchEnded`. Under light load,
+ * one batch takes the shards of both workers, which saves a transaction.
+ *
+ * When the queues are full, a command is rejected as `overloaded`. A received event is never rejected for that reason.
+ * Its receiver pauses in `untilRoom` instead.
+ *
+ * Invariants:
+ * - A shard is in at most one batch at a time: no two entries of `inProgress` share a worker.
+ * - `queuedItems` is the total length of all queues. The other `queued` fields count their commands and events.
+ * - The commands and the events of a shard each keep their order, also through `putBack`.
+ * - The commands of a running batch still count in `hasRoom`, so `putBack` always has room for them.
+ */
 import { CongestionDetector } from '../overload/congestion-detector.js';
 import { ClientUsage, isWithinShare } from '../overload/fair-share.js';
 import { assert } from '@atoll/core/encoding/assert.js';
@@ -27,7 +44,7 @@ import { Signal } from '../runtime/signal.js';
 export interface Worker {
   readonly wake: Signal;
   readonly shards: Map<number, ShardQueues>;
-  /** See `TakenBatch`. */
+  /** The number of received events that its last batch took beyond its share. The next batch may take fewer. */
   excessEvents: number;
 }
 
@@ -42,15 +59,15 @@ const workerCount = 2;
 const smallBatchItemsMax = 64;
 
 /**
- * While more is queued, a batch takes the items of all workers only for events that wait for each other across workers, and
- * then not before each worker had a batch of its own: eventual writes must not wait for long chains.
+ * Events can wait for each other across workers, and a joint batch applies such a chain at once. Under load, this many
+ * separate batches run between two joint ones, so eventual writes do not wait for long chains.
  */
 const separateBatchesMin = workerCount;
 
 /** Replays and tasks of a shard that a batch takes before its commands. A backlog can queue thousands of replays. */
 const replaysAheadMax = 16;
 
-/** For this time after a command, batches stay short for the next one. */
+/** Clients count as writing for this time after a command. Batches stay short meanwhile, so the next command waits less. */
 const writersMillis = 1_000;
 
 interface BatchInProgress {
@@ -82,14 +99,14 @@ export class WorkQueue {
   private batchNumber = 0;
   private lastCommandMillis = -Infinity;
   private closed = false;
-  /** False when the process stops. */
+  /** Whether the process still receives events. It becomes false when the process stops. */
   isReceiving = true;
   private readonly congestion: CongestionDetector;
 
   constructor(
     private readonly limits: Limits,
     private readonly clock: Clock,
-    /** Why no command can be stored at the moment. */
+    /** Supplies the error for new commands while the database stores nothing. */
     private readonly health: { readonly rejection: OperatingError | undefined } = { rejection: undefined },
   ) {
     this.congestion = new CongestionDetector(limits.commandQueueMin);
@@ -130,7 +147,11 @@ export class WorkQueue {
     worker.shards.set(shard, { state, ...queues });
   }
 
-  /** Forgets a shard. Its commands fail with `owner_moved`. @returns `false` if it was not owned */
+  /**
+   * Forgets a shard. Its commands fail with `owner_moved`.
+   *
+   * @returns `false` if it was not owned
+   */
   lost(shard: number): boolean {
     const worker = this.workerOf(shard);
     const queues = worker.shards.get(shard);
@@ -224,6 +245,7 @@ export class WorkQueue {
     this.itemQueued(worker);
   }
 
+  /** Lets a batch check the unapplied events of an entity again. */
   replay(shard: number, entity: EntityRef): void {
     const worker = this.workerOf(shard);
     const queues = worker.shards.get(shard);
@@ -233,7 +255,11 @@ export class WorkQueue {
     this.itemQueued(worker);
   }
 
-  /** Queues a task. Resolves with its result after the commit of its batch. @throws OperatingError owner_moved */
+  /**
+   * Queues a task. Resolves with its result after the commit of its batch.
+   *
+   * @throws OperatingError owner_moved
+   */
   task<T>(
     shard: number,
     run: (batch: ShardBatch) => T,
@@ -251,7 +277,11 @@ export class WorkQueue {
     });
   }
 
-  /** Runs I/O once, while no batch of the shard is in progress. The next batch waits for it. @throws OperatingError owner_moved */
+  /**
+   * Runs I/O once, while no batch of the shard is in progress. The next batch waits for it.
+   *
+   * @throws OperatingError owner_moved
+   */
   async betweenBatches(shard: number, work: () => Promise<void>): Promise<void> {
     let done: Promise<void> | undefined;
     const before = (): Promise<void> => (done ??= work()).catch(() => undefined);

@@ -1,4 +1,4 @@
-/** If commands waited less than this, the queue is not congested. */
+/** A wait below this time shows that the queue is not congested. */
 const shortWaitMillis = 250;
 
 /**
@@ -27,8 +27,8 @@ const parts = 10;
 const queuedSeconds = 0.5;
 
 /**
- * After a congestion the bound doubles at this interval, until it is this many times its first value. Then it
- * is removed.
+ * The bound doubles at this interval after a congestion, until it is this many times its first value. Then it is
+ * removed.
  */
 const relaxMillis = 1_000;
 const relaxTimesMax = 64;
@@ -43,10 +43,13 @@ const relaxTimesMax = 64;
  * Queue Delay", 2012, doi:10.1145/2208917.2209336.
  */
 export class CongestionDetector {
+  /** The time since which all waits were long; `undefined` after a short wait. */
   private longWaitsSinceMillis: number | undefined;
+  /** The number of consecutive batches that had long waits and did not keep up. */
   private takes = 0;
   private congestedAtMillis = -Infinity;
   private congestedLengthMax = 0;
+  /** A ring buffer with the number of commands taken in each part of the last second. `part` is the latest part. */
   private readonly taken: number[] = Array.from({ length: parts }, () => 0);
   private part = 0;
 

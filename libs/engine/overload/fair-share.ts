@@ -1,4 +1,4 @@
-/** How much of a capacity each client holds. */
+/** Counts how much of a capacity each client holds. */
 export class ClientUsage {
   private sum = 0;
   /** Clients that hold something. Their number is bounded by that of the access tokens. */
@@ -21,8 +21,8 @@ export class ClientUsage {
 }
 
 /**
- * How much more one client may hold than what is free for others. A higher number leaves less for others while one client is
- * busy.
+ * One client may hold this many times the capacity that is still free. A higher number leaves less for others while one
+ * client is busy.
  */
 const shareOfFree = 7;
 

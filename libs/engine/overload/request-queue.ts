@@ -1,9 +1,27 @@
+/**
+ * Node runs all requests on one thread. If each started on arrival, an overload would make the turns of the event loop
+ * longer and longer. Further requests would wait unseen in their sockets, where they can be neither measured nor
+ * rejected.
+ *
+ * So a turn starts only a limited number of requests, and the others wait here. Each client has two lanes, one for
+ * reads and one for writes. The lanes take turns, and share the time of a turn equally. A lane whose waits stay long
+ * sheds load: it rejects requests. The other lanes continue (ADR 0014).
+ *
+ * Invariants:
+ * - `length` is the number of waiting requests in all lanes.
+ * - Each lane with a waiting request is in `active`.
+ * - `scheduledSteps` counts the scheduled calls of `step` that have not finished. A turn ends when it reaches 0.
+ * - While a request waits, a step or a poll is scheduled.
+ */
 import type { Clock } from '../ports/clock.js';
 
 /** One turn of the event loop starts requests up to these limits. Later turns have several times as much work to complete them. */
 export const turnRequestsMax = 64;
 const turnMillisMax = 20;
-/** After a longer turn the limits grow in proportion, so other work, such as replication, cannot take the share of the requests. */
+/**
+ * The limits grow in proportion after a turn that is longer than this, so other work, such as replication, cannot take
+ * the share of the requests.
+ */
 const longTurnMillis = 160;
 const turnScaleMax = 8;
 
@@ -11,7 +29,7 @@ const turnScaleMax = 8;
 const backlogPollMillis = 2;
 /** A client may have so many reads in progress during a backlog of the database. Feeds or other clients may keep that up for ever. */
 export const backlogReadsMax = 16;
-/** An older read does not count: it is a feed, or waits for another region. */
+/** A read counts towards `backlogReadsMax` for this time. If it takes longer, it is a feed, or waits for another region. */
 const countedReadMillis = 1_000;
 
 /** A shorter wait is no sign of overload. */
@@ -32,9 +50,12 @@ const growthToleranceMillis = 300;
 /** A longer turn counts as this long. It is a stall, which rejections would not have prevented. */
 const stallMillis = 250;
 
-/** During an overload, further requests are rejected when they arrive. So many keep the next turns full. */
+/**
+ * A shedding lane with this many waiting requests rejects further ones on arrival. This number keeps the next turns
+ * full.
+ */
 export const sheddingLengthMax = 2 * turnRequestsMax;
-/** During an overload, a request is rejected after this wait. */
+/** A shedding lane rejects a request that has waited longer than this. */
 const sheddingWaitMillisMax = 300;
 /** An overload ends after this time without a rejection. */
 const sheddingMillis = 1_000;
@@ -73,7 +94,7 @@ const flowing: Flow = { kind: 'flowing' };
 
 interface Lane {
   readonly isRead: boolean;
-  /** With the times of their arrival, the oldest first. */
+  /** The waiting requests with the times of their arrival, the oldest first. */
   readonly waiting: Map<RequestWaiter, number>;
   /** Reads in progress, with the times of their start, the oldest first. */
   readonly reading: Map<RequestWaiter, number>;
@@ -84,10 +105,7 @@ interface Lane {
   requestMillis: number;
 }
 
-/**
- * Requests that have arrived and wait for the thread (ADR 0014). It keeps the turns of the event loop short, so the process keeps
- * reading its connections. The delay of the event loop becomes a wait in this queue, and sheds the load of the client that causes it.
- */
+/** Requests that have arrived and wait for the thread. */
 export class RequestQueue {
   /** Bounded by the number of access tokens. */
   private readonly lanes = { read: new Map<string, Lane>(), write: new Map<string, Lane>() };
@@ -224,7 +242,11 @@ function isShedding(flow: Flow, nowMillis: number): boolean {
   return flow.kind === 'shedding' && nowMillis - flow.rejectedMillis < sheddingMillis;
 }
 
-/** Records a rejection. @returns false if the lane is not overloaded, so nothing may be rejected */
+/**
+ * Records a rejection.
+ *
+ * @returns false if the lane is not overloaded, so nothing may be rejected
+ */
 function shed(lane: Lane, nowMillis: number): boolean {
   if (!isShedding(lane.flow, nowMillis)) return false;
   lane.flow = { kind: 'shedding', rejectedMillis: nowMillis };

@@ -1,3 +1,8 @@
+/**
+ * During a rolling upgrade, a process receives events with types and fields that its own schema does not declare. It
+ * must still merge them, or the regions would diverge. So the database has a catalog of all types and field keys that
+ * were declared or written. A field key includes the merge policy, which is all that merging needs.
+ */
 import { membershipType } from '@atoll/core/consensus/records.js';
 import {
   findHiddenWrites,
@@ -13,12 +18,16 @@ import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { ProcessCatalog } from '../runtime/region-context.js';
 
-/** A process that applies no event of an undeclared type still has to find its shard, for an erasure or a request for escrow. */
+/**
+ * The interval at which the catalog is read again. Another process may add a type, and this process has to find the
+ * shards of its entities, for an erasure or a request for escrow.
+ */
 const refreshMillis = 2_000;
 
 /**
- * The catalog of the database in memory, and the types that follow from it and from the schema (PROTOCOL §12). Components keep the
- * maps for ever. A type is replaced in them when it gets a key that the release does not declare.
+ * The catalog of the database in memory, and the types that follow from it and from the schema (PROTOCOL §12). Other
+ * components hold references to the maps, so they are updated in place. A type is replaced in them when it gets a key
+ * that the release does not declare.
  */
 export class CatalogCache implements ProcessCatalog {
   readonly entries = new Map<string, CatalogEntry>();
@@ -27,6 +36,7 @@ export class CatalogCache implements ProcessCatalog {
   /** The same types, and those of the service itself. */
   readonly types: Map<string, EntityType>;
   private readonly refreshes: Interval;
+  /** The highest version among the rows that were read. A refresh reads only later rows. */
   private version = 0;
 
   constructor(

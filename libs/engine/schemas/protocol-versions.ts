@@ -6,7 +6,11 @@ import type { RegionPorts } from '../ports/region-ports.js';
 /** The processes of a region may run different builds. A rejection ends when the rejected ones have been silent for so long. */
 const rejectionMillis = 3_000;
 
-/** Decides by their heartbeats with which regions this process works. It treats the others as unreachable (PROTOCOL §12). */
+/**
+ * Regions are upgraded one at a time, so they can run different builds of Atoll. Each heartbeat has the range of
+ * protocol versions that its sender supports. This class remembers the regions whose range is incompatible, and the
+ * process treats them as unreachable (PROTOCOL §12).
+ */
 export class ProtocolVersions {
   private readonly rejections = new Map<string, { readonly reason: string; readonly atMillis: number }>();
 
@@ -28,7 +32,7 @@ export class ProtocolVersions {
     this.rejections.set(region, { reason, atMillis });
   }
 
-  /** Why this process does not work with the region; `undefined` if it does. */
+  /** The reason why this process does not work with the region; `undefined` if it does. */
   rejectionOf(region: string): string | undefined {
     return this.rejections.get(region)?.reason;
   }

@@ -6,7 +6,7 @@ import { LargeEntities } from './large-entities.js';
 
 export type ShardMemory = ReturnType<typeof buildShardMemory>;
 
-/** What this process keeps in memory of its shards. */
+/** Creates the caches that all shards of this process share, and the reader of committed entities. */
 export function buildShardMemory(
   context: RegionContext,
   { faulty, stabilityTest }: Omit<CommittedEntitiesParts, 'cache'>,

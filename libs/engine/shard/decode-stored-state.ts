@@ -1,3 +1,8 @@
+/**
+ * The row of an entity has two JSON texts. The state has everything that merging needs, such as concurrent writes and
+ * their ids. The value is the plain result of the merge. The state is authoritative, but the value is cheaper to
+ * decode.
+ */
 import { isBoundedCounter } from '@atoll/core/crdt/escrow/bounded-counter.js';
 import { declaredFields, unwrittenValue } from '@atoll/core/entity/declared-fields.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
@@ -35,7 +40,10 @@ export function decodeStoredState(entity: EntityRef, text: string): EntityState 
   }
 }
 
-/** The state has only the versions. `undefined`: the merge state of the row has to be decoded. */
+/**
+ * Returns the value of a row, and a state that has only the versions. Returns `undefined` if the caller has to decode
+ * the whole state instead.
+ */
 type StoredValueReader = (
   row: ListedRow,
 ) => { readonly value: JsonObject; readonly state: EntityState } | undefined;

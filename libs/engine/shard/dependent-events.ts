@@ -1,3 +1,11 @@
+/**
+ * A causal write can depend on events in other shards. For example, a comment in shard 2 must not appear before its
+ * post, the event us:7 in shard 5. The comment is then filed here under shard 5, actor us and number 7. When shard 5
+ * advances from us:4 to us:9, `between` finds it.
+ *
+ * An event is filed under one missing dependency at a time. Empty maps are removed, which `isEmpty` and `hasShard` rely
+ * on.
+ */
 import { dotKey, type Actor } from '@atoll/core/clocks/dot.js';
 import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
@@ -17,7 +25,7 @@ interface Dependents {
  * found without a look at the others, of which there may be many.
  */
 export class DependentEvents {
-  /** By shard and actor of the dependency. */
+  /** The waiting events, by the shard and actor of their dependency. */
   private readonly byShard = new Map<number, Map<Actor, Dependents>>();
 
   add(row: UnappliedRow): void {
@@ -57,12 +65,12 @@ export class DependentEvents {
     return this.byShard.has(shard);
   }
 
-  /** Shards with a dependency. */
+  /** The shards for which at least one event waits. */
   shards(): Iterable<number> {
     return this.byShard.keys();
   }
 
-  /** The events that wait for what `upTo` includes in the shard and `above` does not. */
+  /** The events whose dependency is in the given shard, after `above` and up to `upTo`. */
   between(shard: number, above: VersionVector, upTo: VersionVector): readonly UnappliedRow[] {
     const ofShard = this.byShard.get(shard);
     if (!ofShard) return [];

@@ -14,8 +14,9 @@ export interface CachedEntity {
   /** The state as canonical JSON. */
   readonly text: string;
   /**
-   * Of a large entity, after this process has committed it. Without it, the next commit writes the row whole: after a takeover or
-   * a repair, a patch could meet other bytes than those that it was computed from.
+   * The row of a large entity as this process last wrote it whole. Later commits write only a patch against it. Without
+   * it, the next commit writes the row whole: after a takeover or a repair, a patch could meet other bytes than those
+   * that it was computed from.
    */
   readonly whole?: WholeRow | undefined;
 }
@@ -65,7 +66,7 @@ export class EntityCache {
     this.encoded = new SecondChanceCache(bytesMax * (1 - decodedShare), () => undefined);
   }
 
-  /** Unlike `get`, it decodes nothing. */
+  /** Whether the entity is cached. Unlike `get`, it decodes nothing. */
   has(key: string): boolean {
     return (this.decoded.get(key) ?? this.large.get(key) ?? this.encoded.get(key)) !== undefined;
   }

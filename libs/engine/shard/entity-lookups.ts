@@ -10,10 +10,13 @@ interface Lookup {
   readonly reject: (error: unknown) => void;
 }
 
-/** Two at once: the process handles the result of one while the database works on the other. */
+/** Two statements run at once: the process handles the result of one while the database works on the other. */
 const statementsMax = 2;
 
-/** Of one statement: as many entities as one request may read, and the size at which its result ends (INV-15). */
+/**
+ * The limits of one statement: as many entities as one request may read, and the size at which its result ends
+ * (INV-15).
+ */
 const lookupsMax = 500;
 const bytesMax = 4 * 1024 * 1024;
 
@@ -26,7 +29,7 @@ const noEntity: EntityRef = { type: '', id: '' };
  */
 export class EntityLookups {
   private readonly pending: Lookup[] = [];
-  /** Lookups that need a statement of their own. */
+  /** Lookups whose shared statement was rejected. Each is retried alone, to find the row that caused the error. */
   private readonly single: Lookup[] = [];
   private running = 0;
   private isStarting = false;
@@ -41,7 +44,11 @@ export class EntityLookups {
     });
   }
 
-  /** The first of the entities, at least one, from one snapshot. @throws LogUnavailable */
+  /**
+   * Reads as many of the entities as fit into one statement, and at least one. They come from one database snapshot.
+   *
+   * @throws LogUnavailable
+   */
   findTogether(entities: readonly EntityRef[]): Promise<readonly FoundState[]> {
     return this.states(entities.slice(0, lookupsMax)).catch((error: unknown) => {
       throw asUnavailable(error);

@@ -1,3 +1,8 @@
+/**
+ * A bounded counter must stay within its bounds although regions change it without asking each other. So its units are
+ * divided among the regions: of a stock of 10, us may hold 6 and eu 4. A region's share is its escrow, and it spends
+ * only that share. These functions find the bounded counters of a type.
+ */
 import { policyOf } from '@atoll/core/crdt/field-key.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { fieldOfOperation, knownKeys } from '@atoll/core/entity/declared-fields.js';
@@ -10,7 +15,10 @@ import { actorsWithEscrow, balanceOf, type Escrow } from '@atoll/core/crdt/escro
 
 const keysByType = new WeakMap<EntityType, readonly FieldKey[]>();
 
-/** The keys of the bounded counters of a type, declared or not. Otherwise units would stay in a region after its rollback. */
+/**
+ * The keys of the bounded counters of a type, including counters that only another release declares. After a rollback,
+ * a region can still hold units of such a counter, and must be able to give them away.
+ */
 export function boundedFields(type: EntityType | undefined): readonly FieldKey[] {
   if (!type) return [];
   let keys = keysByType.get(type);
@@ -23,7 +31,7 @@ export function escrowFields(type: EntityType | undefined): readonly FieldKey[] 
   return type?.consistency === 'strong' ? [] : boundedFields(type);
 }
 
-/** The policy of one of these keys. */
+/** The policy of a key that `boundedFields` has returned. */
 export function boundedPolicyOf(fieldKey: FieldKey): BoundedCounterPolicy {
   const policy = policyOf(fieldKey);
   assert(isBoundedCounter(policy), 'only bounded counters have escrow');

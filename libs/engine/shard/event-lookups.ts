@@ -14,16 +14,23 @@ interface Lookup {
 const gapEventsMax = 16;
 
 /**
- * Reads single events from the log, with one statement at a time per stream. Lookups of neighbouring events share it, so a repeated
- * batch of commands needs about two statements per shard, and not one per command.
+ * Reads single events from the log by their ids, for example to answer a retried command from its original event. It
+ * runs one statement at a time per stream. Lookups of neighbouring events share it, so a repeated batch of commands
+ * needs about two statements per shard, and not one per command.
  */
 export class EventLookups {
-  /** By stream, while it is read. */
+  /**
+   * The open lookups of each stream (one actor's events in one shard). A stream has an entry exactly while `readAll`
+   * runs for it.
+   */
   private readonly waiting = new Map<string, Lookup[]>();
 
   constructor(private readonly context: RegionContext) {}
 
-  /** @returns `undefined` if the log does not have it intact @throws LogUnavailable */
+  /**
+   * @returns `undefined` if the log does not have it intact
+   * @throws LogUnavailable
+   */
   find(shard: number, { actor, seq }: Dot): Promise<Event | undefined> {
     return new Promise((resolve, reject) => {
       const lookup = { seq, resolve, reject };

@@ -1,3 +1,16 @@
+/**
+ * A client retries a command under the same mutation id. The database has a record of each executed id, so a retry is
+ * not executed again. Every command and received event needs this check. Nearly always the id is new, and the query
+ * would cost a small batch as much as its commit.
+ *
+ * A mutation id contains the time and region of its creation (PROTOCOL §5). So it is enough to remember the latest ids,
+ * and since when that memory is complete. For example, if it is complete for eu since 12:00, an unknown id of eu from
+ * 12:01 is new. An id from 11:59 has to be looked up.
+ *
+ * Invariants:
+ * - Each record of the shard whose id was created after `completeSince` of its region is in `young` or `old`.
+ * - `completeSince` never decreases. Before `old` is dropped, it advances to the newest id in `old`.
+ */
 import { originOf } from '@atoll/core/events/mutation-id.js';
 
 /** Ids that one process keeps for all its shards. Each takes about 16 bytes (INV-15). */
@@ -15,18 +28,16 @@ interface Generation {
 }
 
 /**
- * A filter: recognises mutation ids that certainly have no record in the shard yet, without a database query. Every received
- * event and every command of the client library needs this check, and nearly always the id is new: the query would cost a small
- * batch as much as its commit. If a command reuses an id of another shard, the commit finds that (`NewMutationRow`).
- *
- * A mutation id contains the time and region of its creation (PROTOCOL §5). This table holds the ids of the latest
- * records, and per region the time since which it is complete. An id that was created after that time, and is not in
- * the table, is new.
+ * Recognises mutation ids that certainly have no record in the shard, without a database query. If a command reuses an
+ * id of another shard, the commit finds that (`NewMutationRow`).
  */
 export class KnownMutations {
   private young: Generation;
   private old: Generation;
-  /** By region: the table holds all records that were created after this time. Absent: any record may be missing. */
+  /**
+   * The time after which no record is missing here, by region. For a region without an entry, any record may be
+   * missing.
+   */
   private readonly completeSince: Map<string, number>;
 
   /**
@@ -42,7 +53,7 @@ export class KnownMutations {
     this.old = emptyGeneration(generation);
   }
 
-  /** To be called for every record that is written in the shard. */
+  /** Remembers an id. Call it for every record that is written in the shard. */
   add(id: string): void {
     const origin = originOf(id);
     if (!origin) return;
@@ -108,7 +119,10 @@ class NumberTable {
   }
 }
 
-/** Hex digits, 28 random bits. If two ids share them, the second one is looked up in the database needlessly. */
+/**
+ * An id is remembered by this many of its last hex digits, which are 28 random bits. If two ids share them, the second
+ * one is looked up in the database needlessly.
+ */
 const digits = 7;
 
 function numberOf(id: string): number {
@@ -126,7 +140,7 @@ export class MutationHorizon {
     return this.raisedMillis;
   }
 
-  /** To be called before records are deleted. The horizon never falls. */
+  /** Moves the horizon forward. Call it before records are deleted. The horizon never falls. */
   raise(millis: number): void {
     this.raisedMillis = Math.max(this.raisedMillis, millis);
   }

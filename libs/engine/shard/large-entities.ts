@@ -4,7 +4,7 @@ import type { CachedEntity } from './entity-cache.js';
 
 /** A large entity that was written recently. */
 export interface LargeEntity extends EntityRef {
-  /** Of its state, as `entityBytesMax` counts them. */
+  /** The size of its state, as `entityBytesMax` counts it. */
   readonly bytes: number;
   /** A moving average of the batches that wrote it, or rejected a write. */
   readonly batchesPerMinute: number;
@@ -15,15 +15,15 @@ interface Entry extends LargeEntity {
   readonly lastMillis: number;
 }
 
-/** Entities in the status, and likewise warnings. */
+/** The status lists at most this many entities, and this many warnings. */
 const namedMax = 5;
-/** With more, the cheaper half is dropped (INV-15). */
+/** When more entities than this are tracked, the cheaper half is dropped (INV-15). */
 const entriesMax = 200;
 const keptMillis = 3_600_000;
-/** Of `entityBytesMax`. */
+/** An entity causes a warning from this share of `entityBytesMax`. */
 const warningShare = 0.8;
 
-/** The work of a batch grows with the size of the entity. Idle entities are ordered by their size. */
+/** Returns the entities that cause the most work: size times write rate. Idle entities are ordered by their size. */
 export function costliest<One extends LargeEntity>(
   entities: readonly One[],
   count = namedMax,
@@ -32,13 +32,17 @@ export function costliest<One extends LargeEntity>(
   return entities.toSorted((a, b) => costOf(b) - costOf(a)).slice(0, count);
 }
 
-/** Finds the entities of the owned shards that cost the most, and warns of those near their size limit. */
+/**
+ * Each batch encodes the entities that it changes, so one large entity with many writes can slow a process down. For
+ * the status, this class finds the entities of the owned shards that cost the most, and warns of those near their size
+ * limit.
+ */
 export class LargeEntities {
   private readonly entries = new Map<string, Entry>();
 
   constructor(private readonly context: RegionContext) {}
 
-  /** Called for each entity of a batch. */
+  /** Notes the size of an entity that a batch has used. Only large entities are tracked. */
   record(
     key: string,
     { entity: { type, id }, shard }: Pick<CachedEntity, 'entity' | 'shard'>,
@@ -65,7 +69,11 @@ export class LargeEntities {
     for (const [key, entry] of this.entries) if (entry.shard === shard) this.entries.delete(key);
   }
 
-  /** Drops old and cheap entities, and updates the warnings. @returns the costliest entities */
+  /**
+   * Drops old and cheap entities, and updates the warnings.
+   *
+   * @returns the costliest entities
+   */
   refresh(): readonly LargeEntity[] {
     const { clock, limits, telemetry } = this.context;
     const recent = [...this.entries.values()]

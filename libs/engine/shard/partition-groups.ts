@@ -1,3 +1,8 @@
+/**
+ * One command can change several entities atomically if they share a partition key, such as two accounts in a transfer.
+ * A request that reads both must not see one account before the transfer and the other after it. These functions find
+ * such entities in a request, and check the result.
+ */
 import { compare, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
@@ -8,10 +13,7 @@ export interface TypedEntity {
   readonly type: EntityType | undefined;
 }
 
-/**
- * For each partition key that several of the entities share: their indexes. One command can change such entities atomically,
- * so they have to be read at one moment.
- */
+/** Groups the indexes of the entities by partition key. A key with only one entity is left out. */
 export function partitionGroups(entities: readonly TypedEntity[]): readonly (readonly number[])[] {
   if (entities.length < 2) return [];
   const partitions = new Map<string, Map<string, number>>();

@@ -1,3 +1,7 @@
+/**
+ * A command may be decided by another process or region than the one that received it, and it may be decided more than
+ * once. So everything that depends only on the request is computed once, here, and travels with the command.
+ */
 import type { Acks } from '@atoll/core/sessions/acks.js';
 import { type VersionVector, emptyVector } from '@atoll/core/clocks/version-vector.js';
 import type { Dependencies } from '@atoll/core/sessions/dependencies.js';
@@ -17,7 +21,7 @@ export interface PreparedCommand extends Omit<Command, 'also'> {
    * Hash of the command's content, 22 characters of base64url. It tells a retry from another command with the same id.
    */
   readonly digest: string;
-  /** Its mutation id was created for this try, so it has no record yet. */
+  /** True if the mutation id was created for this attempt. It cannot have a record yet, so the lookup is skipped. */
   readonly isFirstTry: boolean;
   readonly key: string;
   /** Whether the client knows the values that the command replaces. */
@@ -32,9 +36,12 @@ export interface PreparedCommand extends Omit<Command, 'also'> {
   readonly isStrong?: boolean;
   /** Whether a strong command is answered before a majority stores it. Its type and its client have to allow that. */
   readonly isAnsweredEarly?: boolean;
-  /** Only of a causal command: the events of all shards that its session has seen, without stable ones. */
+  /**
+   * The events of all shards that the session has seen, without those that every region has applied. Only a causal
+   * command has them.
+   */
   readonly dependencies?: Dependencies;
-  /** Its memory in the work queue, with all its parts. */
+  /** The memory of the command in the work queue, with all its parts. */
   readonly bytes: number;
   /** The further parts of an atomic change. */
   readonly also?: readonly PreparedCommand[];
@@ -53,7 +60,10 @@ export interface CommandPreparation {
   readonly mutationId: string;
   /** The part of the session token about the command's shard. */
   readonly sessionVector: VersionVector | undefined;
-  /** Only of a causal command. Not part of the digest, because a retry may have another session token. */
+  /**
+   * The events that a causal command depends on. They are not part of the digest, because a retry may have another
+   * session token.
+   */
   readonly dependencies: Dependencies | undefined;
   readonly needsAcks: boolean;
   readonly acks?: Acks | undefined;
@@ -74,7 +84,7 @@ export function prepareCommand(
   return prepared;
 }
 
-/** A prepared part with its place in the queue and its timer, besides what the client has sent. */
+/** The memory of a prepared part with its place in the queue and its timer, besides what the client has sent. */
 const partBytes = 850;
 
 function memoryOfCommand(command: Command, { dependencies }: CommandPreparation): number {
@@ -152,7 +162,10 @@ function canonicalCommand(command: Command): string {
   );
 }
 
-/** Without what the client had read: a retried request reads again, and then sees the effect of its first attempt. */
+/**
+ * Encodes one part of a command. It leaves out what the client had read: a retried request reads again, and then sees
+ * the effect of its first attempt.
+ */
 function canonicalPart({ entity, kind, operations, domainEvent }: CommandPart): string {
   return (
     (domainEvent ? `"event":${canonicalText(domainEvent)},` : '') +

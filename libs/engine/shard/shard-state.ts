@@ -1,3 +1,24 @@
+/**
+ * What the owner of a shard knows about it without asking the database.
+ *
+ * Each actor (the database of one region) numbers its events in the shard 1, 2, 3 and so on. That sequence is its
+ * stream. A region stores a stream in order, but cannot always apply it in order. So "how far are we?" has several
+ * answers:
+ *
+ *     stream of eu   1 to 4    5             6         7           8         9         10
+ *                    applied   quarantined   applied   undecided   applied   pending   applied
+ *
+ *     appliedVector  eu:4      ends before the first event that is not applied
+ *     settledVector  eu:6      also passes quarantined events, which wait for an operator
+ *     causalVector   eu:8      also passes undecided events, which wait for a majority
+ *     storedVector   eu:10     also passes pending events, which wait for other events
+ *
+ * Invariants:
+ * - In each cursor, `applied <= stored`. If they differ, the event `applied + 1` is in `unapplied`.
+ * - `fence.lastSeq` is the `stored` cursor of this region's own actor.
+ * - Each takeover creates a new `ShardState`. A comparison by identity therefore shows whether the shard was lost
+ *   meanwhile.
+ */
 import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { firstRemainingRegion } from '@atoll/core/lifecycle/removals.js';
 import type { HybridClock } from '@atoll/core/clocks/hybrid-timestamp.js';
@@ -49,6 +70,10 @@ export interface Cursor {
  */
 export interface ShardState {
   readonly shard: number;
+  /**
+   * The owner epoch and batch number that the next commit expects in the shard's row. If they differ, it writes
+   * nothing.
+   */
   fence: Fence;
   clock: HybridClock;
   readonly cursors: Map<Actor, Cursor>;
@@ -56,20 +81,25 @@ export interface ShardState {
   /** Streams of which nothing more is stored until an operator acts (INV-8). */
   readonly stoppedStreams: Map<Actor, StoppedStream>;
   /**
-   * Until then no other process can own the shard, so its state need not be checked in the database (monotonic clock).
+   * The end of the lease, on the monotonic clock. Until then no other process can own the shard, so this state is
+   * current.
    */
   leaseUntilMillis: number;
   readonly strong: StrongShard;
   readonly mutations: KnownMutations;
+  /** Which databases of the regions have joined, were replaced or were removed. */
   actors: ShardActors;
-  /** Whether the shard receives, votes and serves follows from it (PROTOCOL §9). Only `noteJoinFact` changes it. */
+  /**
+   * The progress of a new database in joining the other regions. It determines whether the shard receives, votes and
+   * serves (PROTOCOL §9). Only `noteJoinFact` changes it.
+   */
   joinState: JoinState;
-  /** See `ShardImage`. */
+  /** The value of `fence.lastSeq` at the last restart of Postgres, if there was one. See `mayHaveLostEvents`. */
   restartSeq: number | undefined;
 }
 
 export interface ShardStateOptions {
-  /** Default: the lease is over, and another process may own the shard. */
+  /** By default, the lease is over, and another process may own the shard. */
   readonly leaseUntilMillis?: number;
   /** The shard's term start events. */
   readonly termStarts?: readonly Event[];
@@ -116,7 +146,11 @@ export function createShardState(
   };
 }
 
-/** Advances the join state of the shard. @returns what to do next */
+/**
+ * Advances the join state of the shard.
+ *
+ * @returns what to do next
+ */
 export function noteJoinFact(shard: ShardState, fact: JoinFact): JoinAction {
   const { state, action } = advanceJoin(shard.joinState, fact);
   shard.joinState = state;
@@ -144,7 +178,7 @@ export function appliedVector(shard: ShardState): VersionVector {
   return vectorOf(shard, 'applied');
 }
 
-/** Covers a dependency if it is stored, and neither it nor an earlier event of its actor is pending (PROTOCOL §7). */
+/** The events that satisfy a causal dependency: each stream up to its first pending event (PROTOCOL §7). */
 export function causalVector(shard: ShardState): VersionVector {
   return withLostEvents(
     storedBelow(shard, ({ lowestPending }) => lowestPending),
@@ -152,7 +186,11 @@ export function causalVector(shard: ShardState): VersionVector {
   );
 }
 
-/** Nothing waits for a lost event: a vector that covers the last event of a stream also covers those that were lost after it. */
+/**
+ * Extends a vector over events that will never arrive. Suppose that eu lost its database, and its stream survived only
+ * up to eu:7. A session may still ask for eu:9. So a vector that has eu:7 counts as having all later events of that
+ * actor.
+ */
 export function withLostEvents(vector: VersionVector, { lastSeqs }: ShardActors): VersionVector {
   if (lastSeqs.size === 0) return vector;
   const extended = new Map(vector);
@@ -161,7 +199,7 @@ export function withLostEvents(vector: VersionVector, { lastSeqs }: ShardActors)
   return extended;
 }
 
-/** Covers an event if everything up to it is applied, or quarantined until an operator acts. */
+/** Each stream as far as its events are applied, or quarantined until an operator acts. */
 export function settledVector(shard: ShardState): VersionVector {
   return storedBelow(shard, ({ lowestUnsettled }) => lowestUnsettled);
 }

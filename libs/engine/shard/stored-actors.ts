@@ -3,7 +3,8 @@ import type { OwnershipStore } from '../ports/stores/ownership-store.js';
 import type { ShardStore } from '../ports/stores/shard-store.js';
 
 /**
- * The databases of a region that any shard has events of, or has accepted. The region may no longer be configured.
+ * A region gets a new actor each time its database is replaced. This function lists all known actors of a region: those
+ * with stored events, and those that a shard has accepted as a replacement. The region may no longer be configured.
  *
  * @throws LogUnavailable
  */

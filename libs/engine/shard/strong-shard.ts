@@ -1,3 +1,19 @@
+/**
+ * Writes of strong types go through Raft, with one log per shard and the regions as voters. An epoch is Raft's term,
+ * and each leader begins its epoch with an event called the term start.
+ *
+ * In Raft, a new leader overwrites uncommitted entries. Here they stay in the log, because a region numbers its strong
+ * and eventual events in one sequence without gaps. So each strong event has a status:
+ *
+ *     undecided ──► decided      a majority stores it, so it is applied
+ *         └───────► discarded    a later leader began without it, so it is never applied
+ *
+ * Invariants:
+ * - `decided` and `highestEpoch` never decrease.
+ * - An event stays in `rows` until a batch has committed its outcome. So `statusOf` can be ahead of `rows`.
+ * - Each dot in `inheritedDots` is in `rows`.
+ * - `bytesInMemory` is the sum of `bytes` over the rows that have their `event`.
+ */
 import { dotKey, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import {
@@ -32,13 +48,16 @@ import { memoryOfEvent } from '../runtime/memory-size.js';
 export interface UndecidedEvent {
   readonly dot: Dot;
   readonly entity: EntityRef;
-  /** Absent after a change of the shard's owner, until the event is read from the log. */
+  /**
+   * The epoch in which the event was created. It is absent after a change of the shard's owner, until the event is read
+   * from the log.
+   */
   readonly epoch?: string;
   /** The last event of its group, if that is another event: it decides for the whole group. */
   readonly last?: Dot;
-  /** Absent if memory was short (INV-15). It is read from the log again when it is decided. */
+  /** The event itself. It is absent if memory was short (INV-15). It is read from the log again when it is decided. */
   readonly event?: Event;
-  /** `memoryOfUndecided(event)` */
+  /** The memory of this row with its event, from `memoryOfUndecided`. */
   readonly bytes?: number;
 }
 
@@ -91,7 +110,11 @@ export class StrongShard {
   private readonly inheritedDots = new Set<string>();
   private readonly discarded = new Set<string>();
 
-  /** Restores the state from the database. @param termStarts the shard's term start events, in any order */
+  /**
+   * Restores the state from the database.
+   *
+   * @param termStarts the shard's term start events, in any order
+   */
   restore(promised: string, termStarts: readonly Event[], undecided: Iterable<UndecidedEvent>): void {
     let consensus: ConsensusState = { ...initialConsensusState, promised: parseEpoch(promised) ?? noEpoch };
     for (const event of termStarts) {
@@ -105,7 +128,11 @@ export class StrongShard {
     }
   }
 
-  /** To be called after `restore`. @param events all stored records of type moves, in any order */
+  /**
+   * Restores which types were moved between strong and eventual. Call `restore` first.
+   *
+   * @param events all stored records of type moves, in any order
+   */
   restoreMoves(events: readonly Event[]): void {
     for (const event of events) {
       const record = readTypeRecord(event);
@@ -126,7 +153,7 @@ export class StrongShard {
     return this.bytesInMemory;
   }
 
-  /** Keeps the event in memory if all of them need at most `bytesMax`. */
+  /** Adds or replaces a row. It keeps the event itself only if all kept events then need at most `bytesMax`. */
   addUndecided(row: UndecidedEvent, bytesMax: number): void {
     this.removeRow(row.dot);
     const { event, bytes = 0, ...bare } = row;
@@ -158,7 +185,11 @@ export class StrongShard {
     return laterEpoch(this.observedEpoch, this.consensus.promised);
   }
 
-  /** Notes an epoch that another region reports. @returns `false` if that is too far ahead to be believed at once */
+  /**
+   * Notes an epoch that another region reports.
+   *
+   * @returns `false` if that is too far ahead to be believed at once
+   */
   observeEpoch(epoch: Epoch): boolean {
     const { highestEpoch } = this;
     const believed = limitStep(epoch, highestEpoch);
@@ -176,7 +207,7 @@ export class StrongShard {
     return leaderEpoch(this.consensus, actor) !== undefined && !this.isPreempted;
   }
 
-  /** Whether its term start is decided, too. Only then may a leader execute commands. */
+  /** Whether the actor is the leader, and its term start is decided. Only then may a leader execute commands. */
   isServing(actor: string): boolean {
     return isServing(this.consensus, actor, this.decided) && !this.isPreempted;
   }

@@ -1,3 +1,19 @@
+/**
+ * A received event is stored at once, but cannot always be applied to its entity. It is then pending (it waits for
+ * something, usually another event) or quarantined (it waits for an operator). After a network partition there can be
+ * very many such events, so batches must not scan them. Each question has an index:
+ *
+ *     Which events of this entity wait?         byEntity, summaries
+ *     How far is this actor's stream applied?   seqsByActor
+ *     Which events wait for another shard?      dependents
+ *     Which events wait for a type move?        waitingForMoves
+ *
+ * Invariants:
+ * - `byEntity` has every row, and no empty map. The other indexes contain only rows that it has.
+ * - `pendingCount + quarantinedCount` is the number of rows.
+ * - An entity is in `summaries` exactly if it has at least `summarizedRowsMin` rows.
+ * - All rows are committed. A batch keeps its changes in `BatchUnapplied` until its commit.
+ */
 import { dotKey, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
@@ -9,12 +25,15 @@ import { DependentEvents } from './dependent-events.js';
 import { UnappliedSeqs, UnappliedSummary } from './unapplied-seqs.js';
 
 /**
- * The unapplied events of one shard, by entity and by actor. It holds their dots, not the events themselves, because a
- * quarantined entity may have many (INV-15).
+ * The unapplied events of one shard, by entity and by actor. It holds their dots (event ids), not the events
+ * themselves, because a quarantined entity may have many (INV-15).
  */
 export class UnappliedIndex {
   private readonly byEntity = new Map<string, Map<string, UnappliedRow>>();
-  /** Only of entities with many rows. Most have one, and its summary would take more memory than the row. */
+  /**
+   * The summaries of entities with many rows. Most entities have one row, and its summary would take more memory than
+   * the row.
+   */
   private readonly summaries = new Map<string, UnappliedSummary>();
   private readonly seqsByActor = new Map<Actor, UnappliedSeqs>();
   /** Events that wait for a causal dependency, without those that are about to be checked again. */
@@ -67,7 +86,7 @@ export class UnappliedIndex {
     return this.byEntity.get(key) ?? noRows;
   }
 
-  /** In order of arrival. */
+  /** The unapplied events of an entity, in order of arrival. */
   ofEntity(key: string): Iterable<UnappliedRow> {
     return this.byDot(key).values();
   }
@@ -117,7 +136,7 @@ export class UnappliedIndex {
     return this.dependents.shards();
   }
 
-  /** The events that wait for what `upTo` includes in that shard and `above` does not. */
+  /** The events whose dependency is in the given shard, after `above` and up to `upTo`. */
   dependentsOf(shard: number, above: VersionVector, upTo: VersionVector): readonly UnappliedRow[] {
     return this.dependents.between(shard, above, upTo);
   }
@@ -151,7 +170,7 @@ export class UnappliedIndex {
     return this.byEntity.size === 0;
   }
 
-  /** Its memory. */
+  /** The estimated memory of this index. */
   get bytes(): number {
     return this.rowsBytes + this.byEntity.size * entityBytes;
   }

@@ -1,3 +1,8 @@
+/**
+ * Sorted sequence numbers of the events that are stored but not applied. Such an event is pending (it waits for another
+ * event), undecided (a strong event that waits for a majority) or quarantined (it waits for an operator). An undecided
+ * event has a row with the state `pending` and the cause `undecided`.
+ */
 import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { isWaitingFor } from '../ports/stores/pending-rows.js';
@@ -9,16 +14,19 @@ export function isAwaited(row: UnappliedRow): boolean {
   return row.state === 'pending' && !isWaitingFor(row, 'undecided');
 }
 
-/** Sequence numbers of one actor's unapplied events. */
+/**
+ * Sequence numbers of one actor's unapplied events. `pending` and `undecided` are disjoint subsets of `all`, and the
+ * rest is quarantined.
+ */
 export class UnappliedSeqs {
   constructor(
     private readonly all = new SortedSeqs(),
-    /** Those that others wait for. */
+    /** The events for which `isAwaited` is true. */
     private readonly pending = new SortedSeqs(),
     private readonly undecided = new SortedSeqs(),
   ) {}
 
-  /** Infinity if there are none. */
+  /** The lowest sequence number, or Infinity if there is none. */
   get lowest(): number {
     return this.all.lowest;
   }
@@ -27,7 +35,7 @@ export class UnappliedSeqs {
     return this.pending.lowest;
   }
 
-  /** The lowest one that may be applied without an operator. */
+  /** The lowest sequence number of an event that may be applied without an operator. */
   get lowestUnsettled(): number {
     return Math.min(this.pending.lowest, this.undecided.lowest);
   }
@@ -66,7 +74,10 @@ export class UnappliedSeqs {
   }
 }
 
-/** What a batch asks about the unapplied events of one entity. After a network partition there are too many to visit them for each event. */
+/**
+ * The unapplied events of one entity, sorted per actor and counted by state. After a network partition there are too
+ * many to visit them for each event.
+ */
 export class UnappliedSummary {
   constructor(
     private readonly seqs = new Map<Actor, SortedSeqs>(),

@@ -1,3 +1,19 @@
+/**
+ * A process that accepts more work than it can do runs out of memory, and responds late to all clients. So it rejects
+ * the excess as `overloaded`, as early as possible. The cost of a request becomes known in steps, and each step has a
+ * limit:
+ *
+ *     the headers arrive       admitRequest            number of requests, room in the queues
+ *     the body arrives         addBytes, addDecoded    memory of bodies
+ *     it waits for the thread  awaitTurn               waiting time
+ *     a command begins         beginCommand            number of commands
+ *     it is prepared           holdCommand             memory of commands
+ *
+ * Invariants:
+ * - Each amount that is taken is released once: by `end` for a request, and by `endCommand` for a command.
+ * - A step that throws has taken nothing.
+ * - `incompleteWrites` counts a subset of `writeRequests`.
+ */
 import { OperatingError } from '@atoll/core/errors.js';
 import { ClientUsage, FairShare } from '../overload/fair-share.js';
 import { RequestQueue } from '../overload/request-queue.js';
@@ -19,16 +35,24 @@ export interface AdmissionParts {
 
 /** An accepted request, until it ends. */
 export interface AdmittedRequest {
-  /** More bytes of its body have arrived. @throws OperatingError overloaded */
+  /**
+   * More bytes of its body have arrived.
+   *
+   * @throws OperatingError overloaded
+   */
   addBytes(bytes: number): void;
   /**
    * Waits until the thread has time for it, and calls one of the functions, unless the request has ended by then. A request of an
    * operator starts at once.
    */
   awaitTurn(start: (waitedMillis: number) => void, reject: (error: OperatingError) => void): void;
-  /** Its body is complete. From now on its commands are counted one by one. */
+  /** Reports that the body is complete. From now on its commands are counted one by one. */
   bodyReceived(): void;
-  /** Its body is decoded, and takes so much more memory than its bytes. @throws OperatingError overloaded */
+  /**
+   * Counts the memory that the decoded body takes in addition to its bytes.
+   *
+   * @throws OperatingError overloaded
+   */
   addDecoded(bytes: number): void;
   /** Frees its place. Further calls do nothing. */
   end(): void;
@@ -58,7 +82,10 @@ export class Admission {
   private readonly commands: FairShare;
   private readonly commandBytes: FairShare;
   private readonly queue: RequestQueue;
-  /** By limit and client. A new error with its stack trace would be the most expensive part of a rejection. */
+  /**
+   * Reusable errors, by limit and client. A new error with its stack trace would be the most expensive part of a
+   * rejection.
+   */
   private readonly rejections = new Map<string, OperatingError>();
   private writeRequests = 0;
   /** Write requests whose bodies are not complete. */
@@ -140,7 +167,7 @@ export class Admission {
   }
 
   /**
-   * Counts a command in. `endCommand` must follow when it is answered.
+   * Counts a command as in progress. `endCommand` must follow when it is answered.
    *
    * @param client as for `admitRequest`; '' for commands of the region itself
    * @throws OperatingError overloaded

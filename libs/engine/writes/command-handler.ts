@@ -1,3 +1,16 @@
+/**
+ * Every write enters the engine here. `handle` takes a command through these steps:
+ *
+ * 1. Validate it, and count it against the limits of its client.
+ * 2. Give it a shard, and a mutation id by which a retry is recognised.
+ * 3. Wait until this region has the events that the client's session has seen. A strong write first needs a reachable
+ *    majority.
+ * 4. Let `CommandRouter` bring it to the process that decides and commits it.
+ * 5. Wait until other regions have stored it, if it needs their acks.
+ *
+ * Most writes need no waiting and no routing, and go straight into the queue of their shard. If that turns out to be
+ * wrong, for example because the shard has moved, they continue at step 3 with the same mutation id.
+ */
 import { union, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { modeOf } from '@atoll/core/consensus/type-moves.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
@@ -36,20 +49,20 @@ export interface CommandHandlerParts {
   readonly ackTracker: AckTracker;
 }
 
-/** What is known of a command before it is decided. */
+/** A command with the facts that are known before it is decided. */
 interface Write {
   readonly command: Command;
   readonly shard: number;
-  /** What the client has seen. */
+  /** The events that the client has seen, by shard. */
   readonly session: SessionCursors;
-  /** Other regions that have to store it, if it is eventual. */
+  /** The number of other regions that have to store it, if it is eventual. */
   readonly acksNeeded: number;
   readonly deadlineMillis: number;
   readonly failsFast: boolean | undefined;
   prepared: PreparedCommand;
 }
 
-/** Errors of a simple write that the steps for all other writes may resolve. */
+/** A simple write that fails with one of these errors takes the full path, where waiting or routing may resolve it. */
 const resolvable: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'owner_moved',
   'not_caught_up',
@@ -101,7 +114,11 @@ export class CommandHandler {
     });
   }
 
-  /** Checks everything that needs no state of an entity. @throws OperatingError */
+  /**
+   * Gives a command its mutation id, shard and deadline, and checks its acks and its session token.
+   *
+   * @throws OperatingError
+   */
   private identify(command: Command, { acks, maxWaitMillis, failsFast }: WriteOptions): Write {
     const { clock, timing, hashing, log, allRegions, random, types } = this.context;
     const { horizon, sessions, stable } = this.parts;
@@ -159,14 +176,22 @@ export class CommandHandler {
     });
   }
 
-  /** Waits until this region has what the client has seen. @throws OperatingError not_caught_up */
+  /**
+   * Waits until this region has what the client has seen.
+   *
+   * @throws OperatingError not_caught_up
+   */
   private async waitForSession({ command, session, deadlineMillis }: Write): Promise<void> {
     const causal = command.consistency === 'causal';
     if (session.size > 0)
       await this.parts.cursors.waitUntilCovered(session, causal ? 'causal' : 'stored', deadlineMillis);
   }
 
-  /** Waits until enough other regions store the write. @throws AcksIncomplete at the deadline */
+  /**
+   * Waits until enough other regions store the write.
+   *
+   * @throws AcksIncomplete at the deadline
+   */
   private async waitForAcks(write: Write, decided: DecidedCommand): Promise<readonly string[]> {
     const { allRegions, types } = this.context;
     const { ackTracker } = this.parts;

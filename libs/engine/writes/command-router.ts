@@ -1,3 +1,17 @@
+/**
+ * Any process accepts a command, but only one can decide it:
+ *
+ *     any process ──► the owner of the shard in this region ──► the leader's region
+ *                     decides eventual commands                 decides strong commands
+ *
+ * Owners and leaders can change at any time, so each attempt chooses its destination again.
+ *
+ * Invariants:
+ * - All attempts have the same mutation id, so the command takes effect at most once.
+ * - A process does not forward a forwarded command within its region. Outdated views of the owners cannot cause a loop.
+ * - An attempt without a response may still be stored (`isInDoubt`). After it, the client gets no error that claims the
+ *   opposite.
+ */
 import { modeOf, type Consistency } from '@atoll/core/consensus/type-moves.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { shardOfEntity } from '@atoll/core/events/sharding.js';
@@ -45,7 +59,10 @@ const ownerPauseMillis = 25;
 /** Extra time for the owner of a shard, so that a specific error can win over "deadline exceeded". */
 const ownerAnswerMillis = 20;
 
-/** Where an attempt is decided: by this process, by the leader in another region, or by the process that owns the shard. */
+/**
+ * The place where an attempt is decided: by this process, by the leader in another region, or by the process that owns
+ * the shard.
+ */
 type Destination = 'here' | 'leader' | 'owner';
 
 /**
@@ -58,14 +75,23 @@ export class CommandRouter {
     private readonly parts: CommandRouterParts,
   ) {}
 
-  /** Waits only for a strong command. Only the owner of the shard knows that it is one. @throws OperatingError no_majority */
+  /**
+   * Lets a strong command wait until a majority of the voters is reachable. It does nothing unless this process owns
+   * the shard, because only the owner knows whether a type is strong at the moment.
+   *
+   * @throws OperatingError no_majority
+   */
   async waitForMajority(shard: number, command: PreparedCommand, wait: MajorityWait): Promise<void> {
     const { workQueue, majority } = this.parts;
     if (workQueue.stateOf(shard) && this.consistencyOf(shard, command) === 'strong')
       await majority.wait([shard], wait);
   }
 
-  /** Resolves when the command is committed, or for a strong one when it is decided. @throws OperatingError */
+  /**
+   * Resolves when the command is committed, or for a strong one when it is decided.
+   *
+   * @throws OperatingError
+   */
   decide(
     shard: number,
     command: PreparedCommand,
@@ -191,7 +217,12 @@ export class CommandRouter {
     );
   }
 
-  /** Strong if all types of the command are that in its shard now: they may have been moved. @throws OperatingError owner_moved */
+  /**
+   * Returns `strong` if all types of the command are strong in its shard now. The schema cannot show that, because an
+   * operator may have moved a type.
+   *
+   * @throws OperatingError owner_moved
+   */
   private consistencyOf(shard: number, command: PreparedCommand): Consistency {
     const { types } = this.context;
     const { workQueue } = this.parts;
@@ -204,7 +235,11 @@ export class CommandRouter {
     return isStrong ? 'strong' : 'eventual';
   }
 
-  /** Sends a command to the process of this region that owns its shard. @throws OperatingError */
+  /**
+   * Sends a command to the process of this region that owns its shard.
+   *
+   * @throws OperatingError
+   */
   private async forward({
     shard,
     command,

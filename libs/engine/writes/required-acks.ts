@@ -11,7 +11,8 @@ export interface RequiredAcks {
 }
 
 /**
- * What a write waits for. A strong one waits at least for what each of its types demands.
+ * Turns the option `acks` of a write into the number of other regions that must store it before the response. A strong
+ * write waits at least for what each of its types demands.
  *
  * @throws OperatingError acks_not_available
  */

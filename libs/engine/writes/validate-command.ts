@@ -45,7 +45,7 @@ export function validateCommand(command: Command, rules: CommandRules): void {
 }
 
 /**
- * The same for a command that another region sends to the leader of a shard. It may change memberships, and contain the
+ * Validates a command that another region sends to the leader of a shard. It may change memberships, and contain the
  * operations that regions use among themselves.
  *
  * @throws OperatingError invalid_request, too_large, invalid_value, cross_partition, duplicate_entity
@@ -147,7 +147,7 @@ export function checkMutationId(
     throw new OperatingError('invalid_mutation_id', 'the mutation id was created in the future');
 }
 
-/** In a request with a list of changes, paths begin with the change. */
+/** The prefix for the paths in an error. In a request with a list of changes, paths begin with the change. */
 function pathOf({ also }: Command, index: number): string {
   return also ? `/changes/${index}` : '';
 }
