@@ -5,6 +5,7 @@ import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
 import type { ClockGuard } from '../executor/clock-guard.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import { eventsBesideWritesMax } from '../executor/take-batch.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { ShardState } from '../shard/shard-state.js';
 import {
@@ -32,6 +33,7 @@ export interface OwnStreamCheck {
 }
 
 export interface AntiEntropyParts {
+  readonly ownedShards: OwnedShards;
   readonly workQueue: WorkQueue;
   readonly receiver: Receiver;
   readonly protocolVersions: ProtocolVersions;
@@ -112,14 +114,14 @@ export class AntiEntropy {
   /** An event that `region` created depends on this event, so that region stores it (PROTOCOL §7). */
   reportDependency(shard: number, { actor, seq }: Dot, region: string): void {
     const { peers } = this.context;
-    const { workQueue } = this.parts;
-    if (!workQueue.stateOf(shard) || !peers.regions.includes(region)) return;
+    const { ownedShards } = this.parts;
+    if (!ownedShards.stateOf(shard) || !peers.regions.includes(region)) return;
     this.noteStored(region, shard, actor, seq);
   }
 
   /** A request waits for missing events of a shard. They are fetched now, or the owner of the shard is informed. */
   private expedite(shard: number): void {
-    if (this.parts.workQueue.stateOf(shard))
+    if (this.parts.ownedShards.stateOf(shard))
       this.requestedAt.set(shard, this.context.clock.monotonicMillis());
     else this.informOwner(shard);
   }
@@ -151,7 +153,7 @@ export class AntiEntropy {
     this.parts.peerTracker.noteActor(heartbeat);
     this.process(heartbeat);
     for (const { shard } of heartbeat.shards)
-      if (this.parts.workQueue.stateOf(shard)) this.parts.missing.request(shard);
+      if (this.parts.ownedShards.stateOf(shard)) this.parts.missing.request(shard);
   }
 
   /**
@@ -161,7 +163,7 @@ export class AntiEntropy {
   receiveCursors(region: string, shard: number, { actor, lastSeq, stored, applied }: ShardCursors): void {
     const report = { shard, lastSeq, stored, applied };
     if (!this.isPlausible([report])) return;
-    const state = this.parts.workQueue.stateOf(shard);
+    const state = this.parts.ownedShards.stateOf(shard);
     const heartbeat = {
       region,
       actor,
@@ -187,17 +189,17 @@ export class AntiEntropy {
 
   /** How far this region and another region are behind each other in the shards of this process, in events. */
   linkProgress(region: string): Pick<LinkStatus, 'lastHeartbeatMillisAgo' | 'behindHere' | 'behindThere'> {
-    const { missing, peerTracker, workQueue } = this.parts;
+    const { missing, peerTracker, ownedShards } = this.parts;
     // Not what the receiver has: events that wait for a commit are lost with the process.
     const committed = (shard: number, actor: Actor): number =>
-      workQueue.stateOf(shard)?.cursors.get(actor)?.stored ?? 0;
+      ownedShards.stateOf(shard)?.cursors.get(actor)?.stored ?? 0;
     const stored = peerTracker.ownEventsStoredIn(region)?.stored;
     const created = peerTracker.createdBy(region);
     let behindThere = 0;
     let behindItsOwn = 0;
     let oldestMillis = Infinity;
-    for (const shard of workQueue.owned()) {
-      const last = workQueue.stateOf(shard)?.fence.lastSeq ?? 0;
+    for (const shard of ownedShards.numbers()) {
+      const last = ownedShards.stateOf(shard)?.fence.lastSeq ?? 0;
       behindThere += Math.max(0, last - (stored?.get(shard) ?? 0));
       const report = created.get(shard);
       if (report) behindItsOwn += Math.max(0, report.seq - committed(shard, report.actor));
@@ -244,9 +246,9 @@ export class AntiEntropy {
 
   /** The region has replaced the database of the sender: what that stores does not count any more (PROTOCOL §9). */
   private isFromEarlierDatabase({ actor }: Heartbeat): boolean {
-    const { workQueue } = this.parts;
-    return workQueue.owned().some((shard) => {
-      const state = workQueue.stateOf(shard);
+    const { ownedShards } = this.parts;
+    return ownedShards.numbers().some((shard) => {
+      const state = ownedShards.stateOf(shard);
       return state !== undefined && isReplaced(state.actors, actor);
     });
   }
@@ -254,9 +256,9 @@ export class AntiEntropy {
   /** What regions report is kept in memory, so its size has a limit (INV-15). */
   private isPlausible(shards: readonly ShardHeartbeat[]): boolean {
     const { limits, log, origins } = this.context;
-    const { owners, workQueue } = this.parts;
+    const { owners, ownedShards } = this.parts;
     return shards.every(({ shard, stored, applied }) => {
-      const endedCount = (workQueue.stateOf(shard) ?? owners.ownerOf(shard))?.actors.lastSeqs.size ?? 0;
+      const endedCount = (ownedShards.stateOf(shard) ?? owners.ownerOf(shard))?.actors.lastSeqs.size ?? 0;
       const actorsMax = limits.actorsPerRegionMax * origins.length + endedCount;
       return shard < log.identity.shards && stored.size <= actorsMax && applied.size <= actorsMax;
     });
@@ -266,7 +268,7 @@ export class AntiEntropy {
     this.parts.heartbeatSender.heartbeatReceived(heartbeat);
     this.parts.clockGuard.recordHeartbeat(heartbeat, this.parts.staleness.heartbeatReceived(heartbeat));
     for (const report of heartbeat.shards) {
-      const state = this.parts.workQueue.stateOf(report.shard);
+      const state = this.parts.ownedShards.stateOf(report.shard);
       if (state) this.processShard(state, heartbeat, report);
       else this.parts.peerTracker.reportOfOther(heartbeat.region, report);
     }
@@ -337,7 +339,7 @@ export class AntiEntropy {
 
   /** A shard that joins first asks where the streams of removed regions end. Such a region may still offer its lost events. */
   private mayFetch(shard: number): boolean {
-    const state = this.parts.workQueue.stateOf(shard);
+    const state = this.parts.ownedShards.stateOf(shard);
     return state !== undefined && receives(state.joinState);
   }
 
@@ -379,7 +381,7 @@ export class AntiEntropy {
   /** Fetches the range until it is complete, no region has more of it, or the rest is arriving through Kafka. */
   private async fetchRange(range: MissingRange): Promise<void> {
     this.context.telemetry.count('missing_ranges_fetched_total');
-    while (!this.stopping && this.parts.workQueue.stateOf(range.shard)) {
+    while (!this.stopping && this.parts.ownedShards.stateOf(range.shard)) {
       const from = this.parts.receiver.nextSeq(range.shard, range.actor);
       if (from > this.parts.missing.upTo(range)) return;
       range.nextSeq = from;
@@ -396,7 +398,7 @@ export class AntiEntropy {
    */
   private dropIfEnding(range: MissingRange, source: string): boolean {
     const { shard, actor } = range;
-    const actors = this.parts.workQueue.stateOf(shard)?.actors;
+    const actors = this.parts.ownedShards.stateOf(shard)?.actors;
     if (!actors?.isJoined) return false;
     const isEndUnknown = isReplaced(actors, actor) && !actors.lastSeqs.has(actor);
     const isEnding = actors.removed.has(source) || (isEndUnknown && source === regionOf(actor));
@@ -410,8 +412,8 @@ export class AntiEntropy {
    */
   private fetchLimit({ shard, actor }: MissingRange, source: string, reportedEvents: number): number {
     const { fetchEventsMax } = this.context.limits;
-    const { workQueue } = this.parts;
-    const state = workQueue.stateOf(shard);
+    const { ownedShards, workQueue } = this.parts;
+    const state = ownedShards.stateOf(shard);
     if (state && isReplaced(state.actors, actor)) return Math.min(fetchEventsMax, reportedEvents);
     const isShort = workQueue.hasWriters && source === regionOf(actor);
     return isShort ? Math.min(fetchEventsMax, eventsBesideWritesMax) : fetchEventsMax;

@@ -1,5 +1,5 @@
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
-import type { OwnedShards } from '../executor/build-executor.js';
+import type { OwnershipParts } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -18,24 +18,24 @@ export type AntiEntropyComponents = ReturnType<typeof buildAntiEntropy>;
 export function buildAntiEntropy(
   context: RegionContext,
   {
-    owned: { workQueue, owners, clockGuard },
+    owned: { ownedShards, workQueue, owners, clockGuard },
     replication: { fallbackWatch, missing, peerTracker, proofs, publisher, receiver },
     protocolVersions,
     lostCommits,
     links,
   }: {
-    readonly owned: OwnedShards;
+    readonly owned: OwnershipParts;
     readonly replication: Replication;
     readonly protocolVersions: ProtocolVersions;
     readonly lostCommits: OwnStreamCheck;
     readonly links: LinkDelays;
   },
 ) {
-  const known = new KnownCursors(workQueue);
+  const known = new KnownCursors(ownedShards);
   const staleness = new Staleness(context, { links, cursors: known });
-  const cursors = new RegionCursors(context, { workQueue, missing, owners, known, staleness });
+  const cursors = new RegionCursors(context, { ownedShards, missing, owners, known, staleness });
   const heartbeatSender = new HeartbeatSender(context, {
-    workQueue,
+    ownedShards,
     cursors,
     staleness,
     protocolVersions,
@@ -45,6 +45,7 @@ export function buildAntiEntropy(
   });
   const antiEntropy = new AntiEntropy(context, {
     lostCommits,
+    ownedShards,
     workQueue,
     receiver,
     protocolVersions,
@@ -57,7 +58,7 @@ export function buildAntiEntropy(
     fallbackWatch,
     links,
   });
-  const dependencies = new DependencyWatch(context, { workQueue, cursors, antiEntropy });
+  const dependencies = new DependencyWatch(context, { ownedShards, workQueue, cursors, antiEntropy });
   const runnable: Runnable = {
     start: () => antiEntropy.start(),
     async stop() {

@@ -3,6 +3,7 @@ import { entityKey, type StoredEvent } from '@atoll/core/events/event.js';
 import { isLost } from '@atoll/core/lifecycle/shard-actors.js';
 import type { AntiEntropy } from './anti-entropy.js';
 import type { RegionCursors } from './region-cursors.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { causeOf } from '../ports/stores/pending-rows.js';
 import type { UnappliedRow } from '../ports/stores/shard-store.js';
@@ -10,6 +11,7 @@ import type { ShardState } from '../shard/shard-state.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface DependencyWatchParts {
+  readonly ownedShards: OwnedShards;
   readonly workQueue: WorkQueue;
   readonly cursors: RegionCursors;
   readonly antiEntropy: Pick<AntiEntropy, 'reportDependency'>;
@@ -94,7 +96,7 @@ export class DependencyWatch {
   private replayCovered(shard: number): void {
     const covered = this.parts.cursors.vector(shard, 'causal');
     for (const dependentShard of [...this.dependentShards]) {
-      const waiting = this.parts.workQueue.stateOf(dependentShard)?.unapplied;
+      const waiting = this.parts.ownedShards.stateOf(dependentShard)?.unapplied;
       for (const entity of waiting?.takeCovered(shard, covered) ?? [])
         this.parts.workQueue.replay(dependentShard, entity);
       if (!waiting?.hasDependents) this.dependentShards.delete(dependentShard);
@@ -122,11 +124,11 @@ export class DependencyWatch {
   }
 
   private foreignShards(): ReadonlySet<number> {
-    const { workQueue } = this.parts;
+    const { ownedShards } = this.parts;
     const shards = new Set<number>();
     for (const dependentShard of this.dependentShards) {
-      for (const shard of workQueue.stateOf(dependentShard)?.unapplied.dependencyShards() ?? [])
-        if (!workQueue.stateOf(shard)) shards.add(shard);
+      for (const shard of ownedShards.stateOf(dependentShard)?.unapplied.dependencyShards() ?? [])
+        if (!ownedShards.stateOf(shard)) shards.add(shard);
     }
     return shards;
   }

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { WorkQueue } from '@atoll/engine/executor/work-queue.js';
+import { OwnedShards } from '@atoll/engine/executor/owned-shards.js';
 import { limitsDefault, timingDefault } from '@atoll/engine/ports/limits.js';
 import type { Heartbeat } from '@atoll/engine/ports/peers.js';
 import type { RegionCursors } from '@atoll/engine/anti-entropy/region-cursors.js';
@@ -51,7 +51,7 @@ function slowHeartbeatSender(readingMillis: number) {
     clockGuard: { trustedMillis: () => undefined },
     owners: { renewals: 0 },
     publisher: { failureOf: () => undefined },
-    workQueue: new WorkQueue(limitsDefault, clock),
+    ownedShards: new OwnedShards(),
     cursors: {
       readCommitted: () =>
         new Promise((resolve) => {

@@ -5,7 +5,7 @@ import type { Json } from '@atoll/core/encoding/json.js';
 import { serves } from '@atoll/core/lifecycle/join-state.js';
 import type { ClockGuard } from '../executor/clock-guard.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import { Interval } from '../runtime/interval.js';
 import {
   publishFailureLengthMax,
@@ -25,7 +25,7 @@ import { mayHaveLostEvents, type ShardState } from '../shard/shard-state.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 
 export interface HeartbeatSenderParts {
-  readonly workQueue: WorkQueue;
+  readonly ownedShards: OwnedShards;
   readonly cursors: RegionCursors;
   readonly staleness: Staleness;
   readonly clockGuard: Pick<ClockGuard, 'trustedMillis'>;
@@ -126,8 +126,8 @@ export class HeartbeatSender {
   /** Cursors from the database, of shards that this process certainly still owns. */
   private async readOwnShards(): Promise<readonly ShardHeartbeat[] | undefined> {
     const { log } = this.context;
-    const { workQueue, cursors } = this.parts;
-    const states = workQueue.owned().flatMap((shard) => workQueue.stateOf(shard) ?? []);
+    const { ownedShards, cursors } = this.parts;
+    const states = ownedShards.numbers().flatMap((shard) => ownedShards.stateOf(shard) ?? []);
     const claims = states.map(({ shard, fence }) => ({ shard, ownerEpoch: fence.ownerEpoch }));
     // Before the cursors are read: a shard that joins or creates an event meanwhile may have more than they say.
     const flags = new Map(states.map((state) => [state.shard, flagsOf(state)]));

@@ -1,5 +1,5 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { RegionCursorRow } from '../ports/stores/shard-store.js';
 
 /** Committed cursors of all shards, read from the database after `beganMillis`. */
@@ -16,10 +16,10 @@ export class KnownCursors {
   /** By shard. `RegionCursors` reads them. */
   lastRead: CursorReading['shards'] = new Map();
 
-  constructor(private readonly workQueue: Pick<WorkQueue, 'stateOf'>) {}
+  constructor(private readonly ownedShards: OwnedShards) {}
 
   seqOf(shard: number, actor: Actor, which: 'stored' | 'applied'): number {
-    const state = this.workQueue.stateOf(shard);
+    const state = this.ownedShards.stateOf(shard);
     if (state) return state.cursors.get(actor)?.[which] ?? 0;
     return this.lastRead.get(shard)?.find((row) => row.actor === actor)?.[which] ?? 0;
   }

@@ -3,7 +3,7 @@ import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vect
 import { firstUncovered, type SessionCursors } from '@atoll/core/sessions/session-token.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { RegionCursorRow } from '../ports/stores/shard-store.js';
 import {
   appliedVector,
@@ -21,7 +21,7 @@ import type { CursorReading, KnownCursors } from './known-cursors.js';
 import type { Staleness } from './staleness.js';
 
 export interface RegionCursorsParts {
-  readonly workQueue: WorkQueue;
+  readonly ownedShards: OwnedShards;
   readonly missing: Pick<MissingRanges, 'request'>;
   readonly owners: Pick<ShardOwners, 'ownerOf'>;
   readonly known: KnownCursors;
@@ -79,7 +79,7 @@ export class RegionCursors {
 
   /** Cursors of a shard: empty if unknown. */
   vector(shard: number, which: Which): VersionVector {
-    const state = this.parts.workQueue.stateOf(shard);
+    const state = this.parts.ownedShards.stateOf(shard);
     if (state) return ownedVector[which](state);
     const rows = this.parts.known.lastRead.get(shard);
     const vector = rows ? vectorOf(rows, which) : emptyVector;
@@ -111,7 +111,7 @@ export class RegionCursors {
       const missing = firstUncovered(session, (shard) => this.vector(shard, which));
       if (!missing) return;
       const { dot, shard } = missing;
-      const stopped = this.parts.workQueue.stateOf(shard)?.stoppedStreams.get(dot.actor);
+      const stopped = this.parts.ownedShards.stateOf(shard)?.stoppedStreams.get(dot.actor);
       if (stopped && this.seqOf(shard, dot.actor, 'stored') < dot.seq)
         throw new OperatingError(
           'not_caught_up',
@@ -131,15 +131,15 @@ export class RegionCursors {
 
   /** Waits until the cursors of the shard may have advanced, or for `withinMillis`. */
   async waitForProgress(shard: number, withinMillis: number): Promise<void> {
-    if (this.parts.workQueue.stateOf(shard)) await this.context.progress.next(withinMillis);
+    if (this.parts.ownedShards.stateOf(shard)) await this.context.progress.next(withinMillis);
     else await this.readOthers(withinMillis);
   }
 
   /** Reads the cursors of shards that other processes own, unless there are none or they were read a moment ago. */
   async readOthers(withinMillis: number): Promise<void> {
     const { timing, log } = this.context;
-    const { workQueue } = this.parts;
-    if (workQueue.ownedCount === log.identity.shards) return;
+    const { ownedShards } = this.parts;
+    if (ownedShards.count === log.identity.shards) return;
     const age = this.ageMillis;
     if (age < timing.cursorPollMillis) {
       await this.context.progress.next(Math.min(withinMillis, timing.cursorPollMillis - age));

@@ -2,7 +2,7 @@ import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import type { Escrow } from '../escrow/build-escrow.js';
-import type { OwnedShards } from '../executor/build-executor.js';
+import type { OwnershipParts } from '../executor/build-executor.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { Replication } from '../replication/build-replication.js';
@@ -25,7 +25,7 @@ export type Consensus = ReturnType<typeof buildConsensus>;
 export function buildConsensus(
   context: RegionContext,
   {
-    owned: { clockGuard, commitHealth, owners, workQueue },
+    owned: { clockGuard, commitHealth, owners, ownedShards, workQueue },
     memory: { entities },
     protocolVersions,
     replication: { peerTracker },
@@ -36,7 +36,7 @@ export function buildConsensus(
     processRequests,
     checkCommand,
   }: {
-    readonly owned: OwnedShards;
+    readonly owned: OwnershipParts;
     readonly memory: ShardMemory;
     readonly protocolVersions: ProtocolVersions;
     readonly replication: Replication;
@@ -50,6 +50,7 @@ export function buildConsensus(
 ) {
   const memberships = new KnownMemberships(context, { entities, entityLog });
   const leaders = new LeaderTracker(context, {
+    ownedShards,
     workQueue,
     commitHealth,
     memberships,
@@ -57,12 +58,25 @@ export function buildConsensus(
     processRequests,
     protocolVersions,
   });
-  const majority = new MajorityContact(context, { workQueue, leaders, memberships, peerTracker });
-  const elections = new Elections(context, { workQueue, leaders, requests, memberships, antiEntropy });
-  const leaderReturn = new LeaderReturn(context, { workQueue, memberships, leaders, elections, clockGuard });
-  const typeMover = new TypeMover(context, { workQueue, leaders, elections, requests });
-  const strongCommands = new StrongCommands(context, {
+  const majority = new MajorityContact(context, { ownedShards, leaders, memberships, peerTracker });
+  const elections = new Elections(context, {
+    ownedShards,
     workQueue,
+    leaders,
+    requests,
+    memberships,
+    antiEntropy,
+  });
+  const leaderReturn = new LeaderReturn(context, {
+    ownedShards,
+    memberships,
+    leaders,
+    elections,
+    clockGuard,
+  });
+  const typeMover = new TypeMover(context, { ownedShards, workQueue, leaders, elections, requests });
+  const strongCommands = new StrongCommands(context, {
+    ownedShards,
     leaders,
     requests,
     memberships,
@@ -72,7 +86,7 @@ export function buildConsensus(
     checkCommand,
   });
   const strongReadRpc = new StrongReadRpc(context, {
-    workQueue,
+    ownedShards,
     owners,
     leaders,
     strongCommands,

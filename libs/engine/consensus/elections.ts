@@ -13,6 +13,7 @@ import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
 import { serves, votes } from '@atoll/core/lifecycle/join-state.js';
 import { hasStrongType } from '@atoll/core/entity/entity-type.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { type ShardState, storedVector } from '../shard/shard-state.js';
 import { Interval } from '../runtime/interval.js';
@@ -24,6 +25,7 @@ import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface ElectionsParts {
+  readonly ownedShards: OwnedShards;
   readonly workQueue: WorkQueue;
   readonly leaders: LeaderTracker;
   readonly requests: PeerRequests;
@@ -105,25 +107,25 @@ export class Elections {
   private tick(): void {
     this.parts.leaders.sendHeartbeats();
     this.refreshMemberships();
-    for (const shard of this.parts.workQueue.owned()) this.checkLeader(shard);
+    for (const shard of this.parts.ownedShards.numbers()) this.checkLeader(shard);
   }
 
   /** Reads the membership at once if another region has used a later one, and from time to time otherwise. */
   private refreshMemberships(): void {
-    const { workQueue, memberships } = this.parts;
+    const { ownedShards, memberships } = this.parts;
     this.tickCount += 1;
     const { number } = memberships.latest;
-    const isBehind = workQueue
-      .owned()
-      .some((shard) => (workQueue.stateOf(shard)?.strong.highestEpoch.membership ?? 0) > number);
+    const isBehind = ownedShards
+      .numbers()
+      .some((shard) => (ownedShards.stateOf(shard)?.strong.highestEpoch.membership ?? 0) > number);
     if (isBehind || this.tickCount % membershipRefreshTicks === 1) memberships.refreshSoon();
   }
 
   /** Starts a campaign if the shard has no leader, or its leader belongs to an earlier membership. */
   private checkLeader(shard: number): void {
     const { clock, log } = this.context;
-    const { workQueue, leaders, memberships } = this.parts;
-    const state = workQueue.stateOf(shard);
+    const { ownedShards, leaders, memberships } = this.parts;
+    const state = ownedShards.stateOf(shard);
     const tracked = leaders.progressOf(shard);
     if (!state || !votes(state.joinState) || !tracked || tracked.isCampaigning) return;
     if (!hasStrongType(this.context.userTypes) && state.strong.isUnused) return;
@@ -315,13 +317,13 @@ export class Elections {
     election: { readonly epoch: Epoch; readonly adopted: Position },
   ): Promise<boolean> {
     const { clock, timing, progress } = this.context;
-    const { workQueue, leaders } = this.parts;
+    const { ownedShards, workQueue, leaders } = this.parts;
     const deadlineMillis = clock.monotonicMillis() + termStartTimeouts * timing.electionMillis;
     const leftMillis = (): number => deadlineMillis - clock.monotonicMillis();
     const mayContinue = (): boolean =>
       !this.ticks.isStopping &&
       leftMillis() > 0 &&
-      workQueue.stateOf(state.shard) === state &&
+      ownedShards.stateOf(state.shard) === state &&
       sameEpoch(state.strong.consensus.promised, election.epoch);
     while (mayContinue() && !reaches(this.positionOf(state), election.adopted))
       await progress.next(leftMillis());

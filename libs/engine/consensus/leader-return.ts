@@ -1,5 +1,5 @@
 import { mayLead } from '@atoll/core/consensus/membership.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import { isTransient } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { ShardState } from '../shard/shard-state.js';
@@ -10,7 +10,7 @@ import type { ClockGuard } from '../executor/clock-guard.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface LeaderReturnParts {
-  readonly workQueue: WorkQueue;
+  readonly ownedShards: OwnedShards;
   readonly memberships: KnownMemberships;
   readonly leaders: Pick<LeaderTracker, 'activeLeaderOf' | 'hasCaughtUp'>;
   readonly elections: Pick<Elections, 'handOver'>;
@@ -47,9 +47,9 @@ export class LeaderReturn {
 
   private tick(): void {
     const { clock, timing } = this.context;
-    const { workQueue, leaders } = this.parts;
+    const { ownedShards, leaders } = this.parts;
     const now = clock.monotonicMillis();
-    const states = workQueue.owned().flatMap((shard) => workQueue.stateOf(shard) ?? []);
+    const states = ownedShards.numbers().flatMap((shard) => ownedShards.stateOf(shard) ?? []);
     const ready = states.filter((state) => this.couldLead(state));
     this.readySinceMillis = new Map(
       ready.map(({ shard }) => [shard, this.readySinceMillis.get(shard) ?? now]),

@@ -14,6 +14,7 @@ import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
 import { votes } from '@atoll/core/lifecycle/join-state.js';
 import type { CommitHealth } from '../executor/commit-health.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { ShardState } from '../shard/shard-state.js';
 import type { KnownMemberships } from './known-memberships.js';
@@ -25,6 +26,7 @@ import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 
 export interface LeaderTrackerParts {
   readonly processRequests: ProcessRequests;
+  readonly ownedShards: OwnedShards;
   readonly workQueue: WorkQueue;
   readonly commitHealth: Pick<CommitHealth, 'problem'>;
   readonly memberships: KnownMemberships;
@@ -126,8 +128,8 @@ export class LeaderTracker {
   sendHeartbeats(): void {
     if (this.parts.commitHealth.problem) return;
     const shards: (readonly [number, Position])[] = [];
-    for (const shard of this.parts.workQueue.owned()) {
-      const state = this.parts.workQueue.stateOf(shard);
+    for (const shard of this.parts.ownedShards.numbers()) {
+      const state = this.parts.ownedShards.stateOf(shard);
       const tracked = this.tracked.get(shard);
       if (!state || !tracked || this.now >= state.leaseUntilMillis) continue;
       const { strong } = state;
@@ -139,7 +141,7 @@ export class LeaderTracker {
     }
     if (shards.length === 0) return;
     const hasLostMajority = shards.every(
-      ([shard]) => this.parts.workQueue.stateOf(shard)?.strong.hasLostMajority,
+      ([shard]) => this.parts.ownedShards.stateOf(shard)?.strong.hasLostMajority,
     );
     this.broadcast({ kind: 'heartbeat', shards, ...(hasLostMajority && { hasLostMajority }) });
   }
@@ -234,14 +236,14 @@ export class LeaderTracker {
     let hasOtherShards = false;
     if (notification.kind === 'ack') {
       for (const [shard, ack] of notification.shards) {
-        const state = this.parts.workQueue.stateOf(shard);
+        const state = this.parts.ownedShards.stateOf(shard);
         // What an earlier database stores does not count any more.
         if (state && isReplaced(state.actors, notification.actor)) continue;
         if (!this.receiveAck(region, shard, ack)) hasOtherShards = true;
       }
     } else {
       for (const [shard, decided] of notification.shards) {
-        const state = this.parts.workQueue.stateOf(shard);
+        const state = this.parts.ownedShards.stateOf(shard);
         if (!state) hasOtherShards = true;
         else {
           this.receiveHeartbeat(region, state, decided, notification.hasLostMajority);
@@ -255,7 +257,7 @@ export class LeaderTracker {
 
   /** @returns whether this process owns the shard */
   private receiveAck(region: string, shard: number, ack: Ack): boolean {
-    const state = this.parts.workQueue.stateOf(shard);
+    const state = this.parts.ownedShards.stateOf(shard);
     const tracked = this.tracked.get(shard);
     if (!state || !tracked) return false;
     const { strong } = state;
@@ -327,7 +329,7 @@ export class LeaderTracker {
     const isDue = [...strong.undecided.values()].some(
       ({ dot, last = dot, epoch }) => epoch === undefined || strong.statusIn(last, epoch) !== 'undecided',
     );
-    const isCurrent = this.parts.workQueue.stateOf(state.shard) === state;
+    const isCurrent = this.parts.ownedShards.stateOf(state.shard) === state;
     if (!isDue || !isCurrent || sameEpoch(strong.decided.epoch, noEpoch)) return;
     const subjects = (): readonly {
       readonly entity: UndecidedEvent['entity'];
@@ -369,8 +371,8 @@ export class LeaderTracker {
 
   /** Other processes of this region own the other shards. They may have no connection to the sender. */
   private relayToOwners(region: string, notification: Notification): void {
-    const { workQueue, processRequests, owners } = this.parts;
-    const shards = notification.shards.map(([shard]) => shard).filter((shard) => !workQueue.stateOf(shard));
+    const { ownedShards, processRequests, owners } = this.parts;
+    const shards = notification.shards.map(([shard]) => shard).filter((shard) => !ownedShards.stateOf(shard));
     const addresses = new Set(shards.map((shard) => owners.ownerOf(shard)?.address ?? ''));
     for (const address of addresses) {
       if (address === '' || address === this.context.address) continue;

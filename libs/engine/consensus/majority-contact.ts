@@ -1,6 +1,6 @@
 import { isMajority } from '@atoll/core/consensus/membership.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import { sleep } from '../ports/clock.js';
 import type { CallOptions } from '../ports/commands.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
@@ -9,7 +9,7 @@ import type { KnownMemberships } from './known-memberships.js';
 import type { LeaderTracker } from './leader-tracker.js';
 
 export interface MajorityContactParts {
-  readonly workQueue: WorkQueue;
+  readonly ownedShards: OwnedShards;
   readonly leaders: LeaderTracker;
   readonly memberships: KnownMemberships;
   readonly peerTracker: Pick<PeerTracker, 'silentMillis' | 'lastHeartbeatMillisAgo'>;
@@ -56,11 +56,11 @@ export class MajorityContact {
   }
 
   private isLost(shard: number): boolean {
-    const { workQueue, leaders, memberships } = this.parts;
+    const { ownedShards, leaders, memberships } = this.parts;
     const { voters } = memberships.latest;
     if (isMajority(voters, (region) => !this.isSilent(region))) return false;
     // A leader in reach can have a majority of its own. Only the owner of the shard knows the leader.
-    const state = workQueue.stateOf(shard);
+    const state = ownedShards.stateOf(shard);
     if (state) return !leaders.hasLeaderWithMajority(state);
     return voters.every((region) => region === this.context.identity.region || this.isSilent(region));
   }

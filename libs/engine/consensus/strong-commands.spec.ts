@@ -45,7 +45,7 @@ it('a request for a shard of another process is soon retried, because that proce
   const until = vi.fn(() => Promise.resolve(true));
   const clock = { monotonicMillis: () => 1_000 } as Partial<Clock> as Clock;
   const progress = { until } as Partial<ProgressSignal> as ProgressSignal;
-  const parts = { workQueue: { stateOf: () => undefined } } as unknown as StrongCommandsParts;
+  const parts = { ownedShards: { stateOf: () => undefined } } as unknown as StrongCommandsParts;
   const client = new StrongCommands(regionContext({ clock, progress }), parts);
   void client.waitForLeader(new OperatingError('not_leader', 'no leader is known'), [0], 10_000);
   expect(until).toHaveBeenCalledExactlyOnceWith(expect.any(Function), 1_025);

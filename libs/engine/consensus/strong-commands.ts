@@ -9,7 +9,7 @@ import { combineSessions, emptySession } from '@atoll/core/sessions/session-toke
 import { lastDot, type DecidedCommand } from '../protocol/command-codec.js';
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { CommandDecider } from '../escrow/command-decider.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { PreparedCommand } from '../shard/prepared-command.js';
 import { type ShardState, checkStrongRead } from '../shard/shard-state.js';
 import { retry } from '../runtime/retry.js';
@@ -27,7 +27,7 @@ import { areOfOneMoment } from '../shard/partition-groups.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface StrongCommandsParts {
-  readonly workQueue: WorkQueue;
+  readonly ownedShards: OwnedShards;
   readonly leaders: LeaderTracker;
   readonly requests: PeerRequests;
   readonly memberships: KnownMemberships;
@@ -61,7 +61,7 @@ export class StrongCommands {
 
   /** Whether this region leads a shard that this process owns. */
   isLeader(shard: number): boolean {
-    const state = this.parts.workQueue.stateOf(shard);
+    const state = this.parts.ownedShards.stateOf(shard);
     return state !== undefined && this.parts.leaders.leaderOf(state) === this.ownRegion;
   }
 
@@ -107,8 +107,8 @@ export class StrongCommands {
   ): Promise<unknown> | undefined {
     if (!leaderErrors.has(code)) return undefined;
     const { clock, progress } = this.context;
-    const { leaders, workQueue } = this.parts;
-    const states = shards.flatMap((shard) => workQueue.stateOf(shard) ?? []);
+    const { leaders, ownedShards } = this.parts;
+    const states = shards.flatMap((shard) => ownedShards.stateOf(shard) ?? []);
     const before = states.map((state) => leaders.leaderOf(state));
     // The owner of another shard has waited for its leader already.
     const areOwned = states.length === shards.length;
@@ -120,7 +120,7 @@ export class StrongCommands {
     const hasChanged = (): boolean =>
       states.some(
         (state, index) =>
-          workQueue.stateOf(state.shard) !== state || leaders.leaderOf(state) !== before[index],
+          ownedShards.stateOf(state.shard) !== state || leaders.leaderOf(state) !== before[index],
       );
     return progress.until(hasChanged, clock.monotonicMillis() + Math.min(leftMillis, pauseMillis));
   }
@@ -350,10 +350,10 @@ export class StrongCommands {
    */
   private async untilServing(state: ShardState, deadlineMillis: number, late = noMajority): Promise<void> {
     const { progress } = this.context;
-    const { workQueue } = this.parts;
+    const { ownedShards } = this.parts;
     const isServing = (): boolean => {
       if (state.strong.isServing(this.ownActor)) return true;
-      if (!state.strong.isLeader(this.ownActor) || workQueue.stateOf(state.shard) !== state)
+      if (!state.strong.isLeader(this.ownActor) || ownedShards.stateOf(state.shard) !== state)
         throw notLeader();
       return false;
     };
@@ -362,7 +362,7 @@ export class StrongCommands {
 
   /** @throws OperatingError owner_moved */
   private checkOwned(state: ShardState): void {
-    if (this.parts.workQueue.stateOf(state.shard) !== state)
+    if (this.parts.ownedShards.stateOf(state.shard) !== state)
       throw new OperatingError('owner_moved', 'another process owns the shard now');
   }
 
@@ -382,7 +382,7 @@ export class StrongCommands {
   }
 
   private stateOf(shard: number): ShardState {
-    const state = this.parts.workQueue.stateOf(shard);
+    const state = this.parts.ownedShards.stateOf(shard);
     if (!state) throw notOwner();
     return state;
   }

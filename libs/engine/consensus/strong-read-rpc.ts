@@ -3,7 +3,7 @@ import type { Epoch } from '@atoll/core/consensus/epoch.js';
 import { named, valueByName } from '@atoll/core/entity/declared-fields.js';
 import type { EntityRef, Place } from '@atoll/core/events/event.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type {
   FoundValues,
@@ -23,7 +23,7 @@ import { ResponseRoom } from './response-room.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface StrongReadRpcParts {
-  readonly workQueue: WorkQueue;
+  readonly ownedShards: OwnedShards;
   readonly owners: ShardOwners;
   readonly leaders: LeaderTracker;
   readonly strongCommands: StrongCommands;
@@ -207,8 +207,8 @@ export class StrongReadRpc {
     { mayForward, mayRelay }: Attempt,
   ): { readonly address?: string; readonly region?: string } {
     const { log } = this.context;
-    const { workQueue, owners, strongCommands } = this.parts;
-    if (workQueue.stateOf(read.shard)) {
+    const { ownedShards, owners, strongCommands } = this.parts;
+    if (ownedShards.stateOf(read.shard)) {
       const region = mayForward ? strongCommands.leaderToRead(read) : log.identity.region;
       return region === log.identity.region ? {} : { region };
     }
@@ -285,8 +285,8 @@ export class StrongReadRpc {
 
   /** Why there was no response in time: the time was too short for a leader that works, or the leader is lost. */
   private lateLeader(region: string, [first]: readonly ShardRead[]): OperatingError {
-    const { leaders, workQueue } = this.parts;
-    const state = first && workQueue.stateOf(first.shard);
+    const { leaders, ownedShards } = this.parts;
+    const state = first && ownedShards.stateOf(first.shard);
     if (!state || !leaders.isInContact(state)) return unreachableLeader(region);
     return new OperatingError(
       'deadline_exceeded',

@@ -12,6 +12,7 @@ import {
   type TypeMode,
 } from '@atoll/core/consensus/type-moves.js';
 import { serves } from '@atoll/core/lifecycle/join-state.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { typeNamed } from '../shard/committed-entities.js';
 import { boundedFields } from '../shard/escrow-fields.js';
@@ -26,6 +27,7 @@ import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface TypeMoverParts {
+  readonly ownedShards: OwnedShards;
   readonly workQueue: WorkQueue;
   readonly leaders: LeaderTracker;
   readonly elections: Pick<Elections, 'candidatesFor' | 'handOver'>;
@@ -125,9 +127,9 @@ export class TypeMover {
 
   private async stepUntilDone(shard: number): Promise<void> {
     const { clock } = this.context;
-    const { workQueue } = this.parts;
+    const { ownedShards } = this.parts;
     for (;;) {
-      const state = workQueue.stateOf(shard);
+      const state = ownedShards.stateOf(shard);
       if (!state || this.stopping) return;
       const closing = this.closingTypes(state);
       if (closing.length === 0) return;

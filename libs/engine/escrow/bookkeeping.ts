@@ -2,7 +2,7 @@ import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { CommittedBatch } from '../executor/shard-listener.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { StateRow } from '../ports/stores/entity-store.js';
 import { isTransient } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -30,7 +30,7 @@ export interface BookkeepingTask {
 }
 
 export interface BookkeepingParts {
-  readonly workQueue: Pick<WorkQueue, 'stateOf'>;
+  readonly ownedShards: OwnedShards;
   readonly entities: Pick<CommittedEntities, 'stateOf'>;
   readonly tasks: readonly BookkeepingTask[];
 }
@@ -232,7 +232,7 @@ export class Bookkeeping {
 
   /** A job from a commit stays, because it can be newer than the row. */
   private scheduleStored(type: EntityType, { entity, shard, state: text }: StateRow): void {
-    if (this.parts.workQueue.stateOf(shard) === undefined) return;
+    if (this.parts.ownedShards.stateOf(shard) === undefined) return;
     let state: EntityState;
     try {
       state = decodeStoredState(entity, text);

@@ -1,6 +1,6 @@
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
-import type { OwnedShards } from '../executor/build-executor.js';
+import type { OwnershipParts } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -18,14 +18,14 @@ export type Escrow = ReturnType<typeof buildEscrow>;
 export function buildEscrow(
   context: RegionContext,
   {
-    owned: { workQueue },
+    owned: { ownedShards, workQueue },
     memory: { cache, entities },
     protocolVersions,
     replication: { peerTracker, stable },
     antiEntropy: { antiEntropy },
     ownCommands,
   }: {
-    readonly owned: OwnedShards;
+    readonly owned: OwnershipParts;
     readonly memory: ShardMemory;
     readonly protocolVersions: ProtocolVersions;
     readonly replication: Replication;
@@ -35,7 +35,7 @@ export function buildEscrow(
 ) {
   const transfers = new EscrowTransfers(context, {
     cache,
-    workQueue,
+    ownedShards,
     entities,
     stable,
     antiEntropy,
@@ -43,9 +43,9 @@ export function buildEscrow(
     ownCommands,
     protocolVersions,
   });
-  const expiry = new ReservationExpiry(context, { workQueue, stable, ownCommands });
+  const expiry = new ReservationExpiry(context, { ownedShards, stable, ownCommands });
   const tasks = [expiry, transfers.shares];
-  const bookkeeping = new Bookkeeping(context, { workQueue, entities, tasks });
+  const bookkeeping = new Bookkeeping(context, { ownedShards, entities, tasks });
   const runnable: Runnable = {
     start: () => bookkeeping.start(),
     async stop() {

@@ -18,7 +18,7 @@ import {
 } from '@atoll/core/crdt/escrow/escrow.js';
 import type { CommittedEntities } from '../shard/committed-entities.js';
 import type { EntityCache } from '../shard/entity-cache.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import { storedVector } from '../shard/shard-state.js';
 import { PeerUnavailable, type EscrowRequest, type EscrowResponse } from '../ports/peers.js';
 import { boundedFields, boundedPolicyOf, isAmong, escrowFields } from '../shard/escrow-fields.js';
@@ -34,7 +34,7 @@ import type { BookkeepingTask, CounterEntity } from './bookkeeping.js';
 
 export interface EscrowTransfersParts {
   readonly cache: EntityCache;
-  readonly workQueue: WorkQueue;
+  readonly ownedShards: OwnedShards;
   readonly entities: Pick<CommittedEntities, 'stateOf'>;
   readonly stable: (shard: number) => VersionVector;
   readonly antiEntropy: Pick<AntiEntropy, 'fetchEvent'>;
@@ -272,7 +272,7 @@ export class EscrowTransfers {
     if (this.fieldsOf(entity).length === 0) return;
     for (const { field, op, to, of, need } of operations) {
       if (op !== 'grant') continue;
-      const actors = this.parts.workQueue.stateOf(shard)?.actors;
+      const actors = this.parts.ownedShards.stateOf(shard)?.actors;
       if (actors && isReplaced(actors, String(to)))
         throw new OperatingError('insufficient_escrow', 'the database that asks was removed or replaced');
       if (need !== 0 && regionOf(String(to)) < this.context.identity.region) continue;
@@ -497,10 +497,10 @@ export class EscrowTransfers {
 
   private async waitUntilStored(shard: number, dot: Dot): Promise<void> {
     const { clock, progress } = this.context;
-    const { workQueue } = this.parts;
+    const { ownedShards } = this.parts;
     const deadlineMillis = clock.monotonicMillis() + arrivalMillisMax;
     for (;;) {
-      const state = workQueue.stateOf(shard);
+      const state = ownedShards.stateOf(shard);
       const leftMillis = deadlineMillis - clock.monotonicMillis();
       if (state === undefined || includes(storedVector(state), dot) || leftMillis <= 0 || this.stopping)
         return;

@@ -2,14 +2,14 @@ import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import type { Escrow, Reservation } from '@atoll/core/crdt/escrow/escrow.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { FieldKey } from '@atoll/core/events/event.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { boundedFields } from '../shard/escrow-fields.js';
 import type { BookkeepingTask, CounterEntity } from './bookkeeping.js';
 
 export interface ReservationExpiryParts {
-  readonly workQueue: Pick<WorkQueue, 'stateOf'>;
+  readonly ownedShards: OwnedShards;
   readonly stable: (shard: number) => VersionVector;
   readonly ownCommands: Pick<OwnCommands, 'submit'>;
 }
@@ -38,9 +38,10 @@ export class ReservationExpiry implements BookkeepingTask {
 
   async attempt(counters: CounterEntity): Promise<void> {
     const { clock, identity } = this.context;
-    const { workQueue, stable, ownCommands } = this.parts;
+    const { ownedShards, stable, ownCommands } = this.parts;
     const { entity, shard, type } = counters;
-    if (type.consistency === 'strong' && !workQueue.stateOf(shard)?.strong.isServing(identity.actor)) return;
+    if (type.consistency === 'strong' && !ownedShards.stateOf(shard)?.strong.isServing(identity.actor))
+      return;
     const canExpire = ({ dot, untilMillis, mayBeDuplicate }: Reservation): boolean =>
       untilMillis <= clock.wallMillis() && (!mayBeDuplicate || includes(stable(shard), dot));
     for (const field of boundedFields(type)) {

@@ -8,21 +8,23 @@ import { BatchLoader, type RegionKnowledge } from './batch-loader.js';
 import { ClockGuard } from './clock-guard.js';
 import { CommitHealth } from './commit-health.js';
 import { Executor, type Checkpoints } from './executor.js';
+import { OwnedShards } from './owned-shards.js';
 import { Ownership, type DatabaseChange } from './ownership.js';
 import type { ShardListener } from './shard-listener.js';
 import { ShardOwners } from './shard-owners.js';
 import { WorkQueue } from './work-queue.js';
 
-export type OwnedShards = ReturnType<typeof buildOwnedShards>;
+export type OwnershipParts = ReturnType<typeof buildOwnershipParts>;
 
 /** The shards of this process, and the work that waits for them. */
-export function buildOwnedShards(context: RegionContext) {
+export function buildOwnershipParts(context: RegionContext) {
   const commitHealth = new CommitHealth(context);
   const workQueue = new WorkQueue(context.limits, context.clock, commitHealth);
   return {
     owners: new ShardOwners(),
     horizon: new MutationHorizon(),
     commitHealth,
+    ownedShards: new OwnedShards(),
     workQueue,
     clockGuard: new ClockGuard(context),
   };
@@ -32,7 +34,7 @@ export function buildOwnedShards(context: RegionContext) {
 export function buildExecutor(
   context: RegionContext,
   {
-    owned: { clockGuard, commitHealth, horizon, owners, workQueue },
+    owned: { clockGuard, commitHealth, horizon, owners, ownedShards, workQueue },
     memory: { cache, largeEntities, bufferedEvents },
     checkpoints,
     links,
@@ -41,7 +43,7 @@ export function buildExecutor(
     onDatabaseChange,
     entityLog,
   }: {
-    readonly owned: OwnedShards;
+    readonly owned: OwnershipParts;
     readonly memory: ShardMemory;
     readonly checkpoints: Checkpoints;
     readonly links: LinkDelays;
@@ -69,6 +71,7 @@ export function buildExecutor(
     checkpoints,
     causal,
     links,
+    ownedShards,
     workQueue,
     owners,
     listener,
@@ -76,7 +79,7 @@ export function buildExecutor(
   });
   const ownership = new Ownership(context, {
     entityLog,
-    workQueue,
+    ownedShards,
     owners,
     horizon,
     listener,
@@ -96,7 +99,7 @@ export function buildExecutor(
       await clockGuard.stop();
       // Before the executor forgets its shards: `Ownership` would take them over again.
       await ownership.stop();
-      const leases = ownership.leasesOf(workQueue.owned());
+      const leases = ownership.leasesOf(ownedShards.numbers());
       await executor.stop();
       await commitHealth.stop();
       await ownership.release(leases);

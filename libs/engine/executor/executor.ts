@@ -33,6 +33,7 @@ import type { CommitHealth } from './commit-health.js';
 import type { EntityCache } from '../shard/entity-cache.js';
 import type { LargeEntities } from '../shard/large-entities.js';
 import type { BufferedEvents } from '../shard/buffered-events.js';
+import type { OwnedShards } from './owned-shards.js';
 import type { WorkQueue, Worker } from './work-queue.js';
 import { middleOf, type CommandWork, type Work } from './work-items.js';
 import type { CommandDecision } from '../batch/batch-result.js';
@@ -64,6 +65,7 @@ export interface ExecutorParts {
   /** Cursors that satisfy dependencies, of any shard. */
   readonly causal: (shard: number) => VersionVector;
   readonly bufferedEvents: BufferedEvents;
+  readonly ownedShards: OwnedShards;
   readonly workQueue: WorkQueue;
   readonly owners: Pick<ShardOwners, 'committedBatches'>;
   readonly links: LinkDelays;
@@ -127,7 +129,7 @@ export class Executor {
     this.stopping = true;
     this.parts.workQueue.close();
     await Promise.all(this.running);
-    for (const shard of this.parts.workQueue.owned()) this.parts.listener.lost(shard);
+    for (const shard of this.parts.ownedShards.numbers()) this.parts.listener.lost(shard);
   }
 
   private async runWorker(worker: Worker): Promise<void> {
@@ -301,7 +303,7 @@ export class Executor {
       telemetry.count('events_redelivered_total', {}, batch.counts.redelivered);
     if (commit) this.parts.owners.committedBatches.set(state.shard, commit.fence.batch + 1);
     // If the shard was lost and acquired again during the commit, its new state was read with this batch.
-    const isCurrent = this.parts.workQueue.stateOf(state.shard) === state;
+    const isCurrent = this.parts.ownedShards.stateOf(state.shard) === state;
     if (!isCurrent) return undefined;
     const { cache, largeEntities } = this.parts;
     // Otherwise each rejected command would load and decode its entity again.

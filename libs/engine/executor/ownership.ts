@@ -22,7 +22,7 @@ import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import type { ProcessRow, ShardOwner } from '../ports/stores/ownership-store.js';
 import { planOwnership } from './plan-ownership.js';
 import { generationSize, KnownMutations, type MutationHorizon } from '../shard/known-mutations.js';
-import type { WorkQueue } from './work-queue.js';
+import type { OwnedShards } from './owned-shards.js';
 import { createShardState } from '../shard/shard-state.js';
 import type { ShardListener } from './shard-listener.js';
 import type { ShardOwners } from './shard-owners.js';
@@ -43,7 +43,7 @@ const trustedLeasePart = 0.9;
 export type DatabaseChange = 'replaced' | 'restarted' | 'uncertain' | 'restored';
 
 export interface OwnershipParts {
-  readonly workQueue: WorkQueue;
+  readonly ownedShards: OwnedShards;
   readonly entityLog: Pick<EntityLog, 'records'>;
   readonly owners: ShardOwners;
   readonly horizon: MutationHorizon;
@@ -157,19 +157,19 @@ export class Ownership {
    * restore. While this process was paused, another owner may have created events in it.
    */
   private noteServerStart(serverStart: string): void {
-    const { workQueue } = this.parts;
+    const { ownedShards } = this.parts;
     if (serverStart === this.serverStart) return;
     this.serverStart = serverStart;
-    for (const state of workQueue.owned().flatMap((shard) => workQueue.stateOf(shard) ?? []))
+    for (const state of ownedShards.numbers().flatMap((shard) => ownedShards.stateOf(shard) ?? []))
       state.restartSeq = state.fence.lastSeq;
   }
 
   /** @returns false if no other process lives */
   private async releaseToOthers(): Promise<boolean> {
     const { log, clock } = this.context;
-    const { listener, owners, workQueue } = this.parts;
+    const { listener, owners, ownedShards } = this.parts;
     if ((await this.liveProcesses()).every(({ id }) => id === this.process.id)) return false;
-    const leases = this.leasesOf(workQueue.owned());
+    const leases = this.leasesOf(ownedShards.numbers());
     for (const { shard } of leases) listener.lost(shard);
     await log.ownership.release(leases, this.process.id);
     if (leases.length > 0) this.parts.onMoved();
@@ -184,19 +184,19 @@ export class Ownership {
 
   leasesOf(shards: readonly number[]): readonly { readonly shard: number; readonly ownerEpoch: number }[] {
     return shards.flatMap((shard) => {
-      const state = this.parts.workQueue.stateOf(shard);
+      const state = this.parts.ownedShards.stateOf(shard);
       return state ? [{ shard, ownerEpoch: state.fence.ownerEpoch }] : [];
     });
   }
 
   private databaseReplaced(): void {
-    for (const shard of this.parts.workQueue.owned()) this.parts.listener.lost(shard);
+    for (const shard of this.parts.ownedShards.numbers()) this.parts.listener.lost(shard);
     this.parts.onDatabaseChange('replaced');
   }
 
   private async renew(): Promise<void> {
-    const claimed = this.parts.workQueue.owned().flatMap((shard) => {
-      const state = this.parts.workQueue.stateOf(shard);
+    const claimed = this.parts.ownedShards.numbers().flatMap((shard) => {
+      const state = this.parts.ownedShards.stateOf(shard);
       return state ? [{ shard, ownerEpoch: state.fence.ownerEpoch, state }] : [];
     });
     const leaseUntilMillis = this.leaseEndMillis();
@@ -232,7 +232,7 @@ export class Ownership {
   /** @returns whether there are shards to take over */
   private async rebalance(owners: readonly ShardOwner[], mayTake: boolean): Promise<boolean> {
     const { log, clock } = this.context;
-    const { workQueue } = this.parts;
+    const { ownedShards } = this.parts;
     const processes = await this.liveProcesses();
     this.parts.owners.update(owners, clock.monotonicMillis(), processes);
     this.noteAddresses(processes);
@@ -240,14 +240,14 @@ export class Ownership {
       self: this.process.id,
       liveProcesses: processes.map(({ id }) => id),
       claims: owners.map((owner) =>
-        owner.owner === this.process.id && !workQueue.stateOf(owner.shard)
+        owner.owner === this.process.id && !ownedShards.stateOf(owner.shard)
           ? { ...owner, leaseRemainingMillis: 0 }
           : owner,
       ),
     });
     // The lease of an owned shard can lapse while this process is slow. The next renewal extends it, or finds the shard lost.
-    const free = plan.take.filter((shard) => !workQueue.stateOf(shard));
-    const ownedBefore = workQueue.ownedCount;
+    const free = plan.take.filter((shard) => !ownedShards.stateOf(shard));
+    const ownedBefore = ownedShards.count;
     const problems: DeploymentProblem[] = [];
     for (const shard of mayTake ? free : []) {
       const fault = await this.takeOver(shard);
@@ -257,7 +257,7 @@ export class Ownership {
     const released = this.leasesOf(plan.release);
     for (const { shard } of released) this.parts.listener.lost(shard);
     if (released.length > 0) await log.ownership.release(released);
-    if (workQueue.ownedCount !== ownedBefore) this.parts.onMoved();
+    if (ownedShards.count !== ownedBefore) this.parts.onMoved();
     if (free.length > 0 || released.length > 0)
       this.parts.owners.update(await log.ownership.owners(), clock.monotonicMillis());
     return free.length > 0;

@@ -354,7 +354,9 @@ describe('workers', () => {
     const dot = (seq: number) => ({ actor: 'us~1', seq });
     const entity = { type: 'likes', id: 'a' };
     const waiting = { entity, state: 'pending', waitsForShard: 0 } as const;
-    workQueue.stateOf(1)?.unapplied.add({ ...waiting, dot: dot(1), waitsFor: dot(9) });
+    workerAt(workQueue, 1)
+      .shards.get(1)!
+      .state.unapplied.add({ ...waiting, dot: dot(1), waitsFor: dot(9) });
     const shardsOfNext = (worker: number): readonly number[] => {
       for (const shard of [0, 1, 2, 3]) submit(workQueue, shard, 100);
       workQueue.replay(0, entity);
@@ -375,7 +377,9 @@ describe('workers', () => {
     const workQueue = owning([0, 1, 2]);
     const dot = { actor: 'us~1', seq: 1 };
     const entity = { type: 'likes', id: 'a' };
-    workQueue.stateOf(2)?.unapplied.add({ dot, entity, state: 'pending', waitsFor: dot, waitsForShard: 0 });
+    workerAt(workQueue, 0)
+      .shards.get(2)!
+      .state.unapplied.add({ dot, entity, state: 'pending', waitsFor: dot, waitsForShard: 0 });
     expect(workQueue.nextBatch(workerAt(workQueue, 0))).toEqual([]);
     submit(workQueue, 0, 1);
     expect(shardsIn(workQueue.nextBatch(workerAt(workQueue, 0)))).toEqual([0, 2]);

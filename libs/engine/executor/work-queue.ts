@@ -147,15 +147,11 @@ export class WorkQueue {
     worker.shards.set(shard, { state, ...queues });
   }
 
-  /**
-   * Forgets a shard. Its commands fail with `owner_moved`.
-   *
-   * @returns `false` if it was not owned
-   */
-  lost(shard: number): boolean {
+  /** Forgets a shard. Its commands fail with `owner_moved`. */
+  lost(shard: number): void {
     const worker = this.workerOf(shard);
     const queues = worker.shards.get(shard);
-    if (!queues) return false;
+    if (!queues) return;
     worker.shards.delete(shard);
     for (const work of queues.commands.drain()) {
       this.itemLeft(work);
@@ -163,19 +159,6 @@ export class WorkQueue {
     }
     for (const work of queues.events.drain()) this.itemLeft(work);
     this.rejectTasks(queues);
-    return true;
-  }
-
-  owned(): readonly number[] {
-    return this.workers.flatMap((worker) => [...worker.shards.keys()]).sort((a, b) => a - b);
-  }
-
-  get ownedCount(): number {
-    return this.workers.reduce((count, { shards }) => count + shards.size, 0);
-  }
-
-  stateOf(shard: number): ShardState | undefined {
-    return this.workerOf(shard).shards.get(shard)?.state;
   }
 
   /**
@@ -467,7 +450,7 @@ export class WorkQueue {
     queues.commands.unshift(commands);
     queues.events.unshift(events);
     this.queuedItems += items.length;
-    const isCurrent = this.stateOf(queues.state.shard) === queues.state;
+    const isCurrent = worker.shards.get(queues.state.shard)?.state === queues.state;
     if (this.closed || !isCurrent) {
       for (const work of queues.commands.drain()) {
         this.itemLeft(work);

@@ -1,5 +1,5 @@
 import type { EntityLog } from '../entity-log/entity-log.js';
-import type { OwnedShards } from '../executor/build-executor.js';
+import type { OwnershipParts } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
@@ -13,19 +13,19 @@ export type History = ReturnType<typeof buildHistory>;
 export function buildHistory(
   context: RegionContext,
   {
-    owned: { workQueue, horizon },
+    owned: { ownedShards, horizon },
     memory: { entities },
     replication: { stable, peerTracker },
     entityLog,
   }: {
-    readonly owned: OwnedShards;
+    readonly owned: OwnershipParts;
     readonly memory: ShardMemory;
     readonly replication: Replication;
     readonly entityLog: EntityLog;
   },
 ) {
-  const cleaner = new MutationLogCleaner(context, { workQueue, peerTracker, horizon });
-  const checkpoints = new EntityCheckpoints(context, { entityLog, workQueue, entities, stable });
+  const cleaner = new MutationLogCleaner(context, { ownedShards, peerTracker, horizon });
+  const checkpoints = new EntityCheckpoints(context, { entityLog, ownedShards, entities, stable });
   const runnable: Runnable = {
     start() {
       cleaner.start();

@@ -5,14 +5,14 @@ import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
 import { orFailed } from '../entity-log/read-failures.js';
 import type { Checkpoints } from '../executor/executor.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import { isTransient } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { typeNamed, type CommittedEntities } from '../shard/committed-entities.js';
 
 export interface EntityCheckpointsParts {
-  readonly workQueue: Pick<WorkQueue, 'stateOf'>;
+  readonly ownedShards: OwnedShards;
   readonly entities: Pick<CommittedEntities, 'stateOf'>;
   readonly entityLog: Pick<EntityLog, 'replay'>;
   readonly stable: (shard: number) => VersionVector;
@@ -106,7 +106,7 @@ export class EntityCheckpoints implements Checkpoints {
     const present = await this.parts.entities.stateOf(entity);
     const type = typeNamed(entity.type, types);
     // A type that was moved has eventual events, whatever it declares.
-    const wasMoved = this.parts.workQueue.stateOf(shard)?.strong.moves.has(entity.type) === true;
+    const wasMoved = this.parts.ownedShards.stateOf(shard)?.strong.moves.has(entity.type) === true;
     if (type.consistency === 'strong' && !wasMoved && present.events <= limits.replayEventsMax) return;
     const replayed = this.parts.entityLog.replay(
       { type, entity, shard, present },

@@ -1,4 +1,4 @@
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { MutationHorizon } from '../shard/known-mutations.js';
 import { Interval } from '../runtime/interval.js';
@@ -6,7 +6,7 @@ import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface MutationLogCleanerParts {
-  readonly workQueue: WorkQueue;
+  readonly ownedShards: OwnedShards;
   readonly peerTracker: Pick<PeerTracker, 'stable' | 'awaitsRestartRecord'>;
   readonly horizon: MutationHorizon;
 }
@@ -43,8 +43,8 @@ export class MutationLogCleaner {
 
   private async clean(): Promise<void> {
     const { log, clock, timing, telemetry } = this.context;
-    const { workQueue, peerTracker, horizon } = this.parts;
-    const shards = workQueue.owned().filter((shard) => !peerTracker.awaitsRestartRecord(shard));
+    const { ownedShards, peerTracker, horizon } = this.parts;
+    const shards = ownedShards.numbers().filter((shard) => !peerTracker.awaitsRestartRecord(shard));
     if (shards.length === 0) return;
     const horizonMillis = clock.wallMillis() - timing.mutationRetentionMillis;
     // Raise the horizon first: a batch that does not find a record must know that it may have been deleted.

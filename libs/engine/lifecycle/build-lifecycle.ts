@@ -2,7 +2,7 @@ import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Consensus } from '../consensus/build-consensus.js';
 import type { Escrow } from '../escrow/build-escrow.js';
-import type { OwnedShards } from '../executor/build-executor.js';
+import type { OwnershipParts } from '../executor/build-executor.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -25,7 +25,7 @@ import { Waits } from './waits.js';
 export function buildLifecycle(
   context: RegionContext,
   {
-    owned: { owners, workQueue },
+    owned: { owners, ownedShards, workQueue },
     replication: { acceptedActors, consumer, peerTracker, proofs, receiver },
     antiEntropy: { antiEntropy, dependencies },
     escrow: { bookkeeping },
@@ -34,7 +34,7 @@ export function buildLifecycle(
     requests,
     entityLog,
   }: {
-    readonly owned: OwnedShards;
+    readonly owned: OwnershipParts;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly escrow: Escrow;
@@ -46,7 +46,7 @@ export function buildLifecycle(
 ) {
   const actorChanges = new ActorChanges(context, { receiver, dependencies });
   const waits = new Waits(context);
-  const kafkaBacklog = new KafkaBacklog(context, { receiver, consumer, workQueue, waits });
+  const kafkaBacklog = new KafkaBacklog(context, { receiver, consumer, ownedShards, waits });
   const replacementRecords = new ReplacementRecords(context, {
     workQueue,
     actorChanges,
@@ -56,6 +56,7 @@ export function buildLifecycle(
   const shardRemovals = new ShardRemovals(context, { actorChanges, kafkaBacklog, peerTracker });
   const lostStreams = new LostStreams(context, { actorChanges, requests, waits });
   const joining = new Joining(context, {
+    ownedShards,
     workQueue,
     owners,
     antiEntropy,
@@ -74,7 +75,7 @@ export function buildLifecycle(
     },
   });
   const removals = new Removals(context, {
-    workQueue,
+    ownedShards,
     antiEntropy,
     shardRemovals,
     requests,
@@ -95,7 +96,7 @@ export function buildLifecycle(
   const lifecycle = new RegionLifecycle(context, { joining });
   return {
     region: lifecycle,
-    forks: new Forks(context, { entityLog, workQueue, requests, peerTracker, lostCommits }),
+    forks: new Forks(context, { entityLog, ownedShards, requests, peerTracker, lostCommits }),
     joining,
     waits,
     handlers: {

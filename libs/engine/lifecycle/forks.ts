@@ -7,7 +7,7 @@ import type { Event } from '@atoll/core/events/event.js';
 import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
 import { firstIntactEvents } from '../entity-log/stored-rows.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { Fork } from '../protocol/process-report.js';
@@ -22,7 +22,7 @@ import type { LostCommits } from './lost-commits.js';
 
 export interface ForksParts {
   readonly entityLog: Pick<EntityLog, 'records' | 'has'>;
-  readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
+  readonly ownedShards: OwnedShards;
   readonly requests: Pick<PeerRequests, 'one'>;
   readonly peerTracker: Pick<PeerTracker, 'isAlive'>;
   readonly lostCommits: Pick<LostCommits, 'hashHere' | 'isSameEvent'>;
@@ -97,12 +97,12 @@ export class Forks {
   }
 
   private async search(responses: DatabaseResponses): Promise<void> {
-    const { workQueue } = this.parts;
+    const { ownedShards } = this.parts;
     const forks: Fork[] = [];
     for (const [region, response] of responses)
       forks.push(...(await unlessTransient(this.compareStreams(region, response))));
-    for (const shard of workQueue.owned()) {
-      const state = workQueue.stateOf(shard);
+    for (const shard of ownedShards.numbers()) {
+      const state = ownedShards.stateOf(shard);
       if (state) forks.push(...(await unlessTransient(this.checkStrongLog(state))));
     }
     this.report(forks);

@@ -23,6 +23,7 @@ import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { KnownMemberships } from '../consensus/known-memberships.js';
 import type { LeaderTracker } from '../consensus/leader-tracker.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import { sleep } from '../ports/clock.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
@@ -39,6 +40,7 @@ import { isValidReplacementRecord } from './replacement-records.js';
 import { joinSubject, type Waits } from './waits.js';
 
 export interface JoiningParts {
+  readonly ownedShards: OwnedShards;
   readonly workQueue: WorkQueue;
   readonly owners: ShardOwners;
   readonly antiEntropy: Pick<AntiEntropy, 'fetchUpTo'>;
@@ -118,7 +120,7 @@ export class Joining {
     const [lostEvent] = shards.flatMap((state) =>
       storedLostEvents(state).map((dot) => formatDot(dot, state.shard)),
     );
-    const isPartial = this.parts.workQueue.ownedCount < this.context.identity.shards;
+    const isPartial = this.parts.ownedShards.count < this.context.identity.shards;
     return { step, waitsFor: [...new Set(regions)].sort(), missing: this.missing, isPartial, lostEvent };
   }
 
@@ -134,7 +136,7 @@ export class Joining {
   }
 
   private isCurrent(state: ShardState): boolean {
-    return !this.isStopping && this.parts.workQueue.stateOf(state.shard) === state;
+    return !this.isStopping && this.parts.ownedShards.stateOf(state.shard) === state;
   }
 
   private async joinShard(state: ShardState): Promise<void> {

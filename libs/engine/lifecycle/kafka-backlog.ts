@@ -1,7 +1,7 @@
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { receives } from '@atoll/core/lifecycle/join-state.js';
 import type { ReplacementRecord } from '@atoll/core/lifecycle/shard-actors.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { Consumer } from '../replication/consumer.js';
 import type { DeferredStream, Receiver } from '../replication/receiver.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -12,7 +12,7 @@ import { joinSubject, removalSubject, type Wait, type Waits } from './waits.js';
 export interface KafkaBacklogParts {
   readonly receiver: Pick<Receiver, 'deferredStreams' | 'expectDropped'>;
   readonly consumer: Pick<Consumer, 'readAgain' | 'offsetOf'>;
-  readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
+  readonly ownedShards: OwnedShards;
   readonly waits: Pick<Waits, 'note' | 'noteGivenUp'>;
 }
 
@@ -180,10 +180,10 @@ export class KafkaBacklog {
 
   /** All shards count, because they share one consumer. The backlog of one shard can delay the records of all others. */
   private countStored(subject: string): number {
-    const { workQueue } = this.parts;
+    const { ownedShards } = this.parts;
     let count = 0;
-    for (const shard of workQueue.owned())
-      for (const [actor, { stored }] of workQueue.stateOf(shard)?.cursors ?? [])
+    for (const shard of ownedShards.numbers())
+      for (const [actor, { stored }] of ownedShards.stateOf(shard)?.cursors ?? [])
         if (actor !== subject && regionOf(actor) === regionOf(subject)) count += stored;
     return count;
   }

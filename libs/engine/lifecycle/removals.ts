@@ -1,7 +1,7 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { isTransient } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
@@ -13,7 +13,7 @@ import type { ShardRemovals } from './shard-removals.js';
 import { removalSubject, type Wait, type Waits } from './waits.js';
 
 export interface RemovalsParts {
-  readonly workQueue: WorkQueue;
+  readonly ownedShards: OwnedShards;
   readonly antiEntropy: Pick<AntiEntropy, 'fetchUpTo'>;
   readonly shardRemovals: Pick<ShardRemovals, 'completeRemoval'>;
   readonly requests: PeerRequests;
@@ -54,15 +54,15 @@ export class Removals {
   }
 
   private async continue(): Promise<void> {
-    const { workQueue } = this.parts;
-    const states = workQueue.owned().flatMap((shard) => workQueue.stateOf(shard) ?? []);
+    const { ownedShards } = this.parts;
+    const states = ownedShards.numbers().flatMap((shard) => ownedShards.stateOf(shard) ?? []);
     const open = states.filter(({ actors }) => [...actors.removed.values()].some((one) => !one.isComplete));
     if (open.length === 0 || (await this.hasOneReturned(open))) return;
     for (const state of open) {
       for (const [region, { isComplete }] of state.actors.removed) {
         // A bootstrap or a clone can copy the removal of this region. Completing it would end the stream of this database.
         if (region === this.context.identity.region) continue;
-        if (isComplete || workQueue.stateOf(state.shard) !== state || this.interval.isStopping) continue;
+        if (isComplete || ownedShards.stateOf(state.shard) !== state || this.interval.isStopping) continue;
         try {
           this.parts.waits.note(
             removalSubject(region),

@@ -1,12 +1,12 @@
 import { OperatingError } from '@atoll/core/errors.js';
-import type { OwnedShards } from '../executor/build-executor.js';
+import type { OwnershipParts } from '../executor/build-executor.js';
 import type { RequestHandlers } from '../protocol/request-router.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { OutboxRelay } from './outbox-relay.js';
 import { publishInShard } from './snapshots.js';
 
 /** Sends the records that batches have stored to the public topics. */
-export function buildOutbox(context: RegionContext, { workQueue }: OwnedShards) {
+export function buildOutbox(context: RegionContext, { ownedShards, workQueue }: OwnershipParts) {
   const handlers = {
     publish: {
       authorize() {
@@ -21,5 +21,5 @@ export function buildOutbox(context: RegionContext, { workQueue }: OwnedShards) 
       }),
     },
   } satisfies RequestHandlers;
-  return { handlers, relay: new OutboxRelay(context, workQueue) };
+  return { handlers, relay: new OutboxRelay(context, ownedShards) };
 }

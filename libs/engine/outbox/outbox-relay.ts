@@ -1,7 +1,7 @@
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { serves } from '@atoll/core/lifecycle/join-state.js';
 import { cloudEventOf } from '../batch/outbox-records.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import { sleep } from '../ports/clock.js';
 import type { OutboxPosition, OutboxRecord } from '../ports/stores/outbox-store.js';
 import { partialFailureOf, TransportUnavailable } from '../ports/transport.js';
@@ -63,7 +63,7 @@ export class OutboxRelay {
 
   constructor(
     private readonly context: RegionContext,
-    private readonly workQueue: Pick<WorkQueue, 'stateOf'>,
+    private readonly ownedShards: OwnedShards,
   ) {
     this.hasPublishedTypes = [...context.userTypes.values()].some(({ publish }) => publish);
   }
@@ -170,7 +170,7 @@ export class OutboxRelay {
     try {
       for (const { type, shard, sequence } of await log.outbox.heads()) {
         const { due, after } = this.progressOf(type);
-        if (this.workQueue.stateOf(shard)) due.add(shard);
+        if (this.ownedShards.stateOf(shard)) due.add(shard);
         after.set(shard, sequence - 1);
       }
       if (!this.isInUse) return;
@@ -213,7 +213,7 @@ export class OutboxRelay {
     // The last deletion may have failed. Those records must not be read again.
     await this.removeAcknowledged(type, progress, shards);
     const positions = shards.flatMap((shard) => {
-      const state = this.workQueue.stateOf(shard);
+      const state = this.ownedShards.stateOf(shard);
       // A restored database has to receive the erasures first.
       if (!state || !serves(state.joinState)) return [];
       // Reads from memory do not show a later batch yet, and a consumer may read the entity.

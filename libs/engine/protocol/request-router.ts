@@ -1,6 +1,6 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import { audited, auditLog, type OperatorAction } from '../runtime/audited.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -51,7 +51,7 @@ export type RequestHandlers = Partial<RequestTable>;
 
 export interface RequestRouterParts {
   readonly table: RequestTable;
-  readonly workQueue: Pick<WorkQueue, 'stateOf'>;
+  readonly ownedShards: OwnedShards;
   readonly owners: Pick<ShardOwners, 'addressOf' | 'whileLeased'>;
   readonly processRequests: ProcessRequests;
   readonly peerAccess: PeerAccess;
@@ -101,12 +101,14 @@ export class RequestRouter {
 
   /** Executes a request of this region, in the process that owns the shard. @throws OperatingError, PeerUnavailable */
   sendToOwner(request: ShardRequest): Promise<Response> {
-    return this.parts.workQueue.stateOf(request.shard) ? this.execute(request) : this.forwardToOwner(request);
+    return this.parts.ownedShards.stateOf(request.shard)
+      ? this.execute(request)
+      : this.forwardToOwner(request);
   }
 
   private async execute(request: ShardRequest): Promise<Response> {
-    const { table, workQueue } = this.parts;
-    const state = workQueue.stateOf(request.shard);
+    const { table, ownedShards } = this.parts;
+    const state = ownedShards.stateOf(request.shard);
     if (!state) throw new OperatingError('owner_moved', 'this process does not own the shard');
     return shardHandler(table, request.kind).execute(request, state);
   }

@@ -1,7 +1,7 @@
 import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Consensus } from '../consensus/build-consensus.js';
-import type { OwnedShards } from '../executor/build-executor.js';
+import type { OwnershipParts } from '../executor/build-executor.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -20,7 +20,7 @@ export type Reads = ReturnType<typeof buildReads>;
 export function buildReads(
   context: RegionContext,
   {
-    owned: { owners, workQueue },
+    owned: { owners, ownedShards },
     memory: { cache, entities },
     replication: { stable, stabilityTest },
     antiEntropy: { antiEntropy, cursors, staleness },
@@ -28,7 +28,7 @@ export function buildReads(
     entityLog,
     lifecycle,
   }: {
-    readonly owned: OwnedShards;
+    readonly owned: OwnershipParts;
     readonly memory: ShardMemory;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
@@ -40,7 +40,8 @@ export function buildReads(
   const { identity, tokenAuth, hashing, limits } = context;
   const { region, shards } = identity;
   const allCursors = () => cursors.all('stored');
-  const lastSeqsOf = (shard: number) => (workQueue.stateOf(shard) ?? owners.ownerOf(shard))?.actors.lastSeqs;
+  const lastSeqsOf = (shard: number) =>
+    (ownedShards.stateOf(shard) ?? owners.ownerOf(shard))?.actors.lastSeqs;
   const sessions = new Sessions({
     region,
     shards,
@@ -58,7 +59,7 @@ export function buildReads(
     lifecycle,
     cache,
     entities,
-    workQueue,
+    ownedShards,
     cursors,
     sessions,
     staleness,
@@ -78,6 +79,6 @@ export function buildReads(
       cursors,
     }),
     conflictLists: new ConflictLists(context, { entities, entityLog }),
-    eventHistory: new EventHistory(context, { entityLog, entities, workQueue, stabilityTest }),
+    eventHistory: new EventHistory(context, { entityLog, entities, ownedShards, stabilityTest }),
   };
 }

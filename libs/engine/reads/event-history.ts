@@ -6,7 +6,7 @@ import { erasureStatement, isErased } from '@atoll/core/entity/erasure.js';
 import { entityKey, type EntityRef, type Event } from '@atoll/core/events/event.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
 import { errorOf } from '../entity-log/read-failures.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { EventLog } from '../ports/event-log.js';
 import type { ErasureRow } from '../ports/stores/erasure-store.js';
 import type { ArrivalPage } from '../ports/stores/event-store.js';
@@ -58,7 +58,7 @@ export interface ErasureStatus extends ErasureRow {
 export interface EventHistoryParts {
   readonly entityLog: EntityLog;
   readonly entities: CommittedEntities;
-  readonly workQueue: WorkQueue;
+  readonly ownedShards: OwnedShards;
   readonly stabilityTest: (shard: number) => (dot: Dot) => boolean;
 }
 
@@ -202,7 +202,7 @@ export class EventHistory {
   }
 
   private unapplied(entity: EntityRef, shard: number): Promise<readonly UnappliedRow[]> {
-    return readUnapplied(this.context.log, this.parts.workQueue, entity, shard);
+    return readUnapplied(this.context.log, this.parts.ownedShards, entity, shard);
   }
 
   /** Discarded events of these commands. */
@@ -250,11 +250,11 @@ export class EventHistory {
 /** The unapplied events of an entity, from memory if this process owns the shard. */
 export async function readUnapplied(
   log: Pick<EventLog, 'shards'>,
-  workQueue: WorkQueue,
+  ownedShards: OwnedShards,
   entity: EntityRef,
   shard: number,
 ): Promise<readonly UnappliedRow[]> {
-  const owned = workQueue.stateOf(shard);
+  const owned = ownedShards.stateOf(shard);
   if (owned) return [...owned.unapplied.ofEntity(entityKey(entity))];
   return log.shards.unapplied({ entity, limit: unappliedRowsMax });
 }

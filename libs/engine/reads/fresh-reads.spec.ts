@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Level } from '@atoll/core/sessions/level.js';
 import { firstActors } from '@atoll/core/lifecycle/shard-actors.js';
-import { WorkQueue } from '@atoll/engine/executor/work-queue.js';
+import { OwnedShards } from '@atoll/engine/executor/owned-shards.js';
 import { createShardState } from '@atoll/engine/shard/shard-state.js';
 import { ProgressSignal } from '@atoll/engine/runtime/signal.js';
 import { limitsDefault } from '@atoll/engine/ports/limits.js';
@@ -45,8 +45,8 @@ function behindItsDatabase(
 ) {
   const clock = new ManualClock();
   const progress = new ProgressSignal(clock);
-  const workQueue = new WorkQueue(limitsDefault, clock);
-  workQueue.acquired(createShardState(0, image(storedInMemory)));
+  const ownedShards = new OwnedShards();
+  ownedShards.acquired(createShardState(0, image(storedInMemory)));
   const rows: readonly RegionCursorRow[] = image(storedInDatabase).cursors.map((row) => ({
     ...row,
     causal: row.stored,
@@ -65,12 +65,12 @@ function behindItsDatabase(
     cursors: () => Promise.reject(new PeerUnavailable('partitioned')),
   } as Partial<Peers> as Peers;
   const context = regionContext({ log, clock, progress, telemetry, allRegions, peers });
-  const known = new KnownCursors(workQueue);
+  const known = new KnownCursors(ownedShards);
   const staleness = new Staleness(context, { links, cursors: known });
   const cursors = new RegionCursors(context, {
     known,
     staleness,
-    workQueue,
+    ownedShards,
     missing: new MissingRanges({ limits: limitsDefault, isReporting: () => false }),
     owners: { ownerOf: () => undefined },
   });
@@ -82,24 +82,24 @@ function behindItsDatabase(
     owners: {
       refresh: () => {
         ownershipChecks += 1;
-        workQueue.lost(0);
+        ownedShards.lost(0);
         progress.notify();
       },
     },
   });
-  return { context, clock, telemetry, staleness, fresh, workQueue, ownershipChecks: () => ownershipChecks };
+  return { context, clock, telemetry, staleness, fresh, ownedShards, ownershipChecks: () => ownershipChecks };
 }
 
 describe('a process whose memory is older than its database', () => {
   it('does not serve a quorum read from a shard that it has lost', async () => {
-    const { clock, fresh, workQueue, ownershipChecks } = behindItsDatabase(1, 2);
+    const { clock, fresh, ownedShards, ownershipChecks } = behindItsDatabase(1, 2);
     let isDone = false;
     const reading = fresh.catchUpWithMajority(0, 1_000).then(() => (isDone = true));
     await clock.advance(20);
     expect([isDone, ownershipChecks()]).toEqual([false, 0]);
     await clock.advance(200);
     await reading;
-    expect([ownershipChecks(), workQueue.stateOf(0)]).toEqual([1, undefined]);
+    expect([ownershipChecks(), ownedShards.stateOf(0)]).toEqual([1, undefined]);
   });
 
   it('does not serve a bounded read from a shard that it has lost', async () => {

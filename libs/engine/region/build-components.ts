@@ -8,7 +8,7 @@ import { publishPage, type SnapshotRequest } from '../outbox/snapshots.js';
 import { EntityLog } from '../entity-log/entity-log.js';
 import { buildEscrow } from '../escrow/build-escrow.js';
 import { EscrowAdmin } from '../escrow/escrow-admin.js';
-import { buildExecutor, buildOwnedShards } from '../executor/build-executor.js';
+import { buildExecutor, buildOwnershipParts } from '../executor/build-executor.js';
 import type { DatabaseChange } from '../executor/ownership.js';
 import { Barriers } from '../feed/barriers.js';
 import { ChangeFeeds } from '../feed/change-feeds.js';
@@ -77,8 +77,8 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     region: identity.region,
   });
 
-  const owned = buildOwnedShards(context);
-  const { workQueue, owners, clockGuard } = owned;
+  const owned = buildOwnershipParts(context);
+  const { ownedShards, workQueue, owners, clockGuard } = owned;
   const entityLog = new EntityLog(context, ({ shard, entity }) => workQueue.replay(shard, entity));
   const replication = buildReplication(context, owned, { protocolVersions, processRequests });
   const { stable, receiver, publisher, peerTracker, proofs } = replication;
@@ -153,7 +153,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const { reader, sessions } = reads;
   const feeds = new ChangeFeeds(context, {
     owners,
-    workQueue,
+    ownedShards,
     cursors,
     sessions,
     reader,
@@ -187,13 +187,13 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const peerAccess = new PeerAccess(context, owners);
   const router = new RequestRouter(context, {
     table,
-    workQueue,
+    ownedShards,
     owners,
     processRequests,
     peerAccess,
     protocolVersions,
   });
-  const awaitedStreams = new AwaitedStreams(context, { workQueue, owners, router, waits: lifecycle.waits });
+  const awaitedStreams = new AwaitedStreams(context, { ownedShards, owners, router, waits: lifecycle.waits });
 
   // The commands of operators. They reach the owner of each shard through the router.
   const leaderAdmin = new LeaderAdmin(context, { router, memberships });
@@ -212,7 +212,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     publishPage(context, { router, lifecycle: lifecycle.region }, request);
   const operations = new OperationsReader(context, {
     lifecycle: lifecycle.region,
-    workQueue,
+    ownedShards,
     requests,
     peerTracker,
     memberships,
@@ -223,6 +223,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const status = new StatusReader(context, {
     operations,
     owners,
+    ownedShards,
     workQueue,
     receiver,
     publisher,
@@ -262,6 +263,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
 
   // The executor commits what the components above have queued, and notifies them through `ShardSubscribers`.
   const subscribers = new ShardSubscribers(context, {
+    ownedShards,
     workQueue,
     cache: memory.cache,
     largeEntities: memory.largeEntities,

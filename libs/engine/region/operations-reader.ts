@@ -5,7 +5,7 @@ import type { KnownMemberships } from '../consensus/known-memberships.js';
 import type { MembershipAdmin } from '../consensus/membership-admin.js';
 import type { TypeAdmin } from '../consensus/type-admin.js';
 import type { EscrowAdmin } from '../escrow/escrow-admin.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import { askAboutDatabases, hasRemoved } from '../lifecycle/ask-about-databases.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { ShardOwner } from '../ports/stores/ownership-store.js';
@@ -21,7 +21,7 @@ import { isRemovalComplete, unfinishedOperations, type OperationFacts } from './
 
 export interface OperationsReaderParts {
   readonly lifecycle: Pick<RegionLifecycle, 'isStopped'>;
-  readonly workQueue: Pick<WorkQueue, 'ownedCount'>;
+  readonly ownedShards: OwnedShards;
   readonly requests: Pick<PeerRequests, 'one'>;
   readonly peerTracker: Pick<PeerTracker, 'silentMillis' | 'joiningActorOf'>;
   readonly memberships: Pick<KnownMemberships, 'all'>;
@@ -82,9 +82,9 @@ export class OperationsReader {
 
   /** Does not wait for regions that send no heartbeats, unless this process would not receive or use them. */
   private async askOthers(shards: readonly ShardOwner[]): Promise<OperationFacts['responses']> {
-    const { peerTracker, requests, workQueue } = this.parts;
+    const { peerTracker, requests, ownedShards } = this.parts;
     const mayRespond = (region: string): boolean =>
-      workQueue.ownedCount === 0 ||
+      ownedShards.count === 0 ||
       peerTracker.silentMillis(region) < silenceMillisMax ||
       shards.some(({ actors }) => actors.removed.get(region)?.isComplete === false);
     const { regions } = this.context.peers;

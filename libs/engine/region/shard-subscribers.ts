@@ -8,6 +8,7 @@ import type { TypeMover } from '../consensus/type-mover.js';
 import type { Bookkeeping } from '../escrow/bookkeeping.js';
 import type { EntityCheckpoints } from '../history/entity-checkpoints.js';
 import type { CommittedBatch, ShardListener } from '../executor/shard-listener.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { FeedEventCache } from '../feed/feed-event-cache.js';
 import type { OutboxRelay } from '../outbox/outbox-relay.js';
@@ -26,6 +27,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 import type { LargeEntities } from '../shard/large-entities.js';
 
 export interface ShardSubscribersParts {
+  readonly ownedShards: OwnedShards;
   readonly workQueue: WorkQueue;
   readonly cache: EntityCache;
   readonly checkpoints: EntityCheckpoints;
@@ -58,6 +60,7 @@ export class ShardSubscribers implements ShardListener {
 
   acquired(state: ShardState, image: ShardImage): void {
     const { shard } = state;
+    this.parts.ownedShards.acquired(state);
     this.parts.workQueue.acquired(state);
     this.parts.staleness.forget(shard);
     this.parts.receiver.acquired(state);
@@ -94,7 +97,8 @@ export class ShardSubscribers implements ShardListener {
   }
 
   lost(shard: number): void {
-    if (!this.parts.workQueue.lost(shard)) return;
+    if (!this.parts.ownedShards.lost(shard)) return;
+    this.parts.workQueue.lost(shard);
     this.parts.cache.lost(shard);
     this.parts.largeEntities.lost(shard);
     this.parts.checkpoints.lost(shard);

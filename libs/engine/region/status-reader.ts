@@ -5,6 +5,7 @@ import type { OutboxRelay } from '../outbox/outbox-relay.js';
 import type { Admission } from '../writes/admission.js';
 import type { LeaderTracker } from '../consensus/leader-tracker.js';
 import type { ClockGuard } from '../executor/clock-guard.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { Publisher } from '../replication/publisher.js';
 import type { Receiver } from '../replication/receiver.js';
@@ -36,6 +37,7 @@ import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import type { LargeEntities } from '../shard/large-entities.js';
 
 export interface StatusReaderParts {
+  readonly ownedShards: OwnedShards;
   readonly workQueue: WorkQueue;
   readonly receiver: Pick<Receiver, 'blockedAt'>;
   readonly publisher: Publisher;
@@ -108,9 +110,9 @@ export class StatusReader {
   /** From memory alone. */
   report(): ProcessReport {
     const { clock, peers, processId, telemetry } = this.context;
-    const { workQueue, lifecycle, commitHealth, clockGuard, forks } = this.parts;
+    const { ownedShards, lifecycle, commitHealth, clockGuard, forks } = this.parts;
     const nowMillis = clock.monotonicMillis();
-    const states = workQueue.owned().flatMap((shard) => workQueue.stateOf(shard) ?? []);
+    const states = ownedShards.numbers().flatMap((shard) => ownedShards.stateOf(shard) ?? []);
     const stoppedStreams = states.flatMap(({ shard }) => this.stoppedStreams(shard));
     const { isTrusted, disagreements } = clockGuard.reading();
     const largeEntities = this.parts.largeEntities.refresh();
@@ -145,10 +147,10 @@ export class StatusReader {
 
   /** Known leader and epoch of each strong shard that this process owns. */
   leaders(): ReadonlyMap<number, Handover> {
-    const { workQueue, leaders } = this.parts;
+    const { ownedShards, leaders } = this.parts;
     const known = new Map<number, Handover>();
-    for (const shard of workQueue.owned()) {
-      const state = workQueue.stateOf(shard);
+    for (const shard of ownedShards.numbers()) {
+      const state = ownedShards.stateOf(shard);
       const region = state && leaders.leaderOf(state);
       if (state && region !== undefined) known.set(shard, { region, epoch: state.strong.consensus.promised });
     }
@@ -157,9 +159,9 @@ export class StatusReader {
 
   /** By shard of this process: upper bound on the age of anything that it has not applied, in milliseconds; `null` if unknown. */
   stalenessOfShards(): ReadonlyMap<number, number | null> {
-    const { workQueue, staleness } = this.parts;
+    const { ownedShards, staleness } = this.parts;
     return new Map(
-      workQueue.owned().map((shard) => [shard, staleness.age(staleness.since(shard, 'applied'))]),
+      ownedShards.numbers().map((shard) => [shard, staleness.age(staleness.since(shard, 'applied'))]),
     );
   }
 
@@ -224,7 +226,7 @@ export class StatusReader {
   /** What is unknown is NaN, which a sum over the processes keeps. */
   private setGauges({ owned, isolated, pending, quarantined, links }: ProcessReport): void {
     const { telemetry } = this.context;
-    const { workQueue, admission } = this.parts;
+    const { ownedShards, workQueue, admission } = this.parts;
     const { requests, bytes, commands } = admission.inProgress;
     telemetry.gauge('requests_in_flight', requests);
     telemetry.gauge('request_bytes_in_flight', bytes);
@@ -241,12 +243,12 @@ export class StatusReader {
       telemetry.gauge('missing_events', known(behindHere), { from: region });
       telemetry.gauge('publish_backlog', known(publishBacklog), { to: region });
     }
-    this.countLeaders(workQueue.owned());
+    this.countLeaders(ownedShards.numbers());
   }
 
   private stoppedStreams(shard: number): LocalStatus['stoppedStreams'] {
-    const { receiver, workQueue } = this.parts;
-    const stopped = [...(workQueue.stateOf(shard)?.stoppedStreams.values() ?? [])];
+    const { receiver, ownedShards } = this.parts;
+    const stopped = [...(ownedShards.stateOf(shard)?.stoppedStreams.values() ?? [])];
     const blocked = receiver.blockedAt(shard).map((dot) => ({ dot, reason: 'unreadable' as const }));
     return [...stopped, ...blocked].map((stream) => ({ shard, ...stream }));
   }
@@ -254,10 +256,10 @@ export class StatusReader {
   /** Sets the gauge of every region, so that a former leader does not keep its last value. */
   private countLeaders(owned: readonly number[]): void {
     const { log, peers, telemetry } = this.context;
-    const { workQueue, leaders } = this.parts;
+    const { ownedShards, leaders } = this.parts;
     const counts = new Map([log.identity.region, ...peers.regions, 'none'].map((leader) => [leader, 0]));
     for (const shard of owned) {
-      const state = workQueue.stateOf(shard);
+      const state = ownedShards.stateOf(shard);
       if (!state || (!hasStrongType(this.context.userTypes) && state.strong.isUnused)) continue;
       const leader = leaders.activeLeaderOf(state) ?? 'none';
       counts.set(leader, (counts.get(leader) ?? 0) + 1);
@@ -266,8 +268,10 @@ export class StatusReader {
   }
 
   private link(region: string, stoppedStreams: LocalStatus['stoppedStreams']): LinkStatus {
-    const { antiEntropy, publisher, workQueue } = this.parts;
-    const removals = workQueue.owned().map((shard) => workQueue.stateOf(shard)?.actors.removed.has(region));
+    const { antiEntropy, publisher, ownedShards } = this.parts;
+    const removals = ownedShards
+      .numbers()
+      .map((shard) => ownedShards.stateOf(shard)?.actors.removed.has(region));
     const { lastHeartbeatMillisAgo, behindHere, behindThere } = antiEntropy.linkProgress(region);
     const blockedStreams = stoppedStreams.filter(({ dot }) => regionOf(dot.actor) === region).length;
     return {

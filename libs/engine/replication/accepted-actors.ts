@@ -1,7 +1,7 @@
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { mayBeAccepted } from '@atoll/core/lifecycle/accepted-actors.js';
 import type { ShardReports } from '@atoll/core/lifecycle/shard-report.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -35,7 +35,7 @@ export class AcceptedActors {
 
   constructor(
     private readonly context: RegionContext,
-    private readonly parts: { readonly workQueue: Pick<WorkQueue, 'stateOf'> },
+    private readonly parts: { readonly ownedShards: OwnedShards },
   ) {}
 
   /** Other regions have responded to a shard that joins. The earlier responses of silent ones still count. */
@@ -73,7 +73,7 @@ export class AcceptedActors {
     const nowMillis = clock.monotonicMillis();
     const problems: DeploymentProblem[] = [];
     for (const [region, { actor, shard, firstMillis, lastMillis }] of this.rejections) {
-      const state = this.parts.workQueue.stateOf(shard);
+      const state = this.parts.ownedShards.stateOf(shard);
       if (nowMillis - lastMillis > shownMillis || (state && this.isAccepted(state, actor)))
         this.rejections.delete(region);
       else if (nowMillis - firstMillis >= graceMillis)

@@ -1,5 +1,5 @@
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
-import type { OwnedShards } from '../executor/build-executor.js';
+import type { OwnershipParts } from '../executor/build-executor.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
@@ -19,14 +19,14 @@ export type Replication = ReturnType<typeof buildReplication>;
 /** Sends the events of this region to the others, receives theirs, and tracks what each region stores. */
 export function buildReplication(
   context: RegionContext,
-  { workQueue, owners }: OwnedShards,
+  { ownedShards, workQueue, owners }: OwnershipParts,
   {
     protocolVersions,
     processRequests,
   }: { readonly protocolVersions: ProtocolVersions; readonly processRequests: ProcessRequests },
 ) {
   const { limits, identity, auth, hashing } = context;
-  const peerTracker = new PeerTracker(context, { workQueue, owners });
+  const peerTracker = new PeerTracker(context, { ownedShards, owners });
   const proofs = new OriginProofs({
     deployment: identity.deployment,
     region: identity.region,
@@ -35,17 +35,18 @@ export function buildReplication(
   });
   const isReporting = (from: string, shard: number): boolean => peerTracker.isReporting(from, shard);
   const missing = new MissingRanges({ limits, isReporting });
-  const acceptedActors = new AcceptedActors(context, { workQueue });
-  const fallbackWatch = new FallbackWatch(context, { workQueue, peerTracker });
+  const acceptedActors = new AcceptedActors(context, { ownedShards });
+  const fallbackWatch = new FallbackWatch(context, { ownedShards, peerTracker });
   const receiver = new Receiver(context, {
     proofs,
     acceptedActors,
+    ownedShards,
     workQueue,
     missing,
     fallbackWatch,
     protocolVersions,
   });
-  const consumer = new Consumer(context, { receiver, workQueue });
+  const consumer = new Consumer(context, { receiver, ownedShards });
   const consuming: Runnable = {
     start() {
       consumer.start();

@@ -1,4 +1,4 @@
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { IncomingRecord, Subscription } from '../ports/transport.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { isReplacing, type ShardState } from '../shard/shard-state.js';
@@ -6,7 +6,7 @@ import type { Receiver } from './receiver.js';
 
 export interface ConsumerParts {
   readonly receiver: Pick<Receiver, 'receive' | 'isMissing'>;
-  readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
+  readonly ownedShards: OwnedShards;
 }
 
 /**
@@ -25,7 +25,7 @@ export class Consumer {
   ) {}
 
   start(): void {
-    const { receiver, workQueue } = this.parts;
+    const { receiver, ownedShards } = this.parts;
     this.subscription = this.context.transport.subscribe({
       deliver: (records) => {
         for (const record of records) this.noteOffset(record);
@@ -36,8 +36,8 @@ export class Consumer {
         return receiver.isMissing(record);
       },
     });
-    for (const shard of workQueue.owned()) {
-      const state = workQueue.stateOf(shard);
+    for (const shard of ownedShards.numbers()) {
+      const state = ownedShards.stateOf(shard);
       if (state) this.acquired(state);
     }
   }

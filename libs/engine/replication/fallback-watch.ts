@@ -1,6 +1,6 @@
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import type { Event } from '@atoll/core/events/event.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import { publishFailureLengthMax, type Heartbeat } from '../ports/peers.js';
 import { Interval } from '../runtime/interval.js';
@@ -8,7 +8,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 import type { PeerTracker } from './peer-tracker.js';
 
 export interface FallbackWatchParts {
-  readonly workQueue: Pick<WorkQueue, 'stateOf'>;
+  readonly ownedShards: OwnedShards;
   readonly peerTracker: Pick<PeerTracker, 'isAlive'>;
 }
 
@@ -107,7 +107,7 @@ export class FallbackWatch {
     const problems: DeploymentProblem[] = [];
     for (const [origin, period] of this.periods) {
       const next = nextFallback(this.fallbacks.get(origin), period, this.causeOf(origin, period));
-      const fallback = next?.shards.some((shard) => this.parts.workQueue.stateOf(shard)) ? next : undefined;
+      const fallback = next?.shards.some((shard) => this.parts.ownedShards.stateOf(shard)) ? next : undefined;
       this.fallbacks.set(origin, fallback);
       this.periods.set(origin, new Period());
       if (!fallback || fallback.fetchingPeriods < fetchingPeriodsMin) continue;

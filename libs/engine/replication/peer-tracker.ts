@@ -3,13 +3,13 @@ import { emptyVector, includes, seqOf, type VersionVector } from '@atoll/core/cl
 import { StabilityTracker } from '@atoll/core/sessions/stability.js';
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { Heartbeat, ShardHeartbeat, SignedRenewals } from '../ports/peers.js';
 import { appliedVector, mayHaveLostEvents, type ShardState } from '../shard/shard-state.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 export interface PeerTrackerParts {
-  readonly workQueue: Pick<WorkQueue, 'stateOf'>;
+  readonly ownedShards: OwnedShards;
   readonly owners: Pick<ShardOwners, 'ownerOf'>;
 }
 
@@ -153,7 +153,7 @@ export class PeerTracker {
 
   /** What every region has applied of a shard. Empty for a shard that this process does not own. */
   stable(shard: number): VersionVector {
-    const state = this.parts.workQueue.stateOf(shard);
+    const state = this.parts.ownedShards.stateOf(shard);
     if (!state) return emptyVector;
     const isCounted = (region: string): boolean => countsForStability(state.actors, region);
     return this.stabilityOf(shard).stable(appliedVector(state), isCounted);
@@ -164,7 +164,7 @@ export class PeerTracker {
    * may be deleted that its merge needs (PROTOCOL §9).
    */
   awaitsRestartRecord(shard: number): boolean {
-    const state = this.parts.workQueue.stateOf(shard);
+    const state = this.parts.ownedShards.stateOf(shard);
     if (!state || mayHaveLostEvents(state)) return true;
     return this.stabilityOf(shard).awaitsRestartRecord((region) => countsForStability(state.actors, region));
   }
@@ -174,10 +174,10 @@ export class PeerTracker {
    * another process it is enough that the other regions have reported it as applied.
    */
   stabilityTest(shard: number): (dot: Dot) => boolean {
-    const { workQueue, owners } = this.parts;
+    const { ownedShards, owners } = this.parts;
     const actors = owners.ownerOf(shard)?.actors;
     const vectors =
-      workQueue.stateOf(shard) || !actors
+      ownedShards.stateOf(shard) || !actors
         ? [this.stable(shard)]
         : this.context.peers.regions
             .filter((region) => countsForStability(actors, region))

@@ -7,6 +7,7 @@ import { isChain, type StoredCursor } from '@atoll/core/events/sequence.js';
 import { isInItsShard } from '@atoll/core/consensus/records.js';
 import { isLost, isReplaced, takesFromKafka, type ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import { receives, serves } from '@atoll/core/lifecycle/join-state.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import { isReplacing, type ShardState } from '../shard/shard-state.js';
@@ -23,6 +24,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 export interface ReceiverParts {
   readonly proofs: Pick<OriginProofs, 'isProven' | 'isOfThisDeployment'>;
   readonly acceptedActors: Pick<AcceptedActors, 'admit' | 'isAccepted'>;
+  readonly ownedShards: OwnedShards;
   readonly workQueue: WorkQueue;
   readonly missing: MissingRanges;
   readonly fallbackWatch: Pick<FallbackWatch, 'delivered' | 'fetched'>;
@@ -94,12 +96,12 @@ export class Receiver {
    */
   async receive(records: readonly IncomingRecord[]): Promise<void> {
     const { clock, identity, telemetry } = this.context;
-    const { workQueue } = this.parts;
+    const { ownedShards, workQueue } = this.parts;
     for (const record of records) {
-      const state = workQueue.stateOf(record.shard);
+      const state = ownedShards.stateOf(record.shard);
       // The shard was released after the record was fetched.
       if (!state) continue;
-      while (!receives(state.joinState) && workQueue.stateOf(record.shard) === state) {
+      while (!receives(state.joinState) && ownedShards.stateOf(record.shard) === state) {
         if (!workQueue.isReceiving) return;
         await this.context.progress.next(askingPollMillis);
       }
@@ -135,7 +137,7 @@ export class Receiver {
    */
   isMissing({ origin, shard, value, proof }: IncomingRecord): boolean {
     const { hashing, identity, limits } = this.context;
-    const state = this.parts.workQueue.stateOf(shard);
+    const state = this.parts.ownedShards.stateOf(shard);
     if (!state) return false;
     const bytes = unpackEvents(value)?.at(-1) ?? value;
     const hash = hashing.sha256Hex(bytes);
@@ -197,13 +199,13 @@ export class Receiver {
    * The streams of a region with an incompatible version pause too.
    */
   isPaused(shard: number, actor: Actor | undefined): boolean {
-    const { protocolVersions, workQueue } = this.parts;
+    const { protocolVersions, ownedShards } = this.parts;
     if (actor !== undefined && protocolVersions.rejectionOf(regionOf(actor)) !== undefined) return true;
-    const seqs = actor === undefined ? undefined : workQueue.stateOf(shard)?.unapplied.seqsOf(actor);
+    const seqs = actor === undefined ? undefined : ownedShards.stateOf(shard)?.unapplied.seqsOf(actor);
     if (!seqs || seqs.decidedCount < pausedEventsMin) return false;
-    const bytes = workQueue
-      .owned()
-      .reduce((sum, one) => sum + (workQueue.stateOf(one)?.unapplied.bytes ?? 0), 0);
+    const bytes = ownedShards
+      .numbers()
+      .reduce((sum, one) => sum + (ownedShards.stateOf(one)?.unapplied.bytes ?? 0), 0);
     return bytes >= this.context.limits.unappliedBytesMax;
   }
 

@@ -1,6 +1,6 @@
 import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
-import type { OwnedShards } from '../executor/build-executor.js';
+import type { OwnershipParts } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -15,13 +15,13 @@ import { Retention } from './retention.js';
 export function buildRetention(
   context: RegionContext,
   {
-    owned: { workQueue },
+    owned: { ownedShards, workQueue },
     replication: { peerTracker },
     antiEntropy: { staleness },
     ownCommands,
     entityLog,
   }: {
-    readonly owned: OwnedShards;
+    readonly owned: OwnershipParts;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly ownCommands: OwnCommands;
@@ -36,13 +36,13 @@ export function buildRetention(
     watermarks,
     baseSnapshots,
     runnable: new Retention(context, {
-      workQueue,
+      ownedShards,
       peerTracker,
       watermarks,
       baseSnapshots,
       erasures,
       restartRecords,
     }),
-    expiry: new Expiry(context, { workQueue, staleness, ownCommands, watermarks }),
+    expiry: new Expiry(context, { ownedShards, staleness, ownCommands, watermarks }),
   };
 }

@@ -6,7 +6,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { expiryNote } from '@atoll/core/events/event.js';
 import { countsForStability } from '@atoll/core/lifecycle/removals.js';
 import type { Staleness } from '../anti-entropy/staleness.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { ListedRow } from '../ports/entity-row.js';
 import { isStorageError } from '../runtime/errors.js';
 import { Interval } from '../runtime/interval.js';
@@ -16,7 +16,7 @@ import { decodeStoredState } from '../shard/decode-stored-state.js';
 import type { Watermarks } from './watermarks.js';
 
 export interface ExpiryParts {
-  readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
+  readonly ownedShards: OwnedShards;
   readonly staleness: Pick<Staleness, 'age' | 'sinceOf'>;
   readonly ownCommands: Pick<OwnCommands, 'submit'>;
   readonly watermarks: Watermarks;
@@ -64,7 +64,7 @@ export class Expiry {
     const { clock, log, timing } = this.context;
     const nowMillis = clock.monotonicMillis();
     const oldEvents = new Map<number, VersionVector>();
-    for (const shard of this.parts.workQueue.owned()) {
+    for (const shard of this.parts.ownedShards.numbers()) {
       const ageMillis = nowMillis - (this.scannedAtMillis.get(`${shard} ${type.name}`) ?? -Infinity);
       if (ageMillis < timing.historyDayMillis || !this.freshRegions(shard)) continue;
       try {
@@ -124,8 +124,8 @@ export class Expiry {
   /** The regions that are not removed, sorted; `undefined` if one may have changed an old entity, and that is not applied here. */
   private freshRegions(shard: number): readonly string[] | undefined {
     const { identity, peers } = this.context;
-    const { staleness, workQueue } = this.parts;
-    const actors = workQueue.stateOf(shard)?.actors;
+    const { staleness, ownedShards } = this.parts;
+    const actors = ownedShards.stateOf(shard)?.actors;
     if (!actors?.isJoined) return undefined;
     const others = peers.regions.filter((region) => countsForStability(actors, region));
     const isFresh = (region: string): boolean =>

@@ -8,7 +8,7 @@ import {
 } from '@atoll/core/clocks/version-vector.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import { ReadRejected } from '../ports/event-log.js';
 import type { Watermark } from '../ports/stores/retention-store.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
@@ -23,7 +23,7 @@ import type { RestartRecords } from './restart-records.js';
 import { ownerOf, type CompactionTarget, type Watermarks } from './watermarks.js';
 
 export interface RetentionParts {
-  readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
+  readonly ownedShards: OwnedShards;
   readonly peerTracker: Pick<PeerTracker, 'awayRegion' | 'stable'>;
   readonly watermarks: Watermarks;
   readonly baseSnapshots: BaseSnapshots;
@@ -61,8 +61,8 @@ export class Retention {
   private async run(): Promise<void> {
     const holds: Hold[] = [];
     const hindered = new Set<number>();
-    for (const shard of this.parts.workQueue.owned()) {
-      const state = this.parts.workQueue.stateOf(shard);
+    for (const shard of this.parts.ownedShards.numbers()) {
+      const state = this.parts.ownedShards.stateOf(shard);
       if (this.rounds.isStopping) return;
       if (!state?.actors.isJoined) continue;
       this.parts.restartRecords.attend(state);
@@ -105,7 +105,7 @@ export class Retention {
     passed: VersionVector,
   ): Promise<Hold | undefined> {
     const { log } = this.context;
-    const { workQueue, baseSnapshots } = this.parts;
+    const { ownedShards, baseSnapshots } = this.parts;
     if (covers(passed, target.upTo)) return undefined;
     await log.compaction.deleteDiscarded(ownerOf(state), { type: type.name }, target.upTo);
     let steps = 0;
@@ -114,7 +114,7 @@ export class Retention {
     for (const [actor, last] of target.upTo) {
       while (seqOf(passed, actor) < last) {
         steps += 1;
-        if (steps > stepsMax || this.rounds.isStopping || workQueue.stateOf(state.shard) !== state)
+        if (steps > stepsMax || this.rounds.isStopping || ownedShards.stateOf(state.shard) !== state)
           return undefined;
         const from = seqOf(passed, actor) + 1;
         const to = Math.min(last, from + stepEvents - 1);

@@ -1,5 +1,5 @@
 import { OperatingError } from '@atoll/core/errors.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { VerificationResults } from '../ports/verification.js';
 import { isTransient } from '../runtime/errors.js';
@@ -10,7 +10,7 @@ import type { VerificationRuns } from './verification-runs.js';
 
 export interface BackgroundVerificationParts {
   readonly runs: VerificationRuns;
-  readonly workQueue: Pick<WorkQueue, 'stateOf'>;
+  readonly ownedShards: OwnedShards;
   readonly lifecycle: Pick<RegionLifecycle, 'rejection'>;
 }
 
@@ -72,8 +72,8 @@ export class BackgroundVerification implements Runnable {
   /** @returns false if nothing is due, or the step has to be retried */
   private async advance(results: VerificationResults): Promise<boolean> {
     const { log, clock, timing, telemetry } = this.context;
-    const { runs, workQueue, lifecycle } = this.parts;
-    if (timing.verifyMillis === 0 || !workQueue.stateOf(0) || lifecycle.rejection) return false;
+    const { runs, ownedShards, lifecycle } = this.parts;
+    if (timing.verifyMillis === 0 || !ownedShards.stateOf(0) || lifecycle.rejection) return false;
     // The token of the next step, or the time at which the last run has ended.
     const record = await log.verification.verificationRecord('background');
     const stored = record ?? '0';

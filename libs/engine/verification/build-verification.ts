@@ -2,7 +2,7 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
 import { vectorOf } from '../anti-entropy/region-cursors.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
-import type { OwnedShards } from '../executor/build-executor.js';
+import type { OwnershipParts } from '../executor/build-executor.js';
 import type { History } from '../history/build-history.js';
 import type { Response } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
@@ -25,7 +25,7 @@ const requestsMax = 8;
 export function buildVerification(
   context: RegionContext,
   {
-    owned: { workQueue },
+    owned: { ownedShards, workQueue },
     memory: { cache },
     history: { checkpoints },
     replication: { stable, peerTracker, receiver },
@@ -33,7 +33,7 @@ export function buildVerification(
     requests,
     entityLog,
   }: {
-    readonly owned: OwnedShards;
+    readonly owned: OwnershipParts;
     readonly memory: ShardMemory;
     readonly history: History;
     readonly replication: Replication;
@@ -56,6 +56,7 @@ export function buildVerification(
   };
   const rebuilds = new EntityRebuilds(context, {
     entityLog,
+    ownedShards,
     workQueue,
     receiver,
     cache,
@@ -85,7 +86,7 @@ export function buildVerification(
     handlers,
     asking,
     runs,
-    runnable: new BackgroundVerification(context, { runs, workQueue, lifecycle }),
+    runnable: new BackgroundVerification(context, { runs, ownedShards, lifecycle }),
   };
 }
 

@@ -6,6 +6,7 @@ import { repairRecord } from '../batch/outbox-records.js';
 import type { EntityLog } from '../entity-log/entity-log.js';
 import { errorOf } from '../entity-log/read-failures.js';
 import { entityRow } from '../ports/entity-row.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { EntityCheckpoints } from '../history/entity-checkpoints.js';
 import { isWaitingFor } from '../ports/stores/pending-rows.js';
@@ -21,7 +22,8 @@ type RebuildRequest = Extract<Request, { readonly kind: 'rebuild' }>;
 
 export interface EntityRebuildsParts {
   readonly entityLog: EntityLog;
-  readonly workQueue: Pick<WorkQueue, 'betweenBatches' | 'replay' | 'stateOf'>;
+  readonly ownedShards: OwnedShards;
+  readonly workQueue: Pick<WorkQueue, 'betweenBatches' | 'replay'>;
   readonly receiver: Pick<Receiver, 'resumeRejected'>;
   readonly cache: Pick<EntityCache, 'remove'>;
   readonly checkpoints: Pick<EntityCheckpoints, 'whileRepairing' | 'grown'>;
@@ -37,11 +39,11 @@ export class EntityRebuilds {
 
   /** @throws OperatingError; LogUnavailable */
   async rebuild(request: RebuildRequest, shard: ShardState): Promise<void> {
-    const { workQueue, receiver, entityLog } = this.parts;
+    const { ownedShards, workQueue, receiver, entityLog } = this.parts;
     await workQueue.betweenBatches(shard.shard, () => this.replace(request, shard));
     // Events may wait for what the damaged row was missing, or could not be stored because it was unreadable.
     workQueue.replay(shard.shard, { type: request.type, id: request.id });
-    if (workQueue.stateOf(shard.shard) === shard) receiver.resumeRejected(shard);
+    if (ownedShards.stateOf(shard.shard) === shard) receiver.resumeRejected(shard);
     await entityLog.faulty.dropRepaired();
   }
 

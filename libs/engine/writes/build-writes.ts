@@ -1,7 +1,7 @@
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
 import type { Consensus } from '../consensus/build-consensus.js';
 import type { Escrow } from '../escrow/build-escrow.js';
-import type { OwnedShards } from '../executor/build-executor.js';
+import type { OwnershipParts } from '../executor/build-executor.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { Reads } from '../reads/build-reads.js';
@@ -15,7 +15,7 @@ import { CommandRouter } from './command-router.js';
 export function buildWrites(
   context: RegionContext,
   {
-    owned: { horizon, owners, workQueue },
+    owned: { horizon, owners, ownedShards, workQueue },
     replication: { ackTracker, stable },
     antiEntropy: { cursors },
     escrow: { decider, transfers },
@@ -24,7 +24,7 @@ export function buildWrites(
     lifecycle,
     processRequests,
   }: {
-    readonly owned: OwnedShards;
+    readonly owned: OwnershipParts;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly escrow: Escrow;
@@ -36,7 +36,7 @@ export function buildWrites(
 ) {
   const admission = new Admission(context, { workQueue, lifecycle });
   const commandRouter = new CommandRouter(context, {
-    workQueue,
+    ownedShards,
     owners,
     decider,
     majority,
@@ -47,6 +47,7 @@ export function buildWrites(
     lifecycle,
     admission,
     horizon,
+    ownedShards,
     workQueue,
     cursors,
     sessions,

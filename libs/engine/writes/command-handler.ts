@@ -20,6 +20,7 @@ import { combineSessions, withCursors, type SessionCursors } from '@atoll/core/s
 import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { EscrowTransfers } from '../escrow/escrow-transfers.js';
 import { isComplete } from '../escrow/command-decider.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import { AcksIncomplete, type Command, type WriteOptions, type WriteOutcome } from '../ports/commands.js';
@@ -40,6 +41,7 @@ export interface CommandHandlerParts {
   readonly lifecycle: Pick<RegionLifecycle, 'requireServing'>;
   readonly admission: Admission;
   readonly horizon: MutationHorizon;
+  readonly ownedShards: OwnedShards;
   readonly workQueue: WorkQueue;
   readonly cursors: RegionCursors;
   readonly sessions: Sessions;
@@ -146,9 +148,9 @@ export class CommandHandler {
   /** Whether nothing has to be waited for but the decision: an eventual write of one entity that this process owns. */
   private isSimple({ command, shard, session, acksNeeded }: Write): boolean {
     const { types } = this.context;
-    const { cursors, transfers, workQueue } = this.parts;
+    const { cursors, transfers, ownedShards } = this.parts;
     const type = types.get(command.entity.type);
-    const state = workQueue.stateOf(shard);
+    const state = ownedShards.stateOf(shard);
     if (!type || !state || command.also || command.consistency === 'causal' || acksNeeded > 0) return false;
     if (transfers.hasEscrow(command) || !cursors.hasStored(session)) return false;
     return modeOf(state.strong.moves, type).kind === 'eventual';

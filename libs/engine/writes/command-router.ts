@@ -20,7 +20,7 @@ import { answerMillis, type StrongCommands } from '../consensus/strong-commands.
 import type { CommandDecider } from '../escrow/command-decider.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import { mayBeStored, unanswered } from '../executor/work-items.js';
-import type { WorkQueue } from '../executor/work-queue.js';
+import type { OwnedShards } from '../executor/owned-shards.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type { DecidedCommand } from '../protocol/command-codec.js';
 import { encodeRejection, encodeResponse, type LocalMessage } from '../protocol/messages.js';
@@ -33,7 +33,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 
 export interface CommandRouterParts {
   readonly processRequests: ProcessRequests;
-  readonly workQueue: WorkQueue;
+  readonly ownedShards: OwnedShards;
   readonly owners: ShardOwners;
   readonly decider: CommandDecider;
   readonly majority: MajorityContact;
@@ -82,8 +82,8 @@ export class CommandRouter {
    * @throws OperatingError no_majority
    */
   async waitForMajority(shard: number, command: PreparedCommand, wait: MajorityWait): Promise<void> {
-    const { workQueue, majority } = this.parts;
-    if (workQueue.stateOf(shard) && this.consistencyOf(shard, command) === 'strong')
+    const { ownedShards, majority } = this.parts;
+    if (ownedShards.stateOf(shard) && this.consistencyOf(shard, command) === 'strong')
       await majority.wait([shard], wait);
   }
 
@@ -161,8 +161,8 @@ export class CommandRouter {
 
   /** @throws OperatingError owner_moved */
   private destinationOf({ shard, command, isForwarded }: RoutedCommand): Destination {
-    const { strongCommands, workQueue } = this.parts;
-    if (!isForwarded && !workQueue.stateOf(shard)) return 'owner';
+    const { strongCommands, ownedShards } = this.parts;
+    if (!isForwarded && !ownedShards.stateOf(shard)) return 'owner';
     return this.consistencyOf(shard, command) === 'eventual' || strongCommands.isLeader(shard)
       ? 'here'
       : 'leader';
@@ -225,8 +225,8 @@ export class CommandRouter {
    */
   private consistencyOf(shard: number, command: PreparedCommand): Consistency {
     const { types } = this.context;
-    const { workQueue } = this.parts;
-    const state = workQueue.stateOf(shard);
+    const { ownedShards } = this.parts;
+    const state = ownedShards.stateOf(shard);
     if (!state) throw new OperatingError('owner_moved', 'this process does not own the shard');
     const isStrong = partsOf(command).every(({ entity }) => {
       const type = types.get(entity.type);

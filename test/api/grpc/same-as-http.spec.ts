@@ -263,7 +263,7 @@ const errors: Partial<Record<ErrorCode, (send: Send) => Promise<void>>> = {
     const write = await prepare('ChangeEntity', { path: cart('lost'), body: view });
     const { shard, dot } = parseDot(write.dot)!;
     const { parts } = servers.at('us').process.reader as unknown as { parts: ReaderParts };
-    const state = parts.workQueue.stateOf(shard)!;
+    const state = parts.ownedShards.stateOf(shard)!;
     const { actors } = state;
     state.actors = { ...actors, lastSeqs: new Map([[dot.actor, dot.seq - 1]]) };
     await sendChange(send, cart('lost'), view, { 'atoll-session': write.session });

@@ -1,7 +1,7 @@
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import type { ShardOwners } from '../../executor/shard-owners.js';
-import type { WorkQueue } from '../../executor/work-queue.js';
+import type { OwnedShards } from '../../executor/owned-shards.js';
 import { causeOf } from '../../ports/stores/pending-rows.js';
 import type { RequestRouter } from '../../protocol/request-router.js';
 import { isTransient } from '../../runtime/errors.js';
@@ -10,7 +10,7 @@ import type { RegionContext } from '../../runtime/region-context.js';
 import type { Waits } from '../waits.js';
 
 export interface AwaitedStreamsParts {
-  readonly workQueue: Pick<WorkQueue, 'owned' | 'stateOf'>;
+  readonly ownedShards: OwnedShards;
   readonly owners: Pick<ShardOwners, 'ownerOf'>;
   readonly router: Pick<RequestRouter, 'sendToOwner'>;
   readonly waits: Pick<Waits, 'noteLostTerm'>;
@@ -50,9 +50,9 @@ export class AwaitedStreams {
 
   /** Strong events do not wait for a lost database: the next election discards them. So they are only reported. */
   private reportLostTerms(): void {
-    const { waits, workQueue } = this.parts;
-    for (const shard of workQueue.owned()) {
-      const strong = workQueue.stateOf(shard)?.strong;
+    const { waits, ownedShards } = this.parts;
+    for (const shard of ownedShards.numbers()) {
+      const strong = ownedShards.stateOf(shard)?.strong;
       if (strong?.leaderOfLostTerm === undefined) continue;
       waits.noteLostTerm(shard, strong.leaderOfLostTerm);
       strong.leaderOfLostTerm = undefined;
@@ -78,10 +78,10 @@ export class AwaitedStreams {
 
   /** By actor that is not the current database of its region: the shards of its awaited events. */
   private findAwaited(): ReadonlyMap<Actor, ReadonlySet<number>> {
-    const { owners, workQueue } = this.parts;
+    const { owners, ownedShards } = this.parts;
     const awaited = new Map<Actor, Set<number>>();
-    for (const owned of workQueue.owned()) {
-      const unapplied = workQueue.stateOf(owned)?.unapplied;
+    for (const owned of ownedShards.numbers()) {
+      const unapplied = ownedShards.stateOf(owned)?.unapplied;
       if (!unapplied || unapplied.pending === 0) continue;
       for (const row of unapplied.rows()) {
         const cause = causeOf(row);
