@@ -74,8 +74,8 @@ export class Writer {
     return { shard, key: `entity/${shard}`, value, proof: new TextEncoder().encode(`proof of ${name}`) };
   }
 
-  async publish(records: readonly OutgoingRecord[], connection = 0): Promise<void> {
-    await this.harness.run(this.transport.publish(this.harness.reader, connection, records));
+  async publish(records: readonly OutgoingRecord[], slot = 0): Promise<void> {
+    await this.harness.run(this.transport.publish(this.harness.reader, slot, records));
     this.noteAcknowledged(records);
   }
 

@@ -81,13 +81,13 @@ function deliversRecords(test: TransportTest): void {
     expect(one.written.size).toBe(test.harness.shards);
   });
 
-  it('publishes over several connections to a cluster at the same time', async () => {
+  it('publishes over several slots to a cluster at the same time', async () => {
     const receiver = test.receiver();
     const [one] = test.writers();
     const batches = Array.from({ length: 4 }, () => one.createRecords(20));
     const { reader } = test.harness;
     await test.harness.run(
-      Promise.all(batches.map((batch, connection) => one.transport.publish(reader, connection, batch))),
+      Promise.all(batches.map((batch, slot) => one.transport.publish(reader, slot, batch))),
     );
     for (const batch of batches) one.noteAcknowledged(batch);
     await test.untilAllOf(receiver, one);
@@ -376,9 +376,9 @@ function survivesClusterCrashes(test: TransportTest): void {
     const { harness } = test;
     const receiver = test.receiver();
     const [one] = test.writers();
-    const publishing = [0, 1].map(async (connection) => {
+    const publishing = [0, 1].map(async (slot) => {
       for (let round = 0; round < 40; round += 1)
-        await publishUntilAcknowledged(harness, one, one.createRecords(10), connection);
+        await publishUntilAcknowledged(harness, one, one.createRecords(10), slot);
     });
     await harness.until(() => one.writtenCount >= 200, 'some records are published');
     await harness.crash();
@@ -394,11 +394,11 @@ async function publishUntilAcknowledged(
   harness: TransportHarness,
   writer: Writer,
   records: readonly OutgoingRecord[],
-  connection: number,
+  slot: number,
 ): Promise<void> {
   for (;;) {
     try {
-      await writer.transport.publish(harness.reader, connection, records);
+      await writer.transport.publish(harness.reader, slot, records);
       return writer.noteAcknowledged(records);
     } catch (error) {
       if (!(error instanceof TransportUnavailable)) throw error;

@@ -116,7 +116,7 @@ describe('clusters in memory', () => {
     expect(receiver.records.length).toBe(1);
   });
 
-  it('let requests on different connections overtake each other', async () => {
+  it('let requests on different slots overtake each other', async () => {
     const links = new FixedLinks(100);
     const harness = openHarness({ links });
     const { writer, receiver } = pairIn(harness);
@@ -141,7 +141,7 @@ describe('clusters in memory', () => {
     expect(settled).toBe(false);
   });
 
-  it('reject two simultaneous requests on one connection', () => {
+  it('reject two simultaneous requests on one slot', () => {
     const writer = new Writer(openHarness(), 'us');
     void writer.transport.publish('eu', 0, writer.createRecords(1));
     expect(() => writer.transport.publish('eu', 0, writer.createRecords(1))).toThrow(

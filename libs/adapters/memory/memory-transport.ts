@@ -41,14 +41,14 @@ export class MemoryTransport implements Transport {
     private readonly region: string,
   ) {}
 
-  publish(cluster: string, connection: number, records: readonly OutgoingRecord[]): Promise<void> {
+  publish(cluster: string, slot: number, records: readonly OutgoingRecord[]): Promise<void> {
     const append = (accepted: readonly OutgoingRecord[]) =>
       this.clusters.append(cluster, this.region, accepted);
-    return this.write(cluster, `${connection}`, records, append, bytesOf(records.map(({ value }) => value)));
+    return this.write(cluster, `${slot}`, records, append, bytesOf(records.map(({ value }) => value)));
   }
 
-  writePublicRecords(type: string, connection: number, records: readonly PublicRecord[]): Promise<void> {
-    return this.write(this.region, `public ${connection}`, records, (accepted) => {
+  writePublicRecords(type: string, slot: number, records: readonly PublicRecord[]): Promise<void> {
+    return this.write(this.region, `public ${slot}`, records, (accepted) => {
       this.clusters.cluster(this.region).writePublicRecords(type, accepted);
       return 'appended';
     });
@@ -56,14 +56,14 @@ export class MemoryTransport implements Transport {
 
   private write<Sent extends PublicRecord>(
     cluster: string,
-    connection: string,
+    slot: string,
     records: readonly Sent[],
     appendAll: (accepted: readonly Sent[]) => string,
     bytes = 0,
   ): Promise<void> {
     if (this.crashed) return new Promise(() => undefined);
-    const key = `${cluster}/${connection}`;
-    assert(!this.busy.has(key), `a connection has at most one request in flight: ${key}`);
+    const key = `${cluster}/${slot}`;
+    assert(!this.busy.has(key), `a slot has at most one request in flight: ${key}`);
     this.busy.add(key);
     const failed = new Map(this.clusters.cluster(cluster).failedPartitions);
     const append = (): string => appendAll(records.filter(({ shard }) => !failed.has(shard)));

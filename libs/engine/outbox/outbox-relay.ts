@@ -19,7 +19,7 @@ export interface OutboxBacklog {
 
 const countedRecordsMax = 100_000;
 
-/** The limits of one request. A process holds one per connection in memory (INV-15). */
+/** The limits of one request. A process holds one per slot in memory (INV-15). */
 const requestRecordsMax = 2_048;
 const requestBytesMax = 2 * 1024 * 1024;
 const requestShardsMax = 32;
@@ -33,8 +33,8 @@ const searchMillis = 5_000;
 /** The restart of a broker is no problem for an operator. */
 const reportedFailuresMin = 10;
 
-/** Shards that have failed use a connection of their own. A leader that does not respond then delays no other shard. */
-const connections = { first: 0, retry: 1 } as const;
+/** Shards that have failed use a slot of their own. A leader that does not respond then delays no other shard. */
+const slots = { first: 0, retry: 1 } as const;
 
 /** The progress of one type. Each has its own, so that a topic that rejects records does not hold back the others. */
 interface Progress {
@@ -125,7 +125,7 @@ export class OutboxRelay {
         const shards = [...progress.due].filter((shard) => !progress.failed.has(shard));
         if (this.stopping || shards.length === 0) continue;
         hasSent = true;
-        if (await this.attempt(type, progress, shards, connections.first)) this.wakeRetries.notify();
+        if (await this.attempt(type, progress, shards, slots.first)) this.wakeRetries.notify();
       }
       if (hasSent) await sleep(clock, pauseMillis);
       else await this.wake.wait(clock, this.searchAtMillis === Infinity ? undefined : searchMillis);
@@ -146,7 +146,7 @@ export class OutboxRelay {
 
   private async retry(type: string, progress: Progress): Promise<void> {
     const { clock, telemetry, timing } = this.context;
-    const error = await this.attempt(type, progress, [...progress.failed], connections.retry);
+    const error = await this.attempt(type, progress, [...progress.failed], slots.retry);
     // The shards that have recovered may have further records.
     this.wake.notify();
     if (progress.failed.size === 0) {
@@ -185,13 +185,13 @@ export class OutboxRelay {
     type: string,
     progress: Progress,
     candidates: readonly number[],
-    connection: number,
+    slot: number,
   ): Promise<Error | undefined> {
     const shards = candidates.slice(0, requestShardsMax);
     for (const shard of shards) progress.due.delete(shard);
-    const first = await this.send(type, progress, shards, connection).catch(failureOf(shards));
+    const first = await this.send(type, progress, shards, slot).catch(failureOf(shards));
     // These get a request of their own. Otherwise quiet shards would limit a busy one to its equal share.
-    const second = await this.send(type, progress, first.behind, connection).catch(failureOf(first.behind));
+    const second = await this.send(type, progress, first.behind, slot).catch(failureOf(first.behind));
     for (const shard of second.behind) progress.due.add(shard);
     for (const shard of shards) progress.failed.delete(shard);
     for (const shard of [...first.failed, ...second.failed]) progress.failed.add(shard);
@@ -207,7 +207,7 @@ export class OutboxRelay {
     type: string,
     progress: Progress,
     shards: readonly number[],
-    connection: number,
+    slot: number,
   ): Promise<Outcome> {
     const { log, transport, hashing, identity, telemetry } = this.context;
     // The last deletion may have failed. Those records must not be read again.
@@ -229,7 +229,7 @@ export class OutboxRelay {
       key: row.entity.id,
       value: hashing.utf8(cloudEventOf(row, identity)),
     }));
-    const error = await partialFailureOf(transport.writePublicRecords(type, connection, records));
+    const error = await partialFailureOf(transport.writePublicRecords(type, slot, records));
     const accepted = rows.filter((_row, index) => !error?.unacknowledged.has(index));
     const failed = new Set(
       rows.flatMap(({ shard }, index) => (error?.unacknowledged.has(index) ? shard : [])),

@@ -90,19 +90,20 @@ export interface Subscription {
 export interface Transport {
   /**
    * Sends records to the topic of this region in one region's cluster. Resolves when the cluster has
-   * acknowledged all of them, except those that are too large for it: receivers fetch these. The caller has at most one request in flight per cluster and connection.
+   * acknowledged all of them, except those that are too large for it: receivers fetch these.
    *
+   * @param slot numbers the concurrent requests to a cluster. The caller has at most one request in flight per slot.
    * @throws TransportUnavailable, PartitionsUnavailable
    */
-  publish(cluster: string, connection: number, records: readonly OutgoingRecord[]): Promise<void>;
+  publish(cluster: string, slot: number, records: readonly OutgoingRecord[]): Promise<void>;
 
   /**
    * Sends records to the public topic of a type in the local cluster. Resolves when the cluster has acknowledged all of them. One
-   * call at a time per connection.
+   * call at a time per slot.
    *
    * @throws TransportUnavailable; PartitionsUnavailable, also if a record is too large for the topic
    */
-  writePublicRecords(type: string, connection: number, records: readonly PublicRecord[]): Promise<void>;
+  writePublicRecords(type: string, slot: number, records: readonly PublicRecord[]): Promise<void>;
 
   /** Reads the partitions of the local cluster that are added to the subscription. Reconnects by itself. */
   subscribe(subscriber: Subscriber): Subscription;

@@ -65,7 +65,7 @@ export class Consumer {
     const { allRegions, limits } = this.context;
     // The requests that a publisher has in flight can overtake each other. A missed record is lost if its database is.
     const requestRecords = Math.ceil(limits.publishRequestEventsMax / limits.recordEventsMax);
-    for (const origin of allRegions) this.read(state, origin, limits.publishConnections * requestRecords);
+    for (const origin of allRegions) this.read(state, origin, limits.publishSlots * requestRecords);
   }
 
   /** Reads a partition again. The search begins at its start, because any number of stored records can follow a dropped one. */

@@ -47,16 +47,16 @@ describe('publishing to a region that is behind', () => {
   });
 });
 
-it('tries a cluster that fails with one connection, and sends everything when it is back', async () => {
-  const connections = new Set<number>();
+it('tries a cluster that fails with one slot, and sends everything when it is back', async () => {
+  const slots = new Set<number>();
   const world = await MemoryWorld.started({
     regions: ['eu', 'us'],
     limits: { publishRequestEventsMax: 2 },
     observe(_region, ports) {
       const publish = ports.transport.publish.bind(ports.transport);
-      ports.transport.publish = (cluster, connection, records) => {
-        if (cluster === 'us') connections.add(connection);
-        return publish(cluster, connection, records);
+      ports.transport.publish = (cluster, slot, records) => {
+        if (cluster === 'us') slots.add(slot);
+        return publish(cluster, slot, records);
       };
       return ports;
     },
@@ -65,9 +65,9 @@ it('tries a cluster that fails with one connection, and sends everything when it
   world.links.isolate('eu', ['us']);
   await write(world);
   await world.clock.advance(10_000);
-  connections.clear();
+  slots.clear();
   await world.clock.advance(10_000);
-  expect([...connections]).toEqual([0]);
+  expect([...slots]).toEqual([0]);
   world.links.healAll();
   await world.clock.until(() => sentTo('us', world) >= written, 'the cluster has all events');
 });
@@ -131,7 +131,7 @@ describe('the cluster of the own region', () => {
   });
 
   it('gets all events before a stop, also if they need many requests', async () => {
-    const few = { publishRequestEventsMax: 2, publishConnections: 2 };
+    const few = { publishRequestEventsMax: 2, publishSlots: 2 };
     const { world, writeFor, written } = await steadyWorld({ limits: few });
     expect(await writeFor(200)).toBeGreaterThan(5 * roundEventsMax);
     await world.run(world.region('eu').stop());

@@ -29,8 +29,8 @@ interface Cluster {
   readonly queue: PublishQueue;
   /** Committed events that wait for a round, by shard. */
   readonly held: Map<number, { readonly lastSeq: number; readonly events: number }>;
-  /** One signal per producer connection. */
-  readonly connections: readonly Signal[];
+  /** One signal per slot. A slot has at most one request in flight. */
+  readonly slots: readonly Signal[];
   /** Requests that have failed as a whole since the last success. */
   failures: number;
   /** The latest error, also of a single partition, with its time in monotonic milliseconds. */
@@ -58,7 +58,7 @@ const reconnectedMillisMax = 2000;
 const drainMillisMax = 1000;
 const drainPollMillis = 10;
 
-/** An error is reported for at least this time, because another connection may succeed before the next heartbeat. */
+/** An error is reported for at least this time, because another slot may succeed before the next heartbeat. */
 const errorReportMillisMin = 1000;
 
 const noProof = new Uint8Array();
@@ -76,7 +76,7 @@ interface PackedRun extends SeqRange {
 
 /**
  * Sends this region's events to the Kafka clusters of all regions that are not removed: to each cluster independently, over
- * several connections, from memory or else from the log. Only committed events are sent (INV-2).
+ * several slots, from memory or else from the log. Only committed events are sent (INV-2).
  */
 export class Publisher {
   private readonly clusters: readonly Cluster[];
@@ -108,7 +108,7 @@ export class Publisher {
       region,
       queue: new PublishQueue(),
       held: new Map(),
-      connections: Array.from({ length: context.limits.publishConnections }, () => new Signal()),
+      slots: Array.from({ length: context.limits.publishSlots }, () => new Signal()),
       failures: 0,
       failedShards: new Set(),
       wakeRetries: new Signal(),
@@ -121,8 +121,8 @@ export class Publisher {
 
   start(): void {
     for (const cluster of this.clusters) {
-      for (const [connection, wake] of cluster.connections.entries())
-        this.running.push(this.runConnection(cluster, connection, wake));
+      for (const [slot, wake] of cluster.slots.entries())
+        this.running.push(this.runSlot(cluster, slot, wake));
       this.running.push(this.runRetries(cluster));
     }
     this.running.push(this.saveOffsets());
@@ -131,7 +131,7 @@ export class Publisher {
   async stop(): Promise<void> {
     const { ownCluster } = this;
     const { clock } = this.context;
-    // Idle connections take the held events first. This may be the last process of its region.
+    // Idle slots take the held events first. This may be the last process of its region.
     for (const cluster of this.clusters) releaseHeld(cluster);
     await Promise.resolve();
     // The own cluster may need several requests.
@@ -232,35 +232,35 @@ export class Publisher {
   }
 
   private wakeAll(): void {
-    for (const { connections } of this.clusters) for (const wake of connections) wake.notify();
+    for (const { slots } of this.clusters) for (const wake of slots) wake.notify();
   }
 
-  private async runConnection(cluster: Cluster, connection: number, wake: Signal): Promise<void> {
+  private async runSlot(cluster: Cluster, slot: number, wake: Signal): Promise<void> {
     while (!this.stopping) {
-      // One connection finds out when the cluster is back. Otherwise all would be opened again and again.
-      if (cluster.failures > 0 && connection > 0) {
-        cluster.connections[0]?.notify();
+      // One slot finds out when the cluster is back. Otherwise each would open a connection again and again.
+      if (cluster.failures > 0 && slot > 0) {
+        cluster.slots[0]?.notify();
         await wake.wait();
         continue;
       }
       if (this.isWindowFull(cluster)) {
         await sleep(this.context.clock, windowFullPauseMillis);
-        // One connection continues slowly, so the cluster still gets all events.
-        if (connection > 0) continue;
+        // One slot continues slowly, so the cluster still gets all events.
+        if (slot > 0) continue;
       }
       const ranges = this.startRuns(cluster, (shard) => !cluster.failedShards.has(shard));
       if (ranges.length === 0) {
         await wake.wait();
         continue;
       }
-      if (cluster.queue.unsent > 0) wakeConnection(cluster);
-      await this.send(cluster, connection, ranges);
+      if (cluster.queue.unsent > 0) wakeSlot(cluster);
+      await this.send(cluster, slot, ranges);
     }
   }
 
-  /** Uses a further connection. A shard returns to the others with its first success. */
+  /** Uses a further slot. A shard returns to the others with its first success. */
   private async runRetries(cluster: Cluster): Promise<void> {
-    const { failedShards, connections, wakeRetries } = cluster;
+    const { failedShards, slots, wakeRetries } = cluster;
     let failures = 0;
     while (!this.stopping) {
       // Equal shares: the backlog of one shard would fill each request.
@@ -272,8 +272,8 @@ export class Publisher {
         await wakeRetries.wait();
         continue;
       }
-      await this.send(cluster, connections.length, ranges);
-      wakeConnection(cluster);
+      await this.send(cluster, slots.length, ranges);
+      wakeSlot(cluster);
       // After a failure of the whole cluster, `send` has paused.
       if (cluster.failures === 0 && failedShards.size > 0) await this.pauseAfter((failures += 1));
     }
@@ -335,7 +335,7 @@ export class Publisher {
     return runs;
   }
 
-  private async send(cluster: Cluster, connection: number, ranges: readonly PublishRun[]): Promise<void> {
+  private async send(cluster: Cluster, slot: number, ranges: readonly PublishRun[]): Promise<void> {
     const { telemetry, transport } = this.context;
     try {
       const packed: PackedRecord[] = [];
@@ -349,7 +349,7 @@ export class Publisher {
       }
       const error =
         packed.length > 0
-          ? await partialFailureOf(transport.publish(cluster.region, connection, this.withProofs(packed)))
+          ? await partialFailureOf(transport.publish(cluster.region, slot, this.withProofs(packed)))
           : undefined;
       const failed = new Set([...(error?.unacknowledged ?? [])].map((index) => packed[index]?.shard));
       if (cluster.failures > 0) cluster.reconnectedAtMillis = this.context.clock.monotonicMillis();
@@ -363,7 +363,7 @@ export class Publisher {
         }
         const sentTo = covered[index]?.to ?? 0;
         this.acknowledged(cluster, range, sentTo);
-        if (connection === cluster.connections.length) cluster.failedShards.delete(range.shard);
+        if (slot === cluster.slots.length) cluster.failedShards.delete(range.shard);
         events += sentTo - range.from + 1;
       }
       telemetry.count('events_published_total', { to: cluster.region }, events);
@@ -480,16 +480,16 @@ function needsAcks({ event }: StoredEvent): boolean {
 function releaseHeld(cluster: Cluster): void {
   for (const [shard, { lastSeq }] of cluster.held) cluster.queue.advance(shard, lastSeq);
   cluster.held.clear();
-  wakeConnection(cluster);
+  wakeSlot(cluster);
 }
 
 function isFailing({ failures, failedShards }: Cluster): boolean {
   return failures > 0 || failedShards.size > 0;
 }
 
-/** Wakes an idle connection. Busy ones check for more events after each request. */
-function wakeConnection({ connections }: Cluster): void {
-  connections.find(({ isAwaited }) => isAwaited)?.notify();
+/** Wakes an idle slot. Busy ones check for more events after each request. */
+function wakeSlot({ slots }: Cluster): void {
+  slots.find(({ isAwaited }) => isAwaited)?.notify();
 }
 
 /** Splits events into runs that share a record. A large event gets its own. */

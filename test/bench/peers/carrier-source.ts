@@ -72,7 +72,7 @@ function messageOf(seq: number, id: string, value: Buffer): Message {
 /** Sends everything that has gathered in one request as soon as a producer is idle. It has as many requests in flight as Atoll. */
 async function openPipeline({ brokers, topic, sizes }: CarrierSourceSettings): Promise<Sender> {
   const kafka = openKafka({ brokers });
-  const producers = Array.from({ length: limitsDefault.publishConnections }, () =>
+  const producers = Array.from({ length: limitsDefault.publishSlots }, () =>
     kafka.producer({ allowAutoTopicCreation: false }),
   );
   await Promise.all(producers.map((producer) => producer.connect()));
