@@ -110,7 +110,11 @@ export function serversOf({ descriptor }: RunningStack, subject = 'this operatio
   return attachStack(descriptor as StackDescriptor);
 }
 
-/** The running stack of this user with this port base. @throws DevStackError `not_found` if there is none */
+/**
+ * The running stack of this user with this port base.
+ *
+ * @throws DevStackError `not_found` if there is none
+ */
 export function findStack(portBase: number = portBaseDefault): RunningStack {
   const directory = runDirectoryOfHolder(lockPaths(portBase)[0] ?? '');
   if (directory !== undefined) {

@@ -15,9 +15,9 @@ interface RegionDescriptor extends RegionWithPorts {
   readonly postgresUrl: string;
   /** `host:port` of the brokers, for clients in the same region. */
   readonly kafkaBrokers: readonly string[];
-  /** By other region: `host:port` of the brokers for clients there. They lead through the link. */
+  /** The `host:port` of the brokers for the clients in each other region. These addresses lead through the link. */
   readonly kafkaBrokersFrom: Readonly<Record<string, readonly string[]>>;
-  /** By other region: `host:port` of the gRPC server for clients there. They lead through the link. */
+  /** The `host:port` of the gRPC server for the clients in each other region. These addresses lead through the link. */
   readonly grpcFrom: Readonly<Record<string, string>>;
 }
 
@@ -84,7 +84,7 @@ export function databaseFaultsBy(
   return Object.fromEntries(databaseFaults.map((name) => [name, faultOf(name)])) as unknown as DatabaseFaults;
 }
 
-/** What every running development stack has, with servers or in memory. */
+/** A running development stack, with servers or in memory. */
 export interface RunningStack {
   readonly descriptor: StackAddresses;
   readonly regions: readonly RegionWithPorts[];
@@ -114,9 +114,16 @@ export interface OwnedDevStack extends DevStack {
   clientTarget(region: string, port: number): void;
   /** Opens a further port in the link of the clients of a region, which leads to `port`. Returns its `host:port`. */
   addClientAddress(region: string, port: number): Promise<string>;
-  /** To be called when the service of a region has started or ended. Until it runs again, its clients are refused. */
+  /**
+   * Reports that the service of a region has started or ended. Until it runs again, connections of its clients are
+   * refused.
+   */
   serviceRuns(region: string, isRunning: boolean): Promise<void>;
-  /** Replaces all servers by empty ones with the same addresses. @throws DevStackError `bad_option` if one is outside the stack */
+  /**
+   * Replaces all servers by empty ones with the same addresses.
+   *
+   * @throws DevStackError `bad_option` if one is outside the stack
+   */
   resetServers(): Promise<void>;
   /** Ends all processes of the stack, and removes its locks and temporary data. May be called more than once. */
   stop(): Promise<void>;

@@ -38,7 +38,11 @@ export class DevStackError extends Error {
   }
 }
 
-/** The error for something that regions in memory do not have. @param subject such as `--persist` */
+/**
+ * The error for something that regions in memory do not have.
+ *
+ * @param subject such as `--persist`
+ */
 export function needsServers(subject: string): DevStackError {
   return new DevStackError(
     'needs_servers',

@@ -26,7 +26,7 @@ export interface RegionPorts {
   readonly postgresStandby: number;
   readonly kafka: number;
   readonly kafkaController: number;
-  /** By other region: the port of the broker to which the link from that region leads. */
+  /** The port of the broker to which the link from each other region leads. */
   readonly kafkaFromPeer: Readonly<Record<string, number>>;
 }
 
@@ -39,7 +39,7 @@ export interface LinkPorts {
 
 export interface PortPlan {
   readonly base: number;
-  /** For the web console. */
+  /** The port of the web console. */
   readonly console: number;
   readonly regions: Readonly<Record<string, RegionPorts>>;
   readonly links: readonly LinkPorts[];

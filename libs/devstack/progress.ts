@@ -5,7 +5,7 @@ export type OnProgress = (step: string, millis: number) => void;
 export interface Progress {
   /** Runs `work`, and reports it when it has succeeded. */
   step<T>(name: string, work: () => Promise<T>): Promise<T>;
-  /** Like `step`, for long work that only the first start does. Reports its beginning too. */
+  /** Runs long work that only the first start does. Unlike `step`, it reports the beginning too. */
   firstStep<T>(name: string, work: () => Promise<T>): Promise<T>;
   note(text: string): void;
 }

@@ -24,7 +24,7 @@ export interface Server {
   pid(): number | undefined;
   start(): Promise<void>;
   kill(): Promise<void>;
-  /** Also kills its standby. */
+  /** Kills the server and its standby. */
   killAll(): Promise<void>;
   readonly faults: FaultsOfServer;
 }

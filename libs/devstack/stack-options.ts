@@ -10,7 +10,7 @@ export interface ExternalServers {
   readonly postgresUrl?: string;
   /** `host:port` of at least one broker. */
   readonly kafkaBrokers?: readonly string[];
-  /** By other region: the brokers for clients there. Default: `kafkaBrokers`. */
+  /** The addresses of the brokers for the clients in each other region. Default: `kafkaBrokers`. */
   readonly kafkaBrokersFrom?: Readonly<Record<string, readonly string[] | undefined>>;
 }
 
@@ -34,7 +34,7 @@ export interface StackOptions {
   readonly kafkaSettings?: Readonly<Record<string, string>>;
   /** Gives each Postgres a standby, for `failOver`. Default: none. */
   readonly standbys?: Standbys;
-  /** By region. Or by the environment variables of `externalEnvironment`. */
+  /** The external servers of each region. The environment variables of `externalEnvironment` can also name them. */
   readonly external?: Readonly<Record<string, ExternalServers>>;
   readonly onProgress?: OnProgress;
   /** Stops the stack on SIGINT, SIGTERM and SIGHUP, and then ends the process by that signal. Default: false. */
@@ -55,7 +55,11 @@ export interface ResolvedStackOptions {
   readonly handleSignals: boolean;
 }
 
-/** Adds defaults and the environment variables. @throws DevStackError `bad_option` */
+/**
+ * Adds defaults and the environment variables.
+ *
+ * @throws DevStackError `bad_option`
+ */
 export function resolveStackOptions(options: StackOptions): ResolvedStackOptions {
   const regions = options.regions ?? ['us', 'eu', 'ap'];
   checkRegions(regions);

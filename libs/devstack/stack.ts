@@ -41,11 +41,11 @@ export { DevStackError } from './errors.js';
 
 type ServersByPart = Record<StackPart, Server>;
 
-/** What the steps of a start share. */
+/** The context that the steps of a start share. */
 interface StartContext {
   readonly options: ResolvedStackOptions;
   readonly programs: StackPrograms;
-  /** Of the Postgres servers. */
+  /** The password of the Postgres servers. */
   readonly password: string;
   readonly resources: StackResources;
   readonly ports: PortPlan;

@@ -20,9 +20,9 @@ export type ClusterSasl =
   | { readonly mechanism: 'oauthbearer'; readonly token: string };
 
 export interface ClusterSecurity {
-  /** Absent: plain TCP. */
+  /** The TLS settings. Without them, connections use plain TCP. */
   readonly tls?: ClusterTls | undefined;
-  /** Absent: no credentials are sent. */
+  /** The SASL login. Without it, no credentials are sent. */
   readonly sasl?: ClusterSasl | undefined;
 }
 

@@ -7,7 +7,7 @@ export interface PooledConnection {
 
 /** Logins at the same time. They cost a broker CPU time, and a short burst of requests does not need a connection each. */
 const openingMax = 4;
-/** After a failed login, the working connections must suffice for this long. */
+/** Time after a failed login in which the pool uses its working connections, instead of opening more. */
 const loginPauseMillis = 5_000;
 
 /**

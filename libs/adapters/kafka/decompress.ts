@@ -74,7 +74,11 @@ function expandLz4(input: Buffer, bytesMax: number): Buffer {
   return lz4Decompress(input.subarray(0, at + 4 + bytesIf(lz4Flags.contentChecksum, 4)));
 }
 
-/** A number with seven bits in each byte, and the position after it. @throws RangeError */
+/**
+ * A number with seven bits in each byte, and the position after it.
+ *
+ * @throws RangeError
+ */
 export function readUnsignedVarint(
   bytes: Buffer,
   from: number,

@@ -5,17 +5,21 @@ import type { OutgoingRecord, PublicRecord } from '@atoll/engine/ports/transport
  * It limits the time of each login and request. Callers add no short limit, because a first call takes many round trips.
  */
 export interface KafkaDriver {
-  /** Creates the topics that are missing. Returns whether there were any. @throws PartitionMismatch */
+  /**
+   * Creates the topics that are missing. Returns whether there were any.
+   *
+   * @throws PartitionMismatch
+   */
   createTopics(shapes: readonly TopicShape[]): Promise<boolean>;
   /** Asks the leaders of all partitions. Rejects only if the cluster does not name them. */
   offsetRanges(topics: readonly string[]): Promise<OffsetRanges>;
-  /** Also works while a partition has no leader. */
+  /** Counts the partitions of a topic, even while one of them has no leader. */
   partitionCount(topic: string): Promise<number>;
   /** Connects with the first `send`. */
   sender(topic: string): Sender;
   /** Reads partitions of the topics, without sharing them with other consumers. Resolves when fetching has begun. */
   read(options: ReaderOptions): Promise<Reader>;
-  /** Also closes the senders, but no reader. */
+  /** Closes the connections of the driver and its senders. Each reader must be closed separately. */
   close(): Promise<void>;
 }
 
@@ -58,8 +62,8 @@ export interface Sender {
 export interface ReaderOptions {
   readonly topics: readonly string[];
   /**
-   * Where the next fetch begins. Only `onRecords` moves it, also backwards. After `undefined`, this reader does not read the
-   * partition any more.
+   * The offset at which the next fetch begins. Only `onRecords` moves it, also backwards. After `undefined`, this reader
+   * does not read the partition any more.
    */
   nextOffset(topic: string, partition: number): bigint | undefined;
   /**

@@ -38,16 +38,16 @@ const controlRecordsRead = 32;
 
 /** The transport over Kafka. It connects on demand, so a process can start while clusters are down. */
 export class KafkaTransport implements Transport {
-  /** By the region of the cluster. */
+  /** The driver of each cluster, by the name of its region. */
   private readonly drivers = new Map<string, Promise<KafkaDriver>>();
-  /** By cluster and topic. */
+  /** One sender per cluster and topic. */
   private readonly senders = new Map<string, Promise<Sender>>();
   private readonly log: KafkaLog;
   private readonly producers = new Map<string, ProducerConnection>();
   /** Clusters whose topics exist, as far as is known. */
   private readonly prepared = new Set<string>();
   private readonly preparing = new Map<string, Promise<void>>();
-  /** By type: the number of partitions of its public topic, until a whole request to it fails. */
+  /** The number of partitions of each type's public topic. It is cached until a whole request to the topic fails. */
   private readonly publicPartitions = new Map<string, number>();
   private subscription: KafkaSubscription | undefined;
   private watch: ClusterWatch | undefined;
@@ -123,7 +123,8 @@ export class KafkaTransport implements Transport {
   /**
    * Creates a public topic if it is missing. It can have any number of partitions, because a consumer may have created it first.
    *
-   * @returns that number @throws TransportUnavailable
+   * @returns that number
+   * @throws TransportUnavailable
    */
   private async preparePublic(type: string): Promise<number> {
     const { region } = this.settings;
@@ -212,7 +213,7 @@ export class KafkaTransport implements Transport {
     }
   }
 
-  /** For each partition: the newest wanted record among its last `count`. */
+  /** Reads the last `count` records of each partition, and returns the newest wanted record of each. */
   private async readLastRecords(
     region: string,
     topic: string,
@@ -221,7 +222,7 @@ export class KafkaTransport implements Transport {
     isWanted: RecordFilter,
   ): Promise<readonly IncomingRecord[]> {
     const origin = this.settings.region;
-    /** By partition that is not read yet: its end. */
+    /** The end offset of each partition that is not read yet. */
     const unread = new Map(
       ranges.flatMap(({ partition, earliest, end }) => (end > earliest ? [[partition, end]] : [])),
     );

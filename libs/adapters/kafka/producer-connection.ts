@@ -99,7 +99,10 @@ export class ProducerConnection {
     }
   }
 
-  /** @returns the errors of the partitions that have failed @throws if the cluster does not name the leaders */
+  /**
+   * @returns the errors of the partitions that have failed
+   * @throws if the cluster does not name the leaders
+   */
   private async request(records: readonly SentRecord[]): Promise<ReadonlyMap<number, unknown>> {
     const errors = new Map<number, unknown>();
     const send = async (): Promise<void> => {

@@ -10,7 +10,7 @@ export interface Sender {
 /** Any client can write a record, and parsed JSON can need 30 times the memory of its text. */
 const heartbeatBytesMax = 1024 * 1024;
 
-/** Empty for a record that is no heartbeat. */
+/** Returns the sender of a heartbeat as a list of one, or an empty list if the record is no heartbeat. */
 export function senderOf({ value }: Pick<FetchedRecord, 'value'>): readonly Sender[] {
   if (value.length > heartbeatBytesMax) return [];
   try {

@@ -11,7 +11,7 @@ export interface KafkaSettings {
   readonly deployment?: string;
   /** The region of this process. */
   readonly region: string;
-  /** Per region, including this region: the addresses of its brokers, `host:port`, as this process reaches them. */
+  /** The brokers of each region, including this region, as the `host:port` at which this process reaches them. */
   readonly brokers: Readonly<Record<string, readonly string[]>>;
   /** Called for each login to the cluster of a region. Without a result: plain TCP without credentials. */
   readonly security?: (region: string) => ClusterSecurity | undefined;
@@ -62,7 +62,7 @@ export const limits = {
   topicMessageBytesMax: 4 * 1024 * 1024,
   /** Records in a batch that is read. Atoll writes at most 2,048 into one, see `splitIntoRequests`. */
   batchRecordsMax: 4096,
-  /** Per partition in a fetch response, so that one cannot delay the others. A larger record is still returned. */
+  /** Limit of one partition in a fetch response, so that it cannot delay the others. A larger record is still returned. */
   fetchPartitionBytesMax: 1024 * 1024,
   fetchBytesMax: 8 * 1024 * 1024,
   /** Fetching pauses when this much waits for `deliver`, including the records being delivered. */

@@ -34,7 +34,7 @@ type ReaderEnd = { readonly kind: 'failed'; readonly error: unknown } | { readon
 interface Partition {
   readonly origin: string;
   readonly rule: StartRule<IncomingRecord>;
-  /** Absent until a reader has asked for the offsets of the partition. */
+  /** The read position. It is unknown until a reader has asked for the offsets of the partition. */
   position: ReadPosition<IncomingRecord> | undefined;
   /** The next position is the earliest record. */
   isRewound: boolean;
@@ -49,7 +49,7 @@ interface Partition {
  */
 export class KafkaSubscription implements Subscription {
   private readonly queue: DeliveryQueue;
-  /** By `partitionKey`. */
+  /** The subscribed partitions, by `partitionKey`. */
   private readonly partitions = new Map<string, Partition>();
   private readonly run: Promise<void>;
   private endReader: (end: ReaderEnd) => void = () => undefined;
@@ -87,7 +87,10 @@ export class KafkaSubscription implements Subscription {
     if (this.partitions.size === 0) this.endReader({ kind: 'requested' });
   }
 
-  /** `undefined` without partitions, and until their first reader has opened or failed. */
+  /**
+   * Whether the partitions are being read. It is `undefined` without partitions, and until their first reader has opened
+   * or failed.
+   */
   get isReading(): boolean | undefined {
     return this.reading;
   }

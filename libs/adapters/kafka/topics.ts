@@ -57,7 +57,11 @@ export class PartitionMismatch extends Error {
   override readonly name = 'PartitionMismatch';
 }
 
-/** Further partitions do no harm, because each record names its partition. @throws PartitionMismatch */
+/**
+ * Further partitions do no harm, because each record names its partition.
+ *
+ * @throws PartitionMismatch
+ */
 export function checkPartitions(
   { name, partitions }: Pick<TopicShape, 'name' | 'partitions'>,
   found: number,

@@ -1,6 +1,6 @@
 import type { Clock } from '@atoll/engine/ports/clock.js';
 
-/** What happens to one message between two regions. */
+/** The outcome of sending one message between two regions. */
 export type Delivery =
   | { readonly kind: 'arrives'; readonly afterMillis: number }
   /** Dropped: the sender notices by its own timeout. */

@@ -118,9 +118,9 @@ export class MemoryCluster {
   /** Latest record per key on the control topic, oldest first. */
   readonly controlRecords = new Map<string, ClusterRecord>();
   controlRecordsWritten = 0;
-  /** By shard: how its partition fails in each topic. It rejects records, or its leader does not respond. */
+  /** The shards whose Kafka partition fails in every topic: it rejects records, or its leader does not respond. */
   readonly failedPartitions = new Map<number, 'rejects' | 'hangs'>();
-  /** By type: what a consumer has read from its public topic. So it stays when the cluster loses its data. */
+  /** The records that a consumer has read from the public topic of each type. They stay when the cluster loses its data. */
   readonly published = new Map<string, PublishedRecord[]>();
 
   constructor(
@@ -170,7 +170,7 @@ export class MemoryCluster {
     return this.partitions.get(origin) ?? [];
   }
 
-  /** Like `kill -9`: connections break; acknowledged records survive. */
+  /** Stops the cluster like `kill -9`: connections break, and acknowledged records survive. */
   crash(): void {
     this.up = false;
     this.life += 1;

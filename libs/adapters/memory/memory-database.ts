@@ -48,9 +48,9 @@ export interface ShardTable {
   lastSeq: number;
   hybridFloorMillis: number;
   restartSeq?: number | undefined;
-  /** Per actor, ordered by sequence number. */
+  /** The events of each actor, ordered by sequence number. */
   readonly events: Map<Actor, EventRecord[]>;
-  /** Per entity, in order of arrival. */
+  /** The events of each entity, in order of arrival. */
   readonly histories: Map<string, EventRecord[]>;
   readonly cursors: Map<Actor, CursorRow>;
   readonly unapplied: Map<string, UnappliedRow>;
@@ -59,12 +59,12 @@ export interface ShardTable {
   promised: string;
   actors: ShardActors;
   readonly discarded: Map<string, DiscardedRow>;
-  /** By dot. */
+  /** The erasures, by the dot of their event. */
   readonly erasures: Map<string, ErasureRow>;
-  /** In order. */
+  /** The rows of the outbox, in the order in which they were stored. */
   outbox: (OutboxRow & { readonly batch: number; readonly storedMillis: number })[];
   arrivals: number;
-  /** By actor and type. */
+  /** The last compacted event of each actor and type. */
   readonly lastCompacted: Map<string, LastCompacted>;
   /** The newest last. */
   watermarks: readonly Watermark[];
@@ -97,16 +97,16 @@ export class MemoryDatabase {
   identity: RegionIdentity;
   readonly shards: readonly ShardTable[];
   readonly entities = new Map<string, EntityRow>();
-  /** Of large entities. `entities` has their present rows. */
+  /** The rows of large entities as they were last written whole. `entities` has their present rows. */
   readonly wholeRows = new Map<string, WholeRow>();
-  /** Per mutation id, then per group index, actor and caller. */
+  /** The mutation records, by mutation id, and then by group index, actor and caller. */
   readonly mutations = new Map<string, Map<string, MutationRow>>();
   readonly checkpoints = new Map<string, CheckpointRow>();
   readonly verificationRecords = new Map<string, string>();
   readonly baseSnapshots = new Map<string, CheckpointRow>();
-  /** In the order of versions. */
+  /** The catalog row of each type, in the order of their versions. */
   readonly catalog = new Map<string, CatalogRow>();
-  /** By the identity of the definition. */
+  /** The indexes, by the identity of their definition. */
   readonly indexes = new Map<string, IndexRecord>();
   /** Entities that one step of the build of an index passes. With 0, no build advances. */
   indexBuildStep = 100;
@@ -130,7 +130,7 @@ export class MemoryDatabase {
   /** Number of the present start of the server, and of the last one that was checked. */
   serverStart = 0;
   checkedServerStart = 0;
-  /** What it has of another database, see `MemoryBootstrapTarget`. */
+  /** The progress of a bootstrap from another database. See `MemoryBootstrapTarget`. */
   bootstrapping:
     | {
         steps: number;
@@ -232,7 +232,7 @@ export class MemoryDatabase {
       if (Number.isFinite(table.leaseUntilMillis)) table.leaseUntilMillis = -Infinity;
   }
 
-  /** What a process does when it opens the database, after `findUnreadable`. */
+  /** Adds the declared types to the catalog. A process does this when it opens the database, after `findUnreadable`. */
   declareTypes(types: EntityTypes): void {
     for (const type of types.values())
       this.storeInCatalog(withDeclared(this.catalog.get(type.name)?.entry, type));

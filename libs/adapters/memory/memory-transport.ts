@@ -192,7 +192,7 @@ interface SubscriptionOptions {
 
 interface Reading {
   readonly rule: StartRule<IncomingRecord>;
-  /** Absent until the first fetch. */
+  /** The read position. The first fetch sets it. */
   position?: ReadPosition<IncomingRecord>;
 }
 

@@ -4,13 +4,13 @@ const periodsMax = 60;
 
 export interface RecentSeries<Labels> {
   readonly labels: Labels;
-  /** Of each period of 15 seconds, the oldest first: 99% of its values are at most this. `null` if it has none. */
+  /** The 99th percentile of each period of 15 seconds, the oldest first. It is `null` for a period without values. */
   readonly history: readonly (number | null)[];
 }
 
 interface Series<Labels> {
   readonly labels: Labels;
-  /** By number of the period: how many values are in each bucket. */
+  /** The number of values in each bucket, by the number of the period. */
   readonly periods: Map<number, Uint32Array>;
 }
 

@@ -43,7 +43,10 @@ const backoffMillisMax = 500;
 /** Firewalls and load balancers drop a connection that is silent for some minutes, and tell neither end. */
 const keepAliveMillis = 30_000;
 
-/** So many waiting calls keep the connections busy during a turn of the event loop. */
+/**
+ * The number of waiting calls from which the pool has a backlog. They keep the connections busy during a turn of the event
+ * loop.
+ */
 const backlogCallsMin = 32;
 /** A database that has completed no call for this time is stalled or down. Calls then fail with their own error. */
 const stalledMillis = 250;
@@ -108,7 +111,9 @@ export class Connections {
     return this.use((session) => session.run(statement, values), acquireMillisMax);
   }
 
-  /** Like `run`, with parameters in binary format and less garbage: for large and frequent statements. */
+  /**
+   * Runs a large or frequent statement. Unlike `run`, it writes the parameters in binary format and leaves less garbage.
+   */
   runBinary(statement: Statement, parameters: readonly ParameterWriter[]): Promise<readonly Row[]> {
     return this.use((session) => session.runBinary(statement, parameters));
   }

@@ -6,7 +6,10 @@ import type { WrittenRow } from '@atoll/engine/ports/entity-row.js';
 export const presentState = 'atoll.patched(state, whole_state)';
 export const presentValue = 'atoll.patched(value, whole_value)';
 
-/** At least the bytes of `presentState`. `octet_length` does not read a column that is stored out of line (TOAST). */
+/**
+ * SQL for an upper bound of the bytes of `presentState`. `octet_length` does not read a column that is stored out of line
+ * (TOAST).
+ */
 export const stateBytes = '(octet_length(state) + coalesce(octet_length(whole_state), 0))';
 
 const keepAll = '1\t999999999\t';

@@ -76,7 +76,11 @@ async function applyStep(client: ClientBase, step: Migration): Promise<void> {
   );
 }
 
-/** The steps that the database is missing. Changes nothing. @throws DatabaseRejected as `migrate` does */
+/**
+ * The steps that the database is missing. Changes nothing.
+ *
+ * @throws DatabaseRejected as `migrate` does
+ */
 export async function pendingMigrations(
   client: ClientBase,
   steps: readonly Migration[] = migrations,
@@ -102,7 +106,11 @@ export async function pendingMigrations(
   return steps.filter((step) => !rows.some(({ number }) => number === step.number));
 }
 
-/** A process renews its row about each second. @throws DatabaseRejected */
+/**
+ * A process renews its row about each second.
+ *
+ * @throws DatabaseRejected
+ */
 async function requireCompatibleProcesses(client: ClientBase): Promise<void> {
   const { rows } = await client.query<ProtocolRange & { id: string }>(
     `select id, protocol_version as version, oldest_protocol_version as oldest from atoll.process

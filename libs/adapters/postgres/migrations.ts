@@ -11,7 +11,10 @@ export interface Migration {
 /** Processes of the version before keep running during and after a step: see "Frozen formats" in CONTRIBUTING.md. */
 export const migrations: readonly Migration[] = [{ number: 1, name: 'initial schema', sql: databaseSchema }];
 
-/** What the database records about an applied step. It differs if the step was changed later. */
+/**
+ * The name under which the database records an applied step. It has a hash of the SQL, so it differs if the step was
+ * changed later.
+ */
 export function recordedName({ name, sql }: Migration): string {
   return `${name} (${createHash('sha256').update(sql).digest('hex').slice(0, 12)})`;
 }

@@ -67,7 +67,7 @@ export interface PostgresEventLogOptions extends Pick<ConnectionOptions, 'url'> 
   readonly responseGraceMillis?: number;
   /** How long a call waits for a connection, with all retries, before it throws `LogUnavailable`. */
   readonly acquireMillisMax?: number;
-  /** Default: `none`, with which a promoted standby is rejected. */
+  /** The kind of standby that the database has. Default: `none`, with which a promoted standby is rejected. */
   readonly standby?: Standby;
   /** Accepts a server without `fsync` or `full_page_writes`. */
   readonly trustStorage?: boolean;
@@ -81,15 +81,27 @@ export interface PostgresEventLogOptions extends Pick<ConnectionOptions, 'url'> 
 export interface PostgresEventLog extends EventLog {
   readonly database: RegionDatabase;
   readonly bootstrapSource: PostgresBootstrapSource;
-  /** Repeats the checks of the start: settings, privileges and passwords can change while a process runs. @throws LogUnavailable */
+  /**
+   * Repeats the checks of the start: settings, privileges and passwords can change while a process runs.
+   *
+   * @throws LogUnavailable
+   */
   findProblems(): Promise<readonly DeploymentProblem[]>;
   /** Waits for the calls in progress, then closes all connections. */
   close(): Promise<void>;
   /** Creates the read-only SQL view of each entity type, and the function `ids`, in the Postgres schema `atoll_data`. */
   createTypeViews(types: readonly EntityType[]): Promise<TypeViews>;
-  /** It reads a fixed number of pages, whatever the size of the database. @throws LogUnavailable */
+  /**
+   * It reads a fixed number of pages, whatever the size of the database.
+   *
+   * @throws LogUnavailable
+   */
   measureStorage(): Promise<Storage>;
-  /** For `atoll_data.staleness()`. @param staleness see `StatusReader.stalenessOfShards` */
+  /**
+   * Stores the staleness of shards, which `atoll_data.staleness()` reads.
+   *
+   * @param staleness see `StatusReader.stalenessOfShards`
+   */
   saveStaleness(staleness: ReadonlyMap<number, number | null>): Promise<void>;
   /**
    * Secrets by which the processes of this region authenticate each other. Another region cannot know them. The first one is

@@ -73,7 +73,7 @@ export async function openRegion(client: ClientBase, options: RegionOptions): Pr
   return found.identity;
 }
 
-/** What a database is for a region. */
+/** The state in which a region finds its database. */
 type FoundRegion =
   | { readonly kind: 'empty' }
   | { readonly kind: 'clone' }
@@ -85,7 +85,11 @@ type FoundRegion =
       readonly loss: string | undefined;
     };
 
-/** Changes nothing. @throws DatabaseRejected as `openRegion` does */
+/**
+ * Changes nothing.
+ *
+ * @throws DatabaseRejected as `openRegion` does
+ */
 export async function findRegion(
   client: ClientBase,
   options: RegionOptions,

@@ -4,7 +4,11 @@ import { expect, it, onTestFinished } from 'vitest';
 import { sleep } from '@atoll/engine/ports/clock.js';
 import { systemClock } from './system-clock.js';
 
-/** A server that calls `onAccept` for each connection. @returns what opens one */
+/**
+ * A server that calls `onAccept` for each connection.
+ *
+ * @returns what opens one
+ */
 async function listen(onAccept: () => void): Promise<() => void> {
   const server = createServer((socket) => {
     socket.destroy();

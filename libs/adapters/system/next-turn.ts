@@ -36,7 +36,11 @@ function watch(current: Burst, usedMillis: number): void {
   });
 }
 
-/** Like `setImmediate`, but after the connections that wait are accepted. @returns what cancels the action */
+/**
+ * Runs the action like `setImmediate`, but after the waiting connections are accepted.
+ *
+ * @returns a function that cancels the action
+ */
 export function inNextTurn(action: () => void): () => void {
   let isCancelled = false;
   const run = (): void => {

@@ -14,7 +14,7 @@ import type { RecordAuth, TokenAuth } from '@atoll/engine/ports/record-auth.js';
 export interface RecordAuthConfig {
   /** Ed25519 private key of this region, as PKCS #8 in DER. No other region has it. */
   readonly signingKey: Uint8Array;
-  /** By region: its Ed25519 public keys, as SPKI in DER. During a rotation a region has more than one. */
+  /** The Ed25519 public keys of each region, as SPKI in DER. During a rotation a region has more than one. */
   readonly publicKeys: ReadonlyMap<string, readonly Uint8Array[]>;
 }
 

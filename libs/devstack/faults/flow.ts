@@ -139,7 +139,7 @@ export class Flow {
     return this.lastArrival;
   }
 
-  /** While a timer runs, an older item is due first. */
+  /** Queues an item. If a timer runs, an older item is due first, and that timer continues the delivery. */
   private enqueue(item: Item): void {
     this.queue.push(item);
     if (this.timer === undefined) this.pump();

@@ -3,7 +3,7 @@ import { createServer, type Server, type Socket } from 'node:net';
 import type { Cut } from './one-way-path.js';
 import { LinkConnection, type Address, type ByteCounts, type LinkPaths } from './link-connection.js';
 
-/** What a cut does to connections: see `Cut`. `reset` resets existing and new connections. */
+/** The effect of a network partition on connections: see `Cut`. `reset` resets existing and new connections. */
 export type CutMode = Cut | 'reset';
 
 /** Further connections are reset. */

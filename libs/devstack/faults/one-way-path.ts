@@ -2,11 +2,11 @@
 export type Direction = 'from-to' | 'to-from';
 
 /**
- * What a cut does to bytes.
+ * The effect of a network partition on the bytes of a connection.
  *
  * - `blackhole`: they are buffered, and when the buffer is full the sender blocks, as if TCP retransmitted every packet.
- *   After the cut they arrive, and the connection continues.
- * - `drop`: they are dropped. After the cut, every connection that lost bytes is reset.
+ *   After the partition they arrive, and the connection continues.
+ * - `drop`: they are dropped. After the partition, every connection that lost bytes is reset.
  */
 export type Cut = 'blackhole' | 'drop';
 

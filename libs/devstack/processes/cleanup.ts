@@ -72,7 +72,7 @@ export async function cleanUpStack(runDirectory: string): Promise<void> {
   await remove(runDirectory);
 }
 
-/** Not `rmSync`, which waits for the disk after each of several thousand files. This removes them concurrently. */
+/** Removes the files of a directory concurrently. `rmSync` would wait for the disk after each of several thousand files. */
 function remove(directory: string): Promise<void> {
   return rm(directory, { recursive: true, force: true, maxRetries: 5, retryDelay: 50 });
 }

@@ -1,4 +1,4 @@
-/** What a process must offer so that it can be started again. */
+/** The methods that a process must have so that it can be started again. */
 export interface Endable {
   isRunning(): boolean;
   /** Kills the process at once, like a power failure, and waits until it is gone. */

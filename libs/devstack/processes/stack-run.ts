@@ -18,7 +18,10 @@ export function runOnce(work: () => Promise<void>): () => Promise<void> {
   return () => (running ??= work());
 }
 
-/** On a signal, stops the stack and then sends the signal to this process again, without a handler. Returns a function that ends this. */
+/**
+ * Installs signal handlers that stop the stack, and then send the signal to this process again, without a handler. Returns
+ * a function that removes them.
+ */
 export function stopAtSignals(stop: () => Promise<void>): () => void {
   const names = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
   const removeHandlers = (): void => names.forEach((name) => process.off(name, onSignal));

@@ -22,7 +22,7 @@ export interface LoadBalancer {
 const host = '127.0.0.1';
 const probeIntervalMillis = 250;
 const probeMillisMax = 2_000;
-/** Shorter than the time after which a process closes an idle connection. */
+/** Time limit of an idle connection. It is shorter than the time after which a region process closes one. */
 const idleMillisMax = 60_000;
 
 /**

@@ -16,7 +16,7 @@ export interface RegionControls {
   reset(): Promise<void>;
 }
 
-/** What regions in memory offer besides, in place of their servers. */
+/** The further controls of regions in memory, which have no servers to control. */
 export interface MemoryControls extends RegionControls {
   /** Starts the regions with the schema in this file, and keeps their data. A killed region gets it when it is started. */
   restartWith(schemaPath: string): Promise<void>;

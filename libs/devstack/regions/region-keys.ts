@@ -12,7 +12,7 @@ interface KeysOfRegion {
   readonly public: string;
 }
 
-/** By region. */
+/** The keys of each region, by its name. */
 export type RegionKeys = Readonly<Record<string, KeysOfRegion>>;
 
 /** PKCS #8 of an Ed25519 private key, up to its 32 random bytes (RFC 8410). */

@@ -7,7 +7,7 @@ import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { DevStackError } from '../errors.js';
 import { regionEnvironment, type ProcessPorts, type RegionProcessSettings } from './region-environment.js';
 
-/** Where a region process can be reached, also after it was started again. */
+/** The addresses of a region process. They stay the same when it is started again. */
 export interface RegionAddress {
   readonly region: string;
   /** Region and number of the process in it, from 1: `us-1`. */
@@ -26,7 +26,7 @@ export interface ServiceProcess {
   readonly pid: number;
   readonly logFile: string;
   isRunning(): boolean;
-  /** After the process has exited with an error, or has crashed: its exit code or signal, and the end of its log. */
+  /** The exit code or signal and the end of the log, if the process has exited with an error or has crashed. */
   failure(): string | undefined;
   signal(name: NodeJS.Signals): void;
   /** Sends SIGKILL, and waits until the process has ended. */
@@ -63,7 +63,7 @@ interface ProgramOptions {
    */
   readonly isSupervisor?: boolean;
   readonly logFile: string;
-  /** `undefined`: no limit. */
+  /** The time in which the process must become ready, or `undefined` for no limit. */
   readonly readyMillisMax: number | undefined;
   /** `host:port` at which the process listens for a debugger. */
   readonly inspector?: string | undefined;
@@ -71,7 +71,11 @@ interface ProgramOptions {
   readonly returnsAtOnce?: boolean;
 }
 
-/** Starts a region process and waits until it reports that it is ready. @throws DevStackError `start_failed` */
+/**
+ * Starts a region process and waits until it reports that it is ready.
+ *
+ * @throws DevStackError `start_failed`
+ */
 export async function startRegionProcess(options: RegionProcessOptions): Promise<RegionProcess> {
   const cwd = dirname(options.stack.descriptor.controlSocket);
   const started = await startServiceProcess({ ...options, cwd, environment: regionEnvironment(options) });
@@ -149,7 +153,10 @@ function causeOfFailure({ exitCode, signalCode }: ChildProcess): string | undefi
   return exitCode === null || exitCode === 0 ? undefined : `exit code ${exitCode}`;
 }
 
-/** Without Atoll's own variables, and without NODE_OPTIONS: two processes cannot share an inspector port. */
+/**
+ * The environment for a region process. It leaves out Atoll's own variables, and NODE_OPTIONS: two processes cannot share
+ * an inspector port.
+ */
 function inheritedEnvironment(): NodeJS.ProcessEnv {
   const entries = Object.entries(process.env).filter(
     ([name]) => !name.startsWith('ATOLL_') && name !== 'NODE_OPTIONS' && !name.startsWith('VITEST'),

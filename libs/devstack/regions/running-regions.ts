@@ -4,7 +4,7 @@ import { DevStackError } from '../errors.js';
 import { isFree } from '../ports.js';
 import type { RegionAddress } from './region-process.js';
 
-/** What regions need, with servers or in memory. */
+/** The options for starting regions, with servers or in memory. */
 export interface RegionsOptions {
   readonly regions: readonly string[];
   readonly latency: Latency;
@@ -22,7 +22,7 @@ export interface RegionsOptions {
 /** A development stack with its regions. */
 export interface RunningRegions {
   readonly stack: RunningStack;
-  /** In the order of the regions. */
+  /** The addresses of all processes, in the order of the regions. */
   readonly processes: readonly RegionAddress[];
   /** Aborted when a signal or `stop` begins to stop the regions. */
   readonly stopping: AbortSignal;
@@ -47,7 +47,11 @@ export function requireInspected({ regions, inspect }: RegionsOptions): void {
   );
 }
 
-/** With a port that is in use, Node would run the region without an inspector. @throws DevStackError `port_in_use` */
+/**
+ * Checks that the inspector port is free. Otherwise Node would run the region without an inspector.
+ *
+ * @throws DevStackError `port_in_use`
+ */
 export async function requireInspectorPort({ name, inspector }: RegionAddress): Promise<void> {
   const port = inspector?.split(':')[1];
   if (port === undefined || (await isFree(Number(port)))) return;

@@ -20,7 +20,7 @@ import {
   type RunningRegions,
 } from './running-regions.js';
 
-/** What the program of the regions in memory gets in the variable `ATOLL_MEMORY_PLAN`, as JSON. */
+/** The input of the program that runs the regions in memory. It is passed as JSON in the variable `ATOLL_MEMORY_PLAN`. */
 export interface MemoryPlan {
   readonly descriptor: StackAddresses;
   readonly delays: DelayMatrix;
@@ -33,7 +33,11 @@ export interface MemoryRegionsOptions extends RegionsOptions {
 
 /** Regions whose data is in the memory of one child process. */
 export interface MemoryRegions extends RunningRegions {
-  /** The changes by which a schema cannot read stored events. @param schema the text of its module */
+  /**
+   * The changes by which a schema cannot read stored events.
+   *
+   * @param schema the text of its module
+   */
   findUnreadable(schema: string): Promise<readonly string[]>;
   /** Resolves with the reason if the child process ends by itself. */
   readonly failed: Promise<DevStackError>;
@@ -41,7 +45,7 @@ export interface MemoryRegions extends RunningRegions {
 
 const loadMillisMax = 60_000;
 const exitMillisMax = 1_500;
-/** By default the young generation grows to 192 MiB, which is more than the regions need otherwise. */
+/** Limits V8's young generation. By default it grows to 192 MiB, which is more than the regions need otherwise. */
 const nodeOptions = ['--max-semi-space-size=8'];
 
 /**

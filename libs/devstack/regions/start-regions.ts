@@ -41,14 +41,18 @@ export interface ServerRegionsOptions extends RegionsOptions {
 /** A development stack with servers, and its region processes. */
 export interface ServerRegions extends RunningRegions {
   readonly stack: OwnedDevStack;
-  /** Stops one process in order, such as `us-2`, and starts it with another build of the service. @throws DevStackError */
+  /**
+   * Stops one process in order, such as `us-2`, and starts it with another build of the service.
+   *
+   * @throws DevStackError
+   */
   replace(name: string, program: string): Promise<void>;
 }
 
 const readyMillisMax = 60_000;
 /** Time for a region process to finish its work before it is killed. Committed data is safe either way. */
 const graceMillis = 1_500;
-/** Longer than a process allows itself to hand its shards over. */
+/** The time that a replaced process gets to stop. It is longer than a process allows itself to hand its shards over. */
 const replaceGraceMillis = 6_000;
 
 /** A process of a region, and how to start it again. */
@@ -175,7 +179,7 @@ function schemaPath({ descriptor }: OwnedDevStack): string {
   return join(dirname(descriptor.logDirectory), 'atoll.config.mjs');
 }
 
-/** By a rename, because a process may read the file at this moment. */
+/** Replaces the schema file by a rename, because a process may read it at this moment. */
 function writeSchema(stack: OwnedDevStack, text: string): void {
   const path = schemaPath(stack);
   writeFileSync(`${path}.new`, text);

@@ -21,7 +21,7 @@ export interface KafkaTemplate {
 export interface KafkaBrokerOptions {
   readonly region: string;
   readonly addresses: BrokerAddresses;
-  /** For the formatted log directory `log` and everything else that the broker writes. */
+  /** The directory with the formatted log directory `log` and everything else that the broker writes. */
   readonly dataDirectory: string;
   readonly logFile: string;
   readonly template: KafkaTemplate;

@@ -12,7 +12,7 @@ interface Listener {
 
 export interface BrokerAddresses {
   readonly ports: RegionPorts;
-  /** By other region: the port of the link over which that region reaches this broker. */
+  /** The port of the link over which each other region reaches this broker. */
   readonly linkPortFromPeer: Readonly<Record<string, number>>;
 }
 

@@ -14,7 +14,9 @@ import type { FoundProgram } from '../programs/find-programs.js';
 import { kafkaJars, kafkaKey, kafkaProject } from '../programs/stack-programs.js';
 import { runTool } from './tool.js';
 
-/** For three brokers on a small machine. The serial garbage collector and the C1 compiler start fastest. */
+/**
+ * JVM options that fit three brokers on a small machine. The serial garbage collector and the C1 compiler start fastest.
+ */
 const machineOptions = [
   '-Xmx256m',
   '-Xms128m',

@@ -46,7 +46,10 @@ async function lookUpUser(resources: StackResources): Promise<ServerUser | undef
   return { uid: Number(uid.output), gid: Number(gid.output) };
 }
 
-/** For root: the user `postgres`, who is created if necessary. For other users: `undefined`, Postgres runs as that user. */
+/**
+ * The user that runs Postgres. Under root it is `postgres`, which is created if necessary. Otherwise it is `undefined`,
+ * and Postgres runs as the current user.
+ */
 async function serverUser(resources: StackResources): Promise<ServerUser | undefined> {
   if (userInfo().uid !== 0) return undefined;
   const existing = await lookUpUser(resources);
@@ -66,7 +69,11 @@ async function serverUser(resources: StackResources): Promise<ServerUser | undef
   );
 }
 
-/** Prepares the user and the data directory, or takes it from the cache. @throws DevStackError */
+/**
+ * Prepares the user and the data directory, or takes it from the cache.
+ *
+ * @throws DevStackError
+ */
 export async function preparePostgres(
   { path: program, version }: FoundProgram,
   resources: StackResources,

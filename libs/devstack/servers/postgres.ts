@@ -25,7 +25,7 @@ import { startServerProcess, type ServerProcess } from '../processes/server-proc
 /** Includes the recovery after a kill, which replays the write-ahead log. */
 const startMillisMax = 60_000;
 
-/** Like a small production server: committed transactions survive a kill. */
+/** The settings of a small production server: committed transactions survive a kill. */
 const settingsDefault = {
   listen_addresses: '127.0.0.1',
   unix_socket_directories: '',
@@ -51,11 +51,11 @@ export interface PostgresServerOptions {
   readonly logFile: string;
   readonly template: PostgresTemplate;
   readonly resources: StackResources;
-  /** Of both users. */
+  /** The password of both Atoll's user and the superuser. */
   readonly password: string;
   /** Further databases of the user. */
   readonly databases: readonly string[];
-  /** By name. They override the defaults of the stack. */
+  /** Postgres settings by name. They override the defaults of the stack. */
   readonly settings: Readonly<Record<string, string>>;
   /** Port of the primary, if this server is a standby. */
   readonly standbyOf?: number;
@@ -196,7 +196,7 @@ function writeSettings(
   if (!readFileSync(main, 'utf8').endsWith(include)) appendFileSync(main, `\n${include}`);
 }
 
-/** Like `pg_ctl -w`: line 1 of postmaster.pid is the pid of the server, line 8 its state. */
+/** Checks readiness as `pg_ctl -w` does: line 1 of postmaster.pid is the pid of the server, line 8 its state. */
 function isReady(dataDirectory: string, pid: number): boolean {
   try {
     const lines = readFileSync(join(dataDirectory, 'postmaster.pid'), 'utf8').split('\n');

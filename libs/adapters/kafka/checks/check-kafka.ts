@@ -114,7 +114,10 @@ async function asAdmin<T>(
   return AdminClient.use(settings.clientId, clusterOf(settings, region), work);
 }
 
-/** Only the first request has to succeed. Managed services do not support all others, and what is unknown is no finding. */
+/**
+ * Checks one cluster. Only the first request has to succeed: managed services do not support all others, and an unknown
+ * fact is no finding.
+ */
 async function inspect(
   admin: AdminClient,
   settings: KafkaSettings,
@@ -260,7 +263,7 @@ async function checkAddress(
   };
 }
 
-/** Only kafkajs needs a consumer group. */
+/** Checks that the account may join a consumer group. Only kafkajs needs one. */
 async function checkGroup(admin: AdminClient, settings: KafkaSettings): Promise<readonly Finding[]> {
   const prefix = groupPrefixOf(settings);
   if (settings.driver !== 'kafkajs' || (await admin.mayJoinGroup(`${prefix}check`).catch(() => true)))
@@ -275,7 +278,10 @@ async function checkGroup(admin: AdminClient, settings: KafkaSettings): Promise<
   ];
 }
 
-/** Who writes heartbeats to the cluster, and whether it delays requests. These requests come last, because a quota mutes their connection. */
+/**
+ * Finds the regions that write heartbeats to the cluster, and whether the cluster delays requests. These requests come
+ * last, because a quota mutes their connection.
+ */
 async function checkTraffic(
   admin: AdminClient,
   settings: KafkaSettings,
@@ -303,7 +309,7 @@ async function checkTraffic(
   ];
 }
 
-/** More than one, because two regions may take turns. */
+/** Number of heartbeats that the check reads. One is not enough, because two regions may take turns. */
 const heartbeatsRead = 8;
 
 /** `senders`: of the last heartbeats in the control topic, oldest first; `undefined` if they cannot be read. */

@@ -16,7 +16,10 @@ const graceMillisOf: Partial<Record<Cause, number>> = {
   'no-heartbeats': 60_000,
 };
 
-/** Longer than an attempt takes. An operation that is not retried has ended, for example with the loss of its shard. */
+/**
+ * A failure is forgotten after this time, which is longer than an attempt takes. An operation that is not retried by then
+ * has ended, for example with the loss of its shard.
+ */
 const failureMillisMax = 20_000;
 
 /** How long a single record is reported that was not published or not read. */
@@ -134,7 +137,7 @@ const tooFewReplicas = {
   remedy: 'start the missing brokers. If all run, set min.insync.replicas below the replication factor',
 };
 
-/** By error code of Kafka's protocol. */
+/** The problem and the remedy for each error code with which Kafka rejects a request. */
 const rejections: Readonly<Record<string, Pick<Finding, 'problem' | 'remedy'>>> = {
   INVALID_TIMESTAMP: {
     problem:

@@ -1,6 +1,6 @@
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
 
-/** What can be wrong with a cluster. docs/operating/kafka.md has the main assumptions. */
+/** The kinds of problem that a cluster can have. docs/operating/kafka.md has the main assumptions. */
 export type Cause =
   | 'unreachable'
   | 'security'

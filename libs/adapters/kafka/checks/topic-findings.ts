@@ -4,15 +4,15 @@ import type { Finding } from './finding.js';
 
 export type Permission = 'Describe' | 'Read' | 'Write' | 'Create';
 
-/** What a cluster says about a topic that this region uses. */
+/** The cluster's description of a topic that this region uses. */
 export interface TopicFacts {
   readonly shape: TopicShape;
   readonly isControl: boolean;
   /** The permissions that this region needs and does not have. */
   readonly denied: readonly Permission[];
-  /** Empty if the topic does not exist. */
+  /** The partitions of the topic, or none if it does not exist. */
   readonly partitions: readonly PartitionFacts[];
-  /** Empty if the cluster does not describe settings. */
+  /** The settings of the topic. The map is empty if the cluster does not describe settings. */
   readonly config: ReadonlyMap<string, string | null | undefined> | 'denied';
 }
 
@@ -22,7 +22,7 @@ export interface PartitionFacts {
   readonly inSync: number;
 }
 
-/** What is wrong with the topics in one cluster. Topics with the same cause share a finding. */
+/** Lists the problems of the topics in one cluster. Topics with the same cause share a finding. */
 export function topicFindings(topics: readonly TopicFacts[], brokers: number): readonly Finding[] {
   const existing = topics.filter(({ partitions }) => partitions.length > 0);
   const events = existing.filter(({ isControl }) => !isControl);

@@ -8,8 +8,8 @@ import { limits, type KafkaSettings } from '../settings.js';
 import './patch-idle-timer.js';
 
 /**
- * Within this time before its token expires, kafkajs logs in again for each request. A broker rejects two logins in one second, so
- * the default makes the last 10 s of a token unusable.
+ * The time before the expiry of a token in which kafkajs logs in again for each request. A broker rejects two logins in
+ * one second, so the default makes the last 10 s of a token unusable.
  */
 const reauthenticationMillis = 1_000;
 

@@ -5,7 +5,7 @@ import { limits, type KafkaSettings } from '../settings.js';
 import { withTimeout } from '../../system/with-timeout.js';
 import { createClient } from './kafkajs-client.js';
 
-/** Per topic and broker. Further partitions share these. */
+/** Limit of the producers per topic and broker. Further partitions share these producers. */
 const producersMax = 16;
 
 interface Connection {

@@ -33,7 +33,7 @@ export type FetchTopics = fetchV17.FetchRequestTopic[];
 /** Why a cluster does not create a topic. */
 export interface CreationRejection {
   readonly topic: string;
-  /** Of Kafka's protocol, such as `POLICY_VIOLATION`. */
+  /** The name of the error code in Kafka's protocol, such as `POLICY_VIOLATION`. */
   readonly code: string;
   readonly message: string;
 }
@@ -68,7 +68,7 @@ export function codeName(code: number): string {
  * Methods throw if a broker does not respond. Their results say what a broker has rejected.
  */
 export class AdminClient {
-  /** By `host:port`. */
+  /** The connections to each broker, by `host:port`. */
   private readonly pools = new Map<string, ConnectionPool<BrokerConnection>>();
   /** Gets the requests that any broker can answer. `metadata` chooses it. */
   private responding: Address;
@@ -156,7 +156,10 @@ export class AdminClient {
     return request(brokers.find(({ nodeId }) => nodeId === controllerId));
   }
 
-  /** By topic: its settings, including those that it inherits from the broker, or the code of the rejection. */
+  /**
+   * Reads the settings of each topic, including those that it inherits from the broker. A rejected topic has its error
+   * code instead.
+   */
   async configs(
     topics: readonly string[],
   ): Promise<ReadonlyMap<string, ReadonlyMap<string, string | null | undefined> | string>> {

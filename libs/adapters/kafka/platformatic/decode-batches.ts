@@ -97,7 +97,7 @@ function decodeRecords(bytes: Buffer, count: number, firstOffset: bigint): Fetch
     at = end;
     return value % 2 === 0 ? value / 2 : -(value + 1) / 2;
   };
-  /** Empty for a null. */
+  /** Reads a length and that many bytes. Kafka's null, the length -1, gives an empty buffer. */
   const readBytes = (): Buffer => {
     const length = Math.max(0, readNumber());
     return bytes.subarray(at, (at += length));

@@ -23,7 +23,10 @@ export type Produce = (
 
 /** Finds the leaders of the partitions, for both drivers, and passes their records to `produce`. */
 export class LeaderSender implements Sender {
-  /** By partition. A partition that has failed has no entry, so only its own next request waits for the leaders. */
+  /**
+   * The cached leader of each partition. A partition that has failed has no entry, so only its own next request waits for
+   * the leaders.
+   */
   private leaders = new Map<number, Broker | undefined>();
   private finding: Promise<number> | undefined;
 

@@ -6,11 +6,15 @@ export interface LedPartition {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
-  /** `undefined` while it has none. */
+  /** The broker that leads the partition, or `undefined` while there is none. */
   readonly leader: Broker | undefined;
 }
 
-/** Partitions with the same leader have the same object. @throws Error if a topic is not available */
+/**
+ * Partitions with the same leader have the same object.
+ *
+ * @throws Error if a topic is not available
+ */
 export async function partitionsOf(
   client: AdminClient,
   names: readonly string[],

@@ -67,7 +67,10 @@ export async function readWithPlatformatic(
   return { close };
 }
 
-/** Sorted by shard: the events of one shard depend on each other, so its partitions are read together. */
+/**
+ * Lists the partitions to read, sorted by shard. The events of one shard depend on each other, so its partitions are read
+ * together.
+ */
 async function partitionsToRead(client: AdminClient, options: ReaderOptions): Promise<Partition[]> {
   const partitions: Partition[] = [];
   for (const { topic, topicId, partition, leader } of await partitionsOf(client, options.topics)) {

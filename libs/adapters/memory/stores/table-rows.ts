@@ -89,7 +89,11 @@ export function unappliedOf(table: ShardTable): readonly UnappliedRow[] {
   return [...table.unapplied.values()].sort((a, b) => compareDots(a.dot, b.dot));
 }
 
-/** Removes stored events of an entity. @returns their number */
+/**
+ * Removes stored events of an entity.
+ *
+ * @returns their number
+ */
 export function removeEvents(table: ShardTable, entity: EntityRef, isRemoved: (dot: Dot) => boolean): number {
   const history = table.histories.get(entityKey(entity)) ?? [];
   const removed = history.filter(isRemoved);

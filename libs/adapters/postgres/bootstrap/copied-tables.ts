@@ -33,7 +33,10 @@ const notCopied: ReadonlySet<string> = new Set([
   'event',
 ]);
 
-/** Without the tables that others have created in the schema. */
+/**
+ * The names of the tables to copy. They come from the migrations, which leaves out tables that others have created in the
+ * database schema.
+ */
 const copiedNames = migrations
   .flatMap(({ sql }) => [...sql.matchAll(/create table atoll\.(\w+)/g)].map(([, name = '']) => name))
   .filter((name) => !notCopied.has(name));
@@ -43,7 +46,7 @@ export const compactedEvents = 'compacted events';
 
 export interface CopiedTable {
   readonly name: string;
-  /** With its schema, for SQL. It also names the type of its rows. */
+  /** The name of the table in SQL, with its database schema. It is also the name of its row type. */
   readonly sqlName: string;
   /** The columns of the primary key, quoted. */
   readonly keys: readonly string[];
@@ -51,7 +54,7 @@ export interface CopiedTable {
   readonly size: string;
 }
 
-/** By name. */
+/** Describes the tables that a bootstrap copies, sorted by name. */
 export async function copiedTables(client: ClientBase): Promise<readonly CopiedTable[]> {
   const { rows } = await client.query<{ name: string; keys: string[]; sizes: string[] }>(
     `select relname::text as name,

@@ -260,7 +260,7 @@ async function readRows(
   return { rows: rows[0]?.rows ?? '{}', count: rows[0]?.count ?? 0, last };
 }
 
-/** What one remaining event counts in a page of compacted ones. */
+/** The size that one remaining event adds to a page of compacted events. */
 const keyBytes = 32;
 
 /**

@@ -94,7 +94,10 @@ function replaceEntries({ id, definition }: StoredIndex): string {
 /** Commits wait so long for the rows that a step has locked. */
 const stepMillis = 10;
 
-/** Before its first lock, a step passes deleted entities for so long. They do not count as progress, so the builder pauses after it. */
+/**
+ * The time for which a step may skip deleted entities before its first lock. They do not count as progress, so the builder
+ * pauses after such a step.
+ */
 const skipMillis = 1_000;
 
 /** The entities of a larger table are estimated from a sample of so many pages. */

@@ -79,7 +79,11 @@ function row(number: number, value: JsonObject | null, shard = 0): EntityRow {
   };
 }
 
-/** Inserts the carts 0 to `count - 1`. @param properties arguments of `json_build_object`, which can use the number `n` */
+/**
+ * Inserts the carts 0 to `count - 1`.
+ *
+ * @param properties arguments of `json_build_object`, which can use the number `n`
+ */
 async function insertCarts(count: number, properties: string): Promise<void> {
   await query(`
     insert into atoll.entity select 0, 'cart', lpad(n::text, 6, '0'), convert_to(repeat('s', 300), 'UTF8'),

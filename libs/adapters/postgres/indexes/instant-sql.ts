@@ -15,7 +15,11 @@ function laterUtcSql(text: string): string {
     - regexp_replace(${offset}, '(..)(..)$', ${literal(':\\1:\\2')})::interval)`;
 }
 
-/** A `timestamptz` in whole milliseconds, or null. @param text SQL expression of a `text` */
+/**
+ * A `timestamptz` in whole milliseconds, or null.
+ *
+ * @param text SQL expression of a `text`
+ */
 export function instantSql(text: string): string {
   return `case when ${text} ~ '${instantPattern}'
     then (${laterUtcSql(text)} - interval '${addedYears} years') at time zone 'UTC' end`;

@@ -82,7 +82,7 @@ function arrayOf<T>(elementType: number, write: (to: ByteWriter, value: T) => vo
   };
 }
 
-/** For `Connections.run`, which takes each parameter as a buffer. */
+/** Makes an array writer return a buffer, because `Connections.run` takes each parameter as one. */
 function toBuffer<T>(write: ArrayWriter<T>): (values: readonly (T | null)[]) => Buffer {
   return (values) => {
     const bytes = new ByteWriter(32 + values.length * 16);

@@ -8,8 +8,8 @@ export interface Statement {
   readonly name: string;
   readonly text: string;
   /**
-   * Per result column, whether Postgres sends it in binary format; absent: all in text format. A `bytea` column that
-   * holds UTF-8 arrives as its text, without hexadecimal encoding. Only `runBinary` supports it.
+   * Whether Postgres sends each result column in binary format. Default: all in text format. A `bytea` column that holds
+   * UTF-8 arrives as its text, without hexadecimal encoding. Only `runBinary` supports it.
    */
   readonly binaryColumns?: readonly boolean[];
 }
@@ -43,8 +43,9 @@ export class BinaryQuery implements pg.Submittable {
   /** `pg` wraps it, for its timeout. */
   callback: ((error: Error | null) => void) | undefined = this.end.bind(this);
   /**
-   * Absent after the end. Measured: V8 allocates that wrapper of `pg` in the old generation, so this object lives until the next full
-   * garbage collection. Its parameters and rows would be most of what each collection of the young generation has to copy.
+   * The state of the running query, which is dropped at its end. Measured: V8 allocates that wrapper of `pg` in the old
+   * generation, so this object lives until the next full garbage collection. Its parameters and rows would be most of what
+   * each collection of the young generation has to copy.
    */
   private pending: Pending | undefined;
   /** `pg` reads `name` and `text` when the backend has parsed the statement. */
@@ -52,7 +53,10 @@ export class BinaryQuery implements pg.Submittable {
   readonly text: string;
   private readonly binaryColumns: readonly boolean[];
 
-  /** @param submit passes the query to `pg` @throws the errors of `pg` */
+  /**
+   * @param submit passes the query to `pg`
+   * @throws the errors of `pg`
+   */
   static run(
     statement: Statement,
     parameters: readonly ParameterWriter[],

@@ -14,7 +14,11 @@ import { BinaryQuery, type ParameterWriter, type Row, type Statement } from './b
 /** `snapshot`: read only, in the snapshot that another transaction has exported under this name. */
 export type TransactionMode = 'read committed' | 'repeatable read read only' | { readonly snapshot: string };
 
-/** Checks a new connection before its first use. @throws DatabaseRejected to reject it */
+/**
+ * Checks a new connection before its first use.
+ *
+ * @throws DatabaseRejected to reject it
+ */
 export type ConnectionCheck = (client: pg.ClientBase) => Promise<void>;
 
 /** How statements are sent over one connection. The methods throw the errors of `pg`. */
@@ -76,7 +80,11 @@ const fixedSettings = {
 /** A pooler accepts a login at once, and lets the first statement wait for a connection to the server. */
 const firstResponseMillisMax = 5_000;
 
-/** Prepares a new connection. @throws the errors of `pg` and of `check`; TimeoutError */
+/**
+ * Prepares a new connection.
+ *
+ * @throws the errors of `pg` and of `check`; TimeoutError
+ */
 export async function openSession(
   client: pg.ClientBase,
   statementMillisMax: number,
@@ -114,7 +122,7 @@ async function isPooled(client: pg.ClientBase): Promise<boolean> {
 const serverAndDatabase = `
   concat(pg_postmaster_start_time(), ' ', (select oid from pg_database where datname = current_database()))`;
 
-/** What follows `select`. It leaves out the settings that this version of Postgres does not have. */
+/** The SQL after `select` that applies the settings. It leaves out those that this version of Postgres does not have. */
 function applySettings(settings: Readonly<Record<string, string>>, scope: 'session' | 'transaction'): string {
   const rows = Object.entries(settings).map(([name, value]) => `('${name}', '${value}')`);
   return `pg_catalog.set_config(name, value, ${scope === 'transaction'})
@@ -144,7 +152,9 @@ class DirectSession implements Session {
   }
 }
 
-/** After an error the transaction is still open, so the connection has to be closed. */
+/**
+ * A session through a connection pooler. After an error its transaction is still open, so the connection has to be closed.
+ */
 class PooledSession implements Session {
   readonly isPooled = true;
 

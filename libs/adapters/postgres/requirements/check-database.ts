@@ -1,4 +1,6 @@
-/** What Atoll assumes of a database and cannot set by itself. docs/operating/postgres.md has the main points. */
+/**
+ * Checks the requirements of a database that Atoll cannot set by itself. docs/operating/postgres.md has the main points.
+ */
 
 import type { ClientBase } from 'pg';
 import { assert } from '@atoll/core/encoding/assert.js';
@@ -110,7 +112,11 @@ const readFacts = `
     array(${missingPrivileges}) as missing_privileges, array(${tableRepairs}) as table_repairs, limits.*
   from (${connectionLimits}) as limits`;
 
-/** Changes nothing. A region does not start with a problem of the severity `error`. @throws the errors of `pg` */
+/**
+ * Changes nothing. A region does not start with a problem of the severity `error`.
+ *
+ * @throws the errors of `pg`
+ */
 export async function checkDatabase(
   client: ClientBase,
   needs: DatabaseNeeds,

@@ -1,7 +1,7 @@
 import pg from 'pg';
 import { insufficientPrivilege, sqlStateOf } from '../failures.js';
 
-/** What an operator can do about a connection that has failed. */
+/** Advice for the operator about a connection that has failed. */
 export interface ConnectionAdvice {
   readonly remedy: string;
   /** True if another attempt fails in the same way. */

@@ -24,7 +24,11 @@ export class ServerCheck {
 
   constructor(private readonly pool: StorePool) {}
 
-  /** Call it before the first use of each connection. @throws the errors of `pg` */
+  /**
+   * Call it before the first use of each connection.
+   *
+   * @throws the errors of `pg`
+   */
   async noteConnection(client: ClientBase): Promise<void> {
     const { rows } = await client.query<{ is_checked: boolean }>(askIfChecked.text);
     if (rows[0]?.is_checked !== true) this.uncheckedConnections += 1;

@@ -1,21 +1,25 @@
 import type { ClientBase } from 'pg';
 import type { Connections } from '../connections.js';
 
-/** What the tables of a region take on disk, with their indexes and free space. */
+/** The size of a region's tables on disk, with their indexes and free space. */
 export interface Storage {
   readonly bytes: number;
-  /** `null` until there is a measurement of at least an hour ago. */
+  /** The growth per day, or `null` until there is a measurement of at least an hour ago. */
   readonly bytesPerDay: number | null;
   /** Each table is divided by the sizes of its rows. Without the entries of declared indexes. */
   readonly bytesByType: ReadonlyMap<string, number>;
-  /** Only some pages were read, so a type that is not listed may have rows too. */
+  /** True if only some pages were read. A type that is not listed may then have rows too. */
   readonly isSample: boolean;
 }
 
 /** Pages that are read of each table, whatever its size. */
 const pagesMax = 256;
 
-/** Also stores the size once an hour, for two days. @throws the errors of `pg` */
+/**
+ * Measures the tables. It also stores their size once an hour, and keeps it for two days.
+ *
+ * @throws the errors of `pg`
+ */
 export function measureStorage(connections: Connections): Promise<Storage> {
   return connections.transaction(async (client) => {
     const { rows: tables } = await client.query<Table>(readTables);

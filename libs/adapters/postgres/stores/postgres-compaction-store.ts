@@ -12,7 +12,10 @@ import type { Statement } from '../protocol/binary-query.js';
 import { isServerChecked } from '../requirements/server-check.js';
 import type { StoreContext } from './store-context.js';
 
-/** For statements that begin with the parameters of `OwnedShard`. It takes no lock, so that no commit waits for a compaction. */
+/**
+ * The SQL condition that this process still owns the shard, for statements that begin with the parameters of `OwnedShard`.
+ * It takes no lock, so that no commit waits for a compaction.
+ */
 export const isOwner = `(${isServerChecked}
       and exists (select from atoll.shard_owner where shard = $1::int2 and owner_epoch = $2::int8))`;
 

@@ -107,7 +107,7 @@ const readStatePage: Statement = {
 };
 
 /**
- * What `readListed` reads, of a row named `entity`.
+ * The columns that `readListed` reads, selected from a row named `entity`.
  *
  * @param mayBeQuarantined a condition that saves a lookup for each row if it is false
  * @param isWanted state and value are null if this condition is false
@@ -159,7 +159,10 @@ const readCheckpoint: Statement = {
     where entity_type = $1 and entity_id = $2`,
 };
 
-/** Not fenced: the content follows from committed events, so that of a former owner of the shard is as good. */
+/**
+ * Saves a checkpoint without checking the owner of the shard. A checkpoint follows from committed events, so that of a
+ * former owner is correct too.
+ */
 const upsertCheckpoint: Statement = {
   name: 'atoll_save_checkpoint',
   text: `

@@ -18,7 +18,9 @@ import { writeTextArray, writeInt8Array } from '../protocol/binary-array.js';
 import type { Statement, Row, ParameterWriter } from '../protocol/binary-query.js';
 import type { StoreContext } from './store-context.js';
 
-/** What a page of events selects from the table. Their bytes are joined later, so that no large event beyond the page is read. */
+/**
+ * The columns that a page of events selects. Their bytes are joined later, so that no large event beyond the page is read.
+ */
 const storedColumns = `${eventHead} as head, event.body, event.hash`;
 const byteLength = '(octet_length(head) + octet_length(body))';
 
@@ -26,7 +28,7 @@ const byteLength = '(octet_length(head) + octet_length(body))';
 const eventColumns = `event.head || event.body, encode(event.hash, 'hex')`;
 const eventBinaryColumns = [true, false];
 
-/** For events that are passed on without decoding. */
+/** The columns of events that are passed on without decoding. */
 const eventBytesColumns = `${eventColumns}, event.entity_type, event.entity_id, encode(event.proof, 'hex'), event.seq`;
 const eventBytesBinaryColumns = [...eventBinaryColumns, false, false, false, false];
 function readEventBytes([text, hash, type, id, proof]: Row): EventBytes {

@@ -3,7 +3,10 @@ import type { HealthStore } from '@atoll/engine/ports/stores/health-store.js';
 import type { Statement } from '../protocol/binary-query.js';
 import type { StoreContext } from './store-context.js';
 
-/** More than the free space of the pages that the table has. Random, because Postgres would compress anything else. */
+/**
+ * The size of the test write, which is more than the free space in the pages of the table. Its bytes are random, because
+ * Postgres would compress anything else.
+ */
 const checkedBytes = 64 * 1024;
 
 /** No shard has this number, so the row clashes with no other. */

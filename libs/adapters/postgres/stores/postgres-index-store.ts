@@ -127,9 +127,11 @@ const deleteEntries: Statement = {
 };
 
 /**
- * For each group of keys of `by`, the keys that match: from `low` on, and below `high`. No row unless the index is ready.
+ * Selects the range of matching keys for each group of keys of `by`: from `low` on, and below `high`. It gives no row
+ * unless the index is ready.
  *
- * The first byte of a sort key is its JSON type, which limits a range with one bound. A key with a further byte 0 is the next one.
+ * The first byte of a sort key is its JSON type, which limits a range with one bound. A key with a further byte 0 is the
+ * next one.
  */
 const bounds = `
   select place,
@@ -143,15 +145,18 @@ const bounds = `
     where built_to is null offset 0
   ) as given`;
 
-/** Where the page starts and ends. Both conditions are ranges of the primary key, so a late page of equal keys costs no more. */
+/**
+ * The conditions for the start and the end of a page. Both are ranges of the primary key, so a late page of equal keys
+ * costs no more.
+ */
 const directions = {
   asc: { isAfterStart: '>', start: 'low', isBeforeEnd: 'key < high' },
   desc: { isAfterStart: '<', start: 'high', isBeforeEnd: 'key >= low' },
 };
 
 /**
- * Per actor, the pairs of a shard and the last applied event. If the last stored event is unapplied, that is the one before the
- * unapplied events at the end of the stream.
+ * Selects, for each actor, the pairs of a shard and the last applied event. If the last stored event is unapplied, that is
+ * the one before the unapplied events at the end of the stream.
  */
 const lastApplied = `
   select json_object_agg((select name from atoll.actor where id = actor), seqs) from (

@@ -54,7 +54,10 @@ function readOwner([
   };
 }
 
-/** Only the clock of Postgres decides about leases, so the clocks of the processes may differ (PROTOCOL §1). */
+/**
+ * SQL for the end of a lease that begins now. Only the clock of Postgres decides about leases, so the clocks of the
+ * processes may differ (PROTOCOL §1).
+ */
 const leaseEnd = (millis: string): string =>
   `clock_timestamp() + ${millis}::float8 * interval '1 millisecond'`;
 

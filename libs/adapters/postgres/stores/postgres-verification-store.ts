@@ -70,7 +70,10 @@ const upsertRecord: Statement = {
     returning 1`,
 };
 
-/** Not fenced: the hash decides the content. The arrival of a missing event is lost, so it follows its predecessor. */
+/**
+ * Restores an event without checking the owner of the shard, because the hash decides the content. The arrival number of a
+ * missing event is lost, so the event follows its predecessor.
+ */
 const upsertEvent: Statement = {
   name: 'atoll_restore_event',
   text: `

@@ -3,11 +3,14 @@ import type { Actors } from '../actors.js';
 import type { ServerCheck } from '../requirements/server-check.js';
 import type { StorePool } from './store-pool.js';
 
-/** What the stores of one process share. The pools are separate, so that long reads delay neither commits nor leases. */
+/**
+ * The context that the stores of one process share. The pools are separate, so that long reads delay neither commits nor
+ * leases.
+ */
 export interface StoreContext {
   readonly identity: RegionIdentity;
   readonly commits: StorePool;
-  /** For leases, and the reads that a batch waits for. */
+  /** The pool for leases, and for the reads that a batch waits for. */
   readonly brief: StorePool;
   readonly reads: StorePool;
   readonly actors: Actors;

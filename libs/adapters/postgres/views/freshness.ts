@@ -3,11 +3,11 @@ import { int2Array, int8Array } from '../protocol/binary-array.js';
 import type { Statement } from '../protocol/binary-query.js';
 
 /**
- * What readers of the views need to know how old the data is. Readers have no privileges in the Postgres schema `atoll`, so the functions run as
- * their owner. They use only the tables, so they also work on a read replica.
+ * The SQL functions that show readers of the views how old the data is. Readers have no privileges in the Postgres schema
+ * `atoll`, so the functions run as their owner. They use only the tables, so they also work on a read replica.
  *
- * A process renews its row in `atoll.process` about each second, and deletes it when it stops. `now()` is the start of the reader's
- * transaction, which may see one snapshot for hours.
+ * A process renews its row in `atoll.process` about each second, and deletes it when it stops. `now()` is the start of the
+ * reader's transaction, which may see one snapshot for hours.
  */
 export const freshnessFunctions = `
 create or replace function atoll_data.staleness() returns interval
