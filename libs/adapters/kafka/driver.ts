@@ -16,7 +16,7 @@ export interface KafkaDriver {
   /** Counts the partitions of a topic, even while one of them has no leader. */
   partitionCount(topic: string): Promise<number>;
   /** Connects with the first `send`. */
-  sender(topic: string): Sender;
+  sender(topic: string): TopicSender;
   /** Reads partitions of the topics, without sharing them with other consumers. Resolves when fetching has begun. */
   read(options: ReaderOptions): Promise<Reader>;
   /** Closes the connections of the driver and its senders. Each reader must be closed separately. */
@@ -50,7 +50,7 @@ export interface OffsetRanges {
 export type SentRecord = OutgoingRecord | PublicRecord;
 
 /** Writes to one topic, for concurrent callers. A slow request delays no other caller. */
-export interface Sender {
+export interface TopicSender {
   /**
    * Keeps the order of the records in each partition. Rejects if the cluster does not name the leaders.
    *

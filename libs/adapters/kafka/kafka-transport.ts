@@ -15,11 +15,11 @@ import {
 } from '@atoll/engine/ports/transport.js';
 import type { Operation } from './checks/cluster-state.js';
 import type { ClusterWatch } from './checks/cluster-watch.js';
-import type { KafkaDriver, OffsetRange, Sender } from './driver.js';
+import type { KafkaDriver, OffsetRange, TopicSender } from './driver.js';
 import { messageOf } from './error-message.js';
 import { loadDriver } from './load-driver.js';
-import { ProducerConnection, type ProducerConnectionOptions } from './producer-connection.js';
-import { senderOf } from './sender-of.js';
+import { ProducerSlot, type ProducerSlotOptions } from './producer-slot.js';
+import { heartbeatOriginOf } from './heartbeat-origin.js';
 import { limits, type KafkaLog, type KafkaSettings } from './settings.js';
 import { KafkaSubscription } from './subscription.js';
 import {
@@ -41,9 +41,9 @@ export class KafkaTransport implements Transport {
   /** The driver of each cluster, by the name of its region. */
   private readonly drivers = new Map<string, Promise<KafkaDriver>>();
   /** One sender per cluster and topic. */
-  private readonly senders = new Map<string, Promise<Sender>>();
+  private readonly senders = new Map<string, Promise<TopicSender>>();
   private readonly log: KafkaLog;
-  private readonly producers = new Map<string, ProducerConnection>();
+  private readonly producers = new Map<string, ProducerSlot>();
   /** Clusters whose topics exist, as far as is known. */
   private readonly prepared = new Set<string>();
   private readonly preparing = new Map<string, Promise<void>>();
@@ -76,12 +76,12 @@ export class KafkaTransport implements Transport {
     if (telemetry) this.watch ??= new checks.ClusterWatch(this.settings, telemetry);
   }
 
-  async publish(cluster: string, connection: number, records: readonly OutgoingRecord[]): Promise<void> {
+  async publish(cluster: string, slot: number, records: readonly OutgoingRecord[]): Promise<void> {
     if (records.length === 0) return;
     await this.observe(
       cluster,
       'publish',
-      this.producer(cluster, `${connection}`, this.ownTopic).publish(records),
+      this.producer(cluster, `${slot}`, this.ownTopic).publish(records),
     );
   }
 
@@ -97,13 +97,13 @@ export class KafkaTransport implements Transport {
 
   async writePublicRecords(
     type: string,
-    connection: number,
+    slot: number,
     records: readonly PublicRecord[],
   ): Promise<void> {
     const { region, deployment } = this.settings;
     const topic = publicTopicOf(type, deployment);
     const partitions = this.publicPartitions.get(type) ?? (await this.preparePublic(type));
-    const producer = this.producer(region, `${topic}/${connection}`, topic, {
+    const producer = this.producer(region, `${topic}/${slot}`, topic, {
       send: async (some) => (await this.sender(region, topic)).send(some),
       onTooLarge({ value }) {
         throw new Error(
@@ -191,7 +191,7 @@ export class KafkaTransport implements Transport {
   async lastControlRecord(): Promise<IncomingRecord | undefined> {
     const { deployment, region } = this.settings;
     const isWanted: RecordFilter = (record) =>
-      record.shard === 0 && senderOf(record).every((sender) => sender.region === region);
+      record.shard === 0 && heartbeatOriginOf(record).every((sender) => sender.region === region);
     const topic = controlTopicOf(deployment);
     const [last] = await this.withRanges(region, topic, (ranges) =>
       this.readLastRecords(region, topic, ranges, controlRecordsRead, isWanted),
@@ -288,14 +288,14 @@ export class KafkaTransport implements Transport {
 
   private producer(
     cluster: string,
-    connection: string,
+    slot: string,
     topic: string,
-    options?: Partial<ProducerConnectionOptions>,
-  ): ProducerConnection {
-    const key = `${cluster}/${connection}`;
+    options?: Partial<ProducerSlotOptions>,
+  ): ProducerSlot {
+    const key = `${cluster}/${slot}`;
     let producer = this.producers.get(key);
     if (producer === undefined) {
-      producer = new ProducerConnection({
+      producer = new ProducerSlot({
         cluster,
         send: async (records) => {
           await this.prepare(cluster);
@@ -309,7 +309,7 @@ export class KafkaTransport implements Transport {
     return producer;
   }
 
-  private sender(cluster: string, topic: string): Promise<Sender> {
+  private sender(cluster: string, topic: string): Promise<TopicSender> {
     const key = `${cluster}/${topic}`;
     const sender = this.senders.get(key) ?? this.driverOf(cluster).then((driver) => driver.sender(topic));
     this.senders.set(key, sender);

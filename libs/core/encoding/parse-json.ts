@@ -21,7 +21,7 @@ const depthMax = 1_000;
  */
 export function parseJson(text: string): unknown {
   if (!text.includes('\\') || !hasEscapedKey(text)) return JSON.parse(text) as unknown;
-  const reader = new Reader(text);
+  const reader = new JsonReader(text);
   const read = reader.document();
   if (read !== malformed) return read;
   JSON.parse(text); // throws the error with its position
@@ -84,7 +84,7 @@ const scalar = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null/y;
  * A recursive descent parser. It leaves strings and literals to `JSON.parse`, which handles them
  * correctly.
  */
-class Reader {
+class JsonReader {
   private readonly text: string;
   private at = 0;
   private depth = 0;

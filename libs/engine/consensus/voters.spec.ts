@@ -12,14 +12,14 @@ const types = new Map([['payment', strongType('payment')]]);
 const add = (region: string, isWitness = false): VoterChange => ({ kind: 'add', region, isWitness });
 const remove = (region: string, isStopped = false): VoterChange => ({ kind: 'remove', region, isStopped });
 
-class Harness {
+class VotersHarness {
   private constructor(
     readonly world: MemoryWorld,
     private readonly regions: readonly string[],
   ) {}
 
-  static async started(regions: readonly string[], more: Partial<MemoryWorldOptions> = {}): Promise<Harness> {
-    return new Harness(await MemoryWorld.started({ regions, types, shards: 3, ...more }), regions);
+  static async started(regions: readonly string[], more: Partial<MemoryWorldOptions> = {}): Promise<VotersHarness> {
+    return new VotersHarness(await MemoryWorld.started({ regions, types, shards: 3, ...more }), regions);
   }
 
   /** One entity in each shard. */
@@ -93,7 +93,7 @@ class Harness {
 
 describe('a voter in strong shards', () => {
   it('can be removed while it is partitioned, and added again, without lost writes', async () => {
-    const harness = await Harness.started(['us', 'eu', 'ap']);
+    const harness = await VotersHarness.started(['us', 'eu', 'ap']);
     await harness.writeAll('us', 'first');
     harness.isolate('ap');
     expect((await harness.change('us', remove('ap'))).after.voters).toEqual(['eu', 'us']);
@@ -120,7 +120,7 @@ describe('a voter in strong shards', () => {
   it.each(['all', '1'] as const)(
     'is awaited by acks=%s after its removal, if it is the only other region',
     async (acks) => {
-      const harness = await Harness.started(['us', 'eu']);
+      const harness = await VotersHarness.started(['us', 'eu']);
       await harness.change('us', remove('eu'));
       await harness.settled('us');
       const { world } = harness;
@@ -135,7 +135,7 @@ describe('a voter in strong shards', () => {
   );
 
   it('is awaited by acks=1 after its removal, if the leader is the only voter of three regions', async () => {
-    const harness = await Harness.started(['us', 'eu', 'ap']);
+    const harness = await VotersHarness.started(['us', 'eu', 'ap']);
     for (const region of ['eu', 'ap']) {
       await harness.change('us', remove(region));
       await harness.settled('us');
@@ -149,7 +149,7 @@ describe('a voter in strong shards', () => {
   });
 
   it('no longer counts for a majority after it was removed', async () => {
-    const harness = await Harness.started(['us', 'eu', 'ap']);
+    const harness = await VotersHarness.started(['us', 'eu', 'ap']);
     await harness.change('us', remove('ap'));
     await harness.settled('us');
     for (const shard of [0, 1, 2])
@@ -159,7 +159,7 @@ describe('a voter in strong shards', () => {
   });
 
   it('is not changed by a dry run', async () => {
-    const harness = await Harness.started(['us', 'eu', 'ap']);
+    const harness = await VotersHarness.started(['us', 'eu', 'ap']);
     const planned = await harness.change('us', remove('ap'), { dryRun: true });
     expect(planned).toMatchObject({ before: { number: 1 }, after: { number: 2 }, isApplied: false });
     expect((await harness.voters('us')).membership.number).toBe(1);
@@ -168,7 +168,7 @@ describe('a voter in strong shards', () => {
   });
 
   it('can be changed by several operators at once, in one order', async () => {
-    const harness = await Harness.started(['us', 'eu', 'ap', 'sa']);
+    const harness = await VotersHarness.started(['us', 'eu', 'ap', 'sa']);
     await harness.writeAll('us', 'first');
     await Promise.all([harness.change('us', remove('ap')), harness.change('eu', remove('sa'))]);
     const { membership } = await harness.settled('eu');
@@ -177,7 +177,7 @@ describe('a voter in strong shards', () => {
   });
 
   it('cannot be written or read as an entity', async () => {
-    const harness = await Harness.started(['us', 'eu', 'ap']);
+    const harness = await VotersHarness.started(['us', 'eu', 'ap']);
     const operations = [{ field: 'records', op: 'set', value: [] }];
     const command = { entity: membershipEntity, kind: 'update' as const, operations };
     const submitted = harness.world.region('us').commands.handle(command, { maxWaitMillis: 500 });
@@ -193,7 +193,7 @@ describe('a witness', () => {
   const two = { voters: firstMembership(['us', 'eu', 'ap'], ['ap']) };
 
   it('counts for a majority, and never becomes the leader', async () => {
-    const harness = await Harness.started(['us', 'eu', 'ap'], two);
+    const harness = await VotersHarness.started(['us', 'eu', 'ap'], two);
     await harness.writeAll('ap', 'first');
     harness.isolate('eu');
     await harness.writeAll('us', 'second');
@@ -217,7 +217,7 @@ describe('without a strong type', () => {
     const [[, payment] = []] = types;
     const note = { ...payment!, name: 'note', consistency: 'eventual' as const };
     const regions = ['us', 'eu', 'ap'];
-    const harness = await Harness.started(regions, { types: new Map([['note', note]]) });
+    const harness = await VotersHarness.started(regions, { types: new Map([['note', note]]) });
     const began = harness.world.clock.monotonicMillis();
     for (const change of [remove('ap'), remove('ap', true), add('ap', true)])
       for (const dryRun of [true, false])
@@ -238,7 +238,7 @@ describe('without a strong type', () => {
 
 describe('with two voters', () => {
   it('one alone becomes the leader only after an operator declares the other as stopped', async () => {
-    const harness = await Harness.started(['us', 'eu']);
+    const harness = await VotersHarness.started(['us', 'eu']);
     await harness.writeAll('eu', 'first');
     harness.isolate('eu');
     expect(
@@ -267,13 +267,13 @@ describe('with two voters', () => {
   });
 
   it('one of three voters cannot be declared as stopped', async () => {
-    const harness = await Harness.started(['us', 'eu', 'ap']);
+    const harness = await VotersHarness.started(['us', 'eu', 'ap']);
     expect(await harness.failure(harness.change('us', remove('ap', true)))).toBe('invalid_request');
   });
 });
 
 it('the only voter leads again after its database was restored to a moment before the others were removed', async () => {
-  const harness = await Harness.started(['us', 'eu', 'ap']);
+  const harness = await VotersHarness.started(['us', 'eu', 'ap']);
   const { world } = harness;
   await harness.writeAll('ap', 'before');
   const snapshot = snapshotOf(world, 'ap');

@@ -28,7 +28,7 @@ import type { LiveContext } from './live-context.js';
 import { isAboutInput, LiveError, reasonOf } from './live-error.js';
 import { whyInvalidChange, whyInvalidId } from './live-requests.js';
 import { noReadAccess, type Access } from './live-rules.js';
-import { dotOf, isRuledOutBy, RecentEvents } from './recent-events.js';
+import { dotOf, isRuledOutBy, RecentHistory } from './recent-history.js';
 import { kindOf } from './region-facts.js';
 import { TrackedValue } from './tracked-value.js';
 import type { WorkBudget } from './user-budgets.js';
@@ -60,7 +60,7 @@ interface Attempt {
   lastRead: Pick<ListedEntity, 'value' | 'seen'>;
   /** The version after each stored change. */
   readonly written: Seen[];
-  readonly recent: RecentEvents;
+  readonly recent: RecentHistory;
 }
 
 /** The conditions of a write, as in `Atoll-Conditions`. */
@@ -126,7 +126,7 @@ export class EntitySync {
       seen: {},
       lastRead: { value: null, seen: {} },
       written: [],
-      recent: new RecentEvents(own, (page) =>
+      recent: new RecentHistory(own, (page) =>
         this.budget.count(region.history(this.entity, page, { signal })),
       ),
     };

@@ -10,7 +10,7 @@ import {
 } from '@atoll/client/internal';
 import { seenOf } from './entity-sync.js';
 import type { LiveContext } from './live-context.js';
-import { dotOf } from './recent-events.js';
+import { dotOf } from './recent-history.js';
 import type { WorkBudget } from './user-budgets.js';
 
 /** Work of a list. A stream runs it within the budget of its user. It does not fail. */

@@ -12,7 +12,7 @@ import { afterAll, beforeAll, describe, expect, it, vi, type TestContext } from 
 import { checkKafka } from '@atoll/adapters/kafka/checks/check-kafka.js';
 import type { ClusterSecurity } from '@atoll/adapters/kafka/cluster.js';
 import { KafkaTransport } from '@atoll/adapters/kafka/kafka-transport.js';
-import { AdminClient, createTopics } from '@atoll/adapters/kafka/platformatic/admin-client.js';
+import { ClusterClient, createTopics } from '@atoll/adapters/kafka/client/cluster-client.js';
 import type { KafkaSettings } from '@atoll/adapters/kafka/settings.js';
 import { controlTopicOf } from '@atoll/adapters/kafka/topics.js';
 import { kafkaPrefixOf } from '@atoll/core/lifecycle/deployment-name.js';
@@ -506,7 +506,7 @@ describe.concurrent('Kafka', () => {
 
   it('gets a topic without its settings if it rejects them', async () => {
     const name = eventTopicOf('us', newDeployment().deployment);
-    await AdminClient.use('test', { brokers: [broker.addresses.plain] }, (admin) =>
+    await ClusterClient.use('test', { brokers: [broker.addresses.plain] }, (admin) =>
       createTopics(admin, [{ name, partitions: 1, replicationFactor: 1, config: { 'not.allowed': '1' } }]),
     );
     await eventually(async () => expect(await broker.admin.listTopics()).toContain(name));

@@ -1,7 +1,7 @@
 import * as kafka from '@platformatic/kafka';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { decodeBatches } from '@atoll/adapters/kafka/platformatic/decode-batches.js';
-import { withRawBatches, type FetchResponse } from '@atoll/adapters/kafka/platformatic/fetch-response.js';
+import { decodeBatches } from '@atoll/adapters/kafka/client/decode-batches.js';
+import { withRawBatches, type FetchResponse } from '@atoll/adapters/kafka/client/fetch-response.js';
 import { eventTopicOf } from '@atoll/engine/ports/transport.js';
 import { heapBytes } from '../../collect-garbage.js';
 import { nameOf, Receiver, Writer } from '../../contracts/transport-harness.js';

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { checkCluster } from '@atoll/adapters/kafka/checks/check-kafka.js';
 import { KafkaTransport } from '@atoll/adapters/kafka/kafka-transport.js';
-import { AdminClient } from '@atoll/adapters/kafka/platformatic/admin-client.js';
+import { ClusterClient } from '@atoll/adapters/kafka/client/cluster-client.js';
 import { publicTopicOf } from '@atoll/core/lifecycle/deployment-name.js';
 import { eventTopicOf, PartitionsUnavailable, type OutgoingRecord } from '@atoll/engine/ports/transport.js';
 import { Receiver, subscribeTo, Writer } from '../../contracts/transport-harness.js';
@@ -119,7 +119,7 @@ it('both drivers write each record once to the other partitions while a broker t
     });
   const hasLeader = async () => {
     const cluster = { brokers: first.addresses.slice(1) };
-    const metadata = await AdminClient.use('spec', cluster, (admin) => admin.metadata([writers[0]!.topic]));
+    const metadata = await ClusterClient.use('spec', cluster, (admin) => admin.metadata([writers[0]!.topic]));
     return metadata.topics[0]?.partitions.every(({ leaderId }) => leaderId >= 0);
   };
 
@@ -157,7 +157,7 @@ it('a partition without a leader holds back only itself, or with kafkajs its top
   );
   const leaderOfFirst = async () => {
     const cluster = { brokers: first.addresses.slice(1) };
-    const metadata = await AdminClient.use('spec', cluster, (admin) => admin.metadata([topics[0]!.topic]));
+    const metadata = await ClusterClient.use('spec', cluster, (admin) => admin.metadata([topics[0]!.topic]));
     return metadata.topics[0]?.partitions.find(({ partitionIndex }) => partitionIndex === 0)?.leaderId;
   };
   const patient = { timeout: 60_000, interval: 500 };

@@ -3,13 +3,13 @@ import { clusterOf, groupPrefixOf, type KafkaSettings } from '../settings.js';
 import type { TopicShape } from '../driver.js';
 import { messageOf } from '../error-message.js';
 import {
-  AdminClient,
+  ClusterClient,
   codeName,
   type Broker,
   type ClusterMetadata,
   type TopicMetadata,
-} from '../platformatic/admin-client.js';
-import { senderOf, type Sender } from '../sender-of.js';
+} from '../client/cluster-client.js';
+import { heartbeatOriginOf, type HeartbeatOrigin } from '../heartbeat-origin.js';
 import { controlTopicOf, eventTopicShape, PartitionMismatch, publicTopicShape, topicsIn } from '../topics.js';
 import { connectionFinding } from './connection-finding.js';
 import { problemOf, type Finding } from './finding.js';
@@ -68,7 +68,7 @@ export async function checkCluster(
 ): Promise<ClusterReport> {
   const cluster = clusterOf(settings, region);
   try {
-    return await asAdmin(settings, region, (admin) => inspect(admin, settings, region, fewestPartitions));
+    return await asAdmin(settings, region, (client) => inspect(client, settings, region, fewestPartitions));
   } catch (error) {
     return { findings: [await connectionFinding(settings.clientId, cluster, error)] };
   }
@@ -83,16 +83,16 @@ export async function checkCluster(
 export async function rejectOtherShardCount(settings: KafkaSettings): Promise<void> {
   const { region, shards } = settings;
   const { name } = eventTopicShape(settings, region);
-  const { topics } = await asAdmin(settings, region, (admin) => admin.metadata([name])).catch(() => ({
+  const { topics } = await asAdmin(settings, region, (client) => client.metadata([name])).catch(() => ({
     topics: [],
   }));
   const partitions = topics[0]?.partitions.length ?? 0;
   if (partitions <= shards) return;
-  const rejectIn = async (admin: AdminClient): Promise<void> => {
+  const rejectIn = async (client: ClusterClient): Promise<void> => {
     const { senders } = await readHeartbeats(
-      admin,
+      client,
       settings,
-      await admin.metadata([controlTopicOf(settings.deployment)]),
+      await client.metadata([controlTopicOf(settings.deployment)]),
     );
     const other = senders?.find((one) => one.region !== region && one.shardCount === partitions);
     if (!other) return;
@@ -109,9 +109,9 @@ export async function rejectOtherShardCount(settings: KafkaSettings): Promise<vo
 async function asAdmin<T>(
   settings: KafkaSettings,
   region: string,
-  work: (admin: AdminClient) => Promise<T>,
+  work: (client: ClusterClient) => Promise<T>,
 ): Promise<T> {
-  return AdminClient.use(settings.clientId, clusterOf(settings, region), work);
+  return ClusterClient.use(settings.clientId, clusterOf(settings, region), work);
 }
 
 /**
@@ -119,7 +119,7 @@ async function asAdmin<T>(
  * fact is no finding.
  */
 async function inspect(
-  admin: AdminClient,
+  client: ClusterClient,
   settings: KafkaSettings,
   region: string,
   fewestPartitions: Map<string, number>,
@@ -131,17 +131,17 @@ async function inspect(
     ...[...shapes, ...publicShapes].map(({ name }) => name),
     controlTopicOf(settings.deployment),
   ]);
-  const metadata = await admin.metadata([...names], { withPermissions: true });
+  const metadata = await client.metadata([...names], { withPermissions: true });
   const ownTopic = eventTopicShape(settings, settings.region).name;
   // One after the other: an unsupported request ends its connection, and would fail those that wait for it.
   const addresses = await Promise.all(
-    metadata.brokers.map((one) => checkAddress(admin, one, metadata, ownTopic)),
+    metadata.brokers.map((one) => checkAddress(client, one, metadata, ownTopic)),
   );
-  const topics = await checkTopics(admin, settings, shapes, metadata);
-  const group = region === settings.region ? await checkGroup(admin, settings) : [];
+  const topics = await checkTopics(client, settings, shapes, metadata);
+  const group = region === settings.region ? await checkGroup(client, settings) : [];
   const publicTopics = publicShapes.flatMap((shape) => checkPublicTopic(shape, metadata, fewestPartitions));
   const misdirected = addresses.filter((finding) => finding !== undefined).slice(0, 1);
-  const traffic = misdirected.length > 0 ? [] : await checkTraffic(admin, settings, region, metadata);
+  const traffic = misdirected.length > 0 ? [] : await checkTraffic(client, settings, region, metadata);
   // Clusters from one container image can have the same id.
   const mark = topicIdOf(metadata, ownTopic) ?? metadata.brokers.map(addressOf).sort().join();
   return {
@@ -168,7 +168,7 @@ function checkPublicTopic(
 const permissionBits = { Read: 3, Write: 4, Describe: 8 } as const;
 
 async function checkTopics(
-  admin: AdminClient,
+  client: ClusterClient,
   settings: KafkaSettings,
   shapes: readonly TopicShape[],
   metadata: ClusterMetadata,
@@ -178,11 +178,11 @@ async function checkTopics(
   const existing = withCode('NONE').map(({ name }) => name);
   // Topics are created without their settings if the cluster rejects these.
   const missing = withCode('UNKNOWN_TOPIC_OR_PARTITION').map((shape) => ({ ...shape, config: {} }));
-  const configs = existing.length > 0 ? await admin.configs(existing).catch(() => undefined) : undefined;
+  const configs = existing.length > 0 ? await client.configs(existing).catch(() => undefined) : undefined;
   const rejections =
     missing.length === 0
       ? []
-      : await admin
+      : await client
           .createTopics(missing, metadata, { validateOnly: true })
           .catch((error: unknown) =>
             missing.map(({ name }) => ({ topic: name, code: '', message: messageOf(error) })),
@@ -243,12 +243,12 @@ function deniedOf(
 
 /** Clients send their records to the address that a broker advertises, not to the configured one. */
 async function checkAddress(
-  admin: AdminClient,
+  client: ClusterClient,
   broker: Broker,
   metadata: ClusterMetadata,
   topic: string,
 ): Promise<Finding | undefined> {
-  const there = await admin.metadata([topic], { broker }).catch(() => undefined);
+  const there = await client.metadata([topic], { broker }).catch(() => undefined);
   const isSame =
     there !== undefined &&
     there.clusterId === metadata.clusterId &&
@@ -264,9 +264,9 @@ async function checkAddress(
 }
 
 /** Checks that the account may join a consumer group. Only kafkajs needs one. */
-async function checkGroup(admin: AdminClient, settings: KafkaSettings): Promise<readonly Finding[]> {
+async function checkGroup(client: ClusterClient, settings: KafkaSettings): Promise<readonly Finding[]> {
   const prefix = groupPrefixOf(settings);
-  if (settings.driver !== 'kafkajs' || (await admin.mayJoinGroup(`${prefix}check`).catch(() => true)))
+  if (settings.driver !== 'kafkajs' || (await client.mayJoinGroup(`${prefix}check`).catch(() => true)))
     return [];
   return [
     {
@@ -283,19 +283,19 @@ async function checkGroup(admin: AdminClient, settings: KafkaSettings): Promise<
  * last, because a quota mutes their connection.
  */
 async function checkTraffic(
-  admin: AdminClient,
+  client: ClusterClient,
   settings: KafkaSettings,
   region: string,
   metadata: ClusterMetadata,
 ): Promise<readonly Finding[]> {
-  const { senders, throttleMillis } = await readHeartbeats(admin, settings, metadata).catch(() => ({
+  const { senders, throttleMillis } = await readHeartbeats(client, settings, metadata).catch(() => ({
     senders: undefined,
     throttleMillis: 0,
   }));
   const delays =
     throttleMillis > 0
       ? [throttleMillis]
-      : await Promise.all(metadata.brokers.map((broker) => admin.writeThrottleMillis(broker).catch(() => 0)));
+      : await Promise.all(metadata.brokers.map((broker) => client.writeThrottleMillis(broker).catch(() => 0)));
   const quota: Finding = {
     cause: 'quota',
     severity: 'warning',
@@ -314,10 +314,10 @@ const heartbeatsRead = 8;
 
 /** `senders`: of the last heartbeats in the control topic, oldest first; `undefined` if they cannot be read. */
 async function readHeartbeats(
-  admin: AdminClient,
+  client: ClusterClient,
   settings: KafkaSettings,
   metadata: ClusterMetadata,
-): Promise<{ readonly senders: readonly Sender[] | undefined; readonly throttleMillis: number }> {
+): Promise<{ readonly senders: readonly HeartbeatOrigin[] | undefined; readonly throttleMillis: number }> {
   const topic = topicOf(metadata, controlTopicOf(settings.deployment));
   const leaderId = topic?.partitions.find(({ partitionIndex }) => partitionIndex === 0)?.leaderId;
   const leader = metadata.brokers.find(({ nodeId }) => nodeId === leaderId);
@@ -325,8 +325,8 @@ async function readHeartbeats(
     const isMissing = codeName(topic?.errorCode ?? 0) === 'UNKNOWN_TOPIC_OR_PARTITION';
     return { senders: isMissing ? [] : undefined, throttleMillis: 0 };
   }
-  const { records, throttleMillis } = await admin.lastRecords(topic, leader, heartbeatsRead);
-  const senders = records?.flatMap(senderOf).filter(({ region }) => Object.hasOwn(settings.brokers, region));
+  const { records, throttleMillis } = await client.lastRecords(topic, leader, heartbeatsRead);
+  const senders = records?.flatMap(heartbeatOriginOf).filter(({ region }) => Object.hasOwn(settings.brokers, region));
   return { senders, throttleMillis };
 }
 
@@ -334,7 +334,7 @@ async function readHeartbeats(
 function heartbeatFindings(
   settings: KafkaSettings,
   region: string,
-  senders: readonly Sender[],
+  senders: readonly HeartbeatOrigin[],
 ): readonly Finding[] {
   const foreign = senders.find((sender) => sender.region !== region);
   if (foreign)
@@ -362,7 +362,7 @@ function heartbeatFindings(
   ];
 }
 
-function shardCountFinding({ region, shards }: KafkaSettings, other: Sender): Finding {
+function shardCountFinding({ region, shards }: KafkaSettings, other: HeartbeatOrigin): Finding {
   return {
     cause: 'shard-count',
     severity: 'error',

@@ -1,8 +1,8 @@
 import type { Cluster, ClusterTls } from '../cluster.js';
 import { codesOf } from '../error-message.js';
 import { greet, type Outcome } from '../greet.js';
-import { AdminClient } from '../platformatic/admin-client.js';
-import { mechanisms } from '../platformatic/broker-connection.js';
+import { ClusterClient } from '../client/cluster-client.js';
+import { mechanisms } from '../client/broker-connection.js';
 import type { Finding } from './finding.js';
 
 const restart = 'and restart the processes';
@@ -50,7 +50,7 @@ function security(problem: string, remedy: string): Finding {
 }
 
 async function saslFinding(clientId: string, { brokers, tls, sasl }: Cluster): Promise<Finding | undefined> {
-  const offered = await AdminClient.use(clientId, { brokers, tls }, (admin) => admin.saslMechanisms()).catch(
+  const offered = await ClusterClient.use(clientId, { brokers, tls }, (client) => client.saslMechanisms()).catch(
     () => undefined,
   );
   if (offered === undefined) return undefined;

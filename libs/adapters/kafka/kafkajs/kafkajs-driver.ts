@@ -1,6 +1,6 @@
 import type { Cluster } from '../cluster.js';
 import type { KafkaDriver } from '../driver.js';
-import type { Produce } from '../platformatic/leader-sender.js';
+import type { Produce } from '../client/leader-sender.js';
 import { platformaticDriver } from '../platformatic/platformatic-driver.js';
 import type { KafkaSettings } from '../settings.js';
 import { readWithKafkajs } from './kafkajs-reader.js';

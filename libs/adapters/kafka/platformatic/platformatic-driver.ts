@@ -1,8 +1,8 @@
 import type { Cluster } from '../cluster.js';
 import type { KafkaDriver } from '../driver.js';
-import { AdminClient, createTopics } from './admin-client.js';
-import { LeaderSender, type Produce } from './leader-sender.js';
-import { offsetRanges, partitionsOf } from './offset-ranges.js';
+import { ClusterClient, createTopics } from '../client/cluster-client.js';
+import { LeaderSender, type Produce } from '../client/leader-sender.js';
+import { offsetRanges, partitionsOf } from '../client/offset-ranges.js';
 import { readWithPlatformatic } from './platformatic-reader.js';
 import type { KafkaSettings } from '../settings.js';
 
@@ -16,7 +16,7 @@ export function platformaticDriver(
   cluster: Cluster,
   produce?: Produce,
 ): KafkaDriver {
-  const client = new AdminClient(clientId, cluster, Infinity);
+  const client = new ClusterClient(clientId, cluster, Infinity);
   return {
     createTopics: (shapes) => createTopics(client, shapes),
     offsetRanges: (topics) => offsetRanges(client, topics),

@@ -2,10 +2,10 @@ import { ProtocolError } from '@platformatic/kafka';
 import type { Cluster } from '../cluster.js';
 import type { Reader, ReaderOptions } from '../driver.js';
 import { limits } from '../settings.js';
-import { AdminClient, type Broker, type FetchTopics } from './admin-client.js';
-import { decodeBatches } from './decode-batches.js';
-import type { FetchResponse } from './fetch-response.js';
-import { partitionsOf } from './offset-ranges.js';
+import { ClusterClient, type Broker, type FetchTopics } from '../client/cluster-client.js';
+import { decodeBatches } from '../client/decode-batches.js';
+import type { FetchResponse } from '../client/fetch-response.js';
+import { partitionsOf } from '../client/offset-ranges.js';
 import { nextTurn } from '../../system/next-turn.js';
 
 interface Partition {
@@ -24,7 +24,7 @@ export async function readWithPlatformatic(
   cluster: Cluster,
   options: ReaderOptions,
 ): Promise<Reader> {
-  const client = new AdminClient(clientId, cluster);
+  const client = new ClusterClient(clientId, cluster);
   let isClosed = false;
   const close = async (): Promise<void> => {
     isClosed = true;
@@ -71,7 +71,7 @@ export async function readWithPlatformatic(
  * Lists the partitions to read, sorted by shard. The events of one shard depend on each other, so its partitions are read
  * together.
  */
-async function partitionsToRead(client: AdminClient, options: ReaderOptions): Promise<Partition[]> {
+async function partitionsToRead(client: ClusterClient, options: ReaderOptions): Promise<Partition[]> {
   const partitions: Partition[] = [];
   for (const { topic, topicId, partition, leader } of await partitionsOf(client, options.topics)) {
     if (options.nextOffset(topic, partition) === undefined) continue;

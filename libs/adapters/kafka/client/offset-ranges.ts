@@ -1,6 +1,6 @@
 import { ListOffsetTimestamps, ProtocolError } from '@platformatic/kafka';
 import type { OffsetRange, OffsetRanges } from '../driver.js';
-import type { AdminClient, Broker } from './admin-client.js';
+import type { ClusterClient, Broker } from './cluster-client.js';
 
 export interface LedPartition {
   readonly topic: string;
@@ -16,7 +16,7 @@ export interface LedPartition {
  * @throws Error if a topic is not available
  */
 export async function partitionsOf(
-  client: AdminClient,
+  client: ClusterClient,
   names: readonly string[],
 ): Promise<readonly LedPartition[]> {
   const { brokers, topics } = await client.metadata(names);
@@ -32,7 +32,7 @@ export async function partitionsOf(
 }
 
 /** See `KafkaDriver.offsetRanges`. */
-export async function offsetRanges(client: AdminClient, topics: readonly string[]): Promise<OffsetRanges> {
+export async function offsetRanges(client: ClusterClient, topics: readonly string[]): Promise<OffsetRanges> {
   const byLeader = Map.groupBy(await partitionsOf(client, topics), ({ leader }) => leader);
   const asked = [...byLeader].flatMap(([leader, partitions]) => rangesAt(client, leader, partitions));
   const results = await Promise.allSettled(asked);
@@ -46,7 +46,7 @@ export async function offsetRanges(client: AdminClient, topics: readonly string[
 
 /** One result for each partition. */
 function rangesAt(
-  client: AdminClient,
+  client: ClusterClient,
   leader: Broker | undefined,
   partitions: readonly LedPartition[],
 ): Promise<OffsetRange>[] {

@@ -67,7 +67,7 @@ export function codeName(code: number): string {
  *
  * Methods throw if a broker does not respond. Their results say what a broker has rejected.
  */
-export class AdminClient {
+export class ClusterClient {
   /** The connections to each broker, by `host:port`. */
   private readonly pools = new Map<string, ConnectionPool<BrokerConnection>>();
   /** Gets the requests that any broker can answer. `metadata` chooses it. */
@@ -83,9 +83,9 @@ export class AdminClient {
   }
 
   /** Connects with the first request. Closes the connections after the work, without waiting for that. */
-  static use<T>(clientId: string, cluster: Cluster, work: (admin: AdminClient) => Promise<T>): Promise<T> {
-    const admin = new AdminClient(clientId, cluster);
-    return work(admin).finally(() => void admin.close());
+  static use<T>(clientId: string, cluster: Cluster, work: (client: ClusterClient) => Promise<T>): Promise<T> {
+    const client = new ClusterClient(clientId, cluster);
+    return work(client).finally(() => void client.close());
   }
 
   async close(): Promise<void> {
@@ -300,8 +300,8 @@ function isRejectedSetting({ code }: CreationRejection): boolean {
 }
 
 /** See `KafkaDriver.createTopics`. */
-export async function createTopics(admin: AdminClient, shapes: readonly TopicShape[]): Promise<boolean> {
-  const metadata = await admin.metadata(shapes.map(({ name }) => name));
+export async function createTopics(client: ClusterClient, shapes: readonly TopicShape[]): Promise<boolean> {
+  const metadata = await client.metadata(shapes.map(({ name }) => name));
   const missing = shapes.filter((shape) => {
     const found = metadata.topics.find(({ name }) => name === shape.name);
     const code = found ? codeName(found.errorCode) : 'UNKNOWN_TOPIC_OR_PARTITION';
@@ -311,10 +311,10 @@ export async function createTopics(admin: AdminClient, shapes: readonly TopicSha
     return false;
   });
   if (missing.length === 0) return false;
-  const rejections = await admin.createTopics(missing, metadata);
+  const rejections = await client.createTopics(missing, metadata);
   const plain = missing.map((shape) => ({ ...shape, config: {} }));
   const [rejection] = rejections.some(isRejectedSetting)
-    ? await admin.createTopics(plain, metadata)
+    ? await client.createTopics(plain, metadata)
     : rejections;
   if (rejection) throw new Error(`topic ${rejection.topic} cannot be created: ${rejection.message}`);
   return true;

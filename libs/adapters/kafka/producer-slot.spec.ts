@@ -4,7 +4,7 @@ import {
   TransportUnavailable,
   type OutgoingRecord,
 } from '@atoll/engine/ports/transport.js';
-import { ProducerConnection, splitIntoRequests } from './producer-connection.js';
+import { ProducerSlot, splitIntoRequests } from './producer-slot.js';
 import { limits } from './settings.js';
 
 /** Fails like a request without a response. */
@@ -17,12 +17,12 @@ const record = (name: string, bytes = 1): OutgoingRecord => {
   return { shard: 0, key: name, value: new Uint8Array(bytes), proof: new Uint8Array(32) };
 };
 
-/** A connection that calls `send` for each partition of a request. */
+/** A slot that calls `send` for each partition of a request. */
 function connect(send: (keys: string) => Promise<void>, onTooLarge?: () => void) {
   vi.useFakeTimers({ toFake: ['performance'] });
   onTestFinished(() => void vi.useRealTimers());
   const log: string[] = [];
-  const connection = new ProducerConnection({
+  const slot = new ProducerSlot({
     cluster: 'eu',
     async send(records) {
       const keysOf = (some: typeof records) => some.map(({ key }) => key).join('');
@@ -32,56 +32,56 @@ function connect(send: (keys: string) => Promise<void>, onTooLarge?: () => void)
     },
     onTooLarge: onTooLarge ?? (({ key }) => void log.push(`${key} is left out`)),
   });
-  return { connection, log };
+  return { slot, log };
 }
 
-describe('ProducerConnection', () => {
+describe('ProducerSlot', () => {
   it('sends no further record of a partition whose request has failed', async () => {
     const half = limits.batchBytesMax - 1000;
-    const { connection, log } = connect((keys) => (keys === 'a' ? timeOut() : Promise.resolve()));
-    await expect(connection.publish([record('a', half), record('b', half)])).rejects.toThrow(
+    const { slot, log } = connect((keys) => (keys === 'a' ? timeOut() : Promise.resolve()));
+    await expect(slot.publish([record('a', half), record('b', half)])).rejects.toThrow(
       new PartitionsUnavailable('cluster eu: timed out', new Set([0, 1])),
     );
-    await connection.publish([record('c')]);
+    await slot.publish([record('c')]);
     expect(log).toEqual(['a', 'c']);
   });
 
   it('retries a later request, instead of failing after the first one each time', async () => {
     let requests = 0;
-    // As under a quota: each connection answers one request.
-    const { connection, log } = connect(() => ((requests += 1) % 2 === 0 ? timeOut() : Promise.resolve()));
-    await connection.publish(['a', 'b'].map((name) => record(name, limits.batchBytesMax - 1000)));
+    // As under a quota: each slot answers one request.
+    const { slot, log } = connect(() => ((requests += 1) % 2 === 0 ? timeOut() : Promise.resolve()));
+    await slot.publish(['a', 'b'].map((name) => record(name, limits.batchBytesMax - 1000)));
     expect(log).toEqual(['a', 'b', 'b']);
   });
 
   it('continues with the other partitions when one does not respond', async () => {
-    const { connection, log } = connect((keys) => (keys === 'a' ? timeOut() : Promise.resolve()));
+    const { slot, log } = connect((keys) => (keys === 'a' ? timeOut() : Promise.resolve()));
     const records = [...'abcd'].map((name, at) => ({
       ...record(name, limits.batchBytesMax - 1000),
       shard: at % 2,
     }));
-    await expect(connection.publish(records)).rejects.toMatchObject({ unacknowledged: new Set([0, 2]) });
+    await expect(slot.publish(records)).rejects.toMatchObject({ unacknowledged: new Set([0, 2]) });
     expect(log).toEqual(['ab', 'd']);
   });
 
   it('stops a partition at a record that is too large and required, and sends no accepted record again', async () => {
     const tooLarge = Object.assign(new Error('too large'), { code: 'MESSAGE_TOO_LARGE' });
-    const { connection, log } = connect(
+    const { slot, log } = connect(
       (keys) => (keys.includes('b') ? Promise.reject(tooLarge) : Promise.resolve()),
       () => {
         throw tooLarge;
       },
     );
     const records = [record('a'), record('b'), record('c'), { ...record('x'), shard: 1 }];
-    await expect(connection.publish(records)).rejects.toMatchObject({ unacknowledged: new Set([1, 2]) });
+    await expect(slot.publish(records)).rejects.toMatchObject({ unacknowledged: new Set([1, 2]) });
     expect(log).toEqual(['abcx', 'ab', 'a', 'b']);
   });
 
   it('sends smaller requests over a link that is too slow for large ones', async () => {
-    const { connection } = connect((keys) => (keys.length > 1 ? timeOut() : Promise.resolve()));
+    const { slot } = connect((keys) => (keys.length > 1 ? timeOut() : Promise.resolve()));
     const records = [...'abcd'].map((name) => record(name, 200_000));
     const publish = () =>
-      connection.publish(records).then(
+      slot.publish(records).then(
         () => 'sent',
         () => 'failed',
       );
@@ -89,17 +89,17 @@ describe('ProducerConnection', () => {
   });
 
   it('rejects a record over the size limit', async () => {
-    const { connection, log } = connect(() => Promise.resolve());
-    await expect(connection.publish([record('a', limits.recordBytesMax + 1)])).rejects.toThrow(
+    const { slot, log } = connect(() => Promise.resolve());
+    await expect(slot.publish([record('a', limits.recordBytesMax + 1)])).rejects.toThrow(
       /over the limit/,
     );
     expect(log).toEqual([]);
   });
 
   it('rejects a second request while one is in flight', async () => {
-    const { connection } = connect(timeOut);
-    const first = connection.publish([record('a')]);
-    await expect(connection.publish([record('b')])).rejects.toThrow('one request in flight');
+    const { slot } = connect(timeOut);
+    const first = slot.publish([record('a')]);
+    await expect(slot.publish([record('b')])).rejects.toThrow('one request in flight');
     await expect(first).rejects.toThrow(TransportUnavailable);
   });
 });

@@ -2,7 +2,7 @@ import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { asBuffer, type FetchedRecord } from './driver.js';
 
 /** The region that has written a heartbeat. Its signature is not verified. */
-export interface Sender {
+export interface HeartbeatOrigin {
   readonly region: string;
   readonly shardCount: number | undefined;
 }
@@ -11,7 +11,7 @@ export interface Sender {
 const heartbeatBytesMax = 1024 * 1024;
 
 /** Returns the sender of a heartbeat as a list of one, or an empty list if the record is no heartbeat. */
-export function senderOf({ value }: Pick<FetchedRecord, 'value'>): readonly Sender[] {
+export function heartbeatOriginOf({ value }: Pick<FetchedRecord, 'value'>): readonly HeartbeatOrigin[] {
   if (value.length > heartbeatBytesMax) return [];
   try {
     const { region, shardCount } = parseJson(asBuffer(value).toString()) as Record<string, unknown>;

@@ -1,13 +1,13 @@
 import { assert } from '@atoll/core/encoding/assert.js';
 import { PartitionsUnavailable, TransportUnavailable } from '@atoll/engine/ports/transport.js';
-import type { Sender, SentRecord } from './driver.js';
+import type { TopicSender, SentRecord } from './driver.js';
 import { codesOf, messageOf } from './error-message.js';
 import { limits } from './settings.js';
 import { MessageSize } from '../system/message-size.js';
 
-export interface ProducerConnectionOptions {
+export interface ProducerSlotOptions {
   readonly cluster: string;
-  readonly send: Sender['send'];
+  readonly send: TopicSender['send'];
   /** The cluster has rejected this record for its size. It is left out. If this function throws, its partition fails. */
   readonly onTooLarge: (record: SentRecord) => void;
 }
@@ -20,22 +20,25 @@ interface Progress {
 }
 
 /**
- * Publishes to one topic of one cluster, one request at a time. A failed request may still arrive at the cluster: the
+ * Publishes to one topic of one cluster, one request at a time. A caller uses several slots for concurrent requests. The
+ * connections belong to the driver, and all slots share them.
+ *
+ * A failed request may still arrive at the cluster: the
  * publisher retries it, and receivers order and deduplicate events by their sequence numbers.
  *
  * A record that is too large for the cluster is left out, because it would hold back all others for ever. Receivers notice the gap,
  * and fetch its events from a region (PROTOCOL §13).
  */
-export class ProducerConnection {
+export class ProducerSlot {
   private isBusy = false;
   private readonly requestSize = new MessageSize(limits.requestBytesMax);
 
-  constructor(private readonly options: ProducerConnectionOptions) {}
+  constructor(private readonly options: ProducerSlotOptions) {}
 
   /** @throws TransportUnavailable or PartitionsUnavailable if a request fails */
   async publish(records: readonly SentRecord[]): Promise<void> {
     const { cluster } = this.options;
-    assert(!this.isBusy, `a producer connection has one request in flight: ${cluster}`);
+    assert(!this.isBusy, `a producer slot has one request in flight: ${cluster}`);
     const tooLarge = records.find((record) => record.value.byteLength > limits.recordBytesMax);
     if (tooLarge !== undefined) {
       const bytes = tooLarge.value.byteLength;

@@ -42,7 +42,7 @@ interface PageQuery {
  * vector cannot say so. A list of their dots is enough only for registers: in the state of a set, "add tea" has replaced the earlier
  * "add tea" of another user. The history has both.
  */
-export class RecentEvents {
+export class RecentHistory {
   private readonly events = new Map<string, RecentEvent>();
   private readonly ownDots = new Map<string, Dot>();
   private readonly ownVersion: Record<string, number> = {};

@@ -1,9 +1,9 @@
 import { setImmediate } from 'node:timers/promises';
 import { ProtocolError } from '@platformatic/kafka';
-import { asBuffer, headerOf, type Sender, type SentRecord } from '../driver.js';
+import { asBuffer, headerOf, type TopicSender, type SentRecord } from '../driver.js';
 import { codesOf } from '../error-message.js';
 import { checkPartitions } from '../topics.js';
-import type { AdminClient, Broker } from './admin-client.js';
+import type { ClusterClient, Broker } from './cluster-client.js';
 import { partitionsOf } from './offset-ranges.js';
 
 /** The leaders have changed since they were asked for. The libraries have two names for the first code. */
@@ -22,7 +22,7 @@ export type Produce = (
 ) => (partition: number, ofPartition: readonly SentRecord[]) => Promise<void>;
 
 /** Finds the leaders of the partitions, for both drivers, and passes their records to `produce`. */
-export class LeaderSender implements Sender {
+export class LeaderSender implements TopicSender {
   /**
    * The cached leader of each partition. A partition that has failed has no entry, so only its own next request waits for
    * the leaders.
@@ -31,7 +31,7 @@ export class LeaderSender implements Sender {
   private finding: Promise<number> | undefined;
 
   constructor(
-    private readonly client: AdminClient,
+    private readonly client: ClusterClient,
     private readonly topic: string,
     private readonly produce = produceWith(client),
   ) {}
@@ -75,7 +75,7 @@ export class LeaderSender implements Sender {
 }
 
 /** One request for all partitions. The producer of the library does not say which partitions have accepted their records. */
-function produceWith(client: AdminClient): Produce {
+function produceWith(client: ClusterClient): Produce {
   return (leader, topic, records) => {
     const messages = records.map((record) => {
       const [name, value] = headerOf(record);
