@@ -120,12 +120,12 @@ describe('the tour and the export of histories', () => {
 
   it.each([
     [['tour', '--report', '/nowhere/report.json'], /--report: cannot write to \/nowhere/],
-    [['history', 'export', directory, '--format', 'elle'], /: this is a directory/],
-    [['history', 'export', numbers, '--format', 'elle'], /numbers\.jsonl:2: this is not a JSON object/],
-    [['history', 'export', empty, '--format', 'elle'], /empty\.jsonl:1: run: /],
-    [['history', 'export', join(file, 'x'), '--format', 'elle'], /: file not found/],
+    [['history', 'export', directory, '--format', 'porcupine'], /: this is a directory/],
+    [['history', 'export', numbers, '--format', 'porcupine'], /numbers\.jsonl:2: this is not a JSON object/],
+    [['history', 'export', empty, '--format', 'porcupine'], /empty\.jsonl:1: run: /],
+    [['history', 'export', join(file, 'x'), '--format', 'porcupine'], /: file not found/],
     [
-      ['history', 'export', file, '--format', 'elle', '--to', '/nowhere/x'],
+      ['history', 'export', file, '--format', 'porcupine', '--to', '/nowhere/x'],
       /\/nowhere\/x: directory not found/,
     ],
   ])('report wrong arguments in one sentence: %j', async (args, sentence) => {

@@ -1,20 +1,14 @@
 import { writeFile } from 'node:fs/promises';
 import { usage } from '@atoll/cli/terminal/exit.js';
 import type { Output } from '@atoll/cli/terminal/output.js';
-import { toDbcop } from './exporters/dbcop.js';
-import { toElle } from './exporters/elle.js';
-import type { Exported } from './exporters/exported.js';
-import { toPlume } from './exporters/plume.js';
-import { toPorcupine } from './exporters/porcupine.js';
-import type { SessionRule } from './exporters/register-sessions.js';
 import type { OperationLine } from './history/history-line.js';
 import { loadHistory } from './history/history-recorder.js';
+import { toPorcupine } from './history/porcupine.js';
 import { InputError, whyUnreadable, whyUnwritable } from './workload/input-file.js';
 
 export interface ExportFlags {
   /** The external checker. */
-  readonly format: 'elle' | 'plume' | 'dbcop' | 'porcupine';
-  readonly sessions: SessionRule;
+  readonly format: 'porcupine';
   readonly to?: string;
 }
 
@@ -23,7 +17,7 @@ export async function exportHistory(file: string, flags: ExportFlags, output: Ou
   const { format, to } = flags;
   if (to === undefined && output.form === 'json')
     throw usage('--output json needs --to: standard output takes only one document');
-  const exported = convert(await readOperations(file), flags);
+  const exported = toPorcupine(await readOperations(file));
   const { operations, discarded } = exported;
   if (to === undefined) output.say(exported.text.trimEnd());
   else await write(to, exported.text);
@@ -31,19 +25,6 @@ export async function exportHistory(file: string, flags: ExportFlags, output: Ou
     output.answer({ file, format, to, operations, discarded }, () =>
       output.say(`${to}: ${operations} operations for ${format}, ${discarded} not exported`),
     );
-}
-
-function convert(operations: readonly OperationLine[], { format, sessions }: ExportFlags): Exported {
-  switch (format) {
-    case 'elle':
-      return toElle(operations);
-    case 'plume':
-      return toPlume(operations, sessions);
-    case 'dbcop':
-      return toDbcop(operations, sessions, operations[0]?.run ?? '');
-    case 'porcupine':
-      return toPorcupine(operations);
-  }
 }
 
 async function readOperations(file: string): Promise<readonly OperationLine[]> {

@@ -3,8 +3,6 @@ import { exitCodes } from '@atoll/cli/terminal/exit.js';
 import type { Invocation } from '@atoll/cli/commands/invocation.js';
 import type { ExportFlags } from './export-history.js';
 
-const formats: readonly ExportFlags['format'][] = ['elle', 'plume', 'dbcop', 'porcupine'];
-
 /** `atoll history export`: converts a recorded client history for an external checker. Adds itself to the command `history`. */
 export function addHistoryExport(cli: Command, invocation: Invocation): void {
   const history = cli.commands.find((command) => command.name() === 'history');
@@ -14,15 +12,7 @@ export function addHistoryExport(cli: Command, invocation: Invocation): void {
     .description('convert a recorded client history to the format of an external checker')
     .addArgument(new Argument('<file>', 'history file, one JSON object per line'))
     .addOption(
-      new Option('--format <name>', 'format of this checker').choices([...formats]).makeOptionMandatory(),
-    )
-    .addOption(
-      new Option(
-        '--sessions <rule>',
-        'for plume and dbcop: a session is a chain of session tokens, or a process',
-      )
-        .choices(['token', 'process'])
-        .default('token'),
+      new Option('--format <name>', 'format of this checker').choices(['porcupine']).makeOptionMandatory(),
     )
     .option('--to <file>', 'output file; default: standard output')
     .action((file: string, flags: ExportFlags) =>

@@ -305,10 +305,6 @@ describe('options that cannot work', () => {
     ["entity has no option 'ttl'", () => defineAtoll({ entities: { a: { ...cart, ttl: 1 } } })],
     ['true needs historyDays', () => defineAtoll({ entities: { a: { ...cart, expires: true } } })],
     ["boundedCounter has no option 'maximum'", () => boundedCounter({ min: 0, maximum: 9 } as never)],
-    [
-      "declare the type with consistency: 'strong'",
-      () => boundedCounter({ min: 0, escrowLease: { millis: 1_000 } } as never),
-    ],
     ["lastWriterWins has no option 'initial'", () => lastWriterWins(z.int(), { initial: 1 } as never)],
     ["a property 'siblings'", () => multiValue(z.object({ siblings: z.array(z.string()) }))],
     ["a property 'siblings'", () => multiValue(undefined, { default: { siblings: [1, 2] } })],

@@ -220,12 +220,6 @@ export function boundedCounter(options: {
   readonly max?: number;
 }): FieldSchema<BoundedValue, BoundedOperation, { readonly orderBy: number }, FieldWrites<BoundedUpdate>> {
   checkArguments('boundedCounter', arguments.length, 1);
-  if ('escrowLease' in { ...options }) {
-    throw new SchemaError(
-      'invalid_options',
-      "boundedCounter has no option 'escrowLease'. To spend all units while a region is down, declare the type with consistency: 'strong'",
-    );
-  }
   checkOptions('boundedCounter', options, ['min', 'max']);
   const { min, max } = { ...options };
   const isBound = (bound: unknown): boolean => Number.isSafeInteger(bound);

@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { repositoryRoot } from '../paths.js';
 import { findProgram } from '@atoll/devstack/programs/find-programs.js';
 import { describeMissing } from '@atoll/devstack/programs/provide-programs.js';
-import { toPorcupine } from '@atoll/demo/exporters/porcupine.js';
+import { toPorcupine } from '@atoll/demo/history/porcupine.js';
 import type { OperationLine } from '@atoll/demo/history/history-line.js';
 
 export interface PorcupineResult {

@@ -78,11 +78,7 @@ export class KafkaTransport implements Transport {
 
   async publish(cluster: string, slot: number, records: readonly OutgoingRecord[]): Promise<void> {
     if (records.length === 0) return;
-    await this.observe(
-      cluster,
-      'publish',
-      this.producer(cluster, `${slot}`, this.ownTopic).publish(records),
-    );
+    await this.observe(cluster, 'publish', this.producer(cluster, `${slot}`, this.ownTopic).publish(records));
   }
 
   async writeControlRecord(key: string, value: Uint8Array, signature: Uint8Array): Promise<void> {
@@ -95,11 +91,7 @@ export class KafkaTransport implements Transport {
     );
   }
 
-  async writePublicRecords(
-    type: string,
-    slot: number,
-    records: readonly PublicRecord[],
-  ): Promise<void> {
+  async writePublicRecords(type: string, slot: number, records: readonly PublicRecord[]): Promise<void> {
     const { region, deployment } = this.settings;
     const topic = publicTopicOf(type, deployment);
     const partitions = this.publicPartitions.get(type) ?? (await this.preparePublic(type));

@@ -90,9 +90,7 @@ describe('ProducerSlot', () => {
 
   it('rejects a record over the size limit', async () => {
     const { slot, log } = connect(() => Promise.resolve());
-    await expect(slot.publish([record('a', limits.recordBytesMax + 1)])).rejects.toThrow(
-      /over the limit/,
-    );
+    await expect(slot.publish([record('a', limits.recordBytesMax + 1)])).rejects.toThrow(/over the limit/);
     expect(log).toEqual([]);
   });
 

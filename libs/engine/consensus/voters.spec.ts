@@ -18,7 +18,10 @@ class VotersHarness {
     private readonly regions: readonly string[],
   ) {}
 
-  static async started(regions: readonly string[], more: Partial<MemoryWorldOptions> = {}): Promise<VotersHarness> {
+  static async started(
+    regions: readonly string[],
+    more: Partial<MemoryWorldOptions> = {},
+  ): Promise<VotersHarness> {
     return new VotersHarness(await MemoryWorld.started({ regions, types, shards: 3, ...more }), regions);
   }
 

@@ -41,9 +41,9 @@ it('`npm run histories` writes a complete history that can be exported', async (
   expect(new Set(finals.map(({ region }) => region))).toEqual(new Set(['us', 'eu', 'ap']));
   for (const { type, id } of finals) expect(written).toContain(`${type}/${id}`);
 
-  // `apps/demo/exporters/export.spec.ts` tests the formats.
-  const exported = join(directory, 'session.elle');
-  await run('apps/demo/dist/main.js', 'history', 'export', '--format', 'elle', '--to', exported, file);
+  // `apps/demo/history/porcupine.spec.ts` tests the format.
+  const exported = join(directory, 'session.json');
+  await run('apps/demo/dist/main.js', 'history', 'export', '--format', 'porcupine', '--to', exported, file);
   expect((await readFile(exported, 'utf8')).length).toBeGreaterThan(10_000);
 });
 

@@ -295,7 +295,9 @@ async function checkTraffic(
   const delays =
     throttleMillis > 0
       ? [throttleMillis]
-      : await Promise.all(metadata.brokers.map((broker) => client.writeThrottleMillis(broker).catch(() => 0)));
+      : await Promise.all(
+          metadata.brokers.map((broker) => client.writeThrottleMillis(broker).catch(() => 0)),
+        );
   const quota: Finding = {
     cause: 'quota',
     severity: 'warning',
@@ -326,7 +328,9 @@ async function readHeartbeats(
     return { senders: isMissing ? [] : undefined, throttleMillis: 0 };
   }
   const { records, throttleMillis } = await client.lastRecords(topic, leader, heartbeatsRead);
-  const senders = records?.flatMap(heartbeatOriginOf).filter(({ region }) => Object.hasOwn(settings.brokers, region));
+  const senders = records
+    ?.flatMap(heartbeatOriginOf)
+    .filter(({ region }) => Object.hasOwn(settings.brokers, region));
   return { senders, throttleMillis };
 }
 

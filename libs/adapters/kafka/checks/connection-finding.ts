@@ -50,9 +50,9 @@ function security(problem: string, remedy: string): Finding {
 }
 
 async function saslFinding(clientId: string, { brokers, tls, sasl }: Cluster): Promise<Finding | undefined> {
-  const offered = await ClusterClient.use(clientId, { brokers, tls }, (client) => client.saslMechanisms()).catch(
-    () => undefined,
-  );
+  const offered = await ClusterClient.use(clientId, { brokers, tls }, (client) =>
+    client.saslMechanisms(),
+  ).catch(() => undefined);
   if (offered === undefined) return undefined;
   if (offered.length === 0)
     return (

@@ -1,6 +1,14 @@
-import { placeHistories, type PlaceHistory, type PlaceOperation } from '../history/single-place.js';
-import type { OperationLine } from '../history/history-line.js';
-import type { Exported } from './exported.js';
+import { placeHistories, type PlaceHistory, type PlaceOperation } from './single-place.js';
+import type { OperationLine } from './history-line.js';
+
+/** A history in the format of Porcupine. */
+interface Exported {
+  readonly text: string;
+  /** Number of exported operations. */
+  readonly operations: number;
+  /** Number of operations that the format cannot express. */
+  readonly discarded: number;
+}
 
 /**
  * Events for Porcupine, as JSON that decodes into `[]porcupine.Event` (github.com/anishathalye/porcupine, model.go): one array of
