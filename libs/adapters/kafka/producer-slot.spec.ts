@@ -18,7 +18,7 @@ const record = (name: string, bytes = 1): OutgoingRecord => {
 };
 
 /** A slot that calls `send` for each partition of a request. */
-function connect(send: (keys: string) => Promise<void>, onTooLarge?: () => void) {
+function createSlot(send: (keys: string) => Promise<void>, onTooLarge?: () => void) {
   vi.useFakeTimers({ toFake: ['performance'] });
   onTestFinished(() => void vi.useRealTimers());
   const log: string[] = [];
@@ -38,7 +38,7 @@ function connect(send: (keys: string) => Promise<void>, onTooLarge?: () => void)
 describe('ProducerSlot', () => {
   it('sends no further record of a partition whose request has failed', async () => {
     const half = limits.batchBytesMax - 1000;
-    const { slot, log } = connect((keys) => (keys === 'a' ? timeOut() : Promise.resolve()));
+    const { slot, log } = createSlot((keys) => (keys === 'a' ? timeOut() : Promise.resolve()));
     await expect(slot.publish([record('a', half), record('b', half)])).rejects.toThrow(
       new PartitionsUnavailable('cluster eu: timed out', new Set([0, 1])),
     );
@@ -48,14 +48,14 @@ describe('ProducerSlot', () => {
 
   it('retries a later request, instead of failing after the first one each time', async () => {
     let requests = 0;
-    // As under a quota: each slot answers one request.
-    const { slot, log } = connect(() => ((requests += 1) % 2 === 0 ? timeOut() : Promise.resolve()));
+    // As under a quota: each connection answers one request.
+    const { slot, log } = createSlot(() => ((requests += 1) % 2 === 0 ? timeOut() : Promise.resolve()));
     await slot.publish(['a', 'b'].map((name) => record(name, limits.batchBytesMax - 1000)));
     expect(log).toEqual(['a', 'b', 'b']);
   });
 
   it('continues with the other partitions when one does not respond', async () => {
-    const { slot, log } = connect((keys) => (keys === 'a' ? timeOut() : Promise.resolve()));
+    const { slot, log } = createSlot((keys) => (keys === 'a' ? timeOut() : Promise.resolve()));
     const records = [...'abcd'].map((name, at) => ({
       ...record(name, limits.batchBytesMax - 1000),
       shard: at % 2,
@@ -66,7 +66,7 @@ describe('ProducerSlot', () => {
 
   it('stops a partition at a record that is too large and required, and sends no accepted record again', async () => {
     const tooLarge = Object.assign(new Error('too large'), { code: 'MESSAGE_TOO_LARGE' });
-    const { slot, log } = connect(
+    const { slot, log } = createSlot(
       (keys) => (keys.includes('b') ? Promise.reject(tooLarge) : Promise.resolve()),
       () => {
         throw tooLarge;
@@ -78,7 +78,7 @@ describe('ProducerSlot', () => {
   });
 
   it('sends smaller requests over a link that is too slow for large ones', async () => {
-    const { slot } = connect((keys) => (keys.length > 1 ? timeOut() : Promise.resolve()));
+    const { slot } = createSlot((keys) => (keys.length > 1 ? timeOut() : Promise.resolve()));
     const records = [...'abcd'].map((name) => record(name, 200_000));
     const publish = () =>
       slot.publish(records).then(
@@ -89,13 +89,13 @@ describe('ProducerSlot', () => {
   });
 
   it('rejects a record over the size limit', async () => {
-    const { slot, log } = connect(() => Promise.resolve());
+    const { slot, log } = createSlot(() => Promise.resolve());
     await expect(slot.publish([record('a', limits.recordBytesMax + 1)])).rejects.toThrow(/over the limit/);
     expect(log).toEqual([]);
   });
 
   it('rejects a second request while one is in flight', async () => {
-    const { slot } = connect(timeOut);
+    const { slot } = createSlot(timeOut);
     const first = slot.publish([record('a')]);
     await expect(slot.publish([record('b')])).rejects.toThrow('one request in flight');
     await expect(first).rejects.toThrow(TransportUnavailable);
