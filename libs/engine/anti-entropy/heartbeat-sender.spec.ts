@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { OwnedShards } from '@atoll/engine/executor/owned-shards.js';
-import { limitsDefault, timingDefault } from '@atoll/engine/ports/limits.js';
+import { timingDefault } from '@atoll/engine/ports/limits.js';
 import type { Heartbeat } from '@atoll/engine/ports/peers.js';
 import type { RegionCursors } from '@atoll/engine/anti-entropy/region-cursors.js';
 import type { Staleness } from '@atoll/engine/anti-entropy/staleness.js';
