@@ -1,5 +1,6 @@
 import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { assert } from '@atoll/core/encoding/assert.js';
 import { receives } from '@atoll/core/lifecycle/join-state.js';
 import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
 import type { ClockGuard } from '../executor/clock-guard.js';
@@ -25,6 +26,24 @@ import type { HeartbeatSender } from './heartbeat-sender.js';
 import type { LinkDelays } from '../runtime/link-delays.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
+
+/*
+ * Kafka can lose records or be unreachable, and a receiver cannot notice by itself that the last events are missing. So
+ * regions send each other heartbeats with their cursors. A cursor says how far a region stores a stream: the numbered
+ * events that one actor (a region's database) created in one shard.
+ *
+ *     heartbeat of eu: "ap up to 14" ─► here: up to 10 ─► `MissingRanges` notes 11 to 14
+ *         ─► no progress for a while ─► `fetchLoop` fetches them from eu ─► `Receiver`
+ *
+ * Events carry a proof of their origin, so any region can pass them on, also while ap is down. The delay gives Kafka
+ * time to deliver first. There is no delay if a client's request waits for the events, or the local Kafka is down.
+ *
+ * Invariants:
+ * - A range is in `fetching` exactly while its `isFetching` is set, so it has one fetch at a time.
+ * - Only the owner of a shard fetches for it. Other processes relay to the owner what they learn.
+ * - A response to a cursor request is handled like a heartbeat with `requestedNumber`, but never counts for stability
+ *   (the knowledge that all regions have applied an event).
+ */
 
 /** The part of `LostCommits` that compares the events of this region with what other regions store. */
 export interface OwnStreamCheck {
@@ -77,9 +96,12 @@ export class AntiEntropy {
   private readonly fetching = new Map<MissingRange, Promise<void>>();
   private running: Promise<void>[] = [];
   private stopping = false;
-  /** When a request last waited for missing events of a shard, in monotonic milliseconds. */
+  /** The time when a request last waited for missing events of a shard, in monotonic milliseconds. */
   private readonly requestedAt = new Map<number, number>();
-  /** Requests that wait for a shard of another process, in monotonic milliseconds. */
+  /**
+   * The times at which requests began to wait, and last waited, for each shard of another process, in monotonic
+   * milliseconds.
+   */
   private readonly waitsForOthers = new Map<
     number,
     { readonly beganMillis: number; readonly lastMillis: number }
@@ -146,7 +168,7 @@ export class AntiEntropy {
     }
   }
 
-  /** A heartbeat or cursors that another process of this region relayed. */
+  /** Handles a heartbeat or cursors that another process of this region relayed. */
   receiveRelayed(heartbeat: Heartbeat): void {
     if (this.isFromEarlierDatabase(heartbeat)) return;
     if (heartbeat.number !== requestedNumber) return this.accept(heartbeat);
@@ -244,7 +266,7 @@ export class AntiEntropy {
     this.process(heartbeat);
   }
 
-  /** The region has replaced the database of the sender: what that stores does not count any more (PROTOCOL §9). */
+  /** Whether the sender's database has been replaced. Its cursors do not count any more then (PROTOCOL §9). */
   private isFromEarlierDatabase({ actor }: Heartbeat): boolean {
     const { ownedShards } = this.parts;
     return ownedShards.numbers().some((shard) => {
@@ -253,7 +275,10 @@ export class AntiEntropy {
     });
   }
 
-  /** What regions report is kept in memory, so its size has a limit (INV-15). */
+  /**
+   * Whether reports have only existing shards and a possible number of actors. They are kept in memory, so their size
+   * needs a limit (INV-15).
+   */
   private isPlausible(shards: readonly ShardHeartbeat[]): boolean {
     const { limits, log, origins } = this.context;
     const { owners, ownedShards } = this.parts;
@@ -288,7 +313,7 @@ export class AntiEntropy {
     this.parts.lostCommits.reported(heartbeat.region, state, seqOf(report.stored, ownActor));
   }
 
-  /** A region stores the stream up to `upTo`. */
+  /** Records that a region stores the stream up to `upTo`. */
   private noteStored(region: string, shard: number, actor: Actor, upTo: number): void {
     const { clock, identity, origins } = this.context;
     const { missing, receiver } = this.parts;
@@ -337,7 +362,10 @@ export class AntiEntropy {
     return Math.max(gapFetchDelayMillis, Math.min(millis, gapFetchDelayMillisMax));
   }
 
-  /** A shard that joins first asks where the streams of removed regions end. Such a region may still offer its lost events. */
+  /**
+   * Whether the shard is owned and ready to receive events. A shard that joins first asks where the streams of removed
+   * regions end. Such a region may still offer its lost events.
+   */
   private mayFetch(shard: number): boolean {
     const state = this.parts.ownedShards.stateOf(shard);
     return state !== undefined && receives(state.joinState);
@@ -369,6 +397,7 @@ export class AntiEntropy {
   }
 
   private startFetch(range: MissingRange): void {
+    assert(!range.isFetching, 'a missing range has one fetch at a time');
     range.isFetching = true;
     const done = this.fetchRange(range).finally(() => {
       range.isFetching = false;
@@ -392,9 +421,12 @@ export class AntiEntropy {
   }
 
   /**
-   * Forgets the report of a region if a removed or replaced database may respond for it. Another region may have ended the stream
-   * with what this region stored before, so this region must not get more (PROTOCOL §9). A database that joins may have an outdated
-   * removal, and has to fetch from other new databases.
+   * Drops a source for which a removed or replaced database may respond, and returns whether it did.
+   *
+   * The stream of such a database ends at the last event that the remaining regions store. Another region may already
+   * have fixed that end from this region's cursors, so this region must not get more from the old database (PROTOCOL
+   * §9). A database that joins is exempt: its list of removals may be outdated, and it has to fetch from other new
+   * databases.
    */
   private dropIfEnding(range: MissingRange, source: string): boolean {
     const { shard, actor } = range;
@@ -407,8 +439,9 @@ export class AntiEntropy {
   }
 
   /**
-   * A range has to end with a proof. Its origin can prove any event, and the reported events of an earlier database end with one.
-   * A batch takes a range whole, so it is as short as a record while clients wait for batches.
+   * The number of events to request in one fetch. A range has to end with a proof. Its origin can prove any event, and
+   * the reported events of an earlier database end with one. A batch takes a range whole, so it is as short as a record
+   * while clients wait for batches.
    */
   private fetchLimit({ shard, actor }: MissingRange, source: string, reportedEvents: number): number {
     const { fetchEventsMax } = this.context.limits;
@@ -460,7 +493,10 @@ export class AntiEntropy {
     return 0;
   }
 
-  /** A fetch that a network partition has interrupted times out later than a request that waits for its events. */
+  /**
+   * Waits for a fetch, or returns `undefined` once `isAbandoned` is true. A fetch that a network partition has
+   * interrupted times out later than a request that waits for its events.
+   */
   private unlessAbandoned(
     fetch: Promise<ProvenEvents>,
     isAbandoned: () => boolean,

@@ -10,6 +10,16 @@ import type { UnappliedRow } from '../ports/stores/shard-store.js';
 import type { ShardState } from '../shard/shard-state.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
+/*
+ * A client creates an order, and then an invoice with causal consistency. The two can be in different shards, and the
+ * invoice can reach this region first. Its event is then stored as pending. The batch that later applies the order
+ * works on another shard, perhaps in another process, and does not know about the invoice.
+ *
+ * This file connects them. It watches the cursors (the progress) of the shards that events wait for, and queues a
+ * replay, in which a batch tries the entity's pending events again. The awaited event may also have been lost with its
+ * database. That becomes known when the regions agree where the stream of that database's events ends.
+ */
+
 export interface DependencyWatchParts {
   readonly ownedShards: OwnedShards;
   readonly workQueue: WorkQueue;
@@ -37,7 +47,12 @@ export class DependencyWatch {
     private readonly parts: DependencyWatchParts,
   ) {}
 
-  /** A shard was acquired or committed to. @param arrived events that are unapplied since this commit */
+  /**
+   * Watches the new pending events of a shard, and replays those that waited for it. Call it after a takeover or a
+   * commit.
+   *
+   * @param arrived events that are unapplied since this commit
+   */
   committed(state: ShardState, arrived: Iterable<UnappliedRow>): void {
     for (const row of arrived) {
       const cause = causeOf(row);
@@ -66,7 +81,10 @@ export class DependencyWatch {
       this.streamsEnded(state);
   }
 
-  /** After an unnoticed restore, a new event covers the lost ones of its entity. Other regions then apply what had seen those. */
+  /**
+   * Replays entities in `awaitingOwn` for which this region has created an event. After an unnoticed restore, a new
+   * event covers the lost ones of its entity. Other regions then apply what had seen those.
+   */
   created(state: ShardState, events: readonly StoredEvent[]): void {
     const keys = this.awaitingOwn.get(state);
     if (!keys) return;
@@ -75,7 +93,7 @@ export class DependencyWatch {
       if (keys.has(entityKey(event.entity))) this.parts.workQueue.replay(state.shard, event.entity);
   }
 
-  /** It is known now where further streams of the shard end. */
+  /** Checks all unapplied events of the shard again, because the ends of further streams are known now. */
   streamsEnded(state: ShardState): void {
     this.committed(state, state.unapplied.rows());
     this.context.progress.notify();

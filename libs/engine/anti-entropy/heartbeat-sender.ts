@@ -34,15 +34,22 @@ export interface HeartbeatSenderParts {
   readonly protocolVersions: Pick<ProtocolVersions, 'own'>;
 }
 
-/** Each new process of a region replaces the one that was silent for longest. */
+/**
+ * The most processes of one region whose heartbeats are echoed. Each new process of a region replaces the one that was
+ * silent for longest.
+ */
 const processesPerRegionMax = 64;
 
 /** Heartbeats older than this are not echoed; their process is gone. */
 const echoMillisMax = 60_000;
 
 /**
- * Reports the committed cursors of this process's shards to the other regions, and echoes their heartbeats
- * (PROTOCOL §6). Also sends on idle links, because missing heartbeats indicate a fault.
+ * Reports the committed cursors of this process's shards to the other regions, and echoes their heartbeats (PROTOCOL
+ * §6). Also sends on idle links, because missing heartbeats indicate a fault.
+ *
+ * A cursor says how far this region has the events of one writer in a shard. Receivers find missing events by it. An
+ * echo returns the number of the last heartbeat received from a process. It proves to that process that the cursors
+ * were read after it sent that heartbeat, without comparing clocks (see `Staleness`).
  */
 export class HeartbeatSender {
   private readonly received = new Map<string, Omit<Echo, 'delayMillis'> & { readonly atMillis: number }>();
@@ -67,7 +74,7 @@ export class HeartbeatSender {
     return this.interval.stop();
   }
 
-  /** A heartbeat of another region, received directly or relayed. */
+  /** Remembers a heartbeat of another region, received directly or relayed, to echo it. */
   heartbeatReceived({ region, process, number }: Heartbeat): void {
     const key = `${region} ${process}`;
     if (number <= (this.received.get(key)?.number ?? 0)) return;
@@ -114,7 +121,10 @@ export class HeartbeatSender {
     };
   }
 
-  /** Signed once per renewal. */
+  /**
+   * The number of lease renewals of this database, signed once per renewal. Other regions remember it to detect a
+   * restore from a backup.
+   */
   private renewals(): SignedRenewals | undefined {
     const { renewals: count } = this.parts.owners;
     const { actor } = this.context.identity;

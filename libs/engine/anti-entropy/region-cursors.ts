@@ -28,7 +28,14 @@ export interface RegionCursorsParts {
   readonly staleness: Pick<Staleness, 'readFromDatabase'>;
 }
 
-/** `settled`: applied, or quarantined until an operator acts. */
+/**
+ * The kinds of cursor. A cursor is a sequence number in the events of one actor (a region's database) in one shard. All
+ * events up to it are:
+ * - `stored`: in the log.
+ * - `causal`: stored and not pending. Causal dependencies are checked against this cursor.
+ * - `settled`: applied, or quarantined until an operator acts.
+ * - `applied`: merged into their entities.
+ */
 type Which = 'stored' | 'causal' | 'settled' | 'applied';
 
 const ownedVector: Readonly<Record<Which, (state: ShardState) => VersionVector>> = {
@@ -46,7 +53,12 @@ const missingStateOf: Readonly<Record<Which, string>> = {
   applied: 'applied',
 };
 
-/** Reads the committed cursors of the whole region, and waits until they advance. */
+/**
+ * Reads the committed cursors of the whole region, and waits until they advance.
+ *
+ * A request can depend on any shard. The cursors of owned shards are in memory, and a commit wakes the request. Those
+ * of other shards are polled from the database.
+ */
 export class RegionCursors {
   private readAtMillis = -Infinity;
   private readonly reads = new SingleFlight(() => this.read());
@@ -104,7 +116,11 @@ export class RegionCursors {
     return true;
   }
 
-  /** Waits until the cursors cover the session. @throws OperatingError not_caught_up at the deadline */
+  /**
+   * Waits until the cursors cover the session.
+   *
+   * @throws OperatingError not_caught_up at the deadline
+   */
   async waitUntilCovered(session: SessionCursors, which: Which, deadlineMillis: number): Promise<void> {
     if (which === 'stored' && this.hasStored(session)) return;
     for (;;) {

@@ -6,6 +6,17 @@ import type { LinkDelays } from '../runtime/link-delays.js';
 import type { CursorReading, KnownCursors } from './known-cursors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
+/*
+ * A read reports how old its data can be. Timestamps of events cannot tell that: clocks differ, and a quiet region
+ * looks like one that is cut off. So the bound comes from a round trip:
+ *
+ *     time 100   this process sends heartbeat 7
+ *     time 400   a heartbeat of eu arrives: "I have received 7 (the echo), and my last event is 42"
+ *
+ * Once the local cursor for eu's events reaches 42, this region has all that eu wrote before time 100. At time 450, the
+ * data from eu is then at most 350 ms old. The staleness of a shard is the worst of all regions.
+ */
+
 /** The cursor that staleness refers to. */
 export type CursorKind = 'stored' | 'applied';
 
@@ -34,7 +45,7 @@ export class Staleness {
     private readonly parts: StalenessParts,
   ) {}
 
-  /** Call before a heartbeat is sent. */
+  /** Records the time of a heartbeat. Call it before the heartbeat is sent. */
   heartbeatSent(number: number): void {
     this.sentAt.set(number, this.context.clock.monotonicMillis());
     for (const oldest of this.sentAt.keys()) {
@@ -44,8 +55,8 @@ export class Staleness {
   }
 
   /**
-   * A heartbeat of another region, received directly or relayed. Returns when the heartbeat that it echoes
-   * was sent, if known.
+   * Records a heartbeat of another region, received directly or relayed. Returns when the heartbeat that it echoes was
+   * sent, if known.
    */
   heartbeatReceived(heartbeat: Heartbeat): number | undefined {
     const { processId, identity, clock } = this.context;
@@ -61,7 +72,7 @@ export class Staleness {
     return sinceMillis;
   }
 
-  /** The cursors of this region were read from its database. */
+  /** Records a read of this region's own cursors from its database. */
   readFromDatabase({ beganMillis, shards }: CursorReading): void {
     const { region, actor } = this.context.identity;
     for (const [shard, rows] of shards) {
@@ -70,7 +81,7 @@ export class Staleness {
     }
   }
 
-  /** The cursors that a region reported for one shard, after a request at `sinceMillis`. */
+  /** Records the cursors that a region reported for one shard, after a request at `sinceMillis`. */
   report(
     region: string,
     shard: number,
@@ -91,7 +102,7 @@ export class Staleness {
     applied.report(region, report);
   }
 
-  /** Call when the owner of the shard changes, because reads then use other cursors. */
+  /** Drops the reports of a shard. Call when the owner of the shard changes, because reads then use other cursors. */
   forget(shard: number): void {
     this.shards.delete(shard);
   }
@@ -104,7 +115,7 @@ export class Staleness {
     return this.of(shard)[which].allFreshSince((actor) => this.parts.cursors.seqOf(shard, actor, which));
   }
 
-  /** The same for events of one region. */
+  /** The result of `since` for the events of one region. */
   sinceOf(shard: number, region: string, which: CursorKind): number | undefined {
     return this.of(shard)[which].freshSince(region, (actor) => this.parts.cursors.seqOf(shard, actor, which));
   }

@@ -22,10 +22,18 @@ export interface BarriersParts {
 
 /** Unapplied events of a shard that are searched for quarantined ones. */
 const unappliedRowsMax = 1_000;
-/** Older cursors of other processes only make a feed deliver more, so not every page has to read them. */
+/**
+ * The age up to which `positionBeforeRead` reuses cursors. Older cursors of other processes only make a feed deliver
+ * more, so not every page has to read them.
+ */
 const cursorsAgeMillisMax = 100;
 
-/** Lets a client wait until one region has caught up with another region. */
+/**
+ * Lets a client wait until one region has caught up with another region.
+ *
+ * A barrier is a signed token with the cursors of a region: how far it stores the events of each writer in each shard.
+ * The client calls `create` in us and passes the token to `wait` in eu. A change feed can start at such a token too.
+ */
 export class Barriers {
   constructor(
     private readonly context: RegionContext,
@@ -39,7 +47,7 @@ export class Barriers {
     return sessions.signPosition(cursors.all('stored'));
   }
 
-  /** A feed from this position delivers every change that a later read in this region does not show. */
+  /** Returns a position from which a feed delivers every change that a later read in this region does not show. */
   async positionBeforeRead(): Promise<string> {
     const { sessions, cursors } = this.parts;
     if (cursors.ageMillis > cursorsAgeMillisMax) await cursors.readOthers(0);

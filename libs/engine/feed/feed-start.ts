@@ -13,7 +13,10 @@ interface EntityVersion {
   readonly version: VersionVector;
 }
 
-/** A position, `beginning`, or a version of the only entity of the feed. `undefined`: now. */
+/**
+ * The point after which a feed begins: a position token, `beginning`, or a version of the only entity of the feed.
+ * `undefined` means now.
+ */
 export type FeedStart = string | EntityVersion | undefined;
 
 export interface FeedStartParts {
@@ -23,7 +26,12 @@ export interface FeedStartParts {
   readonly entityLog: EntityLog;
 }
 
-/** @throws OperatingError invalid_session; position_expired for a session token; LogUnavailable */
+/**
+ * Translates the start of a feed into cursors: per shard and actor (a region's database), the last event that the feed
+ * does not deliver.
+ *
+ * @throws OperatingError invalid_session; position_expired for a session token; LogUnavailable
+ */
 export async function cursorsAt(parts: FeedStartParts, start: FeedStart): Promise<SessionCursors> {
   if (start === undefined) return parts.cursors.all('applied');
   if (start === 'beginning') return emptySession;
@@ -47,7 +55,10 @@ async function cursorsAfterVersion(
   const ofShard = cursors.vector(shard, 'applied');
   const { seen } = await entities.stateOf(entity);
 
-  /** The version may be old. The feed need not read the events of other entities since then. */
+  /**
+   * Finds the actor's first event of the entity after the version. The version may be old, and the feed need not read
+   * the events of other entities since then.
+   */
   const firstUnread = async (actor: Actor, last: number) => {
     const read = seqOf(version, actor);
     const page = await entityLog.inspect({ entity, shard }, version, new Map([[actor, last]])).next();

@@ -1,3 +1,4 @@
+import { assert } from '@atoll/core/encoding/assert.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { serves } from '@atoll/core/lifecycle/join-state.js';
 import { cloudEventOf } from '../batch/outbox-records.js';
@@ -9,11 +10,35 @@ import { isStorageError } from '../runtime/errors.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { Signal } from '../runtime/signal.js';
 
-/** Of all processes of a region. */
+/*
+ * Other services consume the changes of entities from public Kafka topics. Postgres and Kafka share no transaction, so
+ * a crash between two writes would lose a change. Therefore a batch stores each record in an outbox table, in the
+ * transaction of the change. The relay reads the records, sends them, and deletes them after Kafka's acknowledgement. A
+ * crash can repeat a record, but cannot lose it.
+ *
+ * The records of one type in one shard, by sequence number:
+ *
+ *     ... deleted ... | in Kafka, not deleted yet | waiting ...
+ *                   after                 acknowledged.upTo
+ *
+ * One broken partition must not delay the others, so two loops send, each on its own connection:
+ *
+ *     commit or search ─► due ─► `run` sends ── error ─► failed ─► `runRetries` sends, with backoff
+ *                          ▲                                             │
+ *                          └──────── success, and more records ──────────┘
+ *
+ * Invariants, for each type:
+ * - `run` takes only shards outside `failed`, and `runRetries` only those in it. So a shard is in one request at a
+ *   time, and its records stay in order.
+ * - A shard leaves `due` before its records are read. A commit during the request adds it again, so none is missed.
+ * - The range in `acknowledged` is deleted before the shard is read again.
+ */
+
+/** The records that wait in the outbox, for all processes of a region. */
 export interface OutboxBacklog {
-  /** At most `countedRecordsMax`. */
+  /** Number of waiting records, counted up to `countedRecordsMax`. */
   readonly records: number;
-  /** Of the oldest record; 0 without one. */
+  /** Age of the oldest waiting record, or 0 if the outbox is empty. */
   readonly ageMillis: number;
 }
 
@@ -24,13 +49,16 @@ const requestRecordsMax = 2_048;
 const requestBytesMax = 2 * 1024 * 1024;
 const requestShardsMax = 32;
 
-/** A request costs two statements and a round trip to Kafka, however few records it has. */
+/**
+ * Pause between requests, in which records accumulate. A request costs two statements and a round trip to Kafka,
+ * however few records it has.
+ */
 const pauseMillis = 20;
 
 /** Interval of the search for records that no commit of this process has announced, such as those of a repair. */
 const searchMillis = 5_000;
 
-/** The restart of a broker is no problem for an operator. */
+/** Failed retries before a problem is reported. The restart of a broker should not alert an operator. */
 const reportedFailuresMin = 10;
 
 /** Shards that have failed use a slot of their own. A leader that does not respond then delays no other shard. */
@@ -40,9 +68,9 @@ const slots = { first: 0, retry: 1 } as const;
 interface Progress {
   /** The shards that may have records, in the order of their turns. */
   readonly due: Set<number>;
-  /** By shard: no record up to this one waits. Postgres need not pass the deleted rows again. */
+  /** The sequence number after which each shard is read, so that Postgres need not scan deleted rows again. */
   readonly after: Map<number, number>;
-  /** By shard: the records that Kafka has acknowledged, until Postgres has deleted them. */
+  /** The range of each shard that Kafka has acknowledged and Postgres has not deleted yet. */
   readonly acknowledged: Map<number, OutboxPosition & { readonly upTo: number }>;
   /** The shards whose last request has failed, in the order of their turns. */
   readonly failed: Set<number>;
@@ -79,18 +107,26 @@ export class OutboxRelay {
     await this.running;
   }
 
-  /** The last owner of the shard may have left records, also of types that this release does not publish. */
+  /**
+   * Starts a search, because this process has taken over a shard. The last owner of the shard may have left records,
+   * also of types that this release does not publish.
+   */
   acquired(): void {
     this.searchAtMillis = -Infinity;
     this.wake.notify();
   }
 
+  /** Marks the shard as due for the types of the records that a batch has stored. */
   committed(shard: number, records: readonly OutboxRecord[]): void {
     for (const { entity } of records) this.progressOf(entity.type).due.add(shard);
     if (records.length > 0) this.wake.notify();
   }
 
-  /** Also sets the gauges. @throws LogUnavailable */
+  /**
+   * Measures the backlog, and sets its gauges.
+   *
+   * @throws LogUnavailable
+   */
   async backlog(): Promise<OutboxBacklog> {
     const { log, telemetry } = this.context;
     const heads = this.isInUse ? await log.outbox.heads() : [];
@@ -163,6 +199,7 @@ export class OutboxRelay {
     telemetry.report(`outbox ${type}`, [{ subject: 'outbox', severity: 'warning', problem, remedy }]);
   }
 
+  /** Asks the database which shards have records, and marks the owned ones as due. */
   private async search(): Promise<void> {
     const { clock, log } = this.context;
     const nextMillis = clock.monotonicMillis() + searchMillis;
@@ -180,7 +217,11 @@ export class OutboxRelay {
     this.searchAtMillis = Math.min(this.searchAtMillis, nextMillis);
   }
 
-  /** Sends the records of the first of these shards. @returns the error, if a shard has failed */
+  /**
+   * Sends the records of the first of these shards.
+   *
+   * @returns the error, if a shard has failed
+   */
   private async attempt(
     type: string,
     progress: Progress,
@@ -199,7 +240,8 @@ export class OutboxRelay {
   }
 
   /**
-   * Each attempt reads the records again, because an erasure may have deleted some.
+   * Reads, sends and deletes the next records of these shards. Each attempt reads the records again, because an erasure
+   * may have deleted some.
    *
    * @throws LogUnavailable, TransportUnavailable
    */
@@ -237,6 +279,7 @@ export class OutboxRelay {
     telemetry.count('outbox_records_sent_total', { type }, accepted.length);
     const last = new Map(accepted.map(({ shard, sequence }) => [shard, sequence]));
     for (const { shard, after } of positions) {
+      assert(!progress.acknowledged.has(shard), 'acknowledged records are deleted before more are sent');
       const upTo = last.get(shard);
       if (upTo !== undefined) progress.acknowledged.set(shard, { shard, after, upTo });
     }
@@ -248,7 +291,11 @@ export class OutboxRelay {
     return { behind, failed: [...failed], error };
   }
 
-  /** @throws LogUnavailable */
+  /**
+   * Deletes the records that Kafka has acknowledged.
+   *
+   * @throws LogUnavailable
+   */
   private async removeAcknowledged(
     type: string,
     progress: Progress,
@@ -266,7 +313,7 @@ export class OutboxRelay {
 
 /** The result of one request. */
 interface Outcome {
-  /** The shards that have filled their share of it. */
+  /** The shards that have filled their share of the request, and so may have more records. */
   readonly behind: readonly number[];
   readonly failed: readonly number[];
   readonly error: Error | undefined;

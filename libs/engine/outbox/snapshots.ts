@@ -20,7 +20,7 @@ export interface SnapshotPage {
   readonly next: string | undefined;
 }
 
-/** Half of a batch, so that writes continue. */
+/** Entities per step: half of a batch, so that writes continue. */
 const pageRows = 256;
 
 /**
@@ -53,7 +53,13 @@ export async function publishPage(
   return { entities: rows.length - damaged.length, damaged, next: rows.at(-1)?.entity.id };
 }
 
-/** Batches read the states, so no record is older than an earlier one. @returns the damaged ids @throws OperatingError */
+/**
+ * Adds the states of these entities to the outbox. This runs in the shard's batches, in order with its writes, so no
+ * record has an older state than the record before it.
+ *
+ * @returns the damaged ids
+ * @throws OperatingError
+ */
 export async function publishInShard(
   context: RegionContext,
   workQueue: Pick<WorkQueue, 'task'>,

@@ -32,7 +32,7 @@ export interface CommandPart extends Annotations {
   readonly observed?: VersionVector;
   readonly ifMatch?: Precondition;
   readonly conditions?: Conditions;
-  /** The change writes stored data again, so required fields are not checked. */
+  /** True if the change writes stored data again, so required fields are not checked. */
   readonly isRestoring?: boolean;
 }
 
@@ -41,8 +41,8 @@ export interface Command extends CommandPart {
   /** Changes of further entities; all of them are made or none (PROTOCOL §8). */
   readonly also?: readonly CommandPart[];
   /**
-   * The command is decided, and nothing is stored. `also` then has later changes of the same entity. Only `changed` of the outcome
-   * has a meaning.
+   * True if the command is only decided, and nothing is stored. `also` then has later changes of the same entity. Only
+   * `changed` of the outcome has a meaning.
    */
   readonly isDryRun?: boolean;
   /** Makes a retry safe: a command with the same id is executed once. Absent: the service creates one. */
@@ -58,16 +58,19 @@ export interface Command extends CommandPart {
   readonly trace?: string;
   /** Name of the access token that the request was sent with; its events carry it. Absent: the region itself sends the command. */
   readonly caller?: string;
-  /** For whom the caller acts; its events carry it. Not part of the digest: several users can send the same command. */
+  /**
+   * The user for whom the caller acts; its events carry it. Not part of the digest: several users can send the same
+   * command.
+   */
   readonly user?: string;
-  /** Why the client makes the change; its events carry it. */
+  /** The reason why the client makes the change; its events carry it. */
   readonly note?: string;
 }
 
 export interface CallOptions {
   /** How long the caller waits, from now. */
   readonly maxWaitMillis: number;
-  /** A strong request does not wait that long for a majority that is known to be out of reach. */
+  /** If true, a strong request does not wait that long for a majority that is known to be out of reach. */
   readonly failsFast?: boolean | undefined;
 }
 
@@ -91,7 +94,7 @@ export interface PartOutcome {
 export interface WriteOutcome extends PartOutcome {
   readonly mutationId: string;
   readonly shard: number;
-  /** The version covers concurrent values that the client has not read. */
+  /** True if the version covers concurrent values that the client has not read. */
   readonly hasUnread?: boolean;
   /** Results for `Command.also`, in the same order. */
   readonly also?: readonly PartOutcome[];

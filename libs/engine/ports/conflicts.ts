@@ -5,20 +5,30 @@ import type { Named } from '@atoll/core/entity/declared-fields.js';
 import type { EntityRef, Event, FieldChange, Place } from '@atoll/core/events/event.js';
 import type { ConflictCount } from './stores/conflict-store.js';
 
+/*
+ * The types of the list of conflicts. A conflict is a place in an entity where concurrent commands met, and these
+ * commands are its sides. The place is a field, a path within a field, or `*` for a delete against an update. A
+ * conflict is open while the entity's state has it. The write that ends it records it in the property `met` of its
+ * event, which makes it a past conflict.
+ */
+
 /** Places of open conflicts that the read of an entity names. The list of conflicts has the others. */
 export const placesPerReadMax = 100;
 
 /** Who decides the conflicts of a field: see `isLeftToUsers`. */
 export type ConflictDecision = 'user' | 'rule';
 
-/** Only declared types and fields match. */
+/** A request for a page of conflicts. Only declared types and fields match. */
 export interface ConflictQuery {
   /** `open`: in the present states. `past`: in the `met` of the events of the history. */
   readonly state: 'open' | 'past';
   readonly type?: string | undefined;
-  /** Other types are skipped, so `next` does not name their entities either. Default: all types. */
+  /**
+   * Whether the caller may read a type. Other types are skipped, so `next` does not name their entities either.
+   * Default: all types.
+   */
   readonly mayRead?: ((type: string) => boolean) | undefined;
-  /** Only with `type`. */
+  /** Restricts the list to one entity. It requires `type`. */
   readonly id?: string | undefined;
   /** A field, or `*` for deletes. */
   readonly field?: string | undefined;
@@ -33,14 +43,17 @@ export interface ConflictQuery {
 /** A command in a conflict, as its latest attempt made it. `changes` has only those at the place, or all for `*`. */
 export interface ConflictSide extends Pick<Event, 'time' | 'kind'> {
   readonly changes: readonly Named<FieldChange>[];
-  /** As the conflict names the command. */
+  /** The id of the event by which the conflict refers to the command. */
   readonly dot: Dot;
   readonly kept: boolean;
   readonly caller: string | undefined;
   readonly note: string | undefined;
-  /** Only of an update, where `removed` is computed: the entity before the delete reached its region. */
+  /**
+   * The value of the entity before the delete reached this side's region. Only an update has it, in an open conflict at
+   * `*` of a query for one entity.
+   */
   readonly value?: JsonObject | undefined;
-  /** Only at `*`: the fields that a restore of this side would write, if the release declared them. */
+  /** The fields that a restore of this side would write, if the release declared them. Only a conflict at `*` has them. */
   readonly undeclared?: readonly string[];
 }
 
@@ -50,27 +63,30 @@ export interface ListedConflict extends Named<Place> {
   /** The name of the field's policy, or the delete rule for `*`. */
   readonly policy: string;
   readonly decision: ConflictDecision;
-  /** The kept ones first. */
+  /** The conflicting commands, the kept ones first. */
   readonly sides: readonly ConflictSide[];
-  /** Only of a past conflict: the event that names it. */
+  /** The event that has recorded the conflict. Only a past conflict has it. */
   readonly metBy?: Dot;
-  /** Only of an open conflict: the version of the state that has it. */
+  /** The version of the state that has the conflict. Only an open conflict has it. */
   readonly version?: VersionVector;
   /**
-   * Only of an open conflict at `*`, if the query names the entity: the value that the delete removed, if it can be computed and no
-   * update has seen the delete.
+   * The value that the delete removed, if it can be computed and no update has seen the delete. Only an open conflict
+   * at `*` has it, in a query for one entity.
    */
   readonly removed?: JsonObject | undefined;
-  /** Only beside `removed`, if edits were kept: the value that these edits give without the delete. */
+  /** The value that the kept edits give without the delete. It is present only beside `removed`. */
   readonly withoutDelete?: JsonObject | undefined;
 }
 
-/** Ordered by type and id, and within an entity in the same way in all regions. */
+/** A page of conflicts, ordered by type and id, and within an entity in the same way in all regions. */
 export interface ConflictPage {
   readonly conflicts: readonly ListedConflict[];
   /** Entities whose conflicts were skipped, because their stored data cannot be read. */
   readonly skipped: readonly EntityRef[];
-  /** `undefined` after the last page. The work for a page is bounded, so an earlier page can be short or empty. */
+  /**
+   * The token of the next page; `undefined` after the last page. The work for a page is bounded, so an earlier page can
+   * be short or empty.
+   */
   readonly next: string | undefined;
 }
 

@@ -1,12 +1,15 @@
 /** Something outside Atoll that an operator has to fix: a setting of Postgres or Kafka, a certificate, an address. */
 export interface DeploymentProblem {
-  /** What has the problem, such as `Postgres`, `Kafka of eu` or `region eu`. It is a label of a metric, so it has few values. */
+  /**
+   * The part that has the problem, such as `Postgres`, `Kafka of eu` or `region eu`. It is a label of a metric, so it
+   * has few values.
+   */
   readonly subject: string;
   /** `error`: something does not work, or data is at risk. `warning`: everything works for now. */
   readonly severity: 'error' | 'warning';
-  /** What is wrong, as a sentence without a full stop and without secrets. */
+  /** The description of the problem, as a sentence without a full stop and without secrets. */
   readonly problem: string;
-  /** What to do, in the same form. */
+  /** The action that fixes it, in the same form. */
   readonly remedy: string;
 }
 

@@ -4,13 +4,21 @@ import type { Edit } from '@atoll/core/encoding/edits-between.js';
 import { encodeEntity, storedValue, type EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityRef, Place, TypeOptions } from '@atoll/core/events/event.js';
 
+/*
+ * The database has one row per entity, so that a read need not replay events. `state` has everything that merging
+ * needs, and `value` is the plain JSON that follows from it.
+ *
+ * Rewriting a large row for each small change would be expensive. So a large entity is stored as a whole row from an
+ * earlier commit, plus one patch that leads from there to the present.
+ */
+
 /** Committed state of an entity. */
 export interface EntityRow {
   readonly entity: EntityRef;
   readonly shard: number;
   /** Merge state, as canonical JSON. */
   readonly state: string;
-  /** See `storedValue`: without defaults, as canonical JSON; `null` if the entity does not exist. */
+  /** The value without defaults (see `storedValue`), as canonical JSON; `null` if the entity does not exist. */
   readonly value: string | null;
   /** The number of open conflicts per field key, as canonical JSON. Absent if there are none. */
   readonly conflicts?: string;
@@ -24,11 +32,11 @@ export type RowJson = Pick<EntityRow, 'state' | 'value'>;
 export interface WholeRow extends RowJson {
   /** The number of events in its state. A commit is rejected if it patches a row that is missing, or has another number. */
   readonly events: number;
-  /** Of all patches since then. */
+  /** The total length of all patches written since then. */
   readonly patchesLength: number;
 }
 
-/** From the stored whole row to the present one. It replaces the stored patch. */
+/** The edits from the stored whole row to the present one. It replaces the stored patch. */
 export interface RowPatch {
   readonly state: readonly Edit[];
   readonly value: readonly Edit[];
@@ -38,7 +46,10 @@ export interface RowPatch {
 
 /** A row in a commit. Readers get `state` and `value`, however they are stored (ADR 0053). */
 export interface WrittenRow extends EntityRow {
-  /** Only of a large entity. Without `patch`, it equals this row, and the commit stores it. */
+  /**
+   * The whole row that `patch` applies to; only a large entity has one. Without `patch`, it equals this row, and the
+   * commit stores it.
+   */
   readonly whole?: WholeRow;
   readonly patch?: RowPatch;
 }
@@ -51,7 +62,7 @@ function rowJson(state: EntityState): RowJson {
   };
 }
 
-/** All columns follow from the state: equal states have equal rows. */
+/** The row for a state. All columns follow from the state: equal states have equal rows. */
 export function entityRow(
   type: TypeOptions,
   entity: EntityRef,
@@ -66,15 +77,15 @@ export function entityRow(
   return { ...row, conflicts: canonicalText(counts), ...(needsDecision && { needsDecision }) };
 }
 
-/** What the database has of an entity at one moment. */
+/** The stored state of an entity at one moment. */
 export interface FoundState {
-  /** As in `EntityRow`; `undefined` if no event of the entity is applied. */
+  /** The merge state, as canonical JSON; `undefined` if no event of the entity is applied. */
   readonly state: string | undefined;
   /** True if events of the entity are stored and not applied. */
   readonly hasUnapplied: boolean;
-  /** The row is stored as a patch, so it may still contain removed values. */
+  /** True if the row is stored as a patch, so it may still contain removed values. */
   readonly isPatched?: true;
-  /** The entity has applied events and no row: the database is damaged. */
+  /** True if the entity has applied events and no row: the database is damaged. */
   readonly isRowMissing?: true;
 }
 

@@ -20,7 +20,10 @@ export interface RegionIdentity {
   /** The name of the deployment to which the region belongs. */
   readonly deployment: string;
   readonly region: string;
-  /** Under this name the region numbers its events. */
+  /**
+   * The name under which this database numbers its events. A database that replaces it gets a new actor, so that no
+   * number is used twice.
+   */
   readonly actor: Actor;
   /** Number of shards; the same in every region. */
   readonly shards: number;

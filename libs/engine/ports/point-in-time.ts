@@ -11,14 +11,15 @@ export interface ShardDot {
 }
 
 /**
- * `before`: after the events in the context of this event. `atMillis`: after the applied events with a timestamp up to then, in
- * milliseconds since 1970.
+ * The moment that a point-in-time read shows.
+ * - `before`: the entity as the given event had seen it.
+ * - `atMillis`: the entity after the applied events with a timestamp up to then, in milliseconds since 1970.
  */
 export type Moment = { readonly before: ShardDot } | { readonly atMillis: number };
 
 export interface ChangedQuery {
   readonly type: string;
-  /** Only this entity. */
+  /** Restricts the search to one entity. */
   readonly id?: string | undefined;
   readonly period: Period;
   /** `next` of the previous page. */
@@ -48,7 +49,7 @@ export interface ChangedEntity {
 }
 
 export interface ChangedPage {
-  /** In id order. There can be none although further pages follow. */
+  /** The changed entities, in id order. There can be none although further pages follow. */
   readonly entities: readonly ChangedEntity[];
   /** The last id that was examined; `undefined` after the last page. */
   readonly next: string | undefined;

@@ -10,7 +10,11 @@ export function areCompatible(one: ProtocolRange, other: ProtocolRange): boolean
   return one.version >= other.oldest && other.version >= one.oldest;
 }
 
-/** @param subject a region or a process */
+/**
+ * Describes a range of versions for an error message.
+ *
+ * @param subject a region or a process
+ */
 export function describeProtocol(subject: string, { version, oldest }: ProtocolRange): string {
   return `${subject} has protocol version ${version} and needs at least ${oldest}`;
 }

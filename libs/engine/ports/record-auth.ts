@@ -20,12 +20,12 @@ export interface Hashing {
   /** SHA-256 of the text's UTF-8, base64url, 43 characters. */
   sha256OfText(text: string): string;
   utf8(text: string): Uint8Array;
-  /** `undefined` when the bytes are not valid UTF-8. */
+  /** Decodes UTF-8; `undefined` if the bytes are not valid. */
   fromUtf8(bytes: Uint8Array): string | undefined;
   /** The bytes that the digits of a hash stand for. */
   fromHex(digits: string): Uint8Array;
   base64Url(bytes: Uint8Array): string;
-  /** `undefined` when the text is not base64url without padding. */
+  /** Decodes base64url without padding; `undefined` for any other string. */
   fromBase64Url(text: string): Uint8Array | undefined;
 }
 
@@ -33,6 +33,6 @@ export interface Hashing {
 export interface Random {
   /** A new mutation id, `region.uuidv7`, for a command that has none. */
   mutationId(region: string, wallMillis: number): string;
-  /** Uniform in [0, 1). */
+  /** A uniformly distributed number in [0, 1). */
   fraction(): number;
 }

@@ -1,21 +1,30 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import type { BootstrapProgress, Snapshot, StreamHead } from '@atoll/core/lifecycle/bootstrap-progress.js';
 
-/** What the database of a region says about itself. */
+/*
+ * A region numbers its events under a name, its actor. A database that was restored from a backup, or created empty,
+ * would use numbers again that other regions already store. So each start of the database server is checked, and a
+ * database that has lost commits needs a new actor. `RegionDatabase` stores the facts for that decision.
+ *
+ * An empty database can also be bootstrapped: filled, page by page, with the events and tables of another region.
+ * `BootstrapSource` reads the pages there, and `BootstrapTarget` stores them here.
+ */
+
+/** The stored facts that decide whether a region may use its database. */
 export interface DatabaseState {
   /** The actor that the region uses now. */
   readonly actor: Actor;
   /** False until it is certain that the database replaces no earlier one of the region, or an operator has said so. */
   readonly isConfirmed: boolean;
-  /** When the database server was started. Opaque. */
+  /** An opaque value that identifies the last start of the database server. */
   readonly serverStart: string;
   /** False after a start of the server, until it is certain that no commits were lost. */
   readonly isServerChecked: boolean;
-  /** See `OwnershipStore.countRenewal`. */
+  /** The number of lease renewals, see `OwnershipStore.countRenewal`. */
   readonly renewals: number;
-  /** Why the region cannot continue with this database. */
+  /** The reason why the region cannot continue with this database. */
   readonly loss: string | undefined;
-  /** See `BootstrapTarget`. */
+  /** True while the database is being filled from another region. */
   readonly isBootstrapping: boolean;
 }
 
@@ -25,14 +34,15 @@ export interface RegionDatabase {
   /** Reads the state over a new connection. */
   read(): Promise<DatabaseState>;
   /**
-   * The database has lost no commits, and its server was started at `serverStart`. The first call for a start sets
-   * `ShardImage.restartSeq`.
+   * Records that the database has lost no commits, and its server was started at `serverStart`. The first call for a
+   * start sets `ShardImage.restartSeq`.
    *
    * @param isConfirmed it also replaces no earlier database
-   * @param skippedEpochs added to the counter of the promised epoch of each shard that has one, unless this start was confirmed before
+   * @param skippedEpochs added to the counter of the promised epoch of each shard that has one, unless this start was
+   *   confirmed before
    */
   confirm(serverStart: string, isConfirmed: boolean, skippedEpochs: number): Promise<void>;
-  /** The region does not continue with this database. It keeps the first reason. */
+  /** Records that the region must not continue with this database. The first reason is kept. */
   recordLoss(reason: string): Promise<void>;
   /**
    * Gives the database a new actor, which has to join in all shards. The processes that use it stop.
@@ -43,28 +53,32 @@ export interface RegionDatabase {
   replaceActor(replaces: readonly Actor[]): Promise<boolean>;
 }
 
-/** What one step of a bootstrap stores, in one transaction. */
+/** The data that one step of a bootstrap stores, in one transaction. */
 export interface BootstrapStep {
   readonly progress: BootstrapProgress;
   /** Deletes what earlier steps have stored: the pages of tables, or also the events. */
   readonly discards?: 'tables' | 'all';
-  /** Each from `EventRows`. `proof` becomes that of its last event. */
+  /** Pages of events, each from `EventRows`. `proof` is stored with the last event of its page. */
   readonly events?: readonly { readonly rows: string; readonly proof?: Uint8Array | undefined }[];
-  /** From `TableRows`. */
+  /** A page of the other tables, from `TableRows`. */
   readonly tables?: string;
 }
 
 /** An empty database that is bootstrapped from another database. Any process can do the next step. All methods throw `LogUnavailable`. */
 export interface BootstrapTarget {
   /**
-   * From now on no process takes a shard over or commits, and the region counts as stopped.
+   * Begins the bootstrap. From now on no process takes a shard over or commits, and the region counts as stopped.
    *
    * @returns `false` if the database stores events, or its bootstrap has begun
    */
   begin(progress: BootstrapProgress): Promise<boolean>;
-  /** `steps` counts the stored steps. `undefined` if no bootstrap has begun. */
+  /** The progress and the number of stored steps; `undefined` if no bootstrap has begun. */
   read(): Promise<{ readonly steps: number; readonly progress: BootstrapProgress } | undefined>;
-  /** @returns `false`, and stores nothing, unless exactly `steps` steps are stored */
+  /**
+   * Stores the next step.
+   *
+   * @returns `false`, and stores nothing, unless exactly `steps` steps are stored
+   */
   store(steps: number, step: BootstrapStep): Promise<boolean>;
   /**
    * Gives the bootstrapped database to this region, with a new actor. The processes that use it stop.
@@ -97,7 +111,7 @@ export interface BootstrapSource {
 }
 
 export interface BootstrapReader {
-  /** Of all streams with stored events, by shard. */
+  /** The last event of each stream that has stored events, ordered by shard. */
   heads(): Promise<readonly StreamHead[]>;
   /** The events of a range that are not compacted. At least one, if there is any. */
   events(range: CopiedRange): Promise<EventRows>;
@@ -120,7 +134,7 @@ export interface CopiedRange {
 }
 
 export interface EventRows {
-  /** Absent without events. */
+  /** The last event of the page; absent if it is empty. */
   readonly last?: { readonly seq: number; readonly hash: string };
   readonly rows: string;
   readonly count: number;
@@ -132,7 +146,7 @@ export interface EventRows {
 export interface TableRows {
   readonly rows: string;
   readonly count: number;
-  /** Absent on the last page. */
+  /** The position of the next page; absent on the last page. */
   readonly next?: string | undefined;
 }
 

@@ -31,7 +31,7 @@ export interface GuardedPorts extends RegionPorts {
 }
 
 export interface RegionProcessConfig {
-  /** Unique among the processes of the region, and new after every start. */
+  /** The id of this process. It is unique among the processes of the region, and new after every start. */
   readonly processId: string;
   /** gRPC address for other processes of the region. */
   readonly address: string;
@@ -50,7 +50,7 @@ export interface RegionProcessConfig {
   readonly voters?: Memberships;
   /** The region that leads strong shards whenever it can. Absent: leaders stay where they are. */
   readonly preferredLeader?: string | undefined;
-  /** Absent: that of this build. */
+  /** The protocol versions of this process. Absent: those of this build. */
   readonly protocol?: ProtocolRange | undefined;
   readonly limits: Limits;
   readonly timing: Timing;

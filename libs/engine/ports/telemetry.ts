@@ -24,7 +24,7 @@ export interface Telemetry {
    * @param check any name that no other check uses, such as `kafka eu topics`
    */
   report(check: string, problems: readonly DeploymentProblem[]): void;
-  /** What all checks have reported last. */
+  /** The problems that all checks have reported last. */
   problems(): readonly DeploymentProblem[];
 }
 

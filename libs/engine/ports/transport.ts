@@ -50,7 +50,12 @@ export class PartitionsUnavailable extends TransportUnavailable {
   }
 }
 
-/** `undefined` if the cluster has acknowledged all records. @throws TransportUnavailable if it has failed as a whole */
+/**
+ * Waits for a write, and returns the error if only some partitions failed; `undefined` if all records were
+ * acknowledged.
+ *
+ * @throws TransportUnavailable if it has failed as a whole
+ */
 export async function partialFailureOf(writing: Promise<void>): Promise<PartitionsUnavailable | undefined> {
   try {
     await writing;
@@ -62,7 +67,7 @@ export async function partialFailureOf(writing: Promise<void>): Promise<Partitio
 }
 
 export interface Subscriber {
-  /** Awaited before more is fetched than a bounded buffer holds. */
+  /** Receives records. While it has not resolved, the transport fetches no more than a bounded buffer holds. */
   readonly deliver: (records: readonly IncomingRecord[]) => Promise<void>;
   /** Whether the subscriber is missing a part of the record. It decides where the reading of a partition begins. */
   readonly isMissing: (record: IncomingRecord) => boolean;
@@ -76,7 +81,7 @@ export interface Subscription {
    * @param origin the region of the topic
    */
   add(origin: string, shard: number, overlapRecords: number): void;
-  /** Records that are fetched already may still be delivered. */
+  /** Stops reading a partition. Records that are fetched already may still be delivered. */
   remove(origin: string, shard: number): void;
   stop(): Promise<void>;
   /** Delivers all its partitions again from their first record. */
@@ -131,7 +136,11 @@ export interface Transport {
    */
   lastOwnOffsets(cluster: string): Promise<readonly RecordPosition[]>;
 
-  /** The last record of the control topic in the local cluster, without heartbeats of other regions. @throws TransportUnavailable */
+  /**
+   * The last record of the control topic in the local cluster, without heartbeats of other regions.
+   *
+   * @throws TransportUnavailable
+   */
   lastControlRecord(): Promise<IncomingRecord | undefined>;
 
   /** True if the local cluster responds at the moment. */

@@ -33,7 +33,7 @@ export interface UnfinishedOperation {
   readonly subject: string;
   /** Regions that are known to have done their part. */
   readonly doneIn: readonly string[];
-  /** Regions that have not, or that do not respond. */
+  /** Regions that have not done their part, or that do not respond. */
   readonly pendingIn: readonly string[];
   /** Shards of this region in which the operation has not ended. */
   readonly pendingShards: readonly number[];

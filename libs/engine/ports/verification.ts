@@ -5,9 +5,9 @@ export const causes = ['log', 'row', 'order', 'result'] as const;
 export type Cause = (typeof causes)[number];
 
 export interface VerificationRequest {
-  /** Absent: all types. */
+  /** The type to verify. Absent: all types. */
   readonly type?: string | undefined;
-  /** Only with `type`. Absent: all of its entities. */
+  /** The entity to verify, which requires `type`. Absent: all entities. */
   readonly id?: string | undefined;
   readonly isDeep: boolean;
   /** `next` of the step before. Absent: the first step. */
@@ -18,7 +18,7 @@ export interface VerificationRequest {
 
 export interface Finding {
   readonly region: string;
-  /** `undefined` for a missing event that no other region returns. */
+  /** The affected entity; `undefined` for a missing event that no other region returns. */
   readonly entity: EntityRef | undefined;
   readonly cause: Cause;
   /** The missing or damaged event, as a formatted dot. */
@@ -29,18 +29,18 @@ export interface Finding {
 export interface VerificationStep {
   /** Entities that were compared. */
   readonly entities: number;
-  /** An entity is named again in a region only with a further damaged event. */
+  /** The differences that this step has found. An entity is named again in a region only with a further damaged event. */
   readonly findings: readonly Finding[];
-  /** What was not compared, and why. With any of these, the verification is incomplete. */
+  /** The parts that were not compared, with the reasons. With any of these, the verification is incomplete. */
   readonly skipped: readonly string[];
-  /** `undefined` after the last step. */
+  /** The token of the next step; `undefined` after the last step. */
   readonly next: string | undefined;
 }
 
 /** A verification ends after so many findings. */
 export const findingsMax = 1_000;
 
-/** Of the verifications of all types that this region has made. Times are milliseconds since 1970. */
+/** The results of the verifications of all types that this region has made. Times are milliseconds since 1970. */
 export interface VerificationResults {
   readonly last?: {
     readonly endedMillis: number;
@@ -49,7 +49,7 @@ export interface VerificationResults {
     readonly entities: number;
     readonly findings: number;
   };
-  /** The end of the last complete one. */
+  /** The time at which the last complete verification ended. */
   readonly completeMillis?: number;
   /** The findings that no complete verification has refuted. */
   readonly differences: Readonly<Record<Cause, number>>;
@@ -68,6 +68,6 @@ export interface RepairResult {
   readonly state: 'sound' | 'repairable' | 'repaired' | 'rejected';
   /** Events that were restored, or would be. */
   readonly events: number;
-  /** Only of `rejected`. */
+  /** The reason for the state `rejected`; otherwise `undefined`. */
   readonly reason: string | undefined;
 }

@@ -16,12 +16,19 @@ import {
   type Filter,
 } from './check-query.js';
 
-/** @param value of an entity, as reads show it */
+/**
+ * Whether an entity passes a filter.
+ *
+ * @param value of an entity, as reads show it
+ */
 export type Matches = (value: JsonObject) => boolean;
 
 /**
- * Checks the filter of a query against the schema. A condition compares the keys that an index of its field would have, so one
- * sibling is enough for `eq` and the bounds. `ne` is the opposite of `eq`.
+ * Checks the filter of a query against the schema, and returns it as a predicate. The index selects entities in the
+ * database, and the filter then tests each of them in memory.
+ *
+ * A condition compares the keys that an index of its field would have. A field with concurrent values has a key for
+ * each, and one match is enough for `eq` and the bounds. `ne` is the opposite of `eq`.
  *
  * @returns `undefined` without a filter
  * @throws OperatingError unknown_field, invalid_request, invalid_value

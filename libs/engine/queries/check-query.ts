@@ -21,7 +21,16 @@ import { hasPartsOfTimes, timesOf } from '@atoll/core/policies/times-of.js';
 import type { Hashing } from '../ports/record-auth.js';
 import type { IndexQuery } from '../ports/stores/index-store.js';
 
-/** By field. A scalar is short for `eq`. */
+/*
+ * Turns a client's query into a selection from a declared index, or into an error that says what is wrong. For an index
+ * with `by: ['board', 'status']` and `orderBy: 'due'`:
+ *
+ *     where: { board: 'b1' }             one key (a value to look for) for each field of `by` ...
+ *     in: { status: ['open', 'doing'] }  ... except for at most one field, which has a list of keys
+ *     range: { lt: '2026-06-01' }        bounds on the field of `orderBy`
+ */
+
+/** The condition for each field. A scalar is short for `eq`. */
 export type Filter = Readonly<Record<string, Bound | null | FieldCondition>>;
 
 export interface FieldCondition extends KeyRange {
@@ -37,22 +46,22 @@ export interface EntityQuery {
   /** Name of the index. */
   readonly index: string;
   readonly where?: JsonObject | undefined;
-  /** Has one field. */
+  /** Several keys for exactly one field of the index. */
   readonly in?: KeyLists | undefined;
   readonly range?: QueryRange | undefined;
   readonly filter?: Filter | undefined;
-  /** With a filter, so many entities are read at most. Default: `limit`. */
+  /** The most entities that a query with a filter reads. Default: `limit`. */
   readonly scannedMax?: number | undefined;
-  /** Default: `asc`. */
+  /** The direction of the order. Default: `asc`. */
   readonly order?: 'asc' | 'desc' | undefined;
   /** `next` of the previous page, from any region. */
   readonly after?: string | undefined;
   readonly limit: number;
   /** The page ends when it takes about so many bytes, but has at least one entity. */
   readonly bytesMax?: number | undefined;
-  /** Also counts the entities of all pages, up to this number. */
+  /** Requests a count of the entities on all pages, up to this number. */
   readonly countMax?: number | undefined;
-  /** The same for each value of `in`. Default: `countMax`. */
+  /** The limit of the count for each value of `in`. Default: `countMax`. */
   readonly countMaxPerKey?: number | undefined;
   /** The fields that the caller needs. Values can have others too. Default: all. */
   readonly select?: readonly string[] | undefined;
@@ -98,20 +107,27 @@ export function normalizeQuery(type: EntityType, query: EntityQuery): QueryKeys 
   };
 }
 
-/** Only strings change, and no times: a rounded number or time would select another range. */
+/**
+ * A bound as a write would store it. Only strings change, and no times: a rounded number or time would select another
+ * range.
+ */
 export function storedBound(policy: AnyPolicy | undefined, bound: Bound): Bound {
   if (!policy || typeof bound !== 'string' || timesOf(policy)) return bound;
   const stored = storedKey(policy.valueSchema, bound);
   return typeof stored === 'string' ? stored : bound;
 }
 
-/** An invalid key stays as it is: it can be a prefix, or a value of an earlier release. */
+/** A key as a write would store it. An invalid key stays as it is: it can be a prefix, or a value of an earlier release. */
 export function storedKey(schema: ValueSchema | undefined, key: Json): Json {
   const stored = outputOf(schema, key);
   return stored === undefined ? key : stored;
 }
 
-/** Checks a query against the schema of its type. @throws OperatingError unknown_index, invalid_request, invalid_value */
+/**
+ * Checks a query against the schema of its type.
+ *
+ * @throws OperatingError unknown_index, invalid_request, invalid_value
+ */
 export function checkQuery(type: EntityType, query: EntityQuery, hashing: Pick<Hashing, 'utf8'>): Selection {
   const { where = {}, range = {}, order = 'asc' } = query;
   const index = type.indexes?.get(query.index);
@@ -224,7 +240,11 @@ function afterPrefix(prefix: string): string | undefined {
 
 type QueriedField = Pick<IndexedField, 'name' | 'shape' | 'times'>;
 
-/** @returns its `comparedKey` */
+/**
+ * Checks one bound of a range against the type of its field.
+ *
+ * @returns its `comparedKey`
+ */
 export function checkBound(type: EntityType, field: QueriedField, bound: Bound, path: string): Bound {
   const key = checkKey(type, field, bound, path);
   const policy = type.fields.get(field.name)?.policy;
@@ -243,7 +263,8 @@ export function checkBound(type: EntityType, field: QueriedField, bound: Bound, 
 }
 
 /**
- * A value of the wrong type would match nothing, and the empty page would hide the mistake.
+ * Checks a key against the type of its field. A value of the wrong type would match nothing, and the empty page would
+ * hide the mistake.
  *
  * @returns its `comparedKey`
  */

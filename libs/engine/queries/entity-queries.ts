@@ -19,21 +19,28 @@ import { checkQuery, normalizeQuery, type EntityQuery, type QueryKeys } from './
 import type { IndexBuilder } from './index-builder.js';
 import { pageTokenFormat, parsePageToken } from './page-token.js';
 
+/*
+ * Each commit updates the indexes, so a query shows what this region has applied. Unlike the read of one entity, it
+ * cannot know in advance which events matter: an event in any shard can add an entity to the result, or remove one. So
+ * a query waits for its consistency level in all shards, and then reads one page from the database. For the same
+ * reason, its staleness and its session token cover all shards.
+ */
+
 export interface QueryOutcome {
   readonly outcomes: readonly ReadOutcome[];
-  /** `undefined` after the last page. */
+  /** The token of the next page; `undefined` after the last page. */
   readonly next: string | undefined;
-  /** For each outcome, the `after` that continues behind it. */
+  /** Returns for each outcome the `after` that continues behind it. */
   readonly positions: () => readonly string[];
   /** The entities that the page has passed. With a filter, they can be more than the outcomes. */
   readonly scanned: number;
-  /** `undefined` without `countMax`. */
+  /** The number of entities on all pages; `undefined` without `countMax`. */
   readonly count: number | undefined;
-  /** For each value of `in`; `undefined` without `in` or `countMax`. */
+  /** The count for each value of `in`; `undefined` without `in` or `countMax`. */
   readonly counts: readonly number[] | undefined;
-  /** See `normalizeQuery`. */
+  /** The keys of the query, if `normalizeQuery` has changed any. */
   readonly normalized: QueryKeys | undefined;
-  /** Covers the session of the request, and every event that was applied when the page was read. */
+  /** A token that covers the session of the request, and every event that was applied when the page was read. */
   readonly session: string;
   /** Upper bound on the age of anything that the page is missing, in whole milliseconds; `null` if unknown. */
   readonly stalenessMillis: number | null;
@@ -56,7 +63,10 @@ interface QueryRequest extends Pick<EntityQuery, 'select'> {
   readonly deadlineMillis: number;
 }
 
-/** By shard: the page has everything that was stored before this time, in monotonic milliseconds; `undefined` if unknown. */
+/**
+ * The time before which the page has everything that was stored, by shard, in monotonic milliseconds; `undefined` if
+ * unknown.
+ */
 type FreshSince = readonly (number | undefined)[];
 
 /** Unapplied events that are searched for a quarantined one. */
@@ -134,14 +144,18 @@ export class EntityQueries {
     await this.waitUntilApplied(type, this.parts.sessions.readPosition(token), deadlineMillis);
   }
 
-  /** Waits as a `query` of the type does at this level. @throws OperatingError as `query` */
+  /**
+   * Waits as a `query` of the type does at this level.
+   *
+   * @throws OperatingError as `query`
+   */
   async awaitLevel(type: string, options: ReadOptions): Promise<void> {
     const deadlineMillis = this.context.clock.monotonicMillis() + options.maxWaitMillis;
     const session = this.parts.sessions.read(options.session);
     await this.waitForLevel(type, { level: levelOf(options), session, deadlineMillis });
   }
 
-  /** Reads again if the data has become too old for a bounded query meanwhile. */
+  /** Waits for the level and reads a page. Repeats both if the data has become too old for a bounded query meanwhile. */
   private async readAtLevel(
     request: QueryRequest,
   ): Promise<Pick<QueryOutcome, 'outcomes' | 'stalenessMillis'> & { readonly page: IndexPage }> {
@@ -240,7 +254,11 @@ export class EntityQueries {
     }
   }
 
-  /** Waits for the build of the index. @throws OperatingError index_not_ready */
+  /**
+   * Reads a page. If the index is still being built, waits for it until the deadline.
+   *
+   * @throws OperatingError index_not_ready
+   */
   private async readPage(query: IndexQuery, deadlineMillis: number): Promise<IndexPage> {
     const { log, progress } = this.context;
     const { builder } = this.parts;
@@ -259,7 +277,10 @@ export class EntityQueries {
     return this.shards.map((shard) => this.parts.staleness.since(shard, cursor));
   }
 
-  /** Each shard counts, also one without an entity on the page: one may be missing from the page. */
+  /**
+   * The staleness of the stalest shard. A shard without an entity on the page counts too, because its entity may be the
+   * missing one.
+   */
   private oldestOf(since: FreshSince): number | null {
     const known = since.filter((millis) => millis !== undefined);
     return known.length < since.length ? null : this.parts.staleness.age(Math.min(...known));

@@ -15,7 +15,7 @@ export interface IndexStatus extends IndexProgress {
 /** An index that no process declares stays so long, so that a rollback does not have to build it again. */
 const unusedIndexMillis = 24 * 3_600_000;
 const declareIntervalMillis = 600_000;
-/** As long as a step, so that a build uses half of one connection. */
+/** Pause between the steps of a build. It is about as long as a step, so a build uses half of one connection. */
 const stepPauseMillis = 10;
 
 interface DeclaredIndex {
@@ -26,10 +26,16 @@ interface DeclaredIndex {
 
 const unknownProgress: IndexProgress = { isReady: false, done: 0, total: 0 };
 
-/** Stores and builds the indexes that this process declares, and removes those that no process declares any more (PROTOCOL §14). */
+/**
+ * Stores and builds the indexes that this process declares, and removes those that no process declares any more
+ * (PROTOCOL §14).
+ *
+ * Commits maintain an index once its definition is stored. The build adds the entities that existed before, in short
+ * steps while writes continue. The database has the progress, so any process can take the next step.
+ */
 export class IndexBuilder {
   private readonly declared: readonly DeclaredIndex[];
-  /** By the identity of the index: what the database has reported last. */
+  /** The progress that the database has reported last, by `indexIdentity`. */
   private readonly progress = new Map<string, IndexProgress>();
   private readonly upkeep: Interval;
   private readonly wake = new Signal();
@@ -90,7 +96,11 @@ export class IndexBuilder {
     }
   }
 
-  /** Does one step for each index. @returns whether a build has advanced */
+  /**
+   * Does one step for each index.
+   *
+   * @returns whether a build has advanced
+   */
   private async step(
     open: readonly IndexDefinition[],
     { mayBeUnstored }: { readonly mayBeUnstored: boolean },
@@ -128,7 +138,7 @@ export class IndexBuilder {
     return this.declared.map(({ definition }) => definition);
   }
 
-  /** Logs a failure that repeats only once. */
+  /** Logs a storage error, unless it is the same as the last one. */
   private logFailure(error: unknown): void {
     if (!isStorageError(error)) throw error;
     if (error.message !== this.lastFailure)

@@ -4,7 +4,10 @@ import type { Hashing } from '../ports/record-auth.js';
 import { sortKeyBytesMax, type IndexPosition } from '../ports/stores/index-store.js';
 import { invalid, type Selection } from './check-query.js';
 
-/** 96 bits. The hash finds mistakes. It protects nothing: a caller may read every position. */
+/**
+ * Characters of the query's hash (96 bits). The hash detects a token of another query. It need not be secure, because a
+ * caller may read every position.
+ */
 const hashLength = 16;
 
 const hexOfByte = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'));
@@ -21,7 +24,11 @@ export function pageTokenFormat(selection: Selection, hashing: Hashing): (positi
     `${(hash ??= hashOf(selection, hashing))}.${hexOf(sortKey)}.${hexOf(hashing.utf8(id))}`;
 }
 
-/** @throws OperatingError invalid_request */
+/**
+ * Decodes a page token, and checks that it belongs to this query.
+ *
+ * @throws OperatingError invalid_request
+ */
 export function parsePageToken(selection: Selection, token: string, hashing: Hashing): IndexPosition {
   const [, hash, ...digits] = /^([\w-]+)\.((?:[\da-f]{2})*)\.((?:[\da-f]{2})+)$/.exec(token) ?? [];
   const [sortKey, idBytes] = digits.map((hex) => hashing.fromHex(hex));
@@ -37,7 +44,10 @@ export function parsePageToken(selection: Selection, token: string, hashing: Has
   return { sortKey, id };
 }
 
-/** Without the values of `in`: they often come from a list that can change between two pages, and all have the same order. */
+/**
+ * Identifies a query. The values of `in` are left out: they often come from a list that changes between two pages, and
+ * they do not affect the order.
+ */
 function hashOf({ index, where, in: anyOf, order }: Selection, hashing: Hashing): string {
   return hashing
     .sha256OfText(canonicalText([index, where, anyOf?.place ?? null, order]))

@@ -19,12 +19,25 @@ import {
   type PositionInEntity,
 } from './entity-conflicts.js';
 
+/*
+ * A conflict is a place in an entity (a field, or a key in it) where concurrent writes met. No table lists conflicts.
+ * An open one is derived from the entity's state, and a past one from the property `met` of a later event. The database
+ * only indexes which entities have any.
+ *
+ * So a list walks through types, then entities, then the conflicts of each entity. The walk yields a step for
+ * everything that it passes, also if the filter does not match. A page can therefore end anywhere, and its token is the
+ * last position.
+ */
+
 export interface ConflictListsParts {
   readonly entities: Pick<CommittedEntities, 'shardOf'>;
   readonly entityLog: EntityLog;
 }
 
-/** Without `place` and `entry`, it is after the whole entity. It has nothing of the region, so each region can continue from it. */
+/**
+ * The point up to which the list has been read. Without `place` and `entry`, it is after the whole entity. It contains
+ * nothing specific to a region, so any region can continue from it.
+ */
 interface Position extends PositionInEntity {
   readonly entity: EntityRef;
 }
@@ -49,7 +62,7 @@ interface Step {
 
 /** A page ends after so many steps, also if its filter has matched nothing. */
 export const stepsPerPageMax = 20_000;
-/** It also ends after this time, because a step in a large entity takes long. */
+/** A page also ends after this time, because a step in a large entity takes long. */
 const pageMillisMax = 2_000;
 /** Rows of an index in one statement. */
 const idsAtOnce = 500;
@@ -181,7 +194,11 @@ export class ConflictLists {
     return undefined;
   }
 
-  /** By name. @throws OperatingError unknown_type */
+  /**
+   * The types that the query matches and the caller may read, sorted by name.
+   *
+   * @throws OperatingError unknown_type
+   */
   private typesOf({
     type,
     mayRead = () => true,

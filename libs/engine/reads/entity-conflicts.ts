@@ -25,6 +25,21 @@ import type { ConflictDecision, ConflictSide, ListedConflict } from '../ports/co
 import type { RegionContext } from '../runtime/region-context.js';
 import { stateAtVersion, stateWithoutDelete } from './state-at-version.js';
 
+/*
+ * The core describes a conflict only by dots (event ids). A user also needs to know who wrote what, and when. This file
+ * reads those events from the log. For example, us sets `title` while eu concurrently sets it too:
+ *
+ * - The place is the field `title`. It can also be a path within a field, or `*` (`everyField`) for a conflict between
+ *   a delete and an update.
+ * - The sides are the two commands. A side is `kept` if the merge has kept its effect.
+ * - The conflict is open while the state has it. A later event records it in `met`, from which past conflicts are
+ *   listed.
+ *
+ * Two things complicate this. A command that was retried in another region has several events, its attempts, which
+ * together are one side. And a client can restore a side by writing its changes again, so a side must not show changes
+ * that would then take effect twice. A head is an event of the entity that no later event has seen.
+ */
+
 /** How far the conflicts of an entity are listed: open ones up to a place, past ones up to an entry of an event's `met`. */
 export interface PositionInEntity {
   readonly place?: Named<Place>;
@@ -49,7 +64,7 @@ const cachedEventsMax = 16;
 
 /** Lists the conflicts of one state of an entity, and reads their sides. A list ends with the first fault. */
 export class EntityConflicts {
-  /** By dot. */
+  /** The events of recently listed sides, by `dotKey`. */
   private readonly events = new Map<string, Event>();
   private readonly scopes = new WeakMap<FieldChange, ChangeScope>();
 
@@ -60,7 +75,11 @@ export class EntityConflicts {
     private readonly fields: ChosenFields,
   ) {}
 
-  /** @param withValues whether to replay the entity for the values of a conflict with a delete */
+  /**
+   * Lists the open conflicts after a position.
+   *
+   * @param withValues whether to replay the entity for the values of a conflict with a delete
+   */
   async *open(
     { place: after }: PositionInEntity,
     withValues: boolean,
@@ -82,7 +101,10 @@ export class EntityConflicts {
     }
   }
 
-  /** An event that stays below the base snapshot is only a side: the sides of its own `met` may be compacted. */
+  /**
+   * Lists the past conflicts after a position. It skips the `met` of events that the base snapshot includes: compaction
+   * keeps such an event only as a side of another conflict, and may have deleted the sides that it refers to.
+   */
   async *past({ entry: after }: PositionInEntity): AsyncGenerator<Step | LogFault, void> {
     const { entityLog, logged } = this;
     const found = await entityLog.baseSnapshot(logged);
@@ -100,6 +122,7 @@ export class EntityConflicts {
     }
   }
 
+  /** Lists the conflicts that one event has recorded, from the index `from` on. */
   private async *metBy(
     { dot, met = [] }: Event,
     from: number,
@@ -124,7 +147,10 @@ export class EntityConflicts {
     }
   }
 
-  /** A faulty region can name any dot. The reader returns only events of this entity, and erased ones are dropped here. */
+  /**
+   * Loads the events of all sides into `events`, except erased ones. A faulty region can refer to any dot, but
+   * `EntityLog` returns only events of this entity.
+   */
   private async readSides(conflict: Conflict): Promise<LogFault | undefined> {
     const { attempts, erased } = this.logged.present;
     if (this.events.size > cachedEventsMax) this.events.clear();
@@ -138,7 +164,11 @@ export class EntityConflicts {
     return undefined;
   }
 
-  /** @param state has the values of sides whose events are compacted */
+  /**
+   * Describes a conflict whose events `readSides` has loaded.
+   *
+   * @param state has the values of sides whose events are compacted
+   */
   private listed(conflict: Conflict, state = this.logged.present): ListedConflict {
     const { type, entity, shard } = this.logged;
     const { fieldKey, path } = conflict;
@@ -179,8 +209,9 @@ export class EntityConflicts {
   }
 
   /**
-   * An unread value of a register can become a side after its event was compacted. The present state has that value while the
-   * conflict is open, and the base snapshot has it afterwards. Neither has the caller or the note.
+   * Describes a side whose event is no longer in the log. An unread value of a register can become a side after its
+   * event was compacted. The present state has that value while the conflict is open, and the base snapshot has it
+   * afterwards. Neither has the caller or the note.
    */
   private compactedSide(state: EntityState, place: Place, dot: Dot, kept: boolean): readonly ConflictSide[] {
     const { type, present } = this.logged;
@@ -195,7 +226,7 @@ export class EntityConflicts {
     return [{ dot, kept, time: write.time, kind: 'update', caller: undefined, note: undefined, changes }];
   }
 
-  /** What a user needs to bring back an entity after a delete. */
+  /** Computes the values that a user needs to bring back an entity after a delete. */
   private async valuesOf(
     conflict: Conflict,
   ): Promise<Pick<ListedConflict, 'sides' | 'removed' | 'withoutDelete'>> {
@@ -231,7 +262,10 @@ export class EntityConflicts {
     };
   }
 
-  /** Such a write may have brought back the removed value. A second restore would count its increments twice. */
+  /**
+   * Whether an update has seen the delete. Such a write may have brought back the removed value. A second restore would
+   * count its increments twice.
+   */
   private isWrittenAfterDelete(sides: readonly Event[]): boolean {
     const { heads, deletes, attempts } = this.logged.present;
     const dots = deletes.flatMap((dot) => attemptsOf(dot, attempts));
@@ -251,11 +285,15 @@ export class EntityConflicts {
     return attempts.findLast(isAtPlace) ?? attempts.at(-1);
   }
 
+  /** Whether the event is a head, and is marked as having missed a delete. */
   private isMissedHead({ dot }: Event): boolean {
     return this.logged.present.heads.some((head) => head.missedDelete && sameDot(head.dot, dot));
   }
 
-  /** A delete has seen another attempt of the update. The update is then a side only for earlier writes, and a restore must not repeat it. */
+  /**
+   * Whether a delete has seen another attempt of the update. The update is then a side only for earlier writes, and a
+   * restore must not repeat it.
+   */
   private wasDeleted(conflict: Conflict, { dot }: Event): boolean {
     const { attempts } = this.logged.present;
     return sidesOf(conflict)
@@ -263,7 +301,10 @@ export class EntityConflicts {
       .some((other) => other.kind === 'delete' && includesAttemptOf(other.context, dot, attempts));
   }
 
-  /** A write has replaced another attempt of this head. That write can be a restore, and a second one would count twice. */
+  /**
+   * Whether a write has replaced another attempt of this head. That write can be a restore, and a second one would
+   * count twice.
+   */
   private mayBeRestored(event: Event): boolean {
     return this.isMissedHead(event) && !this.attempts(event.dot).every((other) => this.isMissedHead(other));
   }
@@ -274,7 +315,10 @@ export class EntityConflicts {
     );
   }
 
-  /** The removal of a key above the place is left out: a restore of the side must not repeat it. */
+  /**
+   * Whether a change writes the place. The removal of a key above the place is left out: a restore of the side must not
+   * repeat it.
+   */
   private isAt(place: Place, change: FieldChange): boolean {
     const { fieldKey } = change;
     if (place.fieldKey !== fieldKey) return place.fieldKey === everyField;
@@ -296,7 +340,7 @@ export class EntityConflicts {
     return name;
   }
 
-  /** A long path is represented by its hash, also in the order of the list. */
+  /** The place as a page token contains it. A long path is represented by its hash, also in the order of the list. */
   private shortened(place: Place): Named<Place> {
     const { path } = place;
     const text = canonicalText(path);
@@ -307,7 +351,7 @@ export class EntityConflicts {
   }
 }
 
-/** By name, because a position is part of a response. */
+/** Orders places by field name instead of field key, because clients receive the position. */
 function comparePositions(a: Named<Place>, b: Named<Place>): number {
   return compareUtf8(a.field, b.field) || comparePaths(a.path, b.path);
 }

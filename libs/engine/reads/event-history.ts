@@ -16,6 +16,32 @@ import { typeNamed, type CommittedEntities } from '../shard/committed-entities.j
 import { findLostWrites } from './find-lost-writes.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
+/*
+ * Users ask what happened to an entity, and whether their write took effect. The log alone cannot answer that: it also
+ * stores events that had no effect, and the status of an event changes as others arrive. So each request derives the
+ * status from several sources:
+ *
+ *     status        meaning                                            source
+ *     discarded     never applied, as after a change of the leader     the discarded rows
+ *     pending       waits, for example for an event that it had seen   the unapplied rows
+ *     quarantined   cannot be applied until an operator acts           the unapplied rows
+ *     erased        an erasure has taken its effect and its values     `erased` of the entity's state
+ *     duplicate     another attempt of its command takes effect        `attempts` of the entity's state
+ *     applied       none of the above
+ *
+ * `writeStatus` also reports `stored` (not in the entity's state yet), `superseded` (other writes have replaced its
+ * changes) and `converged` (every region has applied it).
+ *
+ * For example, a client sends a command to us, loses the response, and retries in eu. Both regions create an event.
+ * These attempts have the same mutation id and different dots (event ids). One takes effect and the other is a
+ * duplicate. The command has the status of the attempt that takes effect.
+ *
+ * Two rules hold:
+ * - The first matching line of the table wins. The version of the entity (`seen`) is not enough, because it also covers
+ *   a discarded event once a later event of the same writer is applied.
+ * - An erased event stays in the log for a while, so events pass `withoutValues` before a client sees their content.
+ */
+
 export interface HistoryEntry {
   /** Place in the order of arrival in this region. */
   readonly arrival: number;
@@ -24,7 +50,7 @@ export interface HistoryEntry {
   readonly bytes: number;
   /** How this region treated the event. */
   readonly state: 'applied' | 'pending' | 'quarantined' | 'duplicate' | 'discarded' | 'erased';
-  /** Why it is quarantined. */
+  /** The reason why the event is not applied, if its row has one. */
   readonly reason?: string;
   /** True if a concurrent delete or removal took the effect from the event, or from one of its changes. */
   readonly lost: boolean;
@@ -67,14 +93,18 @@ const unappliedRowsMax = 1_000;
 /** Discarded events read per command. Each leader may have discarded one. */
 const discardedTriesMax = 100;
 
-/** How the stored events of an entity or a command were applied in this region. */
+/** Reports the status of the events of an entity, or of a command, in this region. */
 export class EventHistory {
   constructor(
     private readonly context: RegionContext,
     private readonly parts: EventHistoryParts,
   ) {}
 
-  /** The latest arrival first. @throws OperatingError unknown_type, entity_damaged, entity_quarantined */
+  /**
+   * One page of the events of an entity, the latest arrival first.
+   *
+   * @throws OperatingError unknown_type, entity_damaged, entity_quarantined
+   */
   async ofEntity(entity: EntityRef, page: ArrivalPage): Promise<readonly HistoryEntry[]> {
     const type = typeNamed(entity.type, this.context.userTypes);
     const shard = this.parts.entities.shardOf(entity);
@@ -84,13 +114,15 @@ export class EventHistory {
     const stored = read.events;
     const unapplied = await this.unapplied(entity, shard);
     const state = await this.parts.entities.stateOf(entity);
-    const doubtful = stored.filter(
+    // A strong event (it has an epoch) can be discarded although `seen` covers it.
+    const possiblyDiscarded = stored.filter(
       ({ event }) => event.epoch !== undefined || !includes(state.seen, event.dot),
     );
-    const discardedRows = await this.discardedOf(doubtful.map(({ event }) => event.mutation.id));
+    const discardedRows = await this.discardedOf(possiblyDiscarded.map(({ event }) => event.mutation.id));
     const entries = stored.map(({ event, hash, bytes, arrival }): Omit<HistoryEntry, 'lost'> => {
       const isDiscarded = discardedRows.some(({ dot }) => sameDot(dot, event.dot));
       const unappliedRow = isDiscarded ? undefined : unapplied.find(({ dot }) => sameDot(dot, event.dot));
+      // The list of unapplied events has a limit, so it may be missing this event.
       const isUnlisted = unapplied.length >= unappliedRowsMax && !includes(state.seen, event.dot);
       const entryState = isDiscarded
         ? 'discarded'
@@ -114,13 +146,16 @@ export class EventHistory {
     return entries.map((entry) => ({ ...entry, lost: lost.has(entry.event) }));
   }
 
-  /** The history begins above these events. Those that were concurrent with an erasure stay in it, without their values. */
+  /**
+   * The events that the erasures of the entity had seen. The history leaves them out. Events that were concurrent with
+   * an erasure stay in it, without their values.
+   */
   private async seenByErasures(entity: EntityRef): Promise<VersionVector> {
     const erasures = await this.context.log.erasures.erasuresOf(entity);
     return erasures.reduce((seen, { event }) => union(seen, event.context), emptyVector);
   }
 
-  /** Up to this time, `ofEntity` may be missing events that were compacted or erased. `undefined` if it has all. */
+  /** The time up to which `ofEntity` may be missing events that were compacted or erased; `undefined` if it has all. */
   async compactedUntilMillis(entity: EntityRef): Promise<number | undefined> {
     const { log, userTypes } = this.context;
     const { entities, entityLog } = this.parts;
@@ -136,7 +171,11 @@ export class EventHistory {
     return millis > 0 ? millis : undefined;
   }
 
-  /** @throws OperatingError unknown_type */
+  /**
+   * The audit entries of the erasures of an entity, each with the result of checking its signature.
+   *
+   * @throws OperatingError unknown_type
+   */
   async erasures(entity: EntityRef): Promise<readonly ErasureStatus[]> {
     const { auth, hashing, log, userTypes } = this.context;
     typeNamed(entity.type, userTypes);
@@ -171,7 +210,7 @@ export class EventHistory {
       return lost && { mutationId, state: 'discarded', attempts: discarded, entity: lost.entity };
     }
     // All parts of an atomic change have the same state, so the first one is reported.
-    const ofFirst = mutations.filter(
+    const attemptRows = mutations.filter(
       (row) => row.caller === first.caller && row.groupIndex === first.groupIndex,
     );
     const type = typeNamed(first.entity.type, this.context.userTypes);
@@ -181,7 +220,7 @@ export class EventHistory {
       unapplied.find((row) => sameDot(row.dot, attempt.dot))?.state ??
       this.writeState(type, entityState, attempt);
     const attempts = await Promise.all(
-      ofFirst.map(async (row) => ({
+      attemptRows.map(async (row) => ({
         dot: formatDot(row.dot, row.shard),
         region: regionOf(row.dot.actor),
         state: await stateOf(row),
@@ -211,7 +250,11 @@ export class EventHistory {
     return this.context.log.shards.discarded({ mutationIds, limit: mutationIds.length * discardedTriesMax });
   }
 
-  /** @param caller `undefined`: of all callers */
+  /**
+   * The discarded events of one command.
+   *
+   * @param caller `undefined`: of all callers
+   */
   private async discardedBy(
     caller: string | undefined,
     mutationId: string,
@@ -223,7 +266,7 @@ export class EventHistory {
     return rows.filter((_row, index) => caller === undefined || callers[index] === caller);
   }
 
-  /** State of an applied event. */
+  /** The status of an attempt that is neither pending nor quarantined. */
   private async writeState(
     type: EntityType,
     state: EntityState,
@@ -239,7 +282,12 @@ export class EventHistory {
     return this.parts.stabilityTest(shard)(dot) ? 'converged' : 'applied';
   }
 
-  /** @returns `undefined` if it was deleted @throws OperatingError entity_damaged */
+  /**
+   * Reads one event from the log.
+   *
+   * @returns `undefined` if it was deleted
+   * @throws OperatingError entity_damaged
+   */
   private async storedEvent(entity: EntityRef, dot: Dot, shard: number): Promise<Event | undefined> {
     const read = await this.parts.entityLog.storedAt({ entity, shard }, dot);
     if (read.kind !== 'events') throw errorOf(read);
@@ -259,7 +307,11 @@ export async function readUnapplied(
   return log.shards.unapplied({ entity, limit: unappliedRowsMax });
 }
 
-/** Why an applied event has no effect. @param event `undefined` if it was deleted */
+/**
+ * Why an applied event has no effect.
+ *
+ * @param event `undefined` if it was deleted
+ */
 function withoutEffect(
   state: EntityState,
   dot: Dot,

@@ -12,6 +12,10 @@ import type { EventLog } from '../ports/event-log.js';
 /**
  * The events of a page of the history that lost against a concurrent delete or removal.
  *
+ * A write can be applied and still have no effect: us sets a key of a map while eu concurrently removes that key, and
+ * the removal wins. The winner need not be on the page. So this function gives `LostWrites` the page, the concurrent
+ * events that could defeat it, and the other attempts (retries) of those commands.
+ *
  * @param page applied events
  * @throws OperatingError entity_damaged, entity_quarantined; LogUnavailable
  */
@@ -45,7 +49,10 @@ export async function findLostWrites(
   return new Set(page.filter((event) => lost.isLost(event)));
 }
 
-/** Begins above the events that the whole page had seen, and ends with events that have seen all attempts of its commands. */
+/**
+ * Passes the events that may be concurrent with the page to `add`. The scan begins above the events that the whole page
+ * had seen, and ends with events that have seen all attempts of its commands.
+ */
 async function scanConcurrent(
   entityLog: EntityLog,
   logged: LoggedEntity,

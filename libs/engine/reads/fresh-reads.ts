@@ -11,6 +11,17 @@ import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
+/*
+ * Bounded and quorum reads promise something about the writes of other regions, but they return local data. So they
+ * first wait until this region has caught up far enough. Regions compare cursors for that: a cursor is the sequence
+ * number up to which a region has the events of one actor (a region's database) in a shard.
+ *
+ * - A quorum read asks a majority for its cursors. If eu stores the events of ap up to 17, the read waits until this
+ *   region stores them up to 17 too.
+ * - A bounded read asks `Staleness` how old the local data can be. If it is too old, the read fails, redirects, or
+ *   requests new cursors and waits for them, as the client has chosen.
+ */
+
 /**
  * A bounded read that this region cannot answer: its data is too old, and the wait was not allowed or not
  * long enough.
@@ -37,7 +48,7 @@ export interface FreshReadsParts {
   readonly staleness: Staleness;
   /** Fetches at once what another region has reported and this region is missing. */
   readonly antiEntropy: Pick<AntiEntropy, 'receiveCursors'>;
-  /** Checked again when this process may have lost a shard without noticing. */
+  /** The owners are read again when this process may have lost a shard without noticing. */
   readonly owners: Pick<ShardOwners, 'refresh'>;
 }
 
@@ -139,8 +150,9 @@ export class FreshReads {
   }
 
   /**
-   * Removes events that their own region does not report. Its response is newer than the read, so it has every event that the
-   * read must include. Events of regions that do not respond stay.
+   * Lowers the `claimed` cursors to what the region that created the events reports. Otherwise a false claim of a third
+   * region would block the read. The response is newer than the read, so it has every event that the read must include.
+   * Claims about regions that do not respond stay.
    */
   private async confirm(
     shard: number,
@@ -258,7 +270,11 @@ export class FreshReads {
     });
   }
 
-  /** Cursors of enough regions to form a majority with this region. @throws OperatingError no_quorum */
+  /**
+   * Cursors of enough regions to form a majority with this region.
+   *
+   * @throws OperatingError no_quorum
+   */
   private async readMajority(
     shard: number,
     deadlineMillis: number,

@@ -36,7 +36,16 @@ export interface LevelReadsParts {
 /** Extra time after the deadline, so that a specific error can win over "deadline exceeded". */
 const specificErrorMillis = 20;
 
-/** Reads the entities of one request at a consistency level (INV-10). */
+/**
+ * Reads the entities of one request at a consistency level (INV-10).
+ *
+ * The levels differ in what the read waits for before it takes the local state:
+ * - `eventual`, `session`, `causal`: only the events that the client's session token covers, if it sent one.
+ * - `bounded`: also until the data is no older than the client allows.
+ * - `quorum`: also the events that a majority of regions store.
+ *
+ * A `strong` read goes to the leader of the shard instead.
+ */
 export class LevelReads {
   constructor(
     private readonly context: RegionContext,
@@ -66,7 +75,10 @@ export class LevelReads {
     }
   }
 
-  /** A known reason for the delay is more helpful than "deadline exceeded". */
+  /**
+   * The error for a read that has passed its deadline. A known reason for the delay is more helpful than "deadline
+   * exceeded".
+   */
   private timeoutError(requests: readonly ReadRequest[], level: Level): OperatingError {
     if (level.kind === 'bounded') {
       for (const { shard } of shardsOf(requests)) {

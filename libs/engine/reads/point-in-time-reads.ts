@@ -42,13 +42,19 @@ export interface PointInTimeReadsParts {
   readonly cursors: RegionCursors;
 }
 
-/** One statement of a search for changed entities. Decoding its states takes some milliseconds. */
+/** The limits of one statement in a search for changed entities. Decoding its states takes some milliseconds. */
 const scanRows = 500;
 const scanBytesMax = 1024 * 1024;
 /** A page of changed entities ends after this time, also if it has none. */
 const scanMillisMax = 2_000;
 
-/** Reads what entities were, from their logs (ADR 0032). */
+/**
+ * Reads earlier values of entities (ADR 0032).
+ *
+ * The row of an entity has only its present state, so an earlier value is computed in two steps. First the moment
+ * becomes a cut: a version vector of the events up to that moment. Then the entity's log is replayed up to the cut.
+ * Compaction replaces the oldest events by a base snapshot, so a moment before that snapshot is an error.
+ */
 export class PointInTimeReads {
   constructor(
     private readonly context: RegionContext,
@@ -141,7 +147,11 @@ export class PointInTimeReads {
     return result.kind === 'replayed' ? { kind: 'state', state: result.state } : result;
   }
 
-  /** @throws OperatingError event_not_found, or that of a `ReadFailure` */
+  /**
+   * The version vector of the events up to a moment.
+   *
+   * @throws OperatingError event_not_found, or that of a `ReadFailure`
+   */
   private async eventsUntil(logged: LoggedEntity, moment: Moment): Promise<VersionVector> {
     if ('before' in moment) return this.contextOf(logged, moment.before);
     const { shard, present } = logged;
@@ -165,7 +175,11 @@ export class PointInTimeReads {
     return { kind: 'cut', cut: union(cut, state.seen) };
   }
 
-  /** What the region of an event had applied when it created the event. @throws as `eventsUntil` */
+  /**
+   * The events of the entity that a given event had seen when it was created.
+   *
+   * @throws as `eventsUntil`
+   */
   private async contextOf(logged: LoggedEntity, { dot, shard }: ShardDot): Promise<VersionVector> {
     const { entity, present } = logged;
     const { entityLog } = this.parts;
@@ -198,7 +212,11 @@ export class PointInTimeReads {
     }
   }
 
-  /** @returns `undefined` if the entity has no change in the period */
+  /**
+   * Summarizes the changes of an entity in a period, with its value before them.
+   *
+   * @returns `undefined` if the entity has no change in the period
+   */
   private async describe(
     logged: LoggedEntity,
     period: Period,

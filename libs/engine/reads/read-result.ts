@@ -18,11 +18,11 @@ export interface ReadOutcome {
   readonly seen: VersionVector;
   /** The states of the fields that have changes. Absent for strong reads, point-in-time reads and reads of several entities. */
   readonly fields?: EntityState['fields'] | undefined;
-  /** See `undeclaredValues`. Only in a list that has asked for them. */
+  /** The values of fields that this release does not declare. Only a list that has asked for them has them. */
   readonly undeclared?: JsonObject | undefined;
   /** The last erasure of each actor. Absent if there is none, and for strong reads and point-in-time reads. */
   readonly erasures?: VersionVector | undefined;
-  /** What the client knows after this read. */
+  /** The events that the client's session has seen after this read. */
   readonly after: SessionCursors;
   /** Session token that covers `after`. */
   readonly session: string;
@@ -37,7 +37,7 @@ export interface ReadOutcome {
   readonly stalenessMillis: number | null;
   /** Epoch of the leader that answered. Strong reads only. */
   readonly epoch?: Epoch;
-  /** Results with the same object are of one moment if they share their partition key. */
+  /** Identifies the snapshot that was read. Results with the same object and the same partition key show the same moment. */
   readonly snapshot?: object | undefined;
 }
 
@@ -108,7 +108,10 @@ export class ReadResult implements ReadOutcome {
     this.stalenessMillis = parts.staleness.age(read.sinceMillis);
   }
 
-  /** The states of fields can be much larger than their values, which alone have a limit in a read of many entities. */
+  /**
+   * Frees the merge states of the fields. They can be much larger than the values, and a read of many entities limits
+   * only the values.
+   */
   dropFields(): void {
     this.fields = undefined;
     if (this.read.state.fields.size === 0) return;

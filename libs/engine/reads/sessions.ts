@@ -15,6 +15,16 @@ import type { Limits } from '../ports/limits.js';
 import type { Hashing, TokenAuth } from '../ports/record-auth.js';
 import { TokenCache } from './token-cache.js';
 
+/*
+ * A client that writes in us and then reads in eu expects to see its write. Regions keep nothing per client, so the
+ * client carries a token that lists the events it has seen, and eu waits for those. The token has cursors: per shard
+ * and actor (a region's database), the highest sequence number seen.
+ *
+ * Two kinds of events are left out of new tokens. Stable events are applied in every region, so no read has to wait for
+ * them, and tokens stay short. Lost events disappeared with a database before they were replicated, so a wait for them
+ * would never end.
+ */
+
 /** Longer tokens are rejected without decoding. Far above the length of issued ones. */
 const tokenLengthMax = 64 * 1024;
 
@@ -48,7 +58,7 @@ export class Sessions {
       readonly stable: (shard: number) => VersionVector;
       /** Stored cursors of all shards of this region. */
       readonly allCursors: () => SessionCursors;
-      /** By replaced actor of a shard: the number of its last event. What it wrote after that is lost. */
+      /** The last sequence number of each replaced actor of a shard. Its later events are lost. */
       readonly lastSeqsOf: (shard: number) => ReadonlyMap<Actor, number> | undefined;
     },
   ) {
@@ -70,7 +80,11 @@ export class Sessions {
     return this.sign(combineSessions(withoutStable(this.parts.allCursors(), this.parts.stable), unstable));
   }
 
-  /** One session token that covers all of the given ones. @throws OperatingError invalid_session */
+  /**
+   * One session token that covers all of the given ones.
+   *
+   * @throws OperatingError invalid_session
+   */
   combine(sessions: Iterable<string | SessionCursors>): string {
     let combined = emptySession;
     for (const one of sessions)
@@ -107,7 +121,11 @@ export class Sessions {
     return session;
   }
 
-  /** Decodes the position of a feed or a barrier. Events that were lost are left out. @throws OperatingError invalid_session */
+  /**
+   * Decodes the position of a feed or a barrier. Events that were lost are left out.
+   *
+   * @throws OperatingError invalid_session
+   */
   readPosition(tokens: string): SessionCursors {
     return this.withoutLost(this.decode(tokens));
   }
@@ -130,7 +148,10 @@ export class Sessions {
     return lost;
   }
 
-  /** The error has a token for the rest of the session, so a client gets it once. */
+  /**
+   * Creates the error for a session that has seen lost events. It contains a token without them, so a client gets the
+   * error once.
+   */
   private describeLost(session: SessionCursors, lost: readonly LostEvents[]): OperatingError {
     const lostWrites = lost.map(({ shard, actor, from, to }) => ({
       region: regionOf(actor),

@@ -3,9 +3,9 @@ import type { ReadRequest, ReadState } from './read-result.js';
 
 /** An entity in a snapshot of the database. */
 export interface SnapshotEntity {
-  /** Events of it are stored and not applied, so a read may have to wait for them. */
+  /** True if the entity has events that are stored and not applied. A read may have to wait for them. */
   readonly hasUnapplied: boolean;
-  /** What the snapshot has. Decoded on demand, because the snapshot may be dropped before. */
+  /** Decodes the entity's state. This happens on demand, because the snapshot may be dropped first. */
   read(request: ReadRequest): Promise<ReadState>;
 }
 
@@ -32,7 +32,11 @@ export class SnapshotReads {
     this.isFromMemory = requests.length === 1;
   }
 
-  /** @param request the one at this index, with the session after the reads before it */
+  /**
+   * Reads the entity at an index of `requests`.
+   *
+   * @param request the one at this index, with the session after the reads before it
+   */
   read(at: number, request: ReadRequest): Promise<ReadState> {
     return this.isFromMemory ? this.parts.readAlone(request) : this.readFromSnapshot(at, request);
   }

@@ -40,8 +40,12 @@ export async function stateAtVersion(
 }
 
 /**
- * The state after some attempts of an update that missed a delete, and after the later updates that missed it too. Those that only remove are no
- * sides of the conflict, but a restore must not undo them. Results and errors are those of `stateAtVersion`.
+ * The state that an entity would have without a delete, for a user who wants to restore it.
+ *
+ * An update has missed a delete if it was concurrent with it. The state includes the given attempts (the events of such
+ * an update and its retries), and the later updates that missed the delete too. Later updates that only remove
+ * something are not listed in the conflict, but a restore must not undo them. Results and errors are those of
+ * `stateAtVersion`.
  *
  * @param minimumVersion further events that the state must have
  */

@@ -9,7 +9,10 @@ import { ValuesLimit } from './values-limit.js';
 
 export type StrongRead = Pick<ReadRequest, 'entity' | 'shard' | 'session' | 'deadlineMillis' | 'failsFast'>;
 
-/** Reads from the leaders of the shards. A leader has everything that any session has seen. */
+/**
+ * Reads strong entities from the leaders of their shards. A leader decides every strong write of its shard, so the read
+ * need not wait for the client's session.
+ */
 export class StrongReads {
   constructor(
     private readonly parts: {

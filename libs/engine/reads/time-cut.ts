@@ -5,17 +5,21 @@ import type { RegionCursors } from '../anti-entropy/region-cursors.js';
 import { eventOfRow } from '../entity-log/stored-rows.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
-/** What is known of one stream: the events up to `low` are not after the time, and those from `high` on are. */
+/** The bounds of the search in one stream: the events up to `low` are not after the time, and those from `high` on are. */
 interface Bounds {
   low: number;
   high: number;
 }
 
 /**
- * The consistent cut at a time, as sequence numbers. Timestamps grow along each stream, so a binary search finds the place, and the log needs
- * no index by time. An instance searches each stream once. It is not for concurrent calls.
+ * Translates a time into a cut: for each stream (the events of one region's database in one shard), the last sequence
+ * number up to that time. If events 1, 2 and 3 are from 9:00, 9:05 and 9:20, the cut at 9:10 is 2.
  *
- * A compacted or damaged event counts as the next intact one of its stream. So a cut is exact for intact events, and can be missing others.
+ * Timestamps grow along each stream, so a binary search finds the place, and the log needs no index by time. An
+ * instance searches each stream once. It is not for concurrent calls.
+ *
+ * A compacted or damaged event counts as the next intact one of its stream. So a cut is exact for intact events, and
+ * can be missing others.
  */
 export class TimeCut {
   private readonly streams = new Map<string, Bounds>();
@@ -27,7 +31,11 @@ export class TimeCut {
     private readonly millis: number,
   ) {}
 
-  /** The part of a vector with timestamps up to the time. @throws LogUnavailable */
+  /**
+   * The part of a vector with timestamps up to the time.
+   *
+   * @throws LogUnavailable
+   */
   async of(shard: number, vector: VersionVector): Promise<VersionVector> {
     const cut = new Map<Actor, number>();
     for (const [actor, seq] of vector) {

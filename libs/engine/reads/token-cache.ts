@@ -26,7 +26,7 @@ export class TokenCache {
     return this.tokens.get(token)?.session;
   }
 
-  /** Only for tokens whose signature is known to be valid. */
+  /** Caches a token. The caller must know that its signature is valid. */
   add(token: string, session: SessionCursors): void {
     const bytes = bytesOf(token, session);
     if (bytes <= this.bytesMax / 2) this.tokens.set(token, { session, bytes });

@@ -9,7 +9,11 @@ export class ValuesLimit {
   private length = 0;
   private count = 0;
 
-  /** A single value may have any size. @throws OperatingError too_large */
+  /**
+   * Counts a value towards the limit. A single value may have any size.
+   *
+   * @throws OperatingError too_large
+   */
   add(value: JsonObject | undefined): void {
     this.count += 1;
     this.length += JSON.stringify(value ?? null).length;

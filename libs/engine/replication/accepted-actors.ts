@@ -7,16 +7,25 @@ import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardState } from '../shard/shard-state.js';
 
+/*
+ * An actor is the name under which one database of a region creates events. A signature proves only that the writer has
+ * the region's key. A clone of the deployment, such as a staging system, may have the same name and keys and write to
+ * the same Kafka. Its database has another actor, so the actor tells its events from ours.
+ */
+
 /** The rejected events in the topic of one region. */
 interface Rejections {
-  /** Of the last one. */
+  /** The actor of the last rejected event. */
   readonly actor: Actor;
   readonly shard: number;
   readonly lastMillis: number;
   readonly firstMillis: number;
 }
 
-/** Regions that first started without each other have not accepted each other. They fetch the first events within this time. */
+/**
+ * Delay before rejections are reported. Regions that first started without each other have not accepted each other.
+ * They fetch the first events within this time.
+ */
 const graceMillis = 3_000;
 /** How long the problem is shown after the last rejected event. */
 const shownMillis = 10 * 60_000;
@@ -28,9 +37,9 @@ const reviewMillis = 1_000;
  */
 export class AcceptedActors {
   private readonly reports = new WeakMap<ShardState, ShardReports>();
-  /** By region. */
+  /** The recent rejections, by region. */
   private readonly rejections = new Map<string, Rejections>();
-  /** Runs from the first rejection on. */
+  /** The timer that reports rejections. The first rejection starts it. */
   private reviews: Interval | undefined;
 
   constructor(
@@ -38,7 +47,10 @@ export class AcceptedActors {
     private readonly parts: { readonly ownedShards: OwnedShards },
   ) {}
 
-  /** Other regions have responded to a shard that joins. The earlier responses of silent ones still count. */
+  /**
+   * Records what other regions have responded to a shard that joins. The earlier responses of silent regions still
+   * count.
+   */
   reported(state: ShardState, reports: ShardReports): void {
     this.reports.set(state, new Map([...(this.reports.get(state) ?? []), ...reports]));
   }

@@ -10,6 +10,15 @@ import { ProgressSignal } from '../runtime/signal.js';
 import { streamKey } from '../runtime/stream-key.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
+/*
+ * A write normally returns after the local commit. With the option `acks`, it also waits until other regions store its
+ * event, so that it survives the loss of its own region (the origin).
+ *
+ * Regions store each stream (the events of one actor, a region's database, in one shard) without gaps. So one number
+ * per region and stream is enough: "eu stores up to 17" confirms all writes up to 17. That number is a cursor, and it
+ * only grows here.
+ */
+
 export interface AckTrackerParts {
   readonly owners: Pick<ShardOwners, 'peerProcesses'>;
   readonly processRequests: Pick<ProcessRequests, 'notify'>;
@@ -21,7 +30,7 @@ export interface Confirmation {
   readonly unconfirmed: readonly string[];
 }
 
-/** What each region stores of one stream, and the requests for it. */
+/** The cursor of each region in one stream, and the requests for these cursors. */
 interface Stream {
   readonly stored: Map<string, number>;
   readonly progress: ProgressSignal;
@@ -48,7 +57,7 @@ export class AckTracker {
     });
   }
 
-  /** An ack of a region, from itself or through another process of this region. */
+  /** Records an ack of a region, from itself or through another process of this region. */
   receive(region: string, { shard, actor, stored }: Ack): void {
     const { identity } = this.context.log;
     // Others would be kept in memory for ever.
@@ -112,7 +121,7 @@ export class AckTracker {
     if (advance(stream.stored, region, stored)) stream.progress.notify();
   }
 
-  /** One request at a time per region serves all waiting writes. */
+  /** Asks a region how far it stores the stream. One request at a time per region serves all waiting writes. */
   private async requestCursors(
     stream: Stream,
     region: string,
@@ -138,7 +147,10 @@ export class AckTracker {
     }
   }
 
-  /** A strong write that a client sent here may have been created in another region, so this region counts too. */
+  /**
+   * Reads the cursor of a region. A strong write that a client sent here may have been created in another region, so
+   * this region counts too.
+   */
   private async readStored(region: string, shard: number, actor: Actor): Promise<number> {
     const { peers, timing, log } = this.context;
     if (region !== log.identity.region)

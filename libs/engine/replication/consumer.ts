@@ -10,9 +10,12 @@ export interface ConsumerParts {
 }
 
 /**
- * Reads the partitions of this process's shards from the local cluster, each from the first record that the shard is missing
- * (PROTOCOL §13). A database that replaces an earlier one also reads the topic of its own region, which may have events that no
- * region stores (PROTOCOL §9).
+ * Reads the partitions of this process's shards from the local cluster, each from the first record that the shard is
+ * missing (PROTOCOL §13). A database that replaces an earlier one also reads the topic of its own region, which may
+ * have events that no region stores (PROTOCOL §9).
+ *
+ * No Kafka offsets are committed. The database already says which events it stores, so the transport searches each
+ * partition with `isMissing`.
  */
 export class Consumer {
   private subscription: Subscription | undefined;
@@ -46,7 +49,7 @@ export class Consumer {
     await this.subscription?.stop();
   }
 
-  /** Changes while the reader advances in the partition. */
+  /** The latest offset seen in a partition. A caller compares two results to see whether the reader advances. */
   offsetOf(origin: string, shard: number): string | undefined {
     return this.offsets.get(`${origin} ${shard}`);
   }
@@ -60,7 +63,7 @@ export class Consumer {
     await this.subscription?.rewind();
   }
 
-  /** This process has taken a shard over. */
+  /** Starts to read the partitions of a shard that this process has taken over. */
   acquired(state: ShardState): void {
     const { allRegions, limits } = this.context;
     // The requests that a publisher has in flight can overtake each other. A missed record is lost if its database is.

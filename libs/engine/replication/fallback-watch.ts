@@ -7,6 +7,12 @@ import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { PeerTracker } from './peer-tracker.js';
 
+/*
+ * A fallback is the state in which the events of a region arrive by fetch (gRPC) instead of through Kafka. Time is
+ * divided into periods of `fallbackCheckMillis`, and each period counts the events that arrived either way.
+ * `nextFallback` decides from these counts whether a fallback begins, continues or ends.
+ */
+
 export interface FallbackWatchParts {
   readonly ownedShards: OwnedShards;
   readonly peerTracker: Pick<PeerTracker, 'isAlive'>;
@@ -21,11 +27,14 @@ const idlePeriodsMax = 48;
 /** An older event belongs to a catch-up, as after a network partition or a join. */
 const eventAgePeriodsMax = 3;
 
-/** What has arrived from one region since the last check. The maps count events by shard, each at its first arrival. */
+/**
+ * The events that have arrived from one region since the last check. The maps count them by shard, each at its first
+ * arrival.
+ */
 class Period {
   readonly delivered = new Map<number, number>();
   readonly fetched = new Map<number, number>();
-  /** Without those that a healthy link fetches too: old events, and events that a request waits for. */
+  /** The fetched events, without those that a healthy link fetches too: old events, and events that a request waits for. */
   readonly overdue = new Map<number, number>();
   /** The local cluster had unread records of a shard when its first overdue event arrived. */
   isReaderBehind = false;
@@ -53,7 +62,7 @@ interface Fallback {
  * the publisher, which therefore sends it in its heartbeats.
  */
 export class FallbackWatch {
-  /** Both by the region that has created the events. */
+  /** The current period of each region that creates events. `fallbacks` has the same keys. */
   private readonly periods: Map<string, Period>;
   private readonly fallbacks = new Map<string, Fallback | undefined>();
   private readonly interval: Interval;
@@ -94,7 +103,10 @@ export class FallbackWatch {
     increment(period.overdue, shard);
   }
 
-  /** A heartbeat without a failure changes nothing: it may come from another process of that region. */
+  /**
+   * Records the publisher's error that a heartbeat reports. A heartbeat without a failure changes nothing: it may come
+   * from another process of that region.
+   */
   heartbeatReceived({ region, publishFailure }: Heartbeat): void {
     const period = this.periods.get(region);
     if (!period || publishFailure === undefined) return;
@@ -153,7 +165,11 @@ export class FallbackWatch {
   }
 }
 
-/** @returns `undefined` if Kafka carries the events, as far as is known */
+/**
+ * The state of a link after one more period.
+ *
+ * @returns `undefined` if Kafka carries the events, as far as is known
+ */
 function nextFallback(before: Fallback | undefined, period: Period, cause: Cause): Fallback | undefined {
   const fetchedByShard = cause.kind === 'error' ? period.fetched : period.overdue;
   const shards = [...new Set([...(before?.shards ?? []), ...fetchedByShard.keys()])];

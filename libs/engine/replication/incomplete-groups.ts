@@ -11,9 +11,11 @@ export type GroupResult =
   | { readonly kind: 'malformed'; readonly events: readonly StoredEvent[] };
 
 /**
- * Events of atomic groups that have not completely arrived: at most one group per stream, each with a limit
- * in bytes (INV-15). A group is stored completely or not at all, so a cursor never points inside it (PROTOCOL
- * §8).
+ * Buffers the events of an atomic group until the last one has arrived.
+ *
+ * An atomic change of several entities creates a group of consecutive events, which can arrive in different records. A
+ * group must be stored completely or not at all (PROTOCOL §8). Each stream (the events of one writer in one shard) is
+ * added in order, so it has at most one incomplete group, with a limit in bytes (INV-15).
  */
 export class IncompleteGroups {
   private readonly streams = new Map<string, StoredEvent[]>();

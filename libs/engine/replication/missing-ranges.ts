@@ -3,6 +3,16 @@ import type { Limits } from '../ports/limits.js';
 import { Signal } from '../runtime/signal.js';
 import { streamKey } from '../runtime/stream-key.js';
 
+/*
+ * A stream is the numbered events that one actor (a region's database) created in one shard. If this region has a
+ * stream up to 10 and eu reports 14, the range 11 to 14 is missing, and eu is a source for it. Usually these events are
+ * on their way through Kafka, so a range is fetched only after it has made no progress for a while.
+ *
+ * A report is only a claim. A faulty region could report events that do not exist, and keep this region fetching. So
+ * the region that created the events (their origin) has the last word, and a source that fails to deliver is ignored
+ * for a while.
+ */
+
 /** Events of one stream that another region stores and this region does not. */
 export interface MissingRange {
   readonly shard: number;
@@ -13,7 +23,7 @@ export interface MissingRange {
   nextSeq: number;
   changedAtMillis: number;
   isFetching: boolean;
-  /** A request waits for events of the shard. */
+  /** True if a request waits for events of the shard. */
   isRequested: boolean;
 }
 
@@ -34,7 +44,7 @@ export class MissingRanges {
   private readonly byStream = new Map<string, MissingRange>();
   /** Shards with missing events that a request waits for. */
   private readonly requested = new Set<number>();
-  /** By shard, reporting region and region of the events. */
+  /** The sources whose claims are ignored, by `ignoredKey`. */
   private readonly ignored = new Map<string, Ignored>();
   /** Wakes `AntiEntropy`, which fetches what is missing. */
   readonly changed = new Signal();
@@ -59,7 +69,7 @@ export class MissingRanges {
     return requested;
   }
 
-  /** `region` claims to store the stream up to `upTo`, while this region needs `nextSeq`. */
+  /** Records that `region` claims to store the stream up to `upTo`, while this region needs `nextSeq`. */
   note(
     stream: { readonly shard: number; readonly actor: Actor },
     seen: {

@@ -8,19 +8,32 @@ import type { Heartbeat, ShardHeartbeat, SignedRenewals } from '../ports/peers.j
 import { appliedVector, mayHaveLostEvents, type ShardState } from '../shard/shard-state.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
+/*
+ * Each heartbeat says how far its region has stored and applied each stream: the numbered events that one actor (a
+ * region's database) created in one shard. This file keeps the latest reports, and answers three questions from them:
+ *
+ * - Is a region alive, and does it report a given shard?
+ * - How far does it store the events of this region? The publisher uses that for flow control.
+ * - Which events are stable, that is, applied in every region? Data that is kept only to merge concurrent events may be
+ *   deleted once they are stable.
+ *
+ * A region with a new database first joins: it catches up before it serves. Its reports do not count for stability
+ * meanwhile.
+ */
+
 export interface PeerTrackerParts {
   readonly ownedShards: OwnedShards;
   readonly owners: Pick<ShardOwners, 'ownerOf'>;
 }
 
 export interface OwnEventsStored {
-  /** By shard: the highest seq of this region's own stream that the region stores without a gap. */
+  /** The sequence number up to which the region stores this region's events, by shard. */
   readonly stored: ReadonlyMap<number, number>;
   /** Time since its last heartbeat. */
   readonly silentMillis: number;
 }
 
-/** Four heartbeats: fewer may be lost or late without a fault. */
+/** The age up to which a report is current. It is four heartbeats, because fewer may be lost or late without a fault. */
 const reportAgeMillisMax = 1_000;
 
 /** A region without a heartbeat for this time does not respond to requests either. */
@@ -34,23 +47,23 @@ interface Peer {
   /** The actor that the region writes as, by its last heartbeat. */
   actor: Actor | undefined;
   renewals: SignedRenewals | undefined;
-  /** When that count first arrived. */
+  /** The time at which the count in `renewals` first arrived. */
   renewedAtMillis: number;
-  /** Per shard: how far the region stores this region's own stream. */
+  /** The sequence number up to which the region stores this region's events, by shard. */
   readonly storedOfOurs: Map<number, number>;
-  /** By shard. */
+  /** The last event that the region has created, by shard. */
   readonly created: Map<number, Created>;
-  /** Per shard: when the region last reported its cursors, in monotonic milliseconds. */
+  /** The time of the region's last report of each shard, in monotonic milliseconds. */
   readonly reportedAtMillis: Map<number, number>;
   /** Shards in which its database had not joined at the last report. */
   readonly joiningShards: Set<number>;
-  /** By shard of another process of this region: what it has applied. */
+  /** The events that the region has applied, for shards that a peer process owns here. */
   readonly appliedOfOthers: Map<number, VersionVector>;
 }
 
 /**
- * What the last heartbeats said about the other regions: what each one stores and has applied, and from that, what is
- * stable. `AntiEntropy` writes it; publisher, batches, reads and escrow read it.
+ * Keeps the latest reports of the other regions. `AntiEntropy` writes them; publisher, batches, reads and escrow read
+ * them.
  */
 export class PeerTracker {
   private readonly peers = new Map<string, Peer>();
@@ -77,12 +90,16 @@ export class PeerTracker {
     peer.renewedAtMillis = peer.receivedAtMillis;
   }
 
-  /** How often the database of a region had renewed its leases, by its latest heartbeats. */
+  /**
+   * How often the database of a region had renewed its leases, by its latest heartbeats.
+   *
+   * The count only grows, so a database with a lower count was restored from a backup.
+   */
   renewalsOf(region: string): SignedRenewals | undefined {
     return this.peers.get(region)?.renewals;
   }
 
-  /** For how long this process has known `renewalsOf`, in whole milliseconds. */
+  /** Time since the result of `renewalsOf` arrived, in whole milliseconds. */
   renewalsAgeMillis(region: string): number {
     return Math.floor(this.context.clock.monotonicMillis() - this.peer(region).renewedAtMillis);
   }
@@ -91,7 +108,10 @@ export class PeerTracker {
     this.peer(region).actor = actor;
   }
 
-  /** What a region has created and stores of a shard that this process owns, by a heartbeat or a response to a cursor request. */
+  /**
+   * Records what a region has created and stores of a shard that this process owns, by a heartbeat or a response to a
+   * cursor request.
+   */
   noteCursors(
     { region, actor }: Pick<Heartbeat, 'region' | 'actor'>,
     { shard, stored, lastSeq }: ShardHeartbeat,
@@ -151,7 +171,7 @@ export class PeerTracker {
     for (const { joiningShards } of this.peers.values()) joiningShards.delete(shard);
   }
 
-  /** What every region has applied of a shard. Empty for a shard that this process does not own. */
+  /** The events of a shard that every region has applied. Empty for a shard that this process does not own. */
   stable(shard: number): VersionVector {
     const state = this.parts.ownedShards.stateOf(shard);
     if (!state) return emptyVector;
@@ -160,8 +180,11 @@ export class PeerTracker {
   }
 
   /**
-   * Whether an event can still arrive that is concurrent with stable ones, because an unnoticed restore has lost it. Meanwhile nothing
-   * may be deleted that its merge needs (PROTOCOL §9).
+   * Whether an event can still arrive that is concurrent with stable ones, because an unnoticed restore has lost it.
+   * Meanwhile nothing may be deleted that its merge needs (PROTOCOL §9).
+   *
+   * A start of Postgres may have been a restore from a backup. Until the region has created another event in the shard,
+   * an event that the restore lost can still continue its stream.
    */
   awaitsRestartRecord(shard: number): boolean {
     const state = this.parts.ownedShards.stateOf(shard);

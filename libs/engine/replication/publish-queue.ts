@@ -26,8 +26,15 @@ interface ShardProgress {
 
 /**
  * The events that one cluster still has to receive, per shard. Several runs are in flight at once and may be
- * acknowledged in any order, because receivers restore it. After a failure, the run and everything after it
- * is sent again.
+ * acknowledged in any order, because receivers restore it. After a failure, the run and everything after it is sent
+ * again.
+ *
+ * A run is a range of consecutive events of one shard in one request. The sequence numbers of a shard divide like this:
+ *
+ *     1 ... publishedOffset | in flight, or acknowledged out of order | next ... last
+ *          acknowledged                                                   unsent
+ *
+ * A run always starts at `next`. A failure moves `next` back, and `last` only grows.
  */
 export class PublishQueue {
   private readonly shards = new Map<number, ShardProgress>();
@@ -61,13 +68,14 @@ export class PublishQueue {
       if (next <= last)
         ranges.push({ shard, generation, from: next, to: Math.min(last, next + eventsMax - 1) });
     }
-    const behindTurn = ranges.findIndex(({ shard }) => shard > this.lastShard);
-    return behindTurn > 0 ? [...ranges.slice(behindTurn), ...ranges.slice(0, behindTurn)] : ranges;
+    const firstInTurn = ranges.findIndex(({ shard }) => shard > this.lastShard);
+    return firstInTurn > 0 ? [...ranges.slice(firstInTurn), ...ranges.slice(0, firstInTurn)] : ranges;
   }
 
   start(range: PublishRange): PublishRun {
     const progress = this.current(range);
     assert(progress?.next === range.from, 'INV-3: events of a shard are published without gaps');
+    assert(range.to <= progress.last, 'INV-2: only committed events are published');
     progress.next = range.to + 1;
     this.lastRunId += 1;
     progress.inFlight.set(this.lastRunId, range.from);

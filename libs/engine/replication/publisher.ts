@@ -19,6 +19,28 @@ import { EventsMissing, reportGap } from '../runtime/log-gap.js';
 import type { PeerTracker } from './peer-tracker.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
+/*
+ * Each region reads only its own Kafka cluster, so this region writes its events to every cluster. A cluster can be
+ * distant or down for hours, and must delay neither writes nor the other clusters. So the event log is the queue, and
+ * each cluster has only positions in it:
+ *
+ *     commit ─► `held` ── round ─► `queue` ───── a free slot ────► request ─► acknowledged
+ *                                     ▲                               │
+ *                                     └──────────── failure ──────────┘
+ *
+ * A round releases the held events, and `PublishPacer` decides when. A request carries runs: consecutive events of one
+ * shard. Receivers sort events and drop repeated ones, so requests may overtake each other, and sending again is always
+ * safe. The own cluster gets the events too, as a copy in case the database is lost.
+ *
+ * A cluster has several slots, each with at most one request in flight.
+ *
+ * Invariants:
+ * - `states` and the queue of each cluster have the same shards: those that this process owns.
+ * - `recent` and `packed` are only caches. Events that they do not have are read from the log.
+ * - An offset is saved only after the events up to it were acknowledged or deliberately skipped. The next owner
+ *   continues there, so it may repeat events, but misses none.
+ */
+
 export interface PublisherParts {
   readonly proofs: Pick<OriginProofs, 'create'>;
   readonly peerTracker: Pick<PeerTracker, 'ownEventsStoredIn'>;
@@ -38,7 +60,7 @@ interface Cluster {
   /** The shards whose partition has failed. Only `runRetries` sends their events, so they delay no other shard. */
   readonly failedShards: Set<number>;
   readonly wakeRetries: Signal;
-  /** When the first request after a failure succeeded, in monotonic milliseconds. */
+  /** The time when the first request after a failure succeeded, in monotonic milliseconds. */
   reconnectedAtMillis: number;
 }
 
@@ -87,9 +109,10 @@ export class Publisher {
   private readonly packed = new Map<number, PackedRun>();
   private readonly pacer: PublishPacer;
   private readonly ownCluster: Cluster;
-  /** When the next round to the own cluster may start, in monotonic milliseconds. */
+  /** The time when the next round to the own cluster may start, in monotonic milliseconds. */
   private ownDueMillis = -Infinity;
   private cancelOwnRound: (() => void) | undefined;
+  /** The offsets that this process has saved, by shard and cluster. */
   private readonly saved = new Map<string, number>();
   private readonly running: Promise<void>[] = [];
   private readonly saveSignal = new Signal();
@@ -171,6 +194,7 @@ export class Publisher {
     }
   }
 
+  /** Holds the new events of a commit for the next round, which comes sooner if a client waits for acks. */
   committed(state: ShardState, own: readonly StoredEvent[]): void {
     if (own.length === 0) return;
     this.recent.add(state.shard, own);
@@ -187,7 +211,10 @@ export class Publisher {
     this.releaseOwnWhenDue();
   }
 
-  /** No region reads the own cluster in normal operation, so it gets fewer rounds (PROTOCOL §9). */
+  /**
+   * Releases the held events to the own cluster, now or by a timer. No region reads the own cluster in normal
+   * operation, so it gets fewer rounds (PROTOCOL §9).
+   */
   private releaseOwnWhenDue(): void {
     const { ownCluster } = this;
     const { clock, timing } = this.context;
@@ -258,7 +285,7 @@ export class Publisher {
     }
   }
 
-  /** Uses a further slot. A shard returns to the others with its first success. */
+  /** Sends the events of `failedShards` in a slot of its own. A shard leaves that set with its first success. */
   private async runRetries(cluster: Cluster): Promise<void> {
     const { failedShards, slots, wakeRetries } = cluster;
     let failures = 0;
@@ -301,7 +328,10 @@ export class Publisher {
     return isProgressKnown && queue.unconfirmed(progress.stored) > limits.publishWindowEventsMax;
   }
 
-  /** A removed region gets no events. If it joins again, it fetches them. */
+  /**
+   * Whether the cluster belongs to a removed region. A removed region gets no events. If it joins again, it fetches
+   * them.
+   */
   private isWithheld(shard: number, { region }: Cluster): boolean {
     const actors = this.states.get(shard)?.actors;
     return actors !== undefined && withholdsEvents(actors, region);
@@ -387,7 +417,12 @@ export class Publisher {
     cluster.lastError = { message, atMillis: clock.monotonicMillis() };
   }
 
-  /** The log is missing the first event of a run. Every region has the events up to the last compacted one. @throws LogUnavailable */
+  /**
+   * Continues after the first event of a run, which the log is missing. That is harmless if the event was compacted,
+   * because every region has it then. Any other gap is reported.
+   *
+   * @throws LogUnavailable
+   */
   private async skipGap({ queue }: Cluster, run: PublishRun): Promise<void> {
     const { log, telemetry } = this.context;
     const dot = { actor: log.identity.actor, seq: run.from };
@@ -396,7 +431,10 @@ export class Publisher {
     queue.skip(run, Math.max(compacted, dot.seq));
   }
 
-  /** Fewer events than planned may have been read from the log. The rest is sent again. */
+  /**
+   * Records that a run was sent up to `sentTo`, and frees the events that all clusters have. The log may have returned
+   * fewer events than planned; the rest is sent later.
+   */
   private acknowledged(cluster: Cluster, run: PublishRun, sentTo: number): void {
     cluster.queue.acknowledged(run, sentTo);
     const offsets = this.clusters.map(({ queue }) => queue.publishedOffset(run.shard));
@@ -444,7 +482,7 @@ export class Publisher {
     return records.map(({ shard, key, value, proof = noProof }) => ({ shard, key, value, proof }));
   }
 
-  /** Offsets are saved late: one that is too low only causes events to be published twice. */
+  /** Saves the published offsets periodically. An offset that is too low only causes events to be published twice. */
   private async saveOffsets(): Promise<void> {
     const { clock, log, timing } = this.context;
     while (!this.stopping) {

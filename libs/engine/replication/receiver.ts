@@ -21,6 +21,28 @@ import type { MissingRanges } from './missing-ranges.js';
 import { IncompleteGroups } from './incomplete-groups.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
+/*
+ * Kafka can lose, repeat and reorder records, and a record can be forged. Batches need authentic events in order and
+ * without gaps. The receiver lies between the two.
+ *
+ * An actor is the name under which one database of a region writes. Its events in one shard are a stream: they are
+ * numbered from 1, and each contains the hash of the one before. Actor and number are the event's dot. So the number
+ * says what to do with an event:
+ *
+ *     1 ... 7     8  9        10          11          12  13
+ *     stored      queued      `groups`    missing     `reorderBuffer`
+ *                    ▲ head               ▲ nextSeq
+ *
+ * Here 10 begins an atomic group, and waits for the rest of it. If 9 arrives again, it is dropped. If 11 arrives, the
+ * stream continues up to 13. If it does not, `AntiEntropy` fetches it. Two different events with one dot are a fork, as
+ * after a restore from a backup. The receiver passes them to the batch, which stops the stream.
+ *
+ * Invariants:
+ * - `nextSeq` is the head, plus the events in `groups`, plus 1. The head never points inside a group.
+ * - Only the event at `nextSeq` advances a stream. So dropping an event is safe: it stays missing, and is fetched.
+ * - Nothing here is durable. A new owner of the shard starts with the stored cursors as its heads.
+ */
+
 export interface ReceiverParts {
   readonly proofs: Pick<OriginProofs, 'isProven' | 'isOfThisDeployment'>;
   readonly acceptedActors: Pick<AcceptedActors, 'admit' | 'isAccepted'>;
@@ -34,7 +56,7 @@ export interface ReceiverParts {
 /** A stream with events that have arrived, and were buffered or dropped. */
 export interface DeferredStream {
   readonly actor: Actor;
-  /** Of its next event. */
+  /** The sequence number that the stream needs next. */
   readonly seq: number;
   /**
    * - `stopped`: an event cannot be stored.
@@ -45,10 +67,10 @@ export interface DeferredStream {
   readonly cause: 'stopped' | 'paused' | 'gap' | 'dropped';
 }
 
-/** Of the events of a stream that were buffered or dropped. */
+/** The sequence numbers of a stream's events that were buffered or dropped. */
 interface DeferredSeqs {
   readonly last: number;
-  /** `Infinity` if none was dropped. */
+  /** The lowest dropped number, or `Infinity` if none was dropped. */
   readonly firstDropped: number;
 }
 
@@ -61,19 +83,19 @@ const pausedEventsMin = 100;
 export class Receiver {
   private readonly reorderBuffer: ReorderBuffer;
   private readonly groups: IncompleteGroups;
-  /** By shard and actor: the last event that was queued. It is at or beyond the stored cursor. */
+  /** The last queued event of each stream, by shard and actor. It is at or beyond the stored cursor. */
   private readonly heads = new Map<number, Map<Actor, StoredCursor>>();
-  /** By shard and actor: the next event of the stream, which has arrived and cannot be stored. */
+  /** The sequence number of an event that has arrived and cannot be stored, by shard and actor. */
   private readonly blocked = new Map<number, Map<Actor, number>>();
-  /** By shard and actor. */
+  /** The events that have arrived and were not queued, by shard and actor. */
   private readonly deferred = new Map<number, Map<Actor, DeferredSeqs>>();
-  /** By region: the actors that its events have named. */
+  /** The actors that the events of each region have referred to. */
   private readonly namedActors = new Map<string, Set<Actor>>();
-  /** By region: its actors that have created events. */
+  /** The actors of each region that have created events. */
   private readonly creators = new Map<string, Set<Actor>>();
-  /** By shard. Events of databases that were replaced are not taken from Kafka any more. */
+  /** The databases that take part in each shard. Events of replaced ones are not taken from Kafka any more. */
   private readonly actors = new Map<number, ShardActors>();
-  /** By region: when Kafka last delivered events of it, in monotonic milliseconds. */
+  /** The time of Kafka's last delivery from each region, in monotonic milliseconds. */
   private readonly deliveredAt = new Map<string, number>();
 
   constructor(
@@ -172,7 +194,7 @@ export class Receiver {
     const { telemetry } = this.context;
     const { workQueue } = this.parts;
     if (this.isPaused(shard, actor)) return void this.reject('too_many_unapplied');
-    /** The region will send the same bytes again: the stream cannot go on if this is the next event of it. */
+    /** Rejects an event. The region would send the same bytes again, so the stream is blocked if this is its next event. */
     const reject = (prev: string | undefined): void => {
       this.reject('malformed');
       if (prev === undefined || prev === this.headHash(shard, actor)) this.block(shard, actor);
@@ -209,7 +231,7 @@ export class Receiver {
     return bytes >= this.context.limits.unappliedBytesMax;
   }
 
-  /** When Kafka last delivered events of a region, in monotonic milliseconds. */
+  /** The time when Kafka last delivered events of a region, in monotonic milliseconds. */
   lastDeliveryMillis(region: string): number {
     return this.deliveredAt.get(region) ?? -Infinity;
   }
@@ -242,7 +264,10 @@ export class Receiver {
     }
   }
 
-  /** Events of databases that do not count any more are only fetched from now on, from regions that store them. */
+  /**
+   * Drops the buffered events of databases that have just been replaced or ended. From now on, their events are only
+   * fetched from regions that store them.
+   */
   actorsChanged(shard: number, actors: ShardActors): void {
     const before = this.actors.get(shard);
     this.actors.set(shard, actors);
@@ -258,7 +283,7 @@ export class Receiver {
     return actors !== undefined && isReplaced(actors, actor);
   }
 
-  /** The regions continue without the event: what came after it did not take it into account. */
+  /** Whether the event lies beyond the agreed end of a replaced database's stream. The regions have continued without it. */
   private isLost(shard: number, dot: Dot): boolean {
     const actors = this.actors.get(shard);
     return actors !== undefined && isLost(actors.lastSeqs, dot);
@@ -385,16 +410,17 @@ export class Receiver {
     if (!this.isCreatorAccepted(shard, dot.actor)) return false;
     let named = this.namedActors.get(region);
     if (!named) this.namedActors.set(region, (named = new Set()));
-    if (!this.isAccepted(named, shard, dot.actor)) return false;
-    for (const actor of context.keys()) if (!this.isAccepted(named, shard, actor)) return false;
+    if (!this.admitNamedActor(named, shard, dot.actor)) return false;
+    for (const actor of context.keys()) if (!this.admitNamedActor(named, shard, actor)) return false;
     for (const vector of dependencies?.values() ?? [])
-      for (const actor of vector.keys()) if (!this.isAccepted(named, shard, actor)) return false;
+      for (const actor of vector.keys()) if (!this.admitNamedActor(named, shard, actor)) return false;
     return true;
   }
 
   /**
-   * The heartbeats and events of this region name the actors whose events it stores. Other regions reject them if these are too
-   * many, so each region has only its share.
+   * Limits the number of actors under which one region creates events. The heartbeats and events of this region name
+   * the actors whose events it stores. Other regions reject them if these are too many, so each region has only its
+   * share.
    */
   private isCreatorAccepted(shard: number, actor: Actor): boolean {
     const creators = this.creatorsOf(actor);
@@ -410,7 +436,7 @@ export class Receiver {
     return getOrPut(this.creators, regionOf(actor), () => new Set<Actor>());
   }
 
-  private isAccepted(named: Set<Actor>, shard: number, actor: Actor): boolean {
+  private admitNamedActor(named: Set<Actor>, shard: number, actor: Actor): boolean {
     const { limits, origins } = this.context;
     if (named.has(actor)) return true;
     const endedCount = this.actors.get(shard)?.lastSeqs.size ?? 0;
@@ -424,7 +450,7 @@ export class Receiver {
     return [];
   }
 
-  /** The next event of a stream has arrived and cannot be stored. */
+  /** Records and logs that the next event of a stream has arrived and cannot be stored. */
   private block(shard: number, actor: Actor): void {
     const seq = this.nextSeq(shard, actor);
     const streams = getOrPut(this.blocked, shard, () => new Map<Actor, number>());
@@ -497,7 +523,11 @@ export class Receiver {
     }
   }
 
-  /** Queues an event, or a group when its last event is here. @returns `false` if the stream cannot continue with the event */
+  /**
+   * Queues an event, or a group when its last event is here.
+   *
+   * @returns `false` if the stream cannot continue with the event
+   */
   private queue(shard: number, stored: StoredEvent): boolean {
     const group = this.groups.add(shard, stored);
     if (group.kind === 'open') return true;

@@ -3,7 +3,12 @@ import type { StoredEvent } from '@atoll/core/events/event.js';
 import { StoredEventMemory } from '../runtime/memory-size.js';
 import { streamKey } from '../runtime/stream-key.js';
 
-/** Events that arrived before their predecessors, with a limit in bytes over all streams (INV-15). */
+/**
+ * Events that arrived before their predecessors, with a limit in bytes over all streams (INV-15).
+ *
+ * Requests to Kafka can overtake each other, but a stream (the numbered events of one writer in one shard) is stored in
+ * order. If 12 arrives before 11, it waits here until `Receiver` has queued 11.
+ */
 export class ReorderBuffer {
   private readonly streams = new Map<string, Map<number, StoredEvent>>();
   private readonly memory = new StoredEventMemory();

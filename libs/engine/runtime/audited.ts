@@ -16,9 +16,9 @@ export interface AuditCaller {
   readonly caller: string;
   /** The role of the token; `region` for another region. */
   readonly role: string;
-  /** For whom the caller has acted. */
+  /** The user for whom the caller has acted. */
   readonly user?: string | undefined;
-  /** Absent for requests of other regions. */
+  /** The id of the request. Absent for requests of other regions. */
   readonly requestId?: string;
 }
 
@@ -40,7 +40,7 @@ export function auditLog(telemetry: Pick<Telemetry, 'log'>): Audit {
   return (line) => telemetry.log('audit', `${line.action}: ${line.outcome}`, { ...line });
 }
 
-/** After these errors it is unknown whether the action took effect. */
+/** The errors after which it is unknown whether the action took effect. */
 const unknownOutcomes: ReadonlySet<ErrorCode> = new Set(['deadline_exceeded', 'unavailable', 'internal']);
 
 /**

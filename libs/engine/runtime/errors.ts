@@ -20,7 +20,11 @@ export function toClientError(error: unknown): unknown {
   return new OperatingError('unavailable', detail, { cause: error });
 }
 
-/** Runs `work` for a client request, whose error must have a code. @throws OperatingError unavailable */
+/**
+ * Runs `work` for a client request, whose error must have a code.
+ *
+ * @throws OperatingError unavailable
+ */
 export async function mapStorageErrors<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work();

@@ -10,7 +10,11 @@ export class EventsMissing extends OperatingError {
   }
 }
 
-/** For a gap that no compaction explains. @returns the error */
+/**
+ * Logs and counts a gap in the log that no compaction explains.
+ *
+ * @returns the error
+ */
 export function reportGap(telemetry: Telemetry, error: EventsMissing): EventsMissing {
   telemetry.count('log_gaps_total');
   telemetry.log('error', 'the log is missing an event', { detail: error.message });

@@ -23,22 +23,25 @@ const typedArrayBytes = 200;
 const dataPropertyBytes = 72;
 /** Names of properties in code are shorter. All objects share them. */
 const sharedNameLengthMax = 20;
-/** With more properties, an object is a hash table. */
+/** The most properties of an object before V8 stores it as a hash table. */
 const fastPropertiesMax = 128;
 
 const twoByteUnit = /[^\u0000-\u00ff]/;
 
-/** One character beyond Latin-1 doubles the size of a string. The search also joins a concatenated string, which frees its parts. */
+/**
+ * The memory of a string. One character beyond Latin-1 doubles the size of a string. The search also joins a
+ * concatenated string, which frees its parts.
+ */
 export function memoryOfText(text: string): number {
   const { length } = text;
   return stringBytes + (length > 12 && twoByteUnit.test(text) ? 2 * length : length);
 }
 
-/** Smaller parts of a value are counted again. */
+/** The least size of a part whose result is cached. Smaller parts are measured each time. */
 const cachedBytesMin = 4_096;
 
 /**
- * Of a tree of objects, arrays, maps and sets. What is reachable twice counts twice.
+ * The memory of a tree of objects, arrays, maps and sets. A part that is reachable twice counts twice.
  *
  * @param sizes caches the results for large parts, which must be immutable
  */
@@ -96,7 +99,7 @@ function endsWithDigit(name: string): boolean {
 const eventBytes = 600;
 const changeBytes = 56;
 
-/** Faster than `memoryOf`, because each event is counted several times. */
+/** The memory of a decoded event. Each event is measured several times, so this is a faster special case of `memoryOf`. */
 export function memoryOfEvent(event: Event): number {
   const { entity, mutation, context, changes, options, observed, met, dependencies } = event;
   let bytes = eventBytes + memoryOfText(entity.id) + mutation.id.length + memoryOfTable(context.size);
@@ -134,7 +137,7 @@ export class StoredEventMemory {
     this.count(stored, 1);
   }
 
-  /** Only for an event that was added. */
+  /** Subtracts an event, which must have been added before. */
   remove(stored: StoredEvent): void {
     this.count(stored, -1);
   }

@@ -1,7 +1,11 @@
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Command, WriteOutcome } from '../ports/commands.js';
 
-/** Handles a command like one of a client. @throws OperatingError */
+/**
+ * Handles a command like one of a client.
+ *
+ * @throws OperatingError
+ */
 export type SubmitCommand = (command: Command, maxWaitMillis: number) => Promise<WriteOutcome>;
 
 /**

@@ -7,13 +7,20 @@ import type { ProgressSignal } from './signal.js';
 /** The catalog of the database, as far as this process has read it (PROTOCOL §12). */
 export interface ProcessCatalog {
   readonly entries: Catalog;
-  /** Reads what other processes have added. @throws LogUnavailable */
+  /**
+   * Reads what other processes have added.
+   *
+   * @throws LogUnavailable
+   */
   refresh(): Promise<void>;
   /** @throws LogUnavailable */
   addWritten(write: CatalogWrite): Promise<void>;
 }
 
-/** What all components of a region process share. Everything else that a component needs is a named argument of its own. */
+/**
+ * The ports, settings and types that all components of a region process share. Everything else that a component needs
+ * is a named argument of its own.
+ */
 export interface RegionContext
   extends RegionPorts, Omit<RegionProcessConfig, 'types' | 'closedRegions' | 'protocol'> {
   readonly identity: RegionIdentity;

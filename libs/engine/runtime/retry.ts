@@ -2,7 +2,7 @@ import type { Clock } from '../ports/clock.js';
 
 export interface RetryPolicy {
   readonly clock: Pick<Clock, 'monotonicMillis'>;
-  /** No attempt begins after it, in monotonic milliseconds. */
+  /** The time after which no retry begins, in monotonic milliseconds. */
   readonly deadlineMillis: number;
   /**
    * Waits until another attempt may succeed, for `leftMillis` at most. Returns `undefined` for a final error. It may

@@ -44,7 +44,11 @@ export class SecondChanceCache<T extends CacheEntry> {
     return slot?.entry;
   }
 
-  /** @returns whether it replaced an entry */
+  /**
+   * Adds or replaces an entry, and evicts others if necessary.
+   *
+   * @returns whether it replaced an entry
+   */
   set(key: string, entry: T): boolean {
     const existing = this.slots.get(key);
     this.bytesKept += entry.bytes - (existing?.entry.bytes ?? 0);
@@ -93,7 +97,7 @@ export class SecondChanceCache<T extends CacheEntry> {
     return slot;
   }
 
-  /** Never evicts the newest entry, even if it is larger than the limit. */
+  /** Evicts entries until the limit holds. The newest entry stays, even if it is larger than the limit. */
   private makeRoom(newest?: Slot<T>): void {
     while (this.hand && this.bytesKept > this.bytesMax && this.slots.size > 1) {
       const slot = this.hand;

@@ -58,7 +58,11 @@ export class ProgressSignal {
     });
   }
 
-  /** Checks a condition now and after each notification. @returns `false` if the deadline passed first */
+  /**
+   * Checks a condition now and after each notification.
+   *
+   * @returns `false` if the deadline passed first
+   */
   async until(isMet: () => boolean, deadlineMillis: number): Promise<boolean> {
     while (!isMet()) {
       const left = deadlineMillis - this.clock.monotonicMillis();

@@ -2,7 +2,7 @@
 export class SortedSeqs {
   constructor(private readonly seqs: number[] = []) {}
 
-  /** Infinity if there are none. */
+  /** The lowest number, or `Infinity` if there is none. */
   get lowest(): number {
     return this.seqs[0] ?? Infinity;
   }
@@ -29,7 +29,7 @@ export class SortedSeqs {
     if (this.seqs[at] === seq) this.seqs.splice(at, 1);
   }
 
-  /** Those above `above`, up to and including `upTo`. */
+  /** The numbers above `above`, up to and including `upTo`. */
   between(above: number, upTo: number): readonly number[] {
     return this.seqs.slice(this.placeOf(above + 1), this.placeOf(upTo + 1));
   }

@@ -1,6 +1,6 @@
 import type { Actor } from '@atoll/core/clocks/dot.js';
 
-/** Map key of a stream, which is the events of one actor in one shard. */
+/** Map key of a stream: the numbered events that one actor (a region's database) created in one shard. */
 export function streamKey(shard: number, actor: Actor): string {
   return `${shard} ${actor}`;
 }

@@ -1,11 +1,11 @@
 import { sleep, type Clock } from '../ports/clock.js';
 
-/** After so much work, the event loop gets a turn. */
+/** The duration of work after which the event loop gets a turn. */
 const sliceMillis = 20;
 
 /** A shorter turn means that the process has time to spare. */
 const busyTurnMillis = 5;
-/** About the turns that a batch takes, with its statements. */
+/** The turns that long work leaves to others: about as many as a batch takes, with its statements. */
 const yieldedTurns = 3;
 const yieldedMillisMax = 150;
 
@@ -23,7 +23,7 @@ export async function yieldToOthers(clock: Clock): Promise<void> {
  */
 export class TimeSlices {
   private usedMillis = 0;
-  /** Present from the end of a slice until the next one. */
+  /** The work that waits for the next slice; `undefined` while the current slice has time left. */
   private waiting: (() => void)[] | undefined;
 
   constructor(private readonly clock: Clock) {}

@@ -21,13 +21,24 @@ import type { RegionContext } from '../runtime/region-context.js';
 import type { LogPlace } from './check-chain.js';
 import { rulesOf } from './entity-checks.js';
 
+/*
+ * Writes continue during a verification, so the present states of two healthy regions usually differ. They are compared
+ * at a cut instead: the events that all of them have applied. If us has applied the events of one writer up to 12 and
+ * eu up to 10, the cut has them up to 10. This file finds that cut, and sends the requests of a verification or a
+ * repair to all regions, including this one.
+ */
+
 export type VerificationMessage = Extract<Request, { readonly kind: keyof typeof verificationRequests }>;
 type ResponseOf<Kind> = Extract<Response, { readonly kind: Kind }>;
 
 export interface AskedRegionsParts {
   readonly requests: PeerRequests;
   readonly peerTracker: Pick<PeerTracker, 'silentMillis'>;
-  /** The response of this region. @throws OperatingError */
+  /**
+   * The response of this region.
+   *
+   * @throws OperatingError
+   */
   readonly serve: (request: VerificationMessage) => Promise<Response>;
 }
 
@@ -41,9 +52,9 @@ const catchUpPauseMillis = 200;
 
 /** The regions that take part in one step of a verification, or in one repair. One that fails a request is not asked again. */
 export class AskedRegions {
-  /** Why regions were left out. */
+  /** The reasons why regions were left out. */
   readonly failures: string[] = [];
-  /** By shard: what all responding regions have applied. The state of an entity at this consistent cut never changes. */
+  /** The events that all responding regions have applied, by shard. The state of an entity at this cut never changes. */
   private cut: readonly VersionVector[] = [];
   private responding: readonly string[];
 
@@ -56,7 +67,11 @@ export class AskedRegions {
     this.responding = all;
   }
 
-  /** @throws LogUnavailable */
+  /**
+   * Begins with all configured regions whose removal is not complete.
+   *
+   * @throws LogUnavailable
+   */
   static async open(context: RegionContext, parts: AskedRegionsParts): Promise<AskedRegions> {
     const owners = await context.log.ownership.owners();
     const isRemoved = (region: string): boolean =>
@@ -65,6 +80,7 @@ export class AskedRegions {
     return new AskedRegions(context, parts, context.allRegions.filter((one) => !isRemoved(one)).sort());
   }
 
+  /** Sets `cut` to the events that all responding regions have applied now. */
   async takeCut(): Promise<void> {
     const cuts = [...(await this.ask({ kind: 'applied' }, 'applied')).values()];
     this.cut = Array.from({ length: this.context.identity.shards }, (_, shard) => {
@@ -111,7 +127,7 @@ export class AskedRegions {
     return { type: type.name, rules: rulesOf(this.context, type), cut: this.cut };
   }
 
-  /** The responses by region. */
+  /** Sends a request to the regions, and returns the responses by region. A region that fails is added to `failures`. */
   async ask<Kind extends Response['kind']>(
     request: VerificationMessage,
     kind: Kind,
@@ -138,7 +154,7 @@ export class AskedRegions {
     return new Map((await Promise.all(asked.map(askOne))).flat());
   }
 
-  /** By region: the event that it claims to store in a place. Nothing proves it. */
+  /** The event that each region claims to store at a place of the log. The caller must decide whether to trust it. */
   async events(place: LogPlace, regions: readonly string[]): Promise<ReadonlyMap<string, StoredEvent>> {
     const { hashing } = this.context;
     const offers = new Map<string, StoredEvent>();

@@ -14,11 +14,11 @@ export interface BackgroundVerificationParts {
   readonly lifecycle: Pick<RegionLifecycle, 'rejection'>;
 }
 
-/** Each process reads the results for its gauges so often. */
+/** Interval at which each process reads the results for its gauges. */
 const checkMillis = 60_000;
-/** After its start, a process has other work: deploys and catching up. */
+/** Delay of the first step. A process that has just started is busy with catching up. */
 const startDelayMillis = 15 * 60_000;
-/** The next run after one that was incomplete or has found differences. */
+/** The longest pause after a run that was incomplete or has found differences. */
 const repeatMillis = 3_600_000;
 /** A step that skips something is retried for so long. A restart of a region must not cost a run of several days. */
 const patienceMillis = 10 * 60_000;
@@ -26,13 +26,16 @@ const patienceMillis = 10 * 60_000;
 const restFactor = 9;
 
 /**
- * Verifies deeply and slowly, in the process that owns shard 0. It never repairs. The database has its position, so the next owner
- * continues the run.
+ * Compares the regions periodically, so that damage in rarely read data is found while another region can still repair
+ * it.
+ *
+ * The run is deep (it also checks and replays the logs), and pauses between its steps. It never repairs. Only the owner
+ * of shard 0 takes steps, so a region has one run. The database has its position, so the next owner continues it.
  */
 export class BackgroundVerification implements Runnable {
   private readonly wake = new Signal();
   private isStopping = false;
-  /** Since when the next step skips something. */
+  /** The time since which steps have been skipping something, such as an unreachable region. */
   private skipsSinceMillis: number | undefined;
 
   constructor(
@@ -69,7 +72,11 @@ export class BackgroundVerification implements Runnable {
     }
   }
 
-  /** @returns false if nothing is due, or the step has to be retried */
+  /**
+   * Takes the next step, if a run is due or in progress.
+   *
+   * @returns whether a further step should follow soon
+   */
   private async advance(results: VerificationResults): Promise<boolean> {
     const { log, clock, timing, telemetry } = this.context;
     const { runs, ownedShards, lifecycle } = this.parts;

@@ -10,6 +10,17 @@ import type { Request, Response } from '../protocol/messages.js';
 import { suspectsMax } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
+/*
+ * Finds damaged and missing events without asking another region. The events that one actor (a region's database)
+ * created in one shard are a stream, and form a hash chain. The cursor, a row that says how far the stream is stored,
+ * has the last hash:
+ *
+ *     event 1 ◄─ prev ─ event 2 ◄─ prev ─ event 3 ◄─ hash ─ cursor
+ *
+ * A page is checked from its end, because only an intact event can confirm its predecessor. A gap is damage unless
+ * compaction may have deleted the events in it.
+ */
+
 export type LogPlace = Extract<Request, { readonly kind: 'chain' }>['from'];
 type ChainResponse = Extract<Response, { readonly kind: 'chain' }>;
 
@@ -20,18 +31,18 @@ const overlap = 2;
 
 export interface CheckedEvent {
   readonly dot: Dot;
-  /** Of its row. Absent if the event is missing. */
+  /** The entity in the event's row. Absent if the event is missing. */
   readonly entity?: EntityRef;
   readonly hash?: string;
   readonly isIntact: boolean;
-  /** It is intact, and had seen no other event of its entity. */
+  /** True if the event is intact, and had seen no other event of its entity. */
   readonly isFirst: boolean;
   /** The hash that its intact successor or the cursor names. */
   readonly namedHash: string | undefined;
 }
 
 export interface CheckedPage {
-  /** In order. Events that retention may have compacted are not missing, and are left out. */
+  /** The checked events, in order. Absent events that may have been compacted are left out. */
   readonly events: readonly CheckedEvent[];
   /** The first sequence number that was not checked. */
   readonly next: number;
@@ -93,12 +104,19 @@ export async function checkStream(
   return { events, next: seq };
 }
 
-/** A release that cannot read an event does not know its `met`. */
+/**
+ * Whether the column `hasMet` matches the conflicts that the event records (`met`). An event that this release cannot
+ * read passes.
+ */
 function hasFlagOf({ entity, hasMet }: StreamRow, { isUnreadable, met }: Event): boolean {
   return isUnreadable === true || entity.type === unreadableType || hasMet === (met !== undefined);
 }
 
-/** Checks the next part of the log of this region: by shard, actor and sequence number. @throws LogUnavailable */
+/**
+ * Checks the next part of the log of this region: by shard, actor and sequence number.
+ *
+ * @throws LogUnavailable
+ */
 export async function checkChain(context: RegionContext, start: LogPlace): Promise<ChainResponse> {
   const { log, clock, userTypes } = context;
   const endMillis = clock.monotonicMillis() + workMillisMax;

@@ -14,11 +14,21 @@ import { suspectsMax, unprovenMax } from '../protocol/verification-messages.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { checkStream, type LogPlace } from './check-chain.js';
 
-/** The check keeps the dot and the mutation id of each event. */
+/*
+ * A replay can judge the row of an entity only if the entity's events are complete and intact. Their sequence numbers
+ * do not show that, because the events of other entities lie between them. But each event has a context, which refers
+ * to the events of its entity that it had seen, and the row refers to the last ones.
+ *
+ * So this file reads the events, and collects the dots (event ids) that they refer to. A dot without an intact event is
+ * then looked up in the hash chain of its stream (see `check-chain.ts`). Compaction leaves gaps in that chain. An event
+ * at such a gap is unproven: only other regions can say whether it is correct.
+ */
+
+/** The longest history that is checked. The check keeps the dot and the mutation id of each event. */
 const historyEventsMax = 100_000;
 
 export interface HistoryToCheck extends TypedEntity {
-  /** Of the base snapshot or the checkpoint. Its events are not read. */
+  /** The state of the base snapshot or the checkpoint at which the check begins. Its events are not read. */
   readonly start: EntityState;
   /** The version of the row, read before. */
   readonly seen: VersionVector;
@@ -27,8 +37,9 @@ export interface HistoryToCheck extends TypedEntity {
 }
 
 /**
- * With a hash: no successor names that, because it is deleted or damaged. Without: the entity names the event, and its stream has a gap
- * there, which retention may have made.
+ * An event that the local hash chain cannot confirm.
+ * - With `hash`, it is stored, but its successor is deleted or damaged.
+ * - Without `hash`, the entity refers to it, but its stream has a gap there, which compaction may have made.
  */
 export interface UnprovenEvent {
   readonly place: LogPlace;
@@ -43,9 +54,12 @@ export interface CheckedHistory {
   readonly damaged: readonly EventFault[];
   /** The first events that only other regions can confirm. */
   readonly unproven: readonly UnprovenEvent[];
-  /** For a replay up to a vector. It comes from the events, because the row may be wrong. */
+  /**
+   * Returns the retries and erasures that a replay up to a vector must know in advance. They come from the events,
+   * because the row may be wrong.
+   */
   readonly outlineAt: (upTo: VersionVector) => LogOutline;
-  /** Of the events within the cut, also the stable ones. */
+  /** The causal dependencies of the events within the cut, including those that all regions have applied. */
   readonly dependencies: Dependencies | undefined;
 }
 
@@ -102,7 +116,12 @@ export async function checkHistory(
   };
 }
 
-/** @returns `undefined` if it is too long. `doubtful`: events that do not fit their rows, or that were named and not found */
+/**
+ * Reads the events of the entity. `doubtful` in the result has those that do not fit their rows, or that were referred
+ * to and not found.
+ *
+ * @returns `undefined` if the history is too long
+ */
 async function readHistory(entityLog: EntityLog, history: HistoryToCheck, stored: VersionVector) {
   const { start, seen, cut, shouldStop } = history;
   const read = new Set<string>();

@@ -15,6 +15,11 @@ import { isAbsent } from './check-history.js';
 import { bucketsOfLevel, type DigestsRequest, type DigestsResponse, type Examined } from './entity-checks.js';
 
 /*
+ * Regions that have applied the same events must have the same states. Sending all states to check that would be too
+ * expensive. So each region sends one digest (a hash) for a range of ids, computed at a cut: the events that all
+ * regions have applied. Where digests differ, the range is split into buckets, as in a Merkle tree, until single
+ * entities remain. Each region then examines these suspects by replaying their logs.
+ *
  * The steps of a verification (PROTOCOL §18):
  *
  *     log of each region (only deep) ──► ranges of each type ──► end
@@ -33,7 +38,7 @@ type Position = TypeOf<typeof position>;
 type PositionOf<Kind> = Extract<Position, { readonly kind: Kind }>;
 
 interface ComparedRange {
-  /** The first id after it. */
+  /** The first id after the range; `undefined` at the end of the type. */
   readonly to: string | undefined;
   readonly entities: number;
   readonly suspects: ReadonlySet<string>;
@@ -48,7 +53,7 @@ const laterCutMillis = 300;
 /** One step of a verification. */
 export class Comparison {
   readonly findings: Finding[] = [];
-  /** What was not compared, besides whole regions. */
+  /** Descriptions of the parts that were not compared. `AskedRegions.failures` lists whole regions. */
   readonly skipped: string[] = [];
   entities = 0;
 
@@ -58,7 +63,12 @@ export class Comparison {
     private readonly request: VerificationRequest,
   ) {}
 
-  /** @returns `undefined` after the last step @throws OperatingError unknown_type */
+  /**
+   * Takes the step at a position, and returns the next position.
+   *
+   * @returns `undefined` after the last step
+   * @throws OperatingError unknown_type
+   */
   async step(from: Position | undefined): Promise<Position | undefined> {
     const { type, id, isDeep } = this.request;
     const entity = type !== undefined && id !== undefined ? { type, id } : undefined;
@@ -73,7 +83,10 @@ export class Comparison {
     return at && ((await this.checkRange(at)) ?? this.typeAfter(at.type));
   }
 
-  /** No cut passes an event that one region does not apply. Equal states at such a cut do not show that the regions are equal. */
+  /**
+   * Waits for regions that are behind, and reports those that stay behind. The cut ends before an event that one region
+   * does not apply, so later differences would go unnoticed.
+   */
   private async catchUp(only: EntityRef | undefined): Promise<void> {
     const { identity, types } = this.context;
     const shard = only && shardOfEntity(only, { shards: identity.shards, types });
@@ -103,7 +116,11 @@ export class Comparison {
     return this.request.type === undefined || this.request.type === type;
   }
 
-  /** @returns the rest of the log of that region */
+  /**
+   * Asks one region to check the next part of its log.
+   *
+   * @returns the rest of the log of that region
+   */
   private async checkLog(at: PositionOf<'log'>): Promise<Position | undefined> {
     const { region, from } = at;
     const response = (await this.regions.ask({ kind: 'chain', from }, 'chain', [region])).get(region);
@@ -130,7 +147,11 @@ export class Comparison {
     return [...(await this.regions.events(place, others)).values()].map(({ event }) => event.entity);
   }
 
-  /** @returns the rest of the type */
+  /**
+   * Compares the next range of ids, and examines its suspects.
+   *
+   * @returns the rest of the type
+   */
   private async checkRange(at: PositionOf<'entities'>): Promise<Position | undefined> {
     const { clock, userTypes } = this.context;
     const type = typeNamed(at.type, userTypes);
@@ -155,7 +176,11 @@ export class Comparison {
     return to === undefined ? undefined : { ...at, from: to };
   }
 
-  /** @returns `undefined` if no range was compared */
+  /**
+   * Finds the suspects in the range that begins at `from`. This region chooses its end.
+   *
+   * @returns `undefined` if no range was compared
+   */
   private async compareRange(type: EntityType, from: string): Promise<ComparedRange | undefined> {
     const { regions } = this;
     const { region } = this.context.identity;
@@ -193,7 +218,11 @@ export class Comparison {
     return undefined;
   }
 
-  /** Splits a range down to the ids whose digests differ. @returns `to` instead if a region has ended there */
+  /**
+   * Splits a range down to the ids whose digests differ.
+   *
+   * @returns `to` instead if a region has ended there
+   */
   private async narrow(
     request: DigestsRequest,
     ofRange: ReadonlyMap<string, DigestsResponse>,
@@ -221,7 +250,11 @@ export class Comparison {
     }
   }
 
-  /** Examines the first suspects. @returns their number */
+  /**
+   * Examines the first suspects.
+   *
+   * @returns their number
+   */
   private async examine(
     type: EntityType,
     suspects: readonly string[],
@@ -281,7 +314,10 @@ function differing(responses: readonly DigestsResponse[]): readonly string[] {
   return [...names].filter((name) => all.some((digests) => digests.get(name) !== all[0]?.get(name)));
 }
 
-/** Of regions with intact logs and different replays, those are named that are not in a majority. */
+/**
+ * The cause to report for one region. It is `result` if the region's replay is not that of a majority, and otherwise
+ * the cause that the region found itself.
+ */
 export function causeOf({ cause, replay }: Examined, all: readonly Examined[]): Cause | undefined {
   if (replay === undefined) return cause;
   const replays = all.flatMap((one) => one.replay ?? []);

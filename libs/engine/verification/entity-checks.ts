@@ -35,6 +35,23 @@ import type { RegionContext } from '../runtime/region-context.js';
 import { workMillisMax } from './check-chain.js';
 import { checkHistory, isAbsent, type CheckedHistory } from './check-history.js';
 
+/*
+ * This is one region's part of a verification; `comparison.ts` asks and compares. The row of an entity must equal the
+ * replay of its log, and the replays of all regions must be equal at the cut (the events that all have applied). A
+ * replay starts at the base snapshot, which replaces compacted events, or at a checkpoint, which is only a cached later
+ * state.
+ *
+ * There are two passes, because the exact one is too slow for all entities:
+ * - `digests` hashes the states of a range. It trusts the rows, and replays only in a deep run or if a row is ahead of
+ *   the cut. It finds suspects.
+ * - `examine` checks the events of a suspect, replays them without trusting the row, and finds the cause:
+ *
+ *     log      an event is damaged or missing
+ *     order    the row differs from the replay, and so does a replay in another order
+ *     row      the row or the checkpoint differs from the replay
+ *     result   the base snapshot is unreadable. `comparison.ts` also reports this if the replays of regions differ
+ */
+
 export type DigestsRequest = Extract<Request, { readonly kind: 'digests' }>;
 export type DigestsResponse = Extract<Response, { readonly kind: 'digests' }>;
 type ExaminedResponse = Extract<Response, { readonly kind: 'examined' }>;
@@ -46,7 +63,7 @@ export const bucketsOfLevel = [1, 32, 1_024];
 const pageRows = 512;
 const pageBytesMax = 4 * 1024 * 1024;
 
-/** For all replays of one entity. */
+/** The time limit for all replays of one entity. */
 const entityMillisMax = 10_000;
 
 /** The replay of an entity whose base snapshot cannot be decoded. No state has this digest. */
@@ -87,12 +104,15 @@ const verdict = (isCorrect: boolean): Verdict => ({ kind: isCorrect ? 'correct' 
 /** An entity that `inspect` cannot replay. */
 const suspect = { digest: '', isCorrect: false };
 
-/** Regions with equal digests compute equal states from equal events. */
+/**
+ * A digest of the storage format and the options of a type. Regions with equal digests compute equal states from equal
+ * events.
+ */
 export function rulesOf({ hashing }: RegionContext, options: TypeOptions): string {
   return hashing.sha256OfText(canonicalText([storedFormat, encodeOptions(options)])).slice(0, 11);
 }
 
-/** What one region computes about the entities of a type at a consistent cut (PROTOCOL §18). Methods throw `LogUnavailable`. */
+/** Computes the digests and replays of one type's entities at a cut (PROTOCOL §18). Methods throw `LogUnavailable`. */
 export class EntityChecks {
   constructor(
     private readonly context: RegionContext,
@@ -101,7 +121,11 @@ export class EntityChecks {
     private readonly cutOfShard: (shard: number) => VersionVector,
   ) {}
 
-  /** @throws OperatingError if this region has other rules for the type, or is missing a part of the cut */
+  /**
+   * Creates the checks for the type and the cut of a request.
+   *
+   * @throws OperatingError if this region has other rules for the type, or is missing a part of the cut
+   */
   static async at(
     context: RegionContext,
     entityLog: EntityLog,
@@ -123,6 +147,7 @@ export class EntityChecks {
     return new EntityChecks(context, entityLog, type, (shard) => request.cut[shard] ?? emptyVector);
   }
 
+  /** The digest of each bucket of a range. If the time or the size limit ends the range early, `to` says where. */
   async digests({ from, to, isDeep, level, within }: DigestsRequest): Promise<DigestsResponse> {
     const { clock, hashing } = this.context;
     // The region that chooses the range takes less time, so that the others usually reach its end.
@@ -180,7 +205,11 @@ export class EntityChecks {
     return (await this.context.log.compaction.baseSnapshots([entity], Infinity))[0];
   }
 
-  /** @returns `undefined` if the base snapshot cannot be read, or the history is too long */
+  /**
+   * Checks the stored events of an entity.
+   *
+   * @returns `undefined` if the base snapshot cannot be read, or the history is too long
+   */
   async history(entity: EntityRef): Promise<CheckedHistory | undefined> {
     const log = await this.checkLog(await this.read(entity), await this.baseSnapshotOf(entity));
     return log.kind === 'checked' ? log.history : undefined;
@@ -196,7 +225,11 @@ export class EntityChecks {
     return hasErased && !history.unproven.some(isAbsent) ? this.digestOf(state) : undefined;
   }
 
-  /** The state at the cut. @param baseSnapshotText absent: the stored base snapshot */
+  /**
+   * The state at the cut.
+   *
+   * @param baseSnapshotText absent: the stored base snapshot
+   */
   async rebuilt(entity: EntityRef, baseSnapshotText?: string): Promise<Rebuilt | ReadFailure> {
     const subject = this.subjectOf(entity, undefined);
     const text = baseSnapshotText ?? (await this.baseSnapshotOf(entity));
@@ -230,7 +263,7 @@ export class EntityChecks {
     return { ...found, cause: 'row' };
   }
 
-  /** What a failed read says about the entity. */
+  /** Turns a failed read into the result of the examination. */
   private async explain(subject: Subject, failure: ReadFailure): Promise<Examined> {
     if (failure.kind === 'damaged' || failure.kind === 'unreadable')
       this.entityLog.faulty.report(subject, failure);
@@ -311,7 +344,11 @@ export class EntityChecks {
     return { digest, isCorrect: kind === 'correct' };
   }
 
-  /** Reads the histories that are shorter than a page together. @returns by id */
+  /**
+   * Reads the histories that are shorter than a page together.
+   *
+   * @returns by id
+   */
   private async shortHistories(subjects: readonly Subject[]): Promise<ReadonlyMap<string, History>> {
     const requests = subjects.flatMap((subject) =>
       subject.state ? { ...subject, present: subject.state, upTo: this.cutOf(subject) } : [],
@@ -320,7 +357,11 @@ export class EntityChecks {
     return new Map(requests.flatMap(({ entity }, at) => (results[at] ? [[entity.id, results[at]]] : [])));
   }
 
-  /** @param atCut the digest of the replay at the cut */
+  /**
+   * Compares the row and the checkpoint of an entity with its replay.
+   *
+   * @param atCut the digest of the replay at the cut
+   */
   private async judge(subject: Subject, atCut: string, replays: Replays): Promise<Verdict> {
     const { row, state } = subject;
     if (!row || !state) return verdict(!row && atCut === '');
@@ -355,7 +396,11 @@ export class EntityChecks {
     return result.kind === 'replayed' ? verdict(this.digestOf(result.state) === digest) : result;
   }
 
-  /** @returns whether the time for one entity is over */
+  /**
+   * Starts the time limit for one entity.
+   *
+   * @returns a function that tells whether the time is over
+   */
   private timeLimit(): () => boolean {
     const { clock } = this.context;
     const endMillis = clock.monotonicMillis() + entityMillisMax;
@@ -418,7 +463,10 @@ export class EntityChecks {
     return { type, entity, shard, row, state };
   }
 
-  /** Of the whole state with its heads, except the dependencies, in which regions may differ (INV-4). Empty without events. */
+  /**
+   * The hash of a state, or '' if it has no events. The dependencies are left out, because regions may differ in them
+   * (INV-4).
+   */
   private digestOf(state: EntityState): string {
     if (state.events === 0) return '';
     const equal = { ...state, dependencies: undefined };
@@ -435,7 +483,7 @@ function bucketOf(id: string, level: number): string {
   return buckets === undefined ? id : String(hashToShard({ type: '', id }, buckets));
 }
 
-/** The database may return JSON in another form than the canonical one. */
+/** Whether two strings encode the same JSON. The database may return JSON in another form than the canonical one. */
 function isSameJson(stored: string | null | undefined, canonical: string | null | undefined): boolean {
   if (stored === canonical) return true;
   return (

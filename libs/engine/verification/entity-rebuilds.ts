@@ -30,14 +30,24 @@ export interface EntityRebuildsParts {
   readonly stable: (shard: number) => VersionVector;
 }
 
-/** Replaces the row of an entity by the replay of its log, in the owner of its shard. It creates no event (INV-5). */
+/**
+ * Replaces the row of an entity by the replay of its log, in the owner of its shard. It creates no event (INV-5).
+ *
+ * This is the last step of a `Repair`. It runs between two batches, so no write changes the entity meanwhile. The
+ * repair has judged a particular base snapshot (the state that replaces compacted events), so the rebuild fails if that
+ * has changed since.
+ */
 export class EntityRebuilds {
   constructor(
     private readonly context: RegionContext,
     private readonly parts: EntityRebuildsParts,
   ) {}
 
-  /** @throws OperatingError; LogUnavailable */
+  /**
+   * Rebuilds the row, and retries the events that the damage had held back.
+   *
+   * @throws OperatingError; LogUnavailable
+   */
   async rebuild(request: RebuildRequest, shard: ShardState): Promise<void> {
     const { ownedShards, workQueue, receiver, entityLog } = this.parts;
     await workQueue.betweenBatches(shard.shard, () => this.replace(request, shard));

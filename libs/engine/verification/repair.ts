@@ -14,6 +14,18 @@ import { isAbsent, type UnprovenEvent } from './check-history.js';
 import { causeOf } from './comparison.js';
 import { EntityChecks, type Examined } from './entity-checks.js';
 
+/*
+ * A wrong row can be computed again from the log, and a damaged event can be copied from another region. But that
+ * region may be wrong too, so a repair accepts a copy only with evidence:
+ *
+ * - Each event contains the hash of its predecessor. If the successor of a damaged event is intact here, a copy with
+ *   that hash is correct, from whichever region.
+ * - No hash proves an event whose successor is gone, or a base snapshot (the state that replaces compacted events).
+ *   Then all other regions, at least two, must agree, or the operator names the region to trust.
+ *
+ * Without evidence the repair is rejected. Events that it has restored until then stay restored.
+ */
+
 export interface RepairParts extends AskedRegionsParts {
   readonly lifecycle: Pick<RegionLifecycle, 'requireServing'>;
   readonly entityLog: EntityLog;
@@ -37,7 +49,7 @@ class RepairRejected extends Error {
  */
 export class Repair {
   private readonly restored = new Set<string>();
-  /** Why a damaged event stays as it is. */
+  /** The reason why a damaged event stays as it is. */
   private unrestored: string | undefined;
 
   private constructor(
@@ -47,7 +59,11 @@ export class Repair {
     private readonly request: RepairRequest,
   ) {}
 
-  /** @throws OperatingError invalid_request, unknown_type, owner_moved; LogUnavailable */
+  /**
+   * Restores the requested events, and then repairs the requested entity.
+   *
+   * @throws OperatingError invalid_request, unknown_type, owner_moved; LogUnavailable
+   */
   static async run(
     context: RegionContext,
     parts: RepairParts,
@@ -87,7 +103,11 @@ export class Repair {
     }
   }
 
-  /** @returns whether the row is rebuilt */
+  /**
+   * Restores the damaged events of an entity, and rebuilds its row if necessary.
+   *
+   * @returns whether the row is rebuilt
+   */
   private async repairEntity(entity: EntityRef): Promise<boolean> {
     const { context, regions, request } = this;
     const type = typeNamed(entity.type, context.userTypes);
@@ -116,7 +136,7 @@ export class Repair {
     const isProven = baseSnapshotBefore === undefined && own.unproven === undefined;
     const isConfirmed =
       own.replay !== undefined &&
-      (request.from === undefined ? this.areWitnesses(others, own, isProven) : own.replay === trusted);
+      (request.from === undefined ? this.isReplayConfirmed(others, own, isProven) : own.replay === trusted);
     // Also a correct row is rebuilt after a restored event: the owner may have the damaged one in memory, or have stopped at it.
     if (isConfirmed && own.cause === undefined && this.restored.size === 0) return false;
     const baseSnapshot = isConfirmed ? undefined : await this.findBaseSnapshot(checks, entity, trusted);
@@ -137,7 +157,7 @@ export class Repair {
    *
    * @param isProven hashes prove all that the replay has read. A majority is enough then; otherwise no region may contradict
    */
-  private areWitnesses(others: readonly Examined[], own: Examined, isProven: boolean): boolean {
+  private isReplayConfirmed(others: readonly Examined[], own: Examined, isProven: boolean): boolean {
     const hasMissingEvent = own.unproven?.some(isAbsent) === true;
     if (this.regions.others.length === 0) return !hasMissingEvent && own.cause !== 'result';
     const replayed = others.filter(({ replay }) => replay !== undefined);
@@ -205,7 +225,7 @@ export class Repair {
     }
   }
 
-  /** No chain proves such an event, so it is trusted as a base snapshot is. The others may have compacted it too. */
+  /** Restores an event that no hash proves, if the `trusted` copy differs. The other regions may have compacted it too. */
   private async restoreUnproven({ place, hash }: UnprovenEvent, entity: EntityRef): Promise<void> {
     const found = this.trusted(await this.regions.events(place, this.regions.others), (one) => one.hash);
     if (found && found.hash !== hash && entityKey(found.event.entity) === entityKey(entity))

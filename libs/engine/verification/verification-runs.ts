@@ -26,6 +26,12 @@ import { typeNamed } from '../shard/committed-entities.js';
 import { AskedRegions, type AskedRegionsParts } from './asked-regions.js';
 import { Comparison, position } from './comparison.js';
 
+/*
+ * A comparison of all regions can take days, so a run is a series of short steps, like the pages of a list. Each step
+ * returns a signed token with the position and the counts so far. The database keeps a summary of the results, for the
+ * status and the alerts. A deep run also checks and replays the logs, so it finds damage that a normal run does not.
+ */
+
 const differences = object({ log: count(), row: count(), order: count(), result: count() });
 const noDifferences = { log: 0, row: 0, order: 0, result: 0 };
 
@@ -42,7 +48,7 @@ const progress = object({
 type Progress = TypeOf<typeof progress>;
 
 const storedResults = object({
-  /** The database that made them: a clone of it has verified nothing. */
+  /** The database that the results belong to. A clone has another actor, and ignores them. */
   actor: text(200),
   last: optional(
     object({ endedMillis: count(), isDeep: flag, isComplete: flag, entities: count(), findings: count() }),
@@ -51,7 +57,10 @@ const storedResults = object({
   differences,
   /** A deep run has found some of the differences, so only a deep run ends them. */
   needsDeepRun: flag,
-  /** When the last difference was found. A run that has begun before may have passed the entity while it was correct. */
+  /**
+   * The time when the last difference was found. A run that has begun before may have passed the entity while it was
+   * correct.
+   */
   foundMillis: count(),
 });
 
@@ -68,7 +77,11 @@ export class VerificationRuns {
     private readonly parts: VerificationRunsParts,
   ) {}
 
-  /** The next step of a comparison of all regions (PROTOCOL §18). @throws OperatingError unknown_type, invalid_request */
+  /**
+   * The next step of a comparison of all regions (PROTOCOL §18).
+   *
+   * @throws OperatingError unknown_type, invalid_request
+   */
   async step(request: VerificationRequest): Promise<VerificationStep> {
     this.parts.lifecycle.requireServing();
     const { context } = this;
@@ -99,7 +112,7 @@ export class VerificationRuns {
     };
   }
 
-  /** Also sets the gauges. */
+  /** Reads the stored results, and sets their gauges. */
   async results(): Promise<VerificationResults> {
     const { log, telemetry } = this.context;
     const results = this.decodeResults(await log.verification.verificationRecord('results'));
@@ -109,7 +122,10 @@ export class VerificationRuns {
     return results;
   }
 
-  /** An entity counts once in each region, with its first cause. Its further damaged events are listed too. */
+  /**
+   * Adds the findings of a step to the counts of its run. An entity counts once in each region, with its first cause.
+   * Its further damaged events are listed too.
+   */
   private count(before: Progress, found: readonly Finding[]) {
     const named = new Set(before.named);
     const counts = { ...before.differences };
@@ -154,7 +170,10 @@ export class VerificationRuns {
     await this.results();
   }
 
-  /** It is signed, because a caller could otherwise skip to the end, and the run would count as complete. */
+  /**
+   * Encodes the progress as a token. It is signed, because a caller could otherwise skip to the end, and the run would
+   * count as complete.
+   */
   private tokenOf(request: VerificationRequest, run: Progress): string {
     const { hashing, tokenAuth } = this.context;
     const body = hashing.base64Url(hashing.utf8(JSON.stringify(progress.encode(run))));
@@ -178,7 +197,10 @@ export class VerificationRuns {
   }
 }
 
-/** Differences count as soon as they are found, and until a later complete run no longer finds them. */
+/**
+ * The stored results after a step. Differences count as soon as they are found, and until a later complete run no
+ * longer finds them.
+ */
 function resultsAfter(
   before: Results,
   run: Progress,
@@ -210,7 +232,11 @@ function signedText({ type = '', isDeep }: VerificationRequest, body: string): s
   return `verification ${isDeep} ${type} ${body}`;
 }
 
-/** @returns `undefined` if there is no text, or another release has written it */
+/**
+ * Decodes stored JSON.
+ *
+ * @returns `undefined` if there is no text, or another release has written it
+ */
 function decodeOrNothing<T>(codec: Codec<T>, json: string | undefined): T | undefined {
   try {
     return json === undefined ? undefined : codec.decode(parseJson(json) as Json);

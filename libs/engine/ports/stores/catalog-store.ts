@@ -2,7 +2,7 @@ import type { CatalogEntry, CatalogWrite } from '@atoll/core/entity/catalog.js';
 
 export interface CatalogRow {
   readonly entry: CatalogEntry;
-  /** Greater than that of each earlier change of the catalog. */
+  /** The number of the entry's last change. It is greater than that of each earlier change of the catalog. */
   readonly version: number;
 }
 

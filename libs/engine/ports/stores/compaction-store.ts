@@ -6,7 +6,7 @@ import type { OwnedShard } from './ownership-store.js';
 /** A new base snapshot of an entity, which replaces its oldest events (PROTOCOL §16). */
 export interface BaseSnapshotChange {
   readonly entity: EntityRef;
-  /** Canonical JSON. */
+  /** The base snapshot, as canonical JSON. */
   readonly baseSnapshot: string;
   /** Number of events in the base snapshot. */
   readonly events: number;
@@ -14,7 +14,7 @@ export interface BaseSnapshotChange {
   readonly eventsBefore: number;
   /** The events in the base snapshot. */
   readonly upTo: VersionVector;
-  /** Those of them that stay in the log. */
+  /** The events within `upTo` that stay in the log. */
   readonly kept: readonly Dot[];
   /** See `BaseSnapshot`. */
   readonly untilMillis: number;
@@ -29,14 +29,26 @@ export interface LastCompacted {
   readonly untilMillis: number;
 }
 
-/** Above this vector, the streams of the rows have no gaps. @param rows of one shard */
+/**
+ * The vector above which compaction has left no gaps in a shard.
+ *
+ * @param rows of one shard
+ */
 export function lastCompactedVector(rows: readonly LastCompacted[]): VersionVector {
   return rows.reduce((vector, { dot }) => withDot(vector, dot), emptyVector);
 }
 
-/** Replaces old events by base snapshots (PROTOCOL §16). */
+/**
+ * Replaces old events by base snapshots (PROTOCOL §16).
+ *
+ * A base snapshot is the state of an entity after its oldest events, which can then be deleted. That leaves gaps in the
+ * streams (the numbered events of one writer in one shard). `LastCompacted` lets readers tell these gaps from damage.
+ */
 export interface CompactionStore {
-  /** As `EntityStore.states`, for base snapshots. `undefined` for an entity that has all its events. */
+  /**
+   * The base snapshots of the first entities, limited as in `EntityStore.states`. `undefined` for an entity that has
+   * all its events.
+   */
   baseSnapshots(entities: readonly EntityRef[], bytesMax: number): Promise<readonly (string | undefined)[]>;
   /**
    * Stores base snapshots of different entities. With each it deletes its events and a checkpoint that is not
@@ -47,12 +59,20 @@ export interface CompactionStore {
    * @returns the number of deleted events
    */
   compactEvents(owner: OwnedShard, changes: readonly BaseSnapshotChange[]): Promise<number>;
-  /** Deletes the discarded events of a type or of one entity within a vector. @returns their number */
+  /**
+   * Deletes the discarded events of a type or of one entity within a vector.
+   *
+   * @returns their number
+   */
   deleteDiscarded(
     owner: OwnedShard,
     of: { readonly type: string; readonly id?: string },
     upTo: VersionVector,
   ): Promise<number>;
-  /** Ordered by shard, actor and type. @param shard absent: of all shards */
+  /**
+   * The last compacted events, ordered by shard, actor and type.
+   *
+   * @param shard absent: of all shards
+   */
   lastCompacted(shard?: number): Promise<readonly LastCompacted[]>;
 }

@@ -11,7 +11,10 @@ export interface IdRange {
 
 /** A range of the entities that have open conflicts. */
 export interface OpenRange extends IdRange {
-  /** Only entities with `needsDecision`. They have an index of their own, because they are few among many. */
+  /**
+   * Restricts the range to conflicts that a user must decide. These entities have an index of their own, because they
+   * are few among many.
+   */
   readonly needsDecision: boolean;
 }
 
@@ -21,21 +24,24 @@ export interface ConflictedEntity {
   readonly fieldKeys: readonly Place['fieldKey'][];
 }
 
-/** The open conflicts of a field, or of `*`. */
+/** The number of open conflicts of a field, or of `*` (a delete against an update). */
 export interface ConflictCount {
   readonly fieldKey: Place['fieldKey'];
   readonly conflicts: number;
   readonly entities: number;
 }
 
-/** Finds conflicts. It reads neither states nor events. */
+/**
+ * Finds entities with conflicts through indexes, without reading states or events. An open conflict is in the entity's
+ * present state. A past one is recorded in the property `met` of the event that ended it.
+ */
 export interface ConflictStore {
   entitiesWithConflicts(range: OpenRange): Promise<readonly ConflictedEntity[]>;
-  /** Of each field that has open conflicts in the range, in any order. */
+  /** The counts of each field that has open conflicts in the range, in any order. */
   countConflicts(range: OpenRange): Promise<readonly ConflictCount[]>;
   /** The ids of the entities of which a stored event has `met`. */
   entitiesWithMet(range: IdRange): Promise<readonly string[]>;
-  /** For each entity, in their order: whether one of its stored events has `met`. */
+  /** Whether each entity has a stored event with `met`, in the order of the entities. */
   hasMet(entities: readonly EntityRef[]): Promise<readonly boolean[]>;
   /** The first applied events of an entity that have `met` and are not in `above`, ordered by actor and sequence number. */
   dotsWithMet(entity: EntityRef, above: VersionVector, limit: number): Promise<readonly Dot[]>;

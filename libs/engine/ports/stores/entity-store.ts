@@ -19,13 +19,13 @@ export interface BatchRead {
   readonly entities: readonly EntityRef[];
   /** Mutation ids. */
   readonly mutations: readonly string[];
-  /** Of the states together. Absent: no limit. */
+  /** The size limit for all states together. Absent: no limit. */
   readonly bytesMax?: number;
 }
 
-/** What the log has applied to an entity, whatever its row says. */
+/** The version of an entity according to the log. A row that disagrees with it is damaged. */
 export interface LoggedVersion {
-  /** Of each actor, the last applied event that is still stored. */
+  /** The last applied event of each actor that is still stored. */
   readonly last: VersionVector;
   /** Number of events in the base snapshot. */
   readonly snapshotEvents: number;
@@ -34,9 +34,12 @@ export interface LoggedVersion {
 export interface BatchRows {
   readonly entities: readonly StateRow[];
   readonly mutations: readonly MutationRow[];
-  /** By the key of the entity, from the same snapshot as the states. Entities without applied events are absent. */
+  /**
+   * The versions in the log, by the key of the entity, from the same snapshot as the states. Entities without applied
+   * events are absent.
+   */
   readonly logged: ReadonlyMap<string, LoggedVersion>;
-  /** The states have more than `bytesMax`, and `entities` is empty. */
+  /** Present if the states have more than `bytesMax`, and `entities` is empty. */
   readonly isTooLarge?: true;
 }
 
@@ -65,7 +68,7 @@ export interface EntityStore {
     bytesMax?: number,
     withDeleted?: boolean,
   ): Promise<readonly ListedRow[]>;
-  /** As `listEntities`, but only the states, and also those of entities that do not exist, such as deleted ones. */
+  /** Lists states as `listEntities` lists rows, but includes entities that do not exist, such as deleted ones. */
   listStates(
     type: string,
     after: string | undefined,

@@ -7,11 +7,14 @@ import type { OwnedShard } from './ownership-store.js';
 export interface ErasureRow {
   readonly event: Event;
   readonly appliedMillis: number;
-  /** When the erased events were deleted; `null` while they are stored. */
+  /** The time when the erased events were deleted; `null` while they are stored. */
   readonly completedMillis: number | null;
 }
 
-/** The audit entries of erasures. A damaged entry causes `OperatingError` internal. */
+/**
+ * The audit entries of erasures. An erasure deletes an entity with its history, as the GDPR requires. It is applied
+ * first, and completed when the events are deleted. A damaged entry causes `OperatingError` internal.
+ */
 export interface ErasureStore {
   /** The erasures of an entity, ordered by actor and sequence number. */
   erasuresOf(entity: EntityRef): Promise<readonly ErasureRow[]>;

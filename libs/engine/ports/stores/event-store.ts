@@ -8,7 +8,7 @@ export interface PageSize {
   readonly bytesMax: number;
 }
 
-/** The events `from` to `to` of one stream. */
+/** The events `from` to `to` of a stream: the numbered events that one actor (a region's database) created in one shard. */
 export interface StreamPart {
   readonly shard: number;
   readonly actor: Actor;
@@ -52,7 +52,7 @@ export interface EventRow {
 }
 
 export interface StreamRow extends EventRow {
-  /** The column that the index of past conflicts uses. */
+  /** True if the event records conflicts in `met`. The index of past conflicts uses this column. */
   readonly hasMet: boolean;
 }
 
@@ -76,7 +76,10 @@ export interface EventStore {
    * ones: it includes them as soon as a later event of their actor is applied (INV-11).
    */
   entityEventRows(ranges: readonly EntityEventRange[], size: PageSize): Promise<readonly RowOfRange[]>;
-  /** For users: the stored events of an entity that `above` does not include, also discarded ones, the latest arrival first. */
+  /**
+   * The history that users see: the stored events of an entity that `above` does not include, also discarded ones, the
+   * latest arrival first.
+   */
   entityHistory(
     entity: EntityRef,
     shard: number,

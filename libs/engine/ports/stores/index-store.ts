@@ -32,18 +32,18 @@ export interface IndexQuery {
   readonly where: readonly Json[];
   /** Keys for the field at this place of `by`. An entity that has several of them is found once. */
   readonly in?: { readonly place: number; readonly keys: readonly Json[] } | undefined;
-  /** Only for an index with `orderBy`. */
+  /** Bounds on the field of `orderBy`, which the index must have. */
   readonly range?: KeyRange | undefined;
   readonly order: 'asc' | 'desc';
   /** Position of the last entity on the previous page. */
   readonly after?: IndexPosition | undefined;
-  /** With 0, the page has no rows and no `next`. */
+  /** The most rows of the page. With 0, the page has no rows and no `next`. */
   readonly limit: number;
   /** The page ends when its states have so many bytes, but has at least one entity. */
   readonly bytesMax?: number | undefined;
-  /** Also counts the entities that match `where` and `range`, on all pages, up to this number. */
+  /** Requests a count of the entities that match `where` and `range`, on all pages, up to this number. */
   readonly countMax?: number | undefined;
-  /** The same for each key of `in`. Default: `countMax`. */
+  /** The limit of the count for each key of `in`. Default: `countMax`. */
   readonly countMaxPerKey?: number | undefined;
 }
 
@@ -55,17 +55,17 @@ export function keyGroupsOf({
   return anyOf ? anyOf.keys.map((key) => where.toSpliced(anyOf.place, 0, key)) : [where];
 }
 
-/** All of it is of one snapshot of the database. */
+/** The result of a query, read from one snapshot of the database. */
 export interface IndexPage {
   readonly kind: 'page';
   readonly rows: readonly ListedRow[];
-  /** Of each row. */
+  /** The position of each row. */
   readonly positions: readonly IndexPosition[];
   /** Position of the last row if more entities match; otherwise `undefined`. */
   readonly next: IndexPosition | undefined;
-  /** `undefined` without `countMax`. */
+  /** The number of matching entities on all pages; `undefined` without `countMax`. */
   readonly count: number | undefined;
-  /** For each key of `in`, in that order; `undefined` without `in` or `countMax`. */
+  /** The count for each key of `in`, in that order; `undefined` without `in` or `countMax`. */
   readonly counts: readonly number[] | undefined;
   /**
    * Per shard and actor, the highest stored sequence number that is not unapplied. It is above the cursor `applied` if an earlier

@@ -16,7 +16,7 @@ export interface MutationRow {
   /** Position of the event in its atomic group; 0 without a group. */
   readonly groupIndex: number;
   /**
-   * When the client created the command, from the mutation id, or else when it was stored here. Milliseconds
+   * The time when the client created the command, from the mutation id, or else when it was stored here. Milliseconds
    * since 1970.
    */
   readonly createdMillis: number;
@@ -27,14 +27,19 @@ export interface NewMutationRow extends MutationRow {
   readonly mustBeNew?: true;
 }
 
-/** The age and the deletion of mutation records (PROTOCOL §5). */
+/**
+ * The age and the deletion of mutation records (PROTOCOL §5).
+ *
+ * A record makes the retry of its command harmless, but cannot be kept for ever. The horizon is the creation time up to
+ * which records may have been deleted. An event is stable when every region has applied it.
+ */
 export interface MutationStore {
   /**
    * Deletes mutation records created at or before the horizon whose events are stable, and raises the stored
    * horizon. Deletes none while a start of the server is not checked. Returns the number of deleted records.
    */
   dropMutations(horizonMillis: number, stable: ReadonlyMap<number, VersionVector>): Promise<number>;
-  /** Records of commands created at or before this time may have been deleted. Milliseconds since 1970. */
+  /** The time up to which records may have been deleted, in milliseconds since 1970. */
   mutationHorizonMillis(): Promise<number>;
   /**
    * Per region, the latest creation time of a mutation record whose id names the region: `-Infinity` if there

@@ -11,13 +11,13 @@ export interface OutboxRecord {
 
 export interface OutboxRow extends OutboxRecord {
   readonly shard: number;
-  /** Grows with each record of the shard, also across a restore. */
+  /** The number of the record. It grows with each record of the shard, also across a restore. */
   readonly sequence: number;
 }
 
 export interface OutboxPosition {
   readonly shard: number;
-  /** A sequence number. */
+  /** The sequence number after which the range begins. */
   readonly after: number;
 }
 
@@ -45,7 +45,7 @@ export interface OutboxStore {
 
   remove(type: string, ranges: readonly (OutboxPosition & { readonly upTo: number })[]): Promise<void>;
 
-  /** In any order. */
+  /** The oldest waiting record of each type and shard, in any order. */
   heads(): Promise<readonly OutboxHead[]>;
 
   /** The number of waiting records, or `limit` if there are more. */

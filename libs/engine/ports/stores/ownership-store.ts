@@ -5,17 +5,17 @@ import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
  * another process has taken the shard over (PROTOCOL §1).
  */
 export interface Fence {
-  /** Grows with every change of the owner. */
+  /** A counter that grows with every change of the owner. */
   readonly ownerEpoch: number;
-  /** Grows with every committed batch. */
+  /** A counter that grows with every committed batch. */
   readonly batch: number;
   /** Sequence number of the last event that this region created in the shard. */
   readonly lastSeq: number;
 }
 
 /**
- * A write with it has no effect if the shard has another owner. Retention, compaction and erasures also write nothing while a start of
- * the database server is not checked.
+ * A claim to own a shard. A write that carries it has no effect if the shard has another owner. Retention, compaction
+ * and erasures also write nothing while a start of the database server is not checked.
  */
 export interface OwnedShard {
   readonly shard: number;
@@ -45,12 +45,17 @@ export interface ProcessRow {
 
 export interface Renewal {
   readonly renewals: number;
-  /** Differs after each start of the database server. Opaque. */
+  /** An opaque value that differs after each start of the database server. */
   readonly serverStart: string;
   readonly isServerChecked: boolean;
 }
 
-/** The processes of the region, and their leases on shards (PROTOCOL §1). */
+/**
+ * The processes of the region, and their leases on shards (PROTOCOL §1).
+ *
+ * One process at a time writes to a shard. Its lease says when another process may take over. A paused process may not
+ * notice that its lease has ended, so safety comes from `ownerEpoch`, a fencing token that the database compares.
+ */
 export interface OwnershipStore {
   /**
    * Takes a shard whose lease has expired by the database's clock, or that this process owns already.
@@ -96,7 +101,11 @@ export interface OwnershipStore {
   stillOwned(shards: readonly OwnedShard[]): Promise<readonly number[]>;
   owners(): Promise<readonly ShardOwner[]>;
   processes(): Promise<readonly ProcessRow[]>;
-  /** Stores which databases take part in a shard. @returns `false` if this process does not own it at this epoch */
+  /**
+   * Stores which databases take part in a shard.
+   *
+   * @returns `false` if this process does not own it at this epoch
+   */
   saveActors(shard: number, ownerEpoch: number, actors: ShardActors): Promise<boolean>;
   /** Whether an operator has drained the escrow of this region. It then requests no shares of bounded counters. */
   isDrained(): Promise<boolean>;

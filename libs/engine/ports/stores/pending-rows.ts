@@ -3,7 +3,11 @@ import type { WaitCause } from '@atoll/core/entity/readiness.js';
 import { undecidedReason, type UnappliedRow } from './shard-store.js';
 
 /*
- * The only place of the engine that knows how the cause of a wait is stored. Other releases read the same rows.
+ * A pending event is stored, but cannot be applied yet. It may wait for a predecessor (an event of its entity that it
+ * had seen), for a causal dependency, or for something else, such as the decision of a majority. A dot is the id of an
+ * event.
+ *
+ * This is the only place of the engine that knows how the cause of a wait is stored. Other releases read the same rows.
  *
  *     cause         waitsFor          waitsForShard   reason
  *     predecessor   its dot

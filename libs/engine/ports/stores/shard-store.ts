@@ -7,7 +7,12 @@ import type { MutationRow, NewMutationRow } from './mutation-store.js';
 import type { OutboxRecord } from './outbox-store.js';
 import type { Fence } from './ownership-store.js';
 
-/** How far the stream of one actor is stored and applied in one shard. */
+/**
+ * How far the stream of one actor is stored and applied in one shard.
+ *
+ * An actor is the name under which a region's database writes, and its stream is its events in the shard, numbered from
+ * 1. An event is stored when it is in the log, and applied when it is merged into its entity.
+ */
 export interface CursorRow {
   readonly actor: Actor;
   /** All events up to this sequence number are stored. */
@@ -37,7 +42,7 @@ export interface UnappliedRow {
   readonly state: 'pending' | 'quarantined';
   readonly waitsFor?: Dot;
   readonly waitsForShard?: number;
-  /** Of a quarantined event: a `QuarantinedReason`. */
+  /** The `QuarantinedReason` of a quarantined event, or the cause of a wait (see `pending-rows.ts`). */
   readonly reason?: string;
 }
 
@@ -52,9 +57,9 @@ export interface DiscardedRow {
 /** Everything that one batch writes to one shard. It commits completely or not at all (INV-1). */
 export interface ShardCommit {
   readonly shard: number;
-  /** Expected before the commit. */
+  /** The fence that the shard must have before the commit. */
   readonly fence: Fence;
-  /** Value after the commit; `batch` grows by 1. */
+  /** The value of `Fence.lastSeq` after the commit. `Fence.batch` grows by 1. */
   readonly lastSeq: number;
   /** Highest timestamp created or received in this shard. The clock of the next owner starts above it. */
   readonly hybridFloorMillis: number;
@@ -79,7 +84,7 @@ export interface ShardCommit {
   readonly discardedMutations: readonly MutationRow[];
   /** The erasures that the batch applies. They delete the earlier records of their entities from the outbox. Absent: none. */
   readonly erasures?: readonly Event[];
-  /** In the order in which they are published. Absent: none. */
+  /** The records for public topics, in the order in which they are published. Absent: none. */
   readonly outbox?: readonly OutboxRecord[];
 }
 
@@ -91,7 +96,7 @@ export interface ShardImage {
   readonly hybridFloorMillis: number;
   readonly cursors: readonly CursorRow[];
   readonly unapplied: readonly UnappliedRow[];
-  /** Per cluster (by region name): this region's events up to this sequence number are known to be published there. */
+  /** The sequence number up to which this region's events are known to be published, by the region of the cluster. */
   readonly publishedOffsets: ReadonlyMap<string, number>;
   readonly actors: ShardActors;
   /** `Fence.lastSeq` when the last start of the database server was confirmed. Absent if the server has not started since the actor began. */
@@ -100,7 +105,7 @@ export interface ShardImage {
 
 /** Commits batches, and keeps the progress of each shard: its cursors, its unapplied events and its published offsets. */
 export interface ShardStore {
-  /** Call it after `OwnershipStore.takeOver` has committed, in a transaction of its own. */
+  /** Loads a shard for its new owner. Call it after `OwnershipStore.takeOver` has committed, in a transaction of its own. */
   loadShard(shard: number): Promise<ShardImage>;
   /**
    * Commits all parts in one transaction. Parts whose fence does not match are left out and returned in
@@ -140,7 +145,10 @@ export interface ShardStore {
     readonly mutationIds?: readonly string[];
     readonly limit: number;
   }): Promise<readonly (DiscardedRow & { readonly shard: number })[]>;
-  /** May lag behind: an offset that is too low only causes events to be published twice. */
+  /**
+   * Saves how far each cluster has this region's events. An offset that is too low only causes events to be published
+   * twice.
+   */
   savePublishedOffsets(
     marks: readonly { readonly shard: number; readonly cluster: string; readonly seq: number }[],
   ): Promise<void>;

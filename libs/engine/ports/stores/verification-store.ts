@@ -7,13 +7,13 @@ export interface EntityReplacement {
   readonly entity: EntityRef;
   readonly shard: number;
   readonly fence: { readonly ownerEpoch: number; readonly batch: number };
-  /** `undefined` deletes the row. */
+  /** The new row. `undefined` deletes the row. */
   readonly row: Omit<EntityRow, 'entity' | 'shard'> | undefined;
   /** The base snapshot that must be stored now; `undefined` for none. */
   readonly baseSnapshotBefore: string | undefined;
-  /** `undefined`: the base snapshot stays. */
+  /** The new base snapshot. With `undefined`, the stored one stays. */
   readonly baseSnapshot: { readonly state: string; readonly events: number } | undefined;
-  /** Stored with the row, as a record of the last batch. */
+  /** A record for the public topic. It is stored with the row, as a record of the last batch. */
   readonly outbox?: OutboxRecord | undefined;
 }
 
@@ -21,7 +21,7 @@ export interface EntityReplacement {
 export interface VerificationStore {
   /** The rows of a type in id order, from the id `from` on. An entity that has a base snapshot and no row has an empty state. */
   entityRows(type: string, from: string, size: PageSize): Promise<readonly EntityRow[]>;
-  /** In the order of the entities. */
+  /** Whether each entity has a row, in the order of the entities. */
   hasRows(entities: readonly EntityRef[]): Promise<readonly boolean[]>;
   /** Stores an event below the cursor of its stream, in place of a damaged or missing one. */
   restoreEvent(stored: StoredEvent): Promise<void>;
@@ -32,7 +32,11 @@ export interface VerificationStore {
    */
   replaceEntity(replacement: EntityReplacement): Promise<boolean>;
   verificationRecord(name: 'results' | 'background'): Promise<string | undefined>;
-  /** @returns false if the record is not `before`. It stays then */
+  /**
+   * Replaces a record by compare-and-set.
+   *
+   * @returns false if the record is not `before`. It stays then
+   */
   replaceVerificationRecord(
     name: 'results' | 'background',
     before: string | undefined,
