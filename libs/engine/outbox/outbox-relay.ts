@@ -21,7 +21,7 @@ import { Signal } from '../runtime/signal.js';
  *     ... deleted ... | in Kafka, not deleted yet | waiting ...
  *                   after                 acknowledged.upTo
  *
- * One broken partition must not delay the others, so two loops send, each on its own connection:
+ * One broken partition must not delay the others, so two loops send, each with its own request in flight:
  *
  *     commit or search ─► due ─► `run` sends ── error ─► failed ─► `runRetries` sends, with backoff
  *                          ▲                                             │
