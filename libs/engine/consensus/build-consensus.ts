@@ -21,7 +21,10 @@ import { TypeMover } from './type-mover.js';
 
 export type Consensus = ReturnType<typeof buildConsensus>;
 
-/** Elects a leader for each strong shard, and sends it commands and reads. */
+/**
+ * Builds the components for strong types. Each shard elects one region as its leader, by Raft's rules, and that region
+ * executes its strong commands and reads. `elections.ts` introduces the terms.
+ */
 export function buildConsensus(
   context: RegionContext,
   {

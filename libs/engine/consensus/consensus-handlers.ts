@@ -1,3 +1,8 @@
+/**
+ * Connects the requests about strong types to their components. In Raft's terms, `prevote` is PreVote, `promise` is
+ * RequestVote, `confirm` is the leadership check of ReadIndex, and `campaign` is TimeoutNow. `command` and `read` are
+ * client requests that were forwarded to the leader. The others serve the commands of operators.
+ */
 import { latestOf } from '@atoll/core/consensus/membership.js';
 import { isMembership, parseProposal } from '@atoll/core/consensus/records.js';
 import { OperatingError } from '@atoll/core/errors.js';

@@ -33,7 +33,10 @@ export interface ElectionsParts {
   readonly antiEntropy: Pick<AntiEntropy, 'fetchUpTo'>;
 }
 
-/** A candidate that is preempted by a higher epoch tries again with an epoch above that. */
+/**
+ * The limit of attempts in one election. A candidate that is preempted by a higher epoch tries again with an epoch
+ * above that.
+ */
 const campaignAttemptsMax = 4;
 
 /** Time for a candidate to fetch the log that it is missing, and to get its term start decided, in election timeouts. */
@@ -58,7 +61,7 @@ export interface Handover {
   readonly epoch: Epoch;
 }
 
-/** By region: its position in the strong log when it gave the promise. */
+/** The regions that have promised an epoch, each with the end of its strong log at that time. */
 type Promises = ReadonlyMap<string, Position>;
 
 /**
@@ -75,7 +78,8 @@ type Promises = ReadonlyMap<string, Position>;
  *        │  a majority has stored its term start entry
  *     serving leader: executes commands and answers reads
  *
- * A region that learns of a higher epoch becomes a follower again.
+ * A region that learns of a higher epoch becomes a follower again. Unlike in Raft, a candidate with a shorter log can win:
+ * it fetches the missing entries from its voters before it starts its term. A membership is a numbered list of the voters.
  *
  * The rules are pure functions in `libs/core/consensus/promises.ts`: `preVote`, `requestPromise`, `electionResult`,
  * `mayStartTerm` and `isServing`. This class runs them for the shards that this process owns, sends the requests, and
@@ -163,8 +167,9 @@ export class Elections {
   }
 
   /**
-   * As in Raft: when a campaign begins, and at a promise. Also at a pre-vote, because its candidate stores its own promise first.
-   * A campaign in that time would split the votes.
+   * Restarts the election timer. As in Raft, this happens when a campaign begins and at a promise. It also happens at a
+   * granted pre-vote: that candidate needs time to store its own promise, and a campaign in that time would split the
+   * votes.
    */
   private restartTimer(tracked: PeerProgress | undefined): void {
     if (!tracked) return;
@@ -192,7 +197,10 @@ export class Elections {
     return [...order.slice(first), ...order.slice(0, first)];
   }
 
-  /** Random, as in Raft. For the first election of a shard the order of candidates decides instead. */
+  /**
+   * Chooses the election timeout. It is random, as in Raft. For the first election of a shard the order of candidates
+   * decides instead.
+   */
   private drawElectionTimeout({ shard, strong, joinState }: ShardState): number {
     const { timing, random, log } = this.context;
     // As a leader, a region that has not joined would accept no commands.
@@ -202,7 +210,10 @@ export class Elections {
     return timing.electionMillis * (rank + random.fraction() / 4);
   }
 
-  /** The pre-vote prevents that a partitioned region, which receives no heartbeats, deposes a healthy leader. */
+  /**
+   * Runs an election only if a majority would vote for this region. Otherwise a partitioned region, which receives no
+   * heartbeats, would depose a healthy leader.
+   */
   private async campaignAfterPreVote(state: ShardState): Promise<void> {
     const { timing, log } = this.context;
     const { requests, memberships } = this.parts;
@@ -254,7 +265,11 @@ export class Elections {
     }
   }
 
-  /** One election: choose an epoch, collect promises of a majority, start the term. @throws OperatingError no_majority */
+  /**
+   * Runs an election: chooses an epoch, collects promises of a majority, and starts the term.
+   *
+   * @throws OperatingError no_majority
+   */
   private async runElection(state: ShardState, attemptsMax = campaignAttemptsMax): Promise<Epoch> {
     const { telemetry } = this.context;
     for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
@@ -392,7 +407,11 @@ export class Elections {
     return order.indexOf(log.identity.region) < order.indexOf(candidate);
   }
 
-  /** An epoch above all that this region knows of. @throws OperatingError not_leader */
+  /**
+   * An epoch above all that this region knows of.
+   *
+   * @throws OperatingError not_leader
+   */
   private async nextEpochFor({ strong }: ShardState): Promise<Epoch> {
     const { memberships } = this.parts;
     const highest = strong.highestEpoch;
@@ -446,7 +465,11 @@ export class Elections {
     return requests.one(to, { kind: 'campaign', shard }, expected);
   }
 
-  /** Stops accepting commands, and waits until all accepted ones are decided. @throws OperatingError no_majority */
+  /**
+   * Stops accepting commands, and waits until all accepted ones are decided.
+   *
+   * @throws OperatingError no_majority
+   */
   private async drain(state: ShardState): Promise<void> {
     const { clock, progress } = this.context;
     const { workQueue } = this.parts;

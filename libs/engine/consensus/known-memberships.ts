@@ -1,3 +1,11 @@
+/**
+ * A membership is a numbered list of the regions that vote in strong shards, like a configuration in Raft. Each epoch
+ * (Raft's term) contains the number of its membership, so a region needs the list to count a majority.
+ *
+ * A change of the voters is a strong write, the membership record. A region can store that record before it learns that
+ * it is decided (committed). So an epoch of membership 4 is plausible in a region that has applied 3 and stores one
+ * more record, but an epoch of membership 9 is not.
+ */
 import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { hashToShard } from '@atoll/core/events/sharding.js';
 import {
@@ -29,7 +37,7 @@ export interface VersionedMemberships {
   readonly seen: VersionVector;
 }
 
-/** More undecided records than leaders leave behind: each writes one at a time. */
+/** The limit of undecided records in one query. Each leader writes one at a time, so there are far fewer. */
 const undecidedMax = 100;
 
 /**
@@ -38,7 +46,7 @@ const undecidedMax = 100;
  */
 export class KnownMemberships {
   private latestRead: VersionedMemberships;
-  /** Records of further memberships that this region stores, and of which it does not know yet whether they are decided. */
+  /** The number of later membership records that this region stores and has not applied. */
   private undecided = 0;
   /** The highest membership that another region has named since the last refresh. */
   private reported = 0;
@@ -82,7 +90,11 @@ export class KnownMemberships {
     return false;
   }
 
-  /** The same, after this region has looked for the record. @throws LogUnavailable, CommitUnknown */
+  /**
+   * Works like `observe`, but looks for the record in the database before it rejects the epoch.
+   *
+   * @throws LogUnavailable, CommitUnknown
+   */
   async observeWhenStored(state: Pick<ShardState, 'strong'>, epoch: Epoch): Promise<boolean> {
     if (this.observe(state, epoch)) return true;
     await this.refresh();
@@ -122,7 +134,11 @@ export class KnownMemberships {
     return hashToShard(membershipEntity, this.context.log.identity.shards);
   }
 
-  /** Reads the committed memberships of this region. @throws LogUnavailable, CommitUnknown */
+  /**
+   * Reads the committed memberships of this region.
+   *
+   * @throws LogUnavailable, CommitUnknown
+   */
   async refresh(): Promise<VersionedMemberships> {
     await this.reloads.run();
     return this.latestRead;

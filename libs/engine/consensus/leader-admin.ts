@@ -10,8 +10,9 @@ import type { KnownMemberships } from './known-memberships.js';
 
 /** The consensus state of a strong shard, as its owner in a region knows it. */
 export interface ShardStatus {
+  /** The highest epoch (Raft's term) that this region has voted in or accepted. */
   readonly promised: Epoch;
-  /** The latest epoch whose term start is decided. */
+  /** The latest epoch whose first entry is known to be committed by a majority. */
   readonly decided: Epoch;
   readonly leader: string | undefined;
 }
@@ -21,7 +22,10 @@ export interface LeaderAdminParts {
   readonly memberships: KnownMemberships;
 }
 
-/** Commands of operators that show or change the leader of a shard. Any process of the region can execute them. */
+/**
+ * Commands of operators that show or change the leader of a shard: the region that executes its strong writes. Any
+ * process can receive a command, and passes it to the process that owns the shard in this region.
+ */
 export class LeaderAdmin {
   constructor(
     private readonly context: RegionContext,
@@ -57,7 +61,11 @@ export class LeaderAdmin {
     return response;
   }
 
-  /** The leader and the epochs of a shard, as this region knows them. @throws OperatingError, PeerUnavailable */
+  /**
+   * The leader and the epochs of a shard, as this region knows them.
+   *
+   * @throws OperatingError, PeerUnavailable
+   */
   async statusOf(shard: number): Promise<ShardStatus> {
     const response = await this.parts.router.sendToOwner({ kind: 'status', shard });
     if (response.kind === 'status') return response;

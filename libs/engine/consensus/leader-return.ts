@@ -18,15 +18,21 @@ export interface LeaderReturnParts {
 }
 
 /**
- * Returns strong shards to their preferred leader, one at a time. The preferred region asks the present leader for a planned
- * handover, so no acknowledged write is lost. Before that, it was healthy and in contact with the leader for
- * `leaderReturnMillis` without an interruption. So an unstable region gets no shards.
+ * Strong writes are fastest in the leader's region, so the settings can name a preferred leader. After its outage,
+ * other regions lead its shards.
+ *
+ * This class returns strong shards to their preferred leader, one at a time. The preferred region asks the present
+ * leader for a planned handover, so no acknowledged write is lost. Before that, it was healthy and in contact with the
+ * leader for `leaderReturnMillis` without an interruption. So an unstable region gets no shards.
  */
 export class LeaderReturn {
   private readonly ticks: Interval;
-  /** By shard: since when this region could lead it. */
+  /** The time since which this region has been able to lead each shard (monotonic clock). */
   private readySinceMillis: ReadonlyMap<number, number> = new Map();
-  /** The handover in progress. It can take seconds, in which a region can be interrupted. */
+  /**
+   * The handover in progress. It can take seconds, so `tick` does not await it, and keeps checking the health of this
+   * region.
+   */
   private handover: Promise<void> | undefined;
 
   constructor(

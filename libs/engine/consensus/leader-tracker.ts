@@ -1,3 +1,24 @@
+/**
+ * Tracks who leads each strong shard, and which of its events are decided (in Raft: committed).
+ *
+ * Strong events reach other regions like all events, through Kafka or a fetch. That does not show the leader who stores
+ * them, nor the followers when they may apply them. Two notifications add this:
+ *
+ *     follower ── ack: "I have promised epoch 4, and store its log up to 17" ──► leader
+ *     follower ◄── heartbeat: "the log of epoch 4 is decided up to 17" ───────── leader
+ *
+ * An epoch is Raft's term, and its term start is the first entry of its leader. If the leader stores 20 events and its
+ * two followers ack 17 and 12, a majority stores 17. Followers ack each heartbeat and each change of their log, so a
+ * lost notification only causes a delay (PROTOCOL §8).
+ *
+ * Invariants:
+ *
+ * - `tracked` has one entry for each owned shard. It is only in memory, and a new owner fills it from the next
+ *   notifications.
+ * - A region's entry in `acks` never moves back, although acks can arrive out of order.
+ * - A heartbeat advances the decided position only if its sender wrote the term start of that epoch.
+ * - A new database sends no acks before it has recovered what its region had stored and promised (`votes`).
+ */
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import {
@@ -41,7 +62,7 @@ const missedHeartbeatsMax = 3;
 export interface PeerProgress {
   /** The furthest ack of each region. */
   readonly acks: Map<string, Ack>;
-  /** By region: the time of its last ack for this leader's epoch. */
+  /** The time of each region's last ack for this leader's epoch. */
   readonly ackedAtMillis: Map<string, number>;
   /** The time of the leader's last heartbeat. */
   heartbeatAtMillis: number;
@@ -53,16 +74,15 @@ export interface PeerProgress {
   hasLeaderLostMajority: boolean;
   /** The time of the last heartbeat, of the last vote for another region, or when the last campaign began. */
   leaderlessSinceMillis: number;
-  /** Random, and drawn again at each of these times. */
+  /**
+   * The time without a leader after which this region campaigns. It is random, and drawn again when
+   * `leaderlessSinceMillis` is set.
+   */
   electionTimeoutMillis: number | undefined;
   isCampaigning: boolean;
 }
 
-/**
- * Knows the leader of each strong shard, and how far its log is decided (PROTOCOL §8). Leaders send heartbeats with
- * that position; voters answer with acks, and send one after each commit. A leader counts the acks: events that a
- * majority stores are decided.
- */
+/** Sends and receives the heartbeats and acks of the owned shards, and queues decided events to be applied. */
 export class LeaderTracker {
   private readonly applyingLater = new Set<ShardState>();
   private readonly tracked = new Map<number, PeerProgress>();
@@ -103,7 +123,7 @@ export class LeaderTracker {
     return this.tracked.get(shard);
   }
 
-  /** To be called after the strong log of a shard has changed. Sends an ack to the leader. */
+  /** Handles a commit that has changed the strong log. A follower sends an ack, and the leader counts the acks again. */
   committed(state: ShardState): void {
     const { strong } = state;
     if (strong.hasNewMembership) this.parts.memberships.refreshSoon();
@@ -122,8 +142,8 @@ export class LeaderTracker {
   }
 
   /**
-   * Sends a heartbeat for each shard that this process leads. Not without a lease, and not while its database stores nothing: such a
-   * leader has to be replaced.
+   * Sends a heartbeat for each shard that this process leads. A process without a lease, or whose commits fail, sends
+   * none, so that another leader is elected.
    */
   sendHeartbeats(): void {
     if (this.parts.commitHealth.problem) return;
@@ -182,7 +202,10 @@ export class LeaderTracker {
     return isAlive && tracked.leaderRegion !== undefined && tracked.leaderMembership >= membership;
   }
 
-  /** A leader without a majority continues to send heartbeats. */
+  /**
+   * Whether the shard has an active leader that reaches a majority. A leader without a majority continues to send
+   * heartbeats.
+   */
   hasLeaderWithMajority(state: ShardState): boolean {
     if (!this.hasActiveLeader(state, 0)) return false;
     return state.strong.isLeader(this.ownActor) || !this.tracked.get(state.shard)?.hasLeaderLostMajority;
@@ -302,12 +325,16 @@ export class LeaderTracker {
       this.applyDecided(state);
   }
 
-  /** A region that joins has concluded without a leader that the log is decided up to here. */
+  /** Advances the decided position without a leader. `Joining` uses it when it can conclude the position itself. */
   learnDecided(state: ShardState, decided: Position): void {
     if (state.strong.advanceDecided(decided)) this.applyDecided(state);
   }
 
-  /** As the leader: counts the acks for its epoch. @returns whether more events are decided now */
+  /**
+   * Advances the decided position to what a majority has acked. Only the leader calls this.
+   *
+   * @returns whether more events are decided now
+   */
   private countAcks(state: ShardState): boolean {
     const { strong } = state;
     const termStart = findTermStart(strong.consensus.termStarts, strong.consensus.promised);
@@ -344,7 +371,7 @@ export class LeaderTracker {
       });
   }
 
-  /** In a quiet shard, no later decision would apply the events. */
+  /** Retries `applyDecided` after a failure. In a quiet shard, no later decision would apply the events. */
   private applyLater(state: ShardState): void {
     if (this.applyingLater.has(state)) return;
     this.applyingLater.add(state);
@@ -369,7 +396,7 @@ export class LeaderTracker {
     this.context.peers.notify(region, encodeNotification(notification, this.context.hashing));
   }
 
-  /** Other processes of this region own the other shards. They may have no connection to the sender. */
+  /** Passes a notification to the peer processes that own its other shards. They may have no connection to the sender. */
   private relayToOwners(region: string, notification: Notification): void {
     const { ownedShards, processRequests, owners } = this.parts;
     const shards = notification.shards.map(([shard]) => shard).filter((shard) => !ownedShards.stateOf(shard));
@@ -389,7 +416,7 @@ export class LeaderTracker {
   }
 }
 
-/** Acks may arrive out of order. */
+/** Whether `ack` is behind the known one. Acks may arrive out of order. */
 function isOlderAck(ack: Ack, known: Ack): boolean {
   const order = compareEpochs(ack.promised, known.promised) || comparePositions(ack.position, known.position);
   return order < 0;

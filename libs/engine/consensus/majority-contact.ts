@@ -29,8 +29,10 @@ const fastChecksMax = 2 * checksPerHeartbeat;
 const startTimeouts = 10;
 
 /**
- * Keeps strong requests from starting while this region is known to be without a majority (PROTOCOL §8). They then fail early with
- * `no_majority`, instead of waiting for their deadline. Safety does not depend on this.
+ * A strong request needs a majority of the voting regions. During a network partition, a write on the minority side
+ * would time out with an unknown outcome. So this class holds requests back while heartbeats show no majority. They
+ * then fail with `no_majority`, early if the caller asks for that (`failsFast`). Safety does not depend on this
+ * (PROTOCOL §8).
  */
 export class MajorityContact {
   constructor(
@@ -38,7 +40,11 @@ export class MajorityContact {
     private readonly parts: MajorityContactParts,
   ) {}
 
-  /** Waits while one of the shards has no majority in reach. @throws OperatingError no_majority */
+  /**
+   * Waits while one of the shards has no majority in reach.
+   *
+   * @throws OperatingError no_majority
+   */
   async wait(shards: readonly number[], { deadlineMillis, failsFast }: MajorityWait): Promise<void> {
     const { clock, timing } = this.context;
     for (let checks = 0; shards.some((shard) => this.isLost(shard)); checks += 1) {
@@ -55,6 +61,7 @@ export class MajorityContact {
     }
   }
 
+  /** Whether this region reaches neither a majority nor a leader that may have one. */
   private isLost(shard: number): boolean {
     const { ownedShards, leaders, memberships } = this.parts;
     const { voters } = memberships.latest;

@@ -23,13 +23,13 @@ import type { RegionContext } from '../runtime/region-context.js';
 export interface VoterStatus {
   readonly membership: Membership;
   readonly former: readonly FormerVoter[];
-  /** A shard is absent if its owner did not respond. */
+  /** The leader and epochs of each shard. A shard is absent if its owner did not respond. */
   readonly shards: readonly (ShardStatus & { readonly shard: number })[];
 }
 
 export interface MembershipChangeResult {
   readonly before: Membership;
-  /** Equal to `before` if nothing had to change. */
+  /** The membership after the change. It is equal to `before` if nothing had to change. */
   readonly after: Membership;
   readonly isApplied: boolean;
 }
@@ -43,14 +43,23 @@ export interface MembershipAdminParts {
 
 const pollMillis = 50;
 
-/** Commands of operators that show and change the voters of strong shards (PROTOCOL §8). */
+/**
+ * Commands of operators that show and change the voters: the regions of which a majority must store each strong write.
+ *
+ * Each version of that list is a numbered membership. All of them are stored in one strong entity, so a change is a
+ * conditional write to it. Each shard then adopts the new membership with an election (PROTOCOL §8).
+ */
 export class MembershipAdmin {
   constructor(
     private readonly context: RegionContext,
     private readonly parts: MembershipAdminParts,
   ) {}
 
-  /** As far as this region knows. @throws LogUnavailable, CommitUnknown */
+  /**
+   * Returns the voters and the state of each shard, as far as this region knows.
+   *
+   * @throws LogUnavailable, CommitUnknown
+   */
   async show(): Promise<VoterStatus> {
     const { memberships } = this.parts;
     const { shards } = this.context.identity;
@@ -109,7 +118,7 @@ export class MembershipAdmin {
   }
 
   /**
-   * If no type was ever strong, no leader is elected that could decide the change.
+   * Checks that consensus is in use. If no type was ever strong, no leader is elected that could decide the change.
    *
    * @throws OperatingError precondition_failed
    */
@@ -137,7 +146,7 @@ export class MembershipAdmin {
     return { known: readMemberships(latest?.value) ?? local.known, seen: latest?.seen ?? local.seen };
   }
 
-  /** The change is decided. Waits until this region shows it, too, if that is before the deadline. */
+  /** Waits until this region has applied a decided change, or until the deadline. */
   private async waitUntilKnown(number: number, deadlineMillis: number): Promise<void> {
     const { clock, progress } = this.context;
     const { memberships } = this.parts;

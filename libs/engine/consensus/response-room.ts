@@ -1,6 +1,10 @@
 import type { JsonObject } from '@atoll/core/encoding/json.js';
 
-/** Bounds the values in one response by their approximate size in bytes. Several shards may share it. */
+/**
+ * The space that is left in the response to a strong read, in approximate bytes. A large response would not arrive
+ * within its timeout, so the leader sends the values that fit, and the reader requests the rest. All shards of a
+ * response share one instance.
+ */
 export class ResponseRoom {
   private isEmpty = true;
   isFull = false;

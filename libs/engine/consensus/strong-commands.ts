@@ -1,3 +1,16 @@
+/**
+ * Linearizable writes and reads, for entities of strong types.
+ *
+ * One region leads each shard, as in Raft. An epoch is Raft's term, a promise is a vote, and an event is decided when
+ * it is committed by a majority. Within each region, one process owns the shard and acts for that region.
+ *
+ * - A write goes to the leader (`submit`). The leader stores its event, and waits until that is decided (`decide`).
+ *   After a timeout the outcome is unknown, so a retry must have the same mutation id.
+ * - A read goes to the leader too (`serveReads`). But a leader may have been deposed without knowing it. So it first
+ *   asks a majority to confirm its epoch, and waits until decided events are applied. This is Raft's ReadIndex.
+ *
+ * A new leader does neither before its first entry, the term start, is decided (PROTOCOL §8).
+ */
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
 import { isConfirmedByMajority } from '@atoll/core/consensus/promises.js';
@@ -34,15 +47,19 @@ export interface StrongCommandsParts {
   readonly decider: CommandDecider;
   readonly cursors: Pick<RegionCursors, 'waitUntilCovered'>;
   readonly entities: Pick<CommittedEntities, 'readByKey' | 'stateOf'>;
-  /** Rejects what no region may send for that shard. @throws OperatingError */
+  /**
+   * Validates a command that another region has forwarded for a shard.
+   *
+   * @throws OperatingError
+   */
   readonly checkCommand: (command: PreparedCommand, shard: number) => void;
 }
 
 /** Pause before the next attempt to reach a leader. */
 const retryPauseMillis = 25;
-/** The same for a leader that has been silent for long. */
+/** The longest such pause, for a leader that has been silent for long. */
 const retryPauseMillisMax = 500;
-/** Left to this region for its own answer after a request to another region. */
+/** The time that this region reserves for its own response, after a request to another region. */
 export const answerMillis = 10;
 /** Entities read from the database at the same time. It bounds what one request holds beyond its response. */
 const lookupsMax = 32;
@@ -125,7 +142,11 @@ export class StrongCommands {
     return progress.until(hasChanged, clock.monotonicMillis() + Math.min(leftMillis, pauseMillis));
   }
 
-  /** Serves a command of another region, which takes this region for the leader. @throws OperatingError */
+  /**
+   * Serves a command of another region, which takes this region for the leader.
+   *
+   * @throws OperatingError
+   */
   async serveCommand(shard: number, command: PreparedCommand, waitMillis: number): Promise<DecidedCommand> {
     const { clock } = this.context;
     const { decider } = this.parts;
@@ -259,7 +280,7 @@ export class StrongCommands {
     }
   }
 
-  /** Why no majority has confirmed this leader before the deadline. */
+  /** The error for the case that no majority has confirmed this leader before the deadline. */
   private lateConfirmation(state: ShardState): OperatingError {
     return this.parts.leaders.isInContact(state)
       ? new OperatingError('deadline_exceeded', 'a majority did not confirm the leader of the shard in time')
@@ -290,7 +311,11 @@ export class StrongCommands {
     }
   }
 
-  /** Whether an event of the entity is decided, or may be, and not applied yet. @throws OperatingError entity_quarantined */
+  /**
+   * Whether an event of the entity is decided, or may be, and not applied yet.
+   *
+   * @throws OperatingError entity_quarantined
+   */
   private isUnapplied({ unapplied, strong }: ShardState, entity: EntityRef): boolean {
     for (const row of unapplied.ofEntity(entityKey(entity))) {
       if (row.state === 'quarantined')
@@ -303,7 +328,10 @@ export class StrongCommands {
     return false;
   }
 
-  /** One check at a time, shared by all reads that arrived before it began. */
+  /**
+   * Returns the leadership check of a shard. One runs at a time, and is shared by all reads that arrived before it
+   * began.
+   */
   private leadershipCheck(state: ShardState): SingleFlight<Epoch | undefined> {
     let check = this.leadershipChecks.get(state.shard);
     if (!check) {
@@ -366,14 +394,22 @@ export class StrongCommands {
       throw new OperatingError('owner_moved', 'another process owns the shard now');
   }
 
-  /** The region that leads a shard, as its owner here knows. @throws OperatingError owner_moved, not_leader */
+  /**
+   * The region that leads a shard, as its owner here knows.
+   *
+   * @throws OperatingError owner_moved, not_leader
+   */
   private leaderOf(shard: number): string {
     const leader = this.parts.leaders.leaderOf(this.stateOf(shard));
     if (leader === undefined) throw notLeader();
     return leader;
   }
 
-  /** How long another region may take to answer. @throws OperatingError not_leader when no time is left */
+  /**
+   * How long another region may take to answer.
+   *
+   * @throws OperatingError not_leader when no time is left
+   */
   private requestMillis(deadlineMillis: number, leader: string): number {
     const { clock, timing } = this.context;
     const left = deadlineMillis - clock.monotonicMillis() - answerMillis;

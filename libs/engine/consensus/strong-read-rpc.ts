@@ -1,3 +1,12 @@
+/**
+ * Routes strong reads. Only the region that leads a shard can serve them, and within a region only the process that
+ * owns the shard knows its state. So a read takes up to three hops:
+ *
+ *     any process ── relay ──► owner here ── forward ──► leader's region ── relay ──► owner there
+ *
+ * `mayRelay` and `mayForward` say which hops are still allowed, so outdated routing gives an error and not a loop.
+ * `StrongCommands.serveReads` does the read at the end.
+ */
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Epoch } from '@atoll/core/consensus/epoch.js';
 import { named, valueByName } from '@atoll/core/entity/declared-fields.js';
@@ -34,13 +43,13 @@ export interface StrongReadRpcParts {
 export interface StrongValue extends CommittedValue {
   /** The epoch in which the leader answered. */
   readonly epoch: Epoch;
-  /** Values with the same object and the same partition key are of one moment. */
+  /** A token that is compared by identity. Values with the same token and the same partition key are of one moment. */
   readonly snapshot: object | undefined;
 }
 
 /**
- * Values in one response, in bytes. A connection between regions carries 3 MB/s at a round trip of 80 ms
- * (`narrowWindowBytes`), so a full response arrives well within the timeout of a request.
+ * The size limit of the values in one response, in bytes. A connection between regions carries 3 MB/s at a round trip
+ * of 80 ms (`narrowWindowBytes`), so a full response arrives well within the timeout of a request.
  */
 const responseBytesMax = 1024 * 1024;
 /** Pause before a read looks up the owner of its shard again. */
@@ -135,7 +144,10 @@ export class StrongReadRpc {
     return { kind: 'values', shards };
   }
 
-  /** The leader may run another release, so only this process knows which fields its clients see. */
+  /**
+   * Converts stored field keys to declared names. The leader may run another release, so only this process knows which
+   * fields its clients see.
+   */
   private withNames(
     entity: EntityRef,
     { value, seen, conflicts }: FoundValues['values'][number],
@@ -201,7 +213,11 @@ export class StrongReadRpc {
     return (await Promise.all(results)).flat();
   }
 
-  /** Another process of this region, another region, or neither if this process serves the read. @throws OperatingError */
+  /**
+   * Chooses the next hop: another process of this region, another region, or neither if this process serves the read.
+   *
+   * @throws OperatingError
+   */
   private destinationOf(
     read: ShardRead,
     { mayForward, mayRelay }: Attempt,
@@ -283,7 +299,7 @@ export class StrongReadRpc {
     }
   }
 
-  /** Why there was no response in time: the time was too short for a leader that works, or the leader is lost. */
+  /** The error for a missing response: the time was too short for a leader that works, or the leader is lost. */
   private lateLeader(region: string, [first]: readonly ShardRead[]): OperatingError {
     const { leaders, ownedShards } = this.parts;
     const state = first && ownedShards.stateOf(first.shard);
@@ -295,7 +311,7 @@ export class StrongReadRpc {
   }
 }
 
-/** The same error for each shard. Throws what is no operating error of a read, for example of the database. */
+/** Marks each read as failed with an `OperatingError`. Rethrows any other error, for example one of the database. */
 function failed(reads: readonly ShardRead[], error: unknown): readonly ShardValues[] {
   if (!(error instanceof OperatingError)) throw error;
   return reads.map(({ shard }) => ({ kind: 'failed', shard, error }));

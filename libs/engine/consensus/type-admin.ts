@@ -25,7 +25,7 @@ export interface ShardMode {
   readonly phase: number;
   /** Regions that have ended eventual writes in this phase, during a move to strong. */
   readonly closed: readonly string[];
-  /** Why the move could not start in time. */
+  /** The reason why the move could not start in time. */
   readonly failure?: ErrorCode;
 }
 
@@ -40,7 +40,7 @@ export interface TypeMoveResult {
   readonly type: string;
   /** The mode that all shards are moving to. */
   readonly goal: Consistency;
-  /** False after a dry run. */
+  /** Whether the move was requested; false after a dry run. */
   readonly isApplied: boolean;
   /** True if all shards are known to have reached the goal. */
   readonly isDone: boolean;
@@ -54,15 +54,18 @@ export interface TypeAdminParts {
 interface StartedMove {
   /** The phase that the request named. `undefined` if it was not known before the deadline. */
   readonly phase: number | undefined;
-  /** Why the leader did not accept the request. `precondition_failed`: the phase had ended already. */
+  /** The reason why the leader did not accept the request. `precondition_failed`: the phase had ended already. */
   readonly failure?: ErrorCode;
 }
 
 const pollMillis = 50;
 
 /**
- * Commands of operators that move entity types between eventual and strong in all shards, and show the progress (ADR
- * 0009).
+ * Commands of operators that move entity types between eventual and strong, and show the progress (ADR 0009).
+ *
+ * Each shard moves separately (`TypeMover`), so this class sends the request to all shards, and polls them. A request
+ * contains the phase of the shard, which counts its moves and aborts. So a late retry cannot restart a move that was
+ * aborted.
  */
 export class TypeAdmin {
   constructor(

@@ -1,3 +1,8 @@
+/**
+ * An operator can change a type from eventual to strong while it is in use. All regions write an eventual type, but a
+ * leader must know every earlier write before it decides a strong one. So the regions first stop their eventual writes
+ * (they close the type), and the leader collects them. Only then does it open the type for strong writes.
+ */
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { majorityOf } from '@atoll/core/sessions/acks.js';
@@ -77,7 +82,11 @@ export class TypeMover {
     this.steppers.set(state.shard, run);
   }
 
-  /** Whether a type is strong or eventual in a shard, as far as this region knows. @throws OperatingError unknown_type */
+  /**
+   * Whether a type is strong or eventual in a shard, as far as this region knows.
+   *
+   * @throws OperatingError unknown_type
+   */
   modeAt(state: ShardState, name: string): ModeResponse {
     const { kind, isClosing, phase, closed } = modeOf(
       state.strong.moves,
@@ -111,7 +120,7 @@ export class TypeMover {
     return this.modeAt(state, type.name);
   }
 
-  /** A shard that never had a strong type has no leader. Elects one, and lets the caller try again. */
+  /** Elects the first leader of a shard that never had a strong type, and throws `not_leader` so that the caller retries. */
   private async createLeaderThenRetry(
     state: ShardState,
     type: EntityType,

@@ -1,3 +1,19 @@
+/**
+ * Schedules the background work of bounded counters: cancelling expired reservations, and requesting units for a region
+ * that runs low.
+ *
+ * No client triggers this work, and it must survive a crash. Yet no job is stored, because the state of an entity shows
+ * what is due. For example, a commit adds a reservation for 60 s, which schedules a job. The job cancels the
+ * reservation. That commit shows no further work, which deletes the job. A scan of the database finds the jobs of a
+ * shard's former owner (ADR 0012).
+ *
+ * Invariants:
+ *
+ * - Each task has at most one job per entity, and at most `bookkeepingEntitiesMax` jobs. Dropping a job for space
+ *   schedules a scan.
+ * - A job reads the entity again before it acts, so an outdated job is harmless.
+ * - An attempt does not end a job. The job is retried until the state shows no work, or the shard is lost.
+ */
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
@@ -21,11 +37,15 @@ export interface CounterEntity {
 
 /** Work that follows from the state of an entity. It is done when the state no longer calls for it. */
 export interface BookkeepingTask {
-  /** Entities at the same time. */
+  /** The number of entities that the task works on at the same time. */
   readonly concurrency: number;
   /** The time until the work is due; `undefined` if there is none. */
   dueInMillis(counters: CounterEntity): number | undefined;
-  /** Tries the work once. @throws a transient error */
+  /**
+   * Tries the work once.
+   *
+   * @throws a transient error
+   */
   attempt(counters: CounterEntity): Promise<void>;
 }
 
@@ -38,7 +58,7 @@ export interface BookkeepingParts {
 interface Job {
   readonly entity: EntityRef;
   readonly shard: number;
-  /** Monotonic. */
+  /** The time of the next attempt (monotonic clock). */
   dueMillis: number;
   /** Attempts since the last change of the entity. */
   attempts: number;
@@ -46,13 +66,13 @@ interface Job {
 
 interface Queue {
   readonly task: BookkeepingTask;
-  /** By entity, the oldest first. */
+  /** The job of each entity, the oldest first. */
   readonly jobs: Map<string, Job>;
 }
 
 const scanPageRows = 500;
 const scanPageBytesMax = 1024 * 1024;
-/** The pause between attempts doubles from the first to the second of these. */
+/** The first pause between attempts. It doubles up to `retryMillisMax`. */
 const retryMillisMin = 100;
 const retryMillisMax = 3_000;
 /** Each job lengthens the longest pause, so that all retries together read at most 500 entities per second. */
@@ -62,10 +82,7 @@ const waitMillisMax = 600_000;
 /** Interval at which the wall clock is compared with the monotonic one, and the least difference that counts as a jump. */
 const jumpMillis = 5_000;
 
-/**
- * Runs the work that bounded counters need without a client, and retries it until it is done (ADR 0012). Commits show the
- * entities that have such work. A scan of the database finds those of a former owner, and those that did not fit into memory.
- */
+/** Runs the due jobs of all tasks, and the scan, in one loop. */
 export class Bookkeeping {
   private readonly queues: readonly Queue[];
   private readonly signal = new Signal();
@@ -97,7 +114,7 @@ export class Bookkeeping {
     await this.running;
   }
 
-  /** This process took over a shard, or the shard joined. */
+  /** Schedules a scan. Call it when this process has taken a shard over, or a shard has joined. */
   acquired(): void {
     this.scanWithin(0);
   }
@@ -152,7 +169,10 @@ export class Bookkeeping {
     }
   }
 
-  /** Reservations expire by the wall clock. If that jumps ahead, their jobs are due earlier. */
+  /**
+   * Makes the jobs due earlier if the wall clock has jumped ahead. Jobs use the monotonic clock, but reservations
+   * expire by the wall clock.
+   */
   private followClockJump(): void {
     const { clock } = this.context;
     const offsetMillis = clock.wallMillis() - clock.monotonicMillis();
@@ -164,7 +184,11 @@ export class Bookkeeping {
     for (const { jobs } of this.queues) for (const job of jobs.values()) job.dueMillis -= aheadMillis;
   }
 
-  /** Runs the jobs of each task that have been due for longest. @returns whether others were due too */
+  /**
+   * Runs the jobs of each task that have been due for longest.
+   *
+   * @returns whether others were due too
+   */
   private async runDue(): Promise<boolean> {
     const nowMillis = this.context.clock.monotonicMillis();
     if (nowMillis < this.nextJobMillis) return false;
@@ -182,7 +206,7 @@ export class Bookkeeping {
     return backlogs.includes(true);
   }
 
-  /** The commit of the work ends or replaces the job. */
+  /** Attempts a job, and schedules its retry. If the attempt succeeds, its commit ends or replaces the job. */
   private async runJob(queue: Queue, job: Job): Promise<void> {
     const { task, jobs } = queue;
     const { entity, shard } = job;
@@ -230,7 +254,7 @@ export class Bookkeeping {
     }
   }
 
-  /** A job from a commit stays, because it can be newer than the row. */
+  /** Schedules the work for a scanned row. An existing job stays, because it can be newer than the row. */
   private scheduleStored(type: EntityType, { entity, shard, state: text }: StateRow): void {
     if (this.parts.ownedShards.stateOf(shard) === undefined) return;
     let state: EntityState;

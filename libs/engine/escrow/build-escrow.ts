@@ -14,7 +14,10 @@ import { ReservationExpiry } from './reservation-expiry.js';
 
 export type Escrow = ReturnType<typeof buildEscrow>;
 
-/** Moves units of bounded counters between regions, and decides the commands that need them. */
+/**
+ * Builds the components for bounded counters. The units of such a counter are divided among the regions, and each
+ * spends only its own part, its escrow. `escrow-transfers.ts` explains how units move.
+ */
 export function buildEscrow(
   context: RegionContext,
   {

@@ -22,7 +22,14 @@ export interface CommandDeciderParts {
 /** Pause before a command that waits for other regions is decided again. */
 const retryPauseMillis = 50;
 
-/** Decides commands in this process, which owns their shard, and obtains the escrow that they still need. */
+/**
+ * Submits commands to a shard that this process owns, and handles the rejections that waiting can resolve. The caller
+ * alternates `decide` and `waitAfter` until its deadline.
+ *
+ * The main case is a bounded counter, such as stock. A region may spend only its own part of the units, its escrow. If
+ * a command needs 5 and this region holds 3, the batch rejects it. `waitAfter` then requests units from other regions,
+ * and the next attempt can succeed.
+ */
 export class CommandDecider {
   private readonly events: EventLookups;
 
@@ -114,7 +121,10 @@ export class CommandDecider {
   }
 }
 
-/** Whether the outcome is complete. That of a command that was stored before has to be read from its events. */
+/**
+ * Whether the outcome is complete. For a retry of a stored command, the batch returns only the id (dot) of its event,
+ * and `readOutcome` reads the rest.
+ */
 export function isComplete(committed: CommittedCommand): committed is CommittedCommand & DecidedCommand {
   return committed.seen !== undefined;
 }

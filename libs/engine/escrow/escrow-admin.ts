@@ -1,3 +1,12 @@
+/**
+ * Each region holds a part of the units of a bounded counter, its escrow, and no other region can spend them. So the
+ * units of an absent region cannot be sold. An operator has two remedies:
+ *
+ * - Drain: before a planned stop, the region transfers its units to another region.
+ * - Revoke: after a region is lost, another region takes its units. They would be sold twice if a sale of the lost
+ *   region arrived later, or if two regions took them. So the removal of the region must be complete everywhere, and
+ *   only the first remaining region by name may revoke (ADR 0012).
+ */
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
@@ -30,7 +39,7 @@ export interface EscrowHolding {
 
 /** Result of draining or revoking escrow. */
 export interface EscrowOperationResult {
-  /** False after a dry run. */
+  /** Whether the transfers were started; false after a dry run. */
   readonly isExecuted: boolean;
   /** Number of entities with escrow to move. One request handles the first of them; repeat it until this is 0. */
   readonly found: number;
@@ -54,11 +63,11 @@ interface FoundEscrow {
 
 const pageRows = 500;
 const pageBytesMax = 1024 * 1024;
-/** Entities per request. The operator repeats the request while some are left. */
+/** The maximum number of entities per request. The operator repeats the request while some are left. */
 const entitiesMax = 200;
 const workers = 8;
 const requestMillisMax = 2_000;
-/** After this time the request returns, and the work continues. */
+/** The longest time that a request waits for its transfers. They continue after it has returned. */
 const waitMillisMax = 5_000;
 
 /** Commands of operators that move escrow, before a region is removed or after its database was destroyed. */
@@ -122,7 +131,11 @@ export class EscrowAdmin {
     );
   }
 
-  /** Whether a region has units in any counter, as the state of this region shows it. @throws LogUnavailable */
+  /**
+   * Whether a region has units in any counter, as the state of this region shows it.
+   *
+   * @throws LogUnavailable
+   */
   async hasEscrow(region: string): Promise<boolean> {
     return (await this.findEscrow(region, 1)).length > 0;
   }

@@ -1,3 +1,24 @@
+/**
+ * Moves the units of bounded counters to the region that needs them.
+ *
+ * A stock of 90 must not fall below 0, although three regions sell without coordination. So each region holds a part of
+ * the units, its escrow, and spends only that. If eu holds 30 and a command needs 40, eu asks us. The region us writes
+ * an event that grants units, and the command is decided again when eu can use them.
+ *
+ * A request has two amounts. `need` is what waiting commands are missing. `want` can be higher, to reach the fair
+ * share: the total divided by the number of regions. A region that runs low requests its share ahead of time, with a
+ * `need` of 0.
+ *
+ * A counter has two sides with separate escrow: `spend` for the distance to its minimum, and `increment` for that to
+ * its maximum. Some units are usable only when their event is stable, which means that all regions have applied it.
+ *
+ * The batch enforces the bounds, so this file affects only whether commands succeed (ADR 0012). Invariants:
+ *
+ * - `shortages` has at most one entry per side of a counter, and at most `escrowShortagesMax` entries.
+ * - A shortage runs at most one `round`, which asks each region at most once. `rounds` has all running rounds.
+ * - A shortage is not evicted while it has `needs` or a `round`.
+ * - While a request is in `unanswered`, its region gets that same request again, and no new one.
+ */
 import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { declaredName } from '@atoll/core/entity/declared-fields.js';
@@ -51,11 +72,11 @@ interface Shortage {
   /** Requests to the other regions that are running. */
   round: Promise<void> | undefined;
   /**
-   * By region: a request without a response. It is sent again with the same mutation id, so that it transfers nothing
-   * twice.
+   * The request to each region that has had no response. It is sent again with the same mutation id, so that it
+   * transfers nothing twice.
    */
   readonly unanswered: Map<string, EscrowRequest>;
-  /** By region: the result of the last request, for the error message. */
+  /** The result of the last request to each region, for the error message. */
   readonly results: Map<string, string>;
   nextPrefetchMillis: number;
 }
@@ -79,7 +100,7 @@ const grantMillisMax = 1_000;
 const grantedPauseMillis = 2_000;
 /** A region prefetches escrow when it has less than 1/4 of its fair share, or none. */
 const prefetchDivisor = 4;
-/** Limit of memory (INV-15). */
+/** The maximum size of `sharePauses` (INV-15). */
 const sharePausesMax = 10_000;
 
 /**
@@ -89,9 +110,15 @@ const sharePausesMax = 10_000;
 export class EscrowTransfers {
   private readonly shortages = new Map<string, Shortage>();
   private readonly rounds = new Set<Promise<void>>();
-  /** By entity whose units this region has given away: until when it requests no share. The oldest comes first. */
+  /**
+   * The time until which this region requests no share, for each entity whose units it has given away. The oldest entry
+   * comes first.
+   */
   private readonly sharePauses = new Map<string, number>();
-  /** Any process of the region can change it, so each round of requests reads it. */
+  /**
+   * Reads whether an operator has drained this region, which then requests no shares. Any process of the region can
+   * change it, so each round of requests reads it.
+   */
   private readonly isDrained = new SingleFlight(() => this.context.log.ownership.isDrained());
   private stopping = false;
 
@@ -170,13 +197,13 @@ export class EscrowTransfers {
     }
   }
 
-  /** What this region can have at most. */
+  /** The units of this region plus those of all regions that it can reach. */
   private withinReach({ own, others }: EscrowSupply): number {
     const silent = this.silentRegions();
     return others.reduce((sum, { region, balance }) => sum + (silent.includes(region) ? 0 : balance), own);
   }
 
-  /** Regions that may have units of which this region does not know. */
+  /** The regions without recent heartbeats. They may have units of which this region does not know. */
   silentRegions(): readonly string[] {
     const { allRegions, identity } = this.context;
     return allRegions.filter(
@@ -185,7 +212,7 @@ export class EscrowTransfers {
     );
   }
 
-  /** To be called after a command was executed. Requests more escrow if this region runs low. */
+  /** Requests more escrow if a command has left this region with little. Call it after the commit. */
   prefetch(shard: number, { entity, operations }: Command): void {
     const state = this.parts.cache.get(entityKey(entity))?.state;
     const type = this.context.userTypes.get(entity.type);
@@ -201,7 +228,10 @@ export class EscrowTransfers {
     }
   }
 
-  /** To be called before a command is decided. A request for a share must not take back the units that the command gives away. */
+  /**
+   * Pauses the requests for a share if a command gives units away, because they would take those units back. Call it
+   * before the command is decided.
+   */
   pauseShares({ entity, operations }: Command): void {
     if (this.fieldsOf(entity).length === 0) return;
     if (operations.some(({ op, need }) => op === 'transfer' || (op === 'grant' && need !== 0)))
@@ -262,9 +292,9 @@ export class EscrowTransfers {
   }
 
   /**
-   * Does not grant escrow that commands of this region wait for. If both regions need it, the one with the lower name
-   * gets it, so that it is not transferred back and forth. A database that was removed or replaced gets none: no other
-   * region would store its sales.
+   * Rejects a grant of escrow that commands of this region wait for. If both regions need it, the one with the lower
+   * name gets it, so that it is not transferred back and forth. A database that was removed or replaced gets none: no
+   * other region would store its sales.
    *
    * @throws OperatingError insufficient_escrow
    */
@@ -436,7 +466,10 @@ export class EscrowTransfers {
     this.rounds.add(round);
   }
 
-  /** Asks one region after another, until this region has enough for all waiting commands, or without any its share. */
+  /**
+   * Asks one region after another, until this region has enough for all waiting commands. A round that began without
+   * commands asks for the fair share.
+   */
   private async requestFromAll(shortage: Shortage): Promise<void> {
     const { wanted } = shortage;
     const requested = new Set<string>();
@@ -457,7 +490,10 @@ export class EscrowTransfers {
     }
   }
 
-  /** Shares come only from what a region has beyond its own share. Otherwise two regions could request the same units in turns. */
+  /**
+   * The units that another region can spare. Shares come only from what a region has beyond its own share. Otherwise
+   * two regions could request the same units in turns.
+   */
   private surplusOf({ region, balance, usable }: HeldEscrow, supply: EscrowSupply): number {
     if (this.silentRegions().includes(region)) return 0;
     return Math.min(Math.floor(usable / 2), balance - this.fairShare(supply));
@@ -508,7 +544,10 @@ export class EscrowTransfers {
     }
   }
 
-  /** The initial escrow is usable once every region has received the claim. */
+  /**
+   * Claims the units with which a counter starts, and which no region holds yet. They are usable once every region has
+   * received the claim.
+   */
   private async claimInitialEscrow({ entity, fieldKey }: WantedEscrow): Promise<void> {
     const command: Command = { entity, kind: 'update', operations: [{ field: fieldKey, op: 'claim' }] };
     await this.parts.ownCommands.submit(command, ownCommandMillisMax);
@@ -547,7 +586,7 @@ interface HeldEscrow {
 interface EscrowSupply {
   /** The amount that this region can use now. */
   readonly usable: number;
-  /** What this region has, also if it cannot use it before a transfer is stable. */
+  /** The balance of this region, including units that it cannot use before their transfer is stable. */
   readonly own: number;
   /** Whether no region has claimed the initial escrow yet. */
   readonly isUnclaimed: boolean;

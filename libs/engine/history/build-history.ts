@@ -9,7 +9,10 @@ import { MutationLogCleaner } from './mutation-log-cleaner.js';
 
 export type History = ReturnType<typeof buildHistory>;
 
-/** Works on what is stored, outside of batches: makes checkpoints, and deletes old mutation records. */
+/**
+ * Builds two background jobs. One saves checkpoints, which shorten the replay of long histories. The other deletes the
+ * old records by which retried commands are recognised.
+ */
 export function buildHistory(
   context: RegionContext,
   {

@@ -1,3 +1,17 @@
+/**
+ * A point-in-time read or a verification replays the events of an entity, which is slow for a long history. A
+ * checkpoint is a saved state from which such a replay can start.
+ *
+ * A batch reports an entity that has enough new events (`grown`). The entity waits until those events are stable, which
+ * means that all regions have applied them. A background loop then replays them and saves the result.
+ *
+ * A repair can replace damaged data during that replay, and the checkpoint would bring the damage back. These
+ * invariants prevent that:
+ *
+ * - No replay begins while `runningRepairs` is above 0.
+ * - A result is saved only if `repairs` has not changed since its replay began.
+ * - A repair waits for `saving`, the only write that can be in progress.
+ */
 import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { encodeEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
@@ -28,15 +42,15 @@ interface Grown {
 /** How often it is checked which events have become stable, in milliseconds. */
 const checkMillis = 1_000;
 
-/** Entities that wait for their events to become stable. With more, the oldest is forgotten until it grows again. */
+/**
+ * The maximum number of entities that wait for their events to become stable. With more, the oldest is forgotten until
+ * it grows again.
+ */
 const grownMax = 10_000;
 
-/**
- * Keeps checkpoints of entities with a long history, so that a point-in-time read or a verification replays few events (PROTOCOL §4).
- * They are a cache of the log, and no batch reads one.
- */
+/** Keeps the checkpoints of the owned shards. They are a cache of the log, and no batch reads one (PROTOCOL §4). */
 export class EntityCheckpoints implements Checkpoints {
-  /** Rises when a repair begins and ends. What was read before its end may be damaged. */
+  /** A counter that rises when a repair begins, and again when it ends. */
   private repairs = 0;
   private runningRepairs = 0;
   private saving = Promise.resolve();
@@ -75,7 +89,7 @@ export class EntityCheckpoints implements Checkpoints {
     }
   }
 
-  /** An entity has enough new events for a checkpoint. */
+  /** Schedules a checkpoint for an entity that has enough new events. */
   grown(shard: number, entity: EntityRef, { seen }: EntityState): void {
     const key = entityKey(entity);
     // The first version is kept, because that of a busy entity is never stable.
@@ -98,11 +112,15 @@ export class EntityCheckpoints implements Checkpoints {
     }
   }
 
-  /** Moves the stored checkpoint forward. @throws OperatingError; LogUnavailable */
+  /**
+   * Moves the stored checkpoint forward.
+   *
+   * @throws OperatingError; LogUnavailable
+   */
   private async save({ shard, entity }: Grown, upTo: VersionVector): Promise<void> {
     const { types, limits, log, telemetry } = this.context;
     const { repairs } = this;
-    // Read after the stable events: it has all attempts of their commands.
+    // The state is read after `upTo`, so it knows all attempts (retries in other regions) of the commands up to there.
     const present = await this.parts.entities.stateOf(entity);
     const type = typeNamed(entity.type, types);
     // A type that was moved has eventual events, whatever it declares.

@@ -12,8 +12,11 @@ export interface MutationLogCleanerParts {
 }
 
 /**
- * Deletes mutation records that are older than the retention and whose events all regions have applied.
- * Raises the mutation horizon accordingly: commands with an older mutation id are rejected (PROTOCOL §5).
+ * Each command leaves a record under its mutation id (an idempotency key), so that a retry does not take effect twice.
+ * This class deletes the records that are older than the retention, and whose events all regions have applied.
+ *
+ * A retry of such a command would then look new. So the class also raises the mutation horizon: a mutation id contains
+ * its time, and an unknown id from before the horizon is rejected (PROTOCOL §5).
  */
 export class MutationLogCleaner {
   private readonly interval: Interval;
@@ -44,6 +47,7 @@ export class MutationLogCleaner {
   private async clean(): Promise<void> {
     const { log, clock, timing, telemetry } = this.context;
     const { ownedShards, peerTracker, horizon } = this.parts;
+    // After a start of Postgres, lost events may still arrive and need these records: see `RestartRecords`.
     const shards = ownedShards.numbers().filter((shard) => !peerTracker.awaitsRestartRecord(shard));
     if (shards.length === 0) return;
     const horizonMillis = clock.wallMillis() - timing.mutationRetentionMillis;

@@ -14,8 +14,16 @@ export interface ActorChangesParts {
 /** A rule of `libs/core/lifecycle`. It returns `shard.actors` itself if nothing changes. */
 type Change = (shard: StoredShard) => ShardActors;
 
-/** Saves which databases take part in a shard (PROTOCOL §9). Each shard saves one change at a time. */
+/**
+ * Saves changes of `ShardState.actors`: which databases (actors) take part in a shard, which were replaced or removed,
+ * and where their events end (PROTOCOL §9).
+ *
+ * Joins and removals change this value concurrently, and each save writes all of it. So the changes of a shard run one
+ * after another, each on the result of the previous one. `state.actors` changes only after the database has stored the
+ * new value.
+ */
 export class ActorChanges {
+  /** The last save of each shard. The next save waits for it. */
   private readonly latest = new WeakMap<ShardState, Promise<unknown>>();
 
   constructor(
@@ -42,7 +50,7 @@ export class ActorChanges {
     const before = state.actors;
     const actors = change(state);
     if (actors === before) return true;
-    // Before the check, so that a stream that goes on is not queued for ever.
+    // First stop the receiver from queueing more events of `ended`. Otherwise the check below might never pass.
     if (ended.length > 0) receiver.actorsChanged(state.shard, actors);
     if (ended.some((actor) => receiver.hasQueued(state, actor))) return false;
     if (!(await this.context.log.ownership.saveActors(state.shard, state.fence.ownerEpoch, actors)))

@@ -1,10 +1,17 @@
+/**
+ * Sends the `database` request, and interprets its responses.
+ *
+ * A restored database cannot see what it has forgotten. So a region asks the others what they remember: the names of
+ * its databases (actors), their last events, and which regions an operator has removed. A responding region may have
+ * been restored too. One that has no such doubt about its own database is called a witness.
+ */
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import type { ShardActors } from '@atoll/core/lifecycle/shard-actors.js';
 import type { DatabaseResponse } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import { isTransient } from '../runtime/errors.js';
 
-/** By region that has responded. */
+/** The response of each region that has responded. */
 export type DatabaseResponses = ReadonlyMap<string, DatabaseResponse>;
 
 /**

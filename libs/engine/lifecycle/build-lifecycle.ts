@@ -21,7 +21,15 @@ import { ShardRemovals } from './shard-removals.js';
 import { ReplacementRecords } from './replacement-records.js';
 import { Waits } from './waits.js';
 
-/** Lets the database of this region join, accepts the new databases of other regions, and continues without removed regions. */
+/**
+ * Builds the components that handle lost databases and regions:
+ *
+ * - `Joining` lets a new database of this region catch up. `ReplacementRecords` is its counterpart in the other
+ *   regions.
+ * - `ShardRemovals` and `Removals` let this region continue without a lost region.
+ * - `Forks` detects that regions have contradicting histories.
+ * - `RegionLifecycle` knows whether this region may serve.
+ */
 export function buildLifecycle(
   context: RegionContext,
   {

@@ -1,3 +1,30 @@
+/**
+ * Keeps a region from serving with a database that is missing commits.
+ *
+ * A database can be empty by mistake, restored, cloned, or promoted from a standby that lags behind. The region would
+ * then use the numbers of its lost events again, forget its votes, and respond as if its data had never existed. The
+ * database cannot show this itself: a restored snapshot looks like a restart.
+ *
+ * So the guard compares it with witnesses outside of it: the other regions, the region's Kafka, and the memory of this
+ * process. They can remember three things:
+ *
+ * - The actor, which is the name under which a database numbers its events. An earlier actor exposes an empty database.
+ * - The last events of that actor.
+ * - The count of lease renewals, which grows even without writes. If us remembers 900 and the database has 700, it was
+ *   restored.
+ *
+ * The guard checks a new database, and each start of Postgres. Afterwards it asks every 5 s whether the database was
+ * replaced or removed. `libs/core/lifecycle/region-state.ts` draws the states, and decides which evidence is enough
+ * (PROTOCOL §9, INV-8).
+ *
+ * Invariants:
+ *
+ * - The database is read after the witnesses. So a witness can be ahead of it only after a loss.
+ * - A process that has found a loss never serves again. `JoinCommand` gives the database a new actor, and restarts the
+ *   process.
+ * - `unheard` only shrinks, and becomes `undefined` only after it is empty.
+ * - `stopping` is set at most once, and only if `hasComponents` is true.
+ */
 import { formatDot, regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import {
@@ -69,7 +96,7 @@ export interface DatabaseGuardParts {
   readonly restart: () => void;
 }
 
-/** What the witnesses have said in one round. */
+/** The responses of the witnesses in one round. */
 type Answers = Pick<Findings, 'responses' | 'incomplete' | 'isTopicRead' | 'heartbeat'>;
 
 const noAnswers: Answers = { responses: new Map(), incomplete: [], isTopicRead: false, heartbeat: undefined };
@@ -77,27 +104,26 @@ const noAnswers: Answers = { responses: new Map(), incomplete: [], isTopicRead: 
 const roundMillis = 250;
 /** Pause between two questions whether this database was replaced. */
 const watchMillis = 5_000;
-/** The first request includes the connection: five round trips with TLS. A silent region delays a start by this time. */
+/**
+ * The time limit of a request. The first request includes the connection: five round trips with TLS. A silent region
+ * delays a start by this time.
+ */
 const requestMillisMax = 2_000;
-/** After this silence it is believed that a region was removed. */
+/** The silence after which a region that others report as removed no longer counts for a majority. */
 const goneMillis = 60_000;
 const tickMillis = 500;
 /** The length of a lease: other processes take over the shards of one that is paused for longer. */
 const pausedMillis = 3_000;
 
-/**
- * Keeps a region from serving with a database that is missing commits (PROTOCOL §9, INV-8): one that is empty although the region had
- * data, or that was restored, cloned, or promoted from a standby that lags behind. Such a region would use the numbers of its lost
- * events again, forget its votes, and answer as if its data had never existed.
- *
- * `libs/core/lifecycle/region-state.ts` has the states and decides. This class asks the witnesses, and starts and stops the process.
- * `JoinCommand` lets a stopped region continue.
- */
+/** Asks the witnesses, reports their responses to `RegionLifecycle`, and starts and stops the components of the process. */
 export class DatabaseGuard {
-  /** While the database is not confirmed: the regions that have not said yet whether they know an earlier one. */
+  /**
+   * The regions that have not yet reported whether they know an earlier database of this region. It is `undefined` once
+   * the database has stored that none does (it is confirmed).
+   */
   private unheard: Set<string> | undefined;
   private askedAllMillis = -Infinity;
-  /** By region: its last response. */
+  /** The last response of each region. */
   private readonly responded = new Map<string, DatabaseResponse & { readonly atMillis: number }>();
   private readonly ticks: Interval;
   private tickedMillis = Infinity;
@@ -113,7 +139,11 @@ export class DatabaseGuard {
     this.ticks = new Interval(parts.clock, tickMillis, () => this.tick());
   }
 
-  /** Resolves before the region serves, if that is not certain yet. @throws LogUnavailable */
+  /**
+   * Starts the guard. If the database needs a check, this resolves before the region serves.
+   *
+   * @throws LogUnavailable
+   */
   async start(): Promise<void> {
     const state = await this.parts.database.read();
     if (!state.isConfirmed) this.unheard = new Set(this.parts.regions);
@@ -142,14 +172,14 @@ export class DatabaseGuard {
     await Promise.all([this.stopComponents(), ignoreStorageErrors(() => this.stayStopped())]);
   }
 
-  /** A region has said what it knows about the databases of this region, to any component of this process. */
+  /** Checks a `database` response that any component of this process has received. */
   noteResponse(region: string, response: DatabaseResponse): void {
     void ignoreStorageErrors(() => this.judgeResponse(region, response));
   }
 
   /**
-   * One region that has removed this database stops it: the others may be silent, and its further writes would be lost. After a
-   * mutual removal that would stop both sides, so the majority decides.
+   * Stops this region if a response shows that it was removed. One such response is enough: the others may be silent,
+   * and its further writes would be lost. After a mutual removal that would stop both sides, so the majority decides.
    *
    * @throws LogUnavailable
    */
@@ -213,8 +243,9 @@ export class DatabaseGuard {
   }
 
   /**
-   * Other regions can compact their logs after a database has begun to join, or one has started alone. One faulty region of several cannot
-   * stop a region that serves.
+   * Stops the region if it is missing events that it can no longer fetch. The first check does not rule that out,
+   * because other regions can compact later, or were silent then. A region that already serves stops only if most
+   * regions report this.
    */
   private async rejectIfTooOld(responses: DatabaseResponses): Promise<void> {
     const { lifecycle, log } = this.parts;
@@ -269,7 +300,10 @@ export class DatabaseGuard {
     return { responses, incomplete, isTopicRead: isTopicRead === true, heartbeat };
   }
 
-  /** Reads the database after the answers, which can only name renewals that it has had. */
+  /**
+   * Passes the findings of a round to the state machine. It reads the database last, so an intact database has at least
+   * the renewals in `answers`.
+   */
   private async report(answers: Answers): Promise<void> {
     const { clock, database, lifecycle, log, telemetry } = this.parts;
     this.tick();
@@ -290,7 +324,10 @@ export class DatabaseGuard {
     if (check && !check.isFirst && !wasOverdue) telemetry.log('error', lifecycle.rejection?.message ?? '');
   }
 
-  /** Notices that this process was paused. */
+  /**
+   * Detects that this process was paused. Others may have continued meanwhile, so its count of renewals is no evidence
+   * then.
+   */
   private tick(): void {
     const nowMillis = this.parts.clock.monotonicMillis();
     if (nowMillis - this.tickedMillis > pausedMillis) this.renewalsBeforePause = this.parts.renewals();
@@ -334,7 +371,10 @@ export class DatabaseGuard {
     return responses;
   }
 
-  /** A region that was silent during the check may remember more renewals than the database has counted since. */
+  /**
+   * Looks for a loss or a fork after the check has passed. A region that was silent during the check may remember more
+   * renewals than the database has counted since.
+   */
   private async compareWith(responses: DatabaseResponses): Promise<void> {
     const { database, forks, renewals } = this.parts;
     const known = Math.max(0, ...[...responses.values()].map((response) => this.renewalsIn(response)));
@@ -343,7 +383,10 @@ export class DatabaseGuard {
     await this.rejectIfTooOld(responses);
   }
 
-  /** After a round of questions, regions that were removed too, and are silent, do not count. */
+  /**
+   * Stops the region if most others have removed it. Regions that are silent and were removed too do not count, so call
+   * this only after all were asked.
+   */
   private rejectIfRemoved(): void {
     const { clock, regions } = this.parts;
     const removers = [...this.removers().values()];
@@ -386,7 +429,11 @@ export class DatabaseGuard {
     if (isConfirmed) this.unheard = undefined;
   }
 
-  /** Compares the database with the last events that this region wrote to its Kafka. @throws TransportUnavailable */
+  /**
+   * Compares the database with the last events that this region wrote to its Kafka.
+   *
+   * @throws TransportUnavailable
+   */
   private async compareTopic(): Promise<true> {
     const { identity, transport, log } = this.parts;
     const { actor } = identity;
@@ -416,7 +463,11 @@ export class DatabaseGuard {
     return heartbeat.actor === this.parts.identity.actor ? heartbeat.renewals : 'of-another-database';
   }
 
-  /** Asks a region what it knows about the databases of this region. @returns `undefined` if it does not respond */
+  /**
+   * Asks a region what it knows about the databases of this region.
+   *
+   * @returns `undefined` if it does not respond
+   */
   private async ask(region: string): Promise<DatabaseResponse | undefined> {
     const { identity, requests } = this.parts;
     const response = (await askAboutDatabases(requests, [region], requestMillisMax)).get(region);
@@ -442,7 +493,8 @@ export class DatabaseGuard {
   }
 
   /**
-   * A region may have forgotten the renewals, and still have events that this database is missing.
+   * Whether this database has all of its own events that another region stores. A region may have forgotten the
+   * renewals, and still have events that this database is missing.
    *
    * @returns false also if the region names such an event and cannot prove it. That stops nothing, and is no evidence
    */
@@ -490,7 +542,7 @@ export class DatabaseGuard {
   }
 }
 
-/** Only a database that has passed its first check renews leases. */
+/** Whether the database was ever in use. Only a database that has passed its first check renews leases. */
 function hasServed({ isConfirmed, renewals }: DatabaseState): boolean {
   return isConfirmed || renewals > 0;
 }
@@ -504,7 +556,7 @@ async function unlessSilent<T>(ask: () => Promise<T>): Promise<T | undefined> {
   }
 }
 
-/** What failed is tried again in the next round. */
+/** Runs `work`, and ignores a failure of the database. The next round retries. */
 async function ignoreStorageErrors(work: () => Promise<unknown>): Promise<void> {
   try {
     await work();

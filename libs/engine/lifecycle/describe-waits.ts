@@ -1,3 +1,10 @@
+/**
+ * Explains to an operator why a join or a removal does not advance.
+ *
+ * A new database joins, or a lost region is removed, only after the shard has fetched the events that other regions
+ * store. These waits have no time limit, because giving up would lose writes (PROTOCOL §9). So each function here turns
+ * the state of a shard into a problem and its remedy, which `Waits` shows in the status.
+ */
 import { formatDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { awaitedRegions, requiredVector } from '@atoll/core/lifecycle/join-state.js';
@@ -7,8 +14,6 @@ import { causeOf } from '../ports/stores/pending-rows.js';
 import type { Receiver } from '../replication/receiver.js';
 import { settledVector, storedVector, type ShardState } from '../shard/shard-state.js';
 import type { Wait } from './waits.js';
-
-/* The waits of a join and of a removal that have no time limit, because they protect events that a region stores (PROTOCOL §9). */
 
 export type StreamFacts = Pick<Receiver, 'isPaused' | 'blockedAt'>;
 type MembershipFacts = Pick<KnownMemberships, 'membershipShard' | 'mayExist'>;
@@ -25,7 +30,8 @@ export function silenceOf(region: string): Wait {
 }
 
 /**
- * The first event that another region stores and the shard does not; `undefined` if there is none.
+ * Describes the wait for the first event that another region stores and this shard is missing; `undefined` if there is
+ * none.
  *
  * @param required by region: the events that it stores
  */
@@ -56,7 +62,10 @@ export function fetchWaitOf(
   return undefined;
 }
 
-/** Why the last round of a join has ended; `undefined` if `KafkaBacklog` names the wait. */
+/**
+ * Describes the wait that ended the last round of a join. Returns `undefined` if there is none, or `KafkaBacklog`
+ * reports it.
+ */
 export function joinWaitOf(
   state: ShardState,
   others: readonly string[],
@@ -113,8 +122,11 @@ const votersWait: Wait = {
 };
 
 /**
- * At the step `promise`, the shard stores all events of the other regions. So a membership record that is neither applied nor pending
- * was discarded here. Another region can use that membership only after a fork, and the wait never ends by itself.
+ * Describes a wait for a change of the voters (a membership record) that this region has discarded.
+ *
+ * At the step `promise`, the shard stores all events of the other regions. So a membership record that is neither
+ * applied nor pending was discarded here. Another region can use that membership only after a fork, and the wait never
+ * ends by itself.
  */
 function discardedVotersWaitOf(
   { shard, joinState: { reports } }: ShardState,

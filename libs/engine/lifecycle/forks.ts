@@ -1,3 +1,17 @@
+/**
+ * Searches for forks (split brain): contradicting histories, which arise when a restored database is used unnoticed.
+ *
+ * The receiver detects a fork when an arriving event does not continue the stored ones. That misses forks in which no
+ * such event arrives, so this file looks for three signs:
+ *
+ * - `other-event`: two regions store different events under one id (a dot: the database and a sequence number).
+ * - `two-leaders`: a voter has forgotten its vote, and one epoch (Raft's term) has two leaders.
+ * - `applied-discarded`: this region has applied a strong event that is not in the decided (committed) log.
+ *
+ * The last two use term starts. A term start is the first entry of a leader, and says where the previous epoch ends. If
+ * epoch 5 continues epoch 4 after event 17, then event 18 of epoch 4 is excluded, and no region should have applied it
+ * (PROTOCOL §9).
+ */
 import { formatDot, type Dot } from '@atoll/core/clocks/dot.js';
 import { compareEpochs, formatEpoch, isAbove, sameEpoch } from '@atoll/core/consensus/epoch.js';
 import { readTermStart, shardEntity } from '@atoll/core/consensus/records.js';
@@ -41,19 +55,14 @@ const pageEvents = 64;
 /** How many pages are read beyond the time of the next epoch, for an epoch that the decided log does not have at all. */
 const laterPagesMax = 64;
 
-/**
- * Finds the forks that no receiver meets (PROTOCOL §9). A receiver notices only an event that does not continue its stream. It
- * notices nothing if two regions hold branches that no longer grow, or if a database has forgotten only its votes.
- *
- * Everything is derived from the databases. So a fork is reported again after a restart, and no longer after its repair.
- */
+/** Finds forks, and stores nothing. So a fork is reported again after a restart, and no longer after its repair. */
 export class Forks {
   /**
-   * The applied event that the decided log excludes, or `null` for none. The key has a term start and the epoch after it in that log,
-   * because the other branch of a fork can replace the log.
+   * Caches the results of `findApplied`: the applied event that the decided log excludes, or `null` for none. The key
+   * has a term start and the epoch after it in that log, because the other branch of a fork can replace the log.
    */
   private readonly excluded = new WeakMap<ShardState, Map<string, Dot | null>>();
-  /** By dot: the result of the last search that has ended. */
+  /** The forks that the last completed search has found, by dot. */
   private found: ReadonlyMap<string, Fork> = new Map();
   private searching: Promise<void> | undefined;
 
@@ -62,7 +71,7 @@ export class Forks {
     private readonly parts: ForksParts,
   ) {}
 
-  /** Asks the regions that send heartbeats, and checks. What cannot be read at the moment is left out. */
+  /** Asks the regions that send heartbeats, and then searches as `check` does. Skips data that cannot be read now. */
   find(): Promise<readonly Fork[]> {
     return this.inTime(async () => this.search(await this.askOthers()));
   }
@@ -120,8 +129,9 @@ export class Forks {
   }
 
   /**
-   * A response lists the streams that have ended, and those of this region. Of two regions, the one with the longer stream finds the
-   * difference. `LostCommits` compares the stream that this database writes.
+   * Compares the hashes of another region's last events with the same events here. A response lists the streams that
+   * have ended, and those of this region. Of two regions, the one with the longer stream finds the difference.
+   * `LostCommits` compares the stream that this database writes.
    */
   private async compareStreams(region: string, { streams }: DatabaseResponse): Promise<readonly Fork[]> {
     const { identity, log } = this.context;
@@ -140,7 +150,7 @@ export class Forks {
     return [];
   }
 
-  /** A database that has forgotten votes or acks lets a majority decide a second log. */
+  /** Checks the term starts of a shard. A database that has forgotten votes or acks lets a majority decide a second log. */
   private async checkStrongLog(state: ShardState): Promise<readonly Fork[]> {
     const { shard, strong } = state;
     const log = decidedTermStarts(strong.consensus.termStarts, strong.decided);
@@ -195,7 +205,10 @@ export class Forks {
     return (await this.parts.entityLog.has(event, event.dot)) ? event.dot : null;
   }
 
-  /** The stream of a leader also has its eventual events, and may have no further strong one. So the search ends with the epoch. */
+  /**
+   * Finds the first strong event of a former leader that follows its part of the decided log. The stream of a leader
+   * also has its eventual events, and may have no further strong one. So the search ends with the epoch.
+   */
   private async firstExcluded(
     shard: number,
     start: TermStart,

@@ -1,3 +1,19 @@
+/**
+ * `atoll region join`: lets a region continue with a database that is new or is missing commits.
+ *
+ * A database numbers its events under a name, the actor. Suppose that eu has published event 50, and is restored to
+ * event 40. Its next write would be a second event 41 (a fork), so `DatabaseGuard` stops it. Under a new actor it can
+ * write safely, and fetch 41 to 50 like the events of any other database.
+ *
+ * `attempt` gives it that actor, after these checks:
+ *
+ * 1. All regions respond, except removed ones (`askAll`).
+ * 2. No fork exists yet, and this database has no event that the others have given up (`compare`).
+ * 3. The missing events are not compacted everywhere. An empty database is bootstrapped if any of them is compacted.
+ * 4. No database of this region shows activity for 3 s (`requireUnused`).
+ *
+ * The process then restarts, and `Joining` catches up (PROTOCOL §9).
+ */
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -25,13 +41,13 @@ import type { LostCommits } from './lost-commits.js';
 import { findWriter, type OwnTopicsParts } from './own-topics.js';
 import type { RegionLifecycle } from './region-lifecycle.js';
 
-/** What an operator states with `atoll region join`. */
+/** The facts that an operator confirms with `atoll region join`. */
 export interface JoinStatement {
   /** The database has all commits that it ever had. A region that waits for evidence of that continues under its actor. */
   readonly notRestored?: boolean | undefined;
 }
 
-/** What is missing in a region that has to join with its database (PROTOCOL §9). */
+/** The result of the command: the state of the region, and how its database differs from the other regions. */
 export interface JoinReport {
   /**
    * `stopped`: it waits for an operator, or for evidence. `removed`: it runs, but another region has removed it. `joining`: it fetches what it is missing,
@@ -61,7 +77,7 @@ export interface JoinCommandParts {
   readonly random: Pick<Random, 'fraction'>;
   readonly lifecycle: Pick<RegionLifecycle, 'state' | 'rejection'>;
   readonly guard: Pick<DatabaseGuard, 'reject'>;
-  /** The region uses another actor now, so the process has to start again. */
+  /** Restarts the process, which is necessary after the actor has changed. */
   readonly restart: () => void;
 }
 
@@ -70,15 +86,21 @@ interface ComparedStream {
   readonly actor: Actor;
   here: number;
   elsewhere: number;
-  /** The other regions take no more of them. */
+  /** True if another region has recorded the end of this stream, and takes no later events. */
   isEnded: boolean;
 }
 
-/** Longer than the pause between two renewals of a database that is in use. */
+/**
+ * The time for which the command watches for activity. It is longer than the pause between two renewals of a database
+ * that is in use.
+ */
 const watchedMillis = 3_000;
 const requestMillisMax = 3_000;
 const checkMillisMax = 10_000;
-/** Earlier databases that one other region may name without the signature of this region. All regions store them for ever. */
+/**
+ * The maximum number of earlier databases that one other region may name without the signature of this region. All
+ * regions store them for ever.
+ */
 const unsignedMax = 100;
 const pauseMillis = 250;
 const bootstrapNote =
@@ -97,11 +119,12 @@ export class JoinCommand {
   constructor(private readonly parts: JoinCommandParts) {}
 
   /**
-   * Without `apply` it only reports what the database is missing. It changes nothing if the region needs no new actor, so it can be
-   * retried.
+   * Runs the command. Without `apply` it only reports what the database is missing. It changes nothing if the region
+   * needs no new actor, so it can be retried.
    *
-   * @throws OperatingError unavailable while that is not certain; precondition_failed if the earlier database may be in use;
-   *   database_replaced if this database has other events than the other regions under the same numbers, or is too old
+   * @throws OperatingError unavailable while that is not certain; precondition_failed if the earlier database may be in
+   *   use; database_replaced if this database has other events than the other regions under the same numbers, or is too
+   *   old
    */
   async run(apply: boolean, { notRestored }: JoinStatement = {}): Promise<JoinReport> {
     if (notRestored === true) return this.continueUnrestored(apply);
@@ -116,7 +139,11 @@ export class JoinCommand {
     }
   }
 
-  /** @throws OperatingError precondition_failed if the region knows better */
+  /**
+   * Handles `--not-restored`: the region keeps its actor.
+   *
+   * @throws OperatingError precondition_failed if the database is known to be new or to be missing commits
+   */
   private async continueUnrestored(apply: boolean): Promise<JoinReport> {
     const { database, lifecycle, random } = this.parts;
     await this.readWhenChecked();
@@ -189,7 +216,10 @@ export class JoinCommand {
     return this.attempt(apply);
   }
 
-  /** With a new database, or after a start of its server, the region needs a moment to notice what is missing. */
+  /**
+   * Reads the state of the database once `DatabaseGuard` has checked it. With a new database, or after a start of its
+   * server, the region needs a moment to notice what is missing.
+   */
   private async readWhenChecked(): Promise<DatabaseState> {
     const { clock, database, identity, lifecycle } = this.parts;
     const untilMillis = clock.monotonicMillis() + checkMillisMax;
@@ -258,7 +288,8 @@ export class JoinCommand {
   }
 
   /**
-   * The new actor would take one branch, and the regions would differ for ever.
+   * Checks that the other regions agree with each other. After a fork, the new actor would take one branch, and the
+   * regions would differ for ever.
    *
    * @throws OperatingError database_replaced if two other regions have different events under the same numbers
    */
@@ -288,7 +319,11 @@ export class JoinCommand {
     return [...new Set([identity.actor, ...own, ...elsewhere])].sort();
   }
 
-  /** The databases of this region that another region names. @throws OperatingError precondition_failed if they cannot be real */
+  /**
+   * The databases of this region that another region names.
+   *
+   * @throws OperatingError precondition_failed if they cannot be real
+   */
   private namedBy(region: string, response: DatabaseResponse): readonly Actor[] {
     const { identity } = this.parts;
     const named = [...namedActors(response, this.parts)].filter(
@@ -346,7 +381,10 @@ function needsOperator(state: RegionState): boolean {
   return state.name === 'stopped' || (check !== undefined && (!check.isFirst || check.isTopicRead));
 }
 
-/** An empty database is not enough: it would take the other events from the topics, and fork again. */
+/**
+ * The error for a fork between this database and another region. Starting with an empty database is not enough: it
+ * would take the other events from the topics, and fork again.
+ */
 function forked(region: string, actor: Actor): OperatingError {
   return new OperatingError(
     'database_replaced',
@@ -361,7 +399,10 @@ function twoBranches([one, other]: readonly [string, string], actor: Actor): Ope
   );
 }
 
-/** The other regions rely on it that no more events of the actor exist. */
+/**
+ * The error for events beyond the recorded end of an actor's stream. The other regions rely on that end, and cannot
+ * take them.
+ */
 function ended(count: number, actor: Actor): OperatingError {
   return new OperatingError(
     'database_replaced',

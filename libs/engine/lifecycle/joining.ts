@@ -1,3 +1,19 @@
+/**
+ * Lets a new database of this region catch up before it serves.
+ *
+ * The region's earlier database may have written events and voted in elections. The new one has a new name (actor), and
+ * may remember none of that. So each shard recovers both from the other regions:
+ *
+ * 1. It asks them to accept the new actor in place of the earlier ones. They report which events they store.
+ * 2. It reads its Kafka, fetches the reported events, and records where the events of each earlier actor (its stream)
+ *    end.
+ * 3. It promises the highest reported epoch (Raft's term), so it cannot vote a second time in an earlier one.
+ * 4. It sends the ends to the other regions, applies the events, and saves that it has joined.
+ *
+ * A step that cannot finish ends the round. The next round begins at the top, so each step must be safe to repeat.
+ * `libs/core/lifecycle/join-state.ts` lists the exact steps and chooses the next one. This file does their I/O
+ * (PROTOCOL §9).
+ */
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { covers, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { isAbove } from '@atoll/core/consensus/epoch.js';
@@ -53,17 +69,17 @@ export interface JoiningParts {
   readonly memberships: KnownMemberships;
   readonly leaders: Pick<LeaderTracker, 'ackOf' | 'learnDecided'>;
   readonly peerTracker: Pick<PeerTracker, 'lastHeartbeatMillisAgo'>;
-  /** A shard has joined. */
+  /** Notifies other components that a shard has joined. */
   readonly onJoined: (shard: number) => void;
 }
 
 /** One pass through the steps. */
 interface Round {
-  /** What the requests of the round claim. */
+  /** The signed statement of which earlier databases this database replaces. */
   readonly claim: ReplacementRecord;
   /** The number of a membership that was decided before the requests, so that the responses include its record. */
   readonly membership: number;
-  /** When the step `accept` ended (monotonic clock). */
+  /** The time at which the step `accept` ended (monotonic clock). */
   respondedMillis: number;
 }
 
@@ -72,16 +88,16 @@ const pauseMillis = 250;
 const requestMillisMax = 3_000;
 /** How long a region without a known database delays the first start of another region. */
 const silenceMillisMax = 10_000;
-/** After this time the other regions are asked again, because one of them may have lost what it had reported. */
+/**
+ * The time limit of a round. After it, the other regions are asked again, because one of them may have lost what it had
+ * reported.
+ */
 const roundMillisMax = 5_000;
 
 const postponed: JoinFact = { kind: 'postponed' };
 const noSubjects = (): readonly never[] => [];
 
-/**
- * Lets a new database take part (PROTOCOL §9). `libs/core/lifecycle/join-state.ts` has the states and decides; this class does the
- * steps. Each shard joins for itself, in the process that owns it. The region serves when all of them have joined.
- */
+/** Runs one join loop for each owned shard that has not joined. The region serves when all of its shards have joined. */
 export class Joining {
   /** The shards that join in this process, each with its loop. */
   private readonly running = new Map<ShardState, Promise<void>>();
@@ -95,7 +111,7 @@ export class Joining {
     this.startedMillis = context.clock.monotonicMillis();
   }
 
-  /** This process has taken a shard over. */
+  /** Starts the join of a shard that this process has taken over, unless it has joined already. */
   acquired(state: ShardState): void {
     if (serves(state.joinState)) return;
     const run = this.joinShard(state).finally(() => this.running.delete(state));
@@ -108,7 +124,7 @@ export class Joining {
     await Promise.all(this.running.values());
   }
 
-  /** How far the shards of this process are; `undefined` once all shards of the region have joined. */
+  /** The progress of the shards of this process; `undefined` once all shards of the region have joined. */
   get progress(): JoinProgress | undefined {
     if (this.running.size === 0 && this.parts.owners.areAllJoined) return undefined;
     const order = ({ joinState }: ShardState): number => joinSteps.indexOf(joinState.step);
@@ -278,8 +294,11 @@ export class Joining {
   }
 
   /**
-   * Usually a leader reports what is decided. If all regions that may lead have new databases, there is none, and they cannot
-   * campaign before they know the membership of the epoch that they have promised. So each round applies one record.
+   * Applies the next change of the voters (a membership record) without a leader.
+   *
+   * Usually a leader reports what is decided. If all regions that may lead have new databases, there is none, and they
+   * cannot campaign before they know the membership of the epoch that they have promised. So each round applies one
+   * record.
    *
    * @param decided number of a membership that was decided before the other regions responded
    */

@@ -1,3 +1,28 @@
+/**
+ * Saves the last events of a lost database from Kafka.
+ *
+ * When a database is replaced or its region is removed, a shard stops taking its events from Kafka. But the local Kafka
+ * cluster may have the only copy of the last ones. So the shard first reads what the cluster has. It must not wait for
+ * ever, because Kafka may be down too.
+ *
+ * The caller polls `isReadForReplacement` or `isReadForRemoval`. Each poll looks for obstacles in the topics, and in
+ * the streams (the events of one database in one shard):
+ *
+ *     unread    a topic has not been read to its end
+ *     gap       an event is missing, and later ones follow it
+ *     paused    the receiver has too many unapplied events to take more
+ *     stopped   the stream is blocked, and waiting does not help
+ *
+ * The result is true when no obstacle is left, or each has used up its time without progress (`causes`). In the second
+ * case the shard gives the events up, and warns the operator (PROTOCOL §9).
+ *
+ * Invariants:
+ *
+ * - A shard has at most one `Reading` per region. A poll for another subject replaces it.
+ * - `sinceMillis <= askedMillis`.
+ * - The time between two polls is added to at most one cause in `stalledMillis`: the `awaited` one.
+ * - Any change of `stored` is progress, and clears `stalledMillis`.
+ */
 import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
 import { receives } from '@atoll/core/lifecycle/join-state.js';
 import type { ReplacementRecord } from '@atoll/core/lifecycle/shard-actors.js';
@@ -18,38 +43,48 @@ export interface KafkaBacklogParts {
 
 type Cause = 'unread' | Exclude<DeferredStream['cause'], 'dropped'>;
 
-/** Why Kafka may have events that the shard does not store. */
+/** A reason why Kafka may have events that the shard does not store. */
 interface Obstacle {
   readonly cause: Cause;
   readonly reason: string;
 }
 
-/** What was read of the local Kafka cluster since the first question about a subject. */
+/** The progress of one shard through the local Kafka cluster, for one replacement or removal. */
 interface Reading {
   /** The new database of a region, or the name of a region that is removed. */
   readonly subject: string;
+  /** The time of the first poll, or of the first one after a long pause (monotonic clock). */
   sinceMillis: number;
-  /** The last question. */
+  /** The time of the last poll. */
   askedMillis: number;
   /** Regions whose topics may have records that were there at `sinceMillis`. */
   unread: Set<string>;
-  /** The reader's offset at the last question, by region. Only until the topic was read to its end once: later records never end. */
+  /**
+   * The consumer's offset in each region's topic at the last poll. An entry is deleted at the end of its topic, because
+   * new records would count as progress for ever.
+   */
   readonly backlog: Map<string, string | undefined>;
-  /** `KafkaBacklog.advances` at the last question. */
+  /** The value of `KafkaBacklog.advances` at the last poll. */
   advances: number;
-  /** How many events of the earlier databases this process stored at the last question. */
+  /** The number of events of the earlier databases that this process stored at the last poll. */
   stored: number;
   /** How long each cause has lasted since `stored` changed. `unread` also begins again when the reader advances. */
   readonly stalledMillis: Map<Cause, number>;
-  /** What the last question waited for. The time until the next one counts for it. */
+  /** The cause that the last poll waited for. */
   awaited?: Cause | undefined;
-  /** Why the shard has given up, if that is reported. */
+  /** The cause for which the shard has reported giving up. It prevents a repeated warning. */
   givenUp?: Cause;
 }
 
-/** Each fetch from Kafka reports the end of a partition. This is longer than the pause between two of them. */
+/**
+ * The shortest wait. Only a fetch from Kafka updates the known end of a partition, and this time includes at least one
+ * fetch.
+ */
 const kafkaMillisMin = 1_000;
-/** After so long without a question, the region may have returned and written more. */
+/**
+ * The longest pause between two polls. After a longer one, the region may have returned and written more, so all topics
+ * count as unread again.
+ */
 const idleMillisMax = 10_000;
 
 /** How long each cause is awaited without progress, and what saves the events meanwhile. */
@@ -65,15 +100,9 @@ const ownJoin: Wait = {
   remedy: 'start the regions that its join waits for, or remove them',
 };
 
-/**
- * Says whether a shard is done with what the local Kafka cluster had when a replacement or a removal began (PROTOCOL §9). Events
- * that only this cluster has are a best effort: the shard gives them up after a time without progress, and reports that. The first
- * question marks the beginning; the caller repeats it.
- *
- * The receiver drops events for which it has no room, and expects to fetch them. Their database is gone now, so they are read again.
- */
+/** Decides when a shard has read enough of Kafka to accept a replacement or to begin a removal. */
 export class KafkaBacklog {
-  /** By shard and region. */
+  /** The current reading for each shard and region. */
   private readonly readings = new WeakMap<ShardState, Map<string, Reading>>();
   /** How often the reader was seen to advance in the backlog of any shard. The shards share one consumer. */
   private advances = 0;
@@ -83,7 +112,10 @@ export class KafkaBacklog {
     private readonly parts: KafkaBacklogParts,
   ) {}
 
-  /** True at once for the first database of a region. */
+  /**
+   * Whether the shard may stop reading the replaced databases. The first database of a region replaces none, and does
+   * not wait.
+   */
   isReadForReplacement(state: ShardState, { actor, replaces }: ReplacementRecord): boolean {
     return (
       replaces.length === 0 || this.isRead(state, this.readingOf(state, actor), joinSubject(regionOf(actor)))
@@ -94,12 +126,12 @@ export class KafkaBacklog {
     return this.isRead(state, this.readingOf(state, region), removalSubject(region));
   }
 
-  /** Whether the latest question about this region concerned its removal. */
+  /** Whether the latest poll about this region concerned its removal. */
   isReadingForRemoval(state: ShardState, region: string): boolean {
     return this.readings.get(state)?.get(region)?.subject === region;
   }
 
-  /** Begins again if the region had another subject, or the questions had stopped. */
+  /** Returns the reading for a subject. It begins again if the region had another subject, or the polls had stopped. */
   private readingOf(state: ShardState, subject: string): Reading {
     const { clock, allRegions } = this.context;
     const readings = this.readings.get(state) ?? new Map<string, Reading>();
@@ -158,7 +190,10 @@ export class KafkaBacklog {
     return true;
   }
 
-  /** Since the last question. Stored events do not show this, because fetches also bring them while a partition delivers nothing. */
+  /**
+   * Whether the consumer has advanced since the last poll. Stored events do not show this, because fetches also bring
+   * them while a partition delivers nothing.
+   */
   private hasReaderAdvanced(reading: Reading, shard: number): boolean {
     for (const [origin, before] of reading.backlog) {
       const offset = this.parts.consumer.offsetOf(origin, shard);
@@ -178,7 +213,10 @@ export class KafkaBacklog {
     return transport.isConnected() && !transport.isBehind(origin, shard);
   }
 
-  /** All shards count, because they share one consumer. The backlog of one shard can delay the records of all others. */
+  /**
+   * Counts the stored events of the databases that are replaced or removed. All owned shards count, because they share
+   * one consumer. The backlog of one shard can delay the records of all others.
+   */
   private countStored(subject: string): number {
     const { ownedShards } = this.parts;
     let count = 0;
@@ -188,7 +226,7 @@ export class KafkaBacklog {
     return count;
   }
 
-  /** Also begins to read dropped events again. */
+  /** Lists the present obstacles, and begins to read dropped events again. */
   private obstaclesOf(state: ShardState, reading: Reading): readonly Obstacle[] {
     const { shard } = state;
     // Under load new records arrive all the time, so it is enough that each topic was read to its end once.
@@ -209,6 +247,10 @@ export class KafkaBacklog {
     return [{ cause: 'unread', reason }, ...streams];
   }
 
+  /**
+   * Rewinds the consumer. The receiver drops events for which it has no room, and expects to fetch them from their
+   * database later. That database may be gone now, so they must come from Kafka.
+   */
   private readDropped(state: ShardState, streams: readonly DeferredStream[]): void {
     const { consumer, receiver } = this.parts;
     for (const { actor, cause } of streams) {

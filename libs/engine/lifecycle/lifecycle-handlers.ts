@@ -1,3 +1,13 @@
+/**
+ * Handles the requests about lost, restored and removed databases. An actor is the name of one database, and a stream
+ * is its events in one shard.
+ *
+ * - `database`: another region asks what this region remembers of it, to detect lost commits (`DatabaseGuard`).
+ * - `join`: a new database asks to be accepted in place of the earlier ones of its region (`Joining`).
+ * - `remove`: an operator of this region gives up another region (`RemovalAdmin`).
+ * - `removal`: another region asks how far a removal is here (`Removals`).
+ * - `give-up`: a process of this region asks to stop waiting for a lost stream (`AwaitedStreams`).
+ */
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
 import { OperatingError } from '@atoll/core/errors.js';
@@ -68,7 +78,11 @@ export function lifecycleHandlers(
   } satisfies RequestHandlers;
 }
 
-/** What this region knows about the databases of another region. @throws LogUnavailable */
+/**
+ * Collects what this region knows about the databases of another region.
+ *
+ * @throws LogUnavailable
+ */
 async function databaseOf(
   region: string,
   log: EventLog,

@@ -10,7 +10,7 @@ import type { ShardState } from '../shard/shard-state.js';
 
 export interface LostCommitsParts {
   readonly proofs: Pick<OriginProofs, 'isProven'>;
-  /** Called once, with the event that the database is missing. */
+  /** Reports the loss. It is called once, with the event that the database is missing. */
   readonly onLoss: (loss: string) => void;
 }
 
@@ -18,7 +18,7 @@ export interface LostCommitsParts {
 interface Comparison {
   /** The last event of this region when the other one first reported. */
   readonly firstSeq: number;
-  /** The other region stores this event, and so does this region. */
+  /** The sequence number of the last event that was found equal in both regions. */
   agreedUpTo: number;
   isRunning: boolean;
   nextAtMillis: number;
@@ -28,11 +28,16 @@ interface Comparison {
 const pauseMillis = 5_000;
 
 /**
- * Notices that the database of this region has lost commits, for example because its volume was restored from a snapshot (PROTOCOL §9).
+ * Detects that the database of this region has lost commits, for example by the restore of a snapshot (PROTOCOL §9).
  *
- * After this process has taken a shard over, it compares the last event of this region that another region reports. It repeats this until
- * the other region has an event that was created since, and whenever a region reports more than this database has. Only an event with
- * the signature of this region counts, so no other region can stop it.
+ * Heartbeats report how many of this region's events another region stores. If us reports 50 and this database has 40,
+ * commits may be lost. Numbers alone are not enough: this database may have written other events 41 to 50 since. So
+ * this class fetches the reported event, and compares its hash. Each event contains the hash of the previous one, so
+ * one match covers all earlier events.
+ *
+ * Comparisons begin when this process takes a shard over, and end when an event that was created since then matches.
+ * They resume whenever a region reports more than this database has. Only an event with this region's signature counts,
+ * so a faulty region cannot stop this region.
  */
 export class LostCommits {
   private isFound = false;
@@ -43,7 +48,10 @@ export class LostCommits {
     private readonly parts: LostCommitsParts,
   ) {}
 
-  /** A region reports that it stores the events of this region up to `stored`. */
+  /**
+   * Handles the report that `region` stores this region's events up to the number `stored`. Starts a comparison if one
+   * is due.
+   */
   reported(region: string, state: ShardState, stored: number): void {
     if (stored === 0 || this.isFound) return;
     const { lastSeq } = state.fence;
@@ -77,8 +85,8 @@ export class LostCommits {
   }
 
   /**
-   * Whether another region stores the same event as this region under a dot. `undefined`: it cannot prove
-   * what it stores.
+   * Whether another region stores the same event as this region under an event id (dot). Returns `undefined` if its
+   * event has no valid signature.
    *
    * @throws PeerUnavailable, LogUnavailable
    */
@@ -92,7 +100,11 @@ export class LostCommits {
     return includes(lastCompactedVector(await this.context.log.compaction.lastCompacted(shard)), dot);
   }
 
-  /** The hash of an event that another region stores, if it has the signature of the event's region. @throws PeerUnavailable */
+  /**
+   * The hash of an event that another region stores, if it has the signature of the event's region.
+   *
+   * @throws PeerUnavailable
+   */
   async hashIn(region: string, shard: number, { actor, seq }: Dot): Promise<string | undefined> {
     const { peers, hashing, limits } = this.context;
     const { proofs } = this.parts;

@@ -1,3 +1,10 @@
+/**
+ * Reads this region's own Kafka records, to learn about its earlier databases.
+ *
+ * Kafka outlives a lost or restored database, and each record refers to the database that wrote it (the actor). So the
+ * topics show events that the present database is missing. If they still grow while this process writes nothing,
+ * another database of the region is in use (PROTOCOL §9).
+ */
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import { unpackEvents } from '@atoll/core/events/event-pack.js';
@@ -12,8 +19,6 @@ import {
 } from '../ports/transport.js';
 import { OriginProofs } from '../replication/origin-proofs.js';
 import type { RegionContext } from '../runtime/region-context.js';
-
-/* What the topics of a region show about its databases (PROTOCOL §9). */
 
 type Signing = Pick<RegionContext, 'identity' | 'auth' | 'hashing'>;
 

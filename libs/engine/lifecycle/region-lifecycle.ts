@@ -18,7 +18,13 @@ export interface RegionLifecycleParts {
   readonly joining: { readonly progress: JoinProgress | undefined };
 }
 
-/** Holds the state of the region in this process. `libs/core/lifecycle/region-state.ts` has the states and decides. */
+/**
+ * Knows whether this process may serve clients. A region first checks that its database has lost no commits, and a new
+ * database must catch up with the other regions (join).
+ *
+ * Components report facts with `note`, and call `requireServing` before they serve.
+ * `libs/core/lifecycle/region-state.ts` draws the states and decides the transitions.
+ */
 export class RegionLifecycle {
   private current = initialRegionState;
   /** Wakes `DatabaseGuard`: a check is due, or the region has stopped. */
@@ -35,12 +41,12 @@ export class RegionLifecycle {
     return this.current;
   }
 
-  /** The process takes part in nothing with this actor: the region has stopped, or bootstraps its database. */
+  /** Whether the region has stopped or bootstraps its database. The process then neither serves nor replicates. */
   get isStopped(): boolean {
     return this.current.name === 'stopped' || this.current.name === 'bootstrapping';
   }
 
-  /** Why the region does not serve; `undefined` if it does. */
+  /** The error for clients while the region does not serve; `undefined` if it serves. */
   get rejection(): OperatingError | undefined {
     const { state } = this;
     if (state.name === 'serving') return undefined;
@@ -57,7 +63,11 @@ export class RegionLifecycle {
     return standingOf(this.state, this.parts.joining.progress);
   }
 
-  /** @returns what the caller has to do */
+  /**
+   * Moves to the state that follows from a fact.
+   *
+   * @returns the action that the caller must perform, if any
+   */
   note(fact: RegionFact): RegionAction | undefined {
     const { identity, telemetry } = this.context;
     const before = this.current;

@@ -7,7 +7,7 @@ import type { RegionContext } from '../runtime/region-context.js';
 import { storedActorsOf } from '../shard/stored-actors.js';
 import { removalSubject } from './waits.js';
 
-/** What a region knows about the removal of another region (PROTOCOL §9). */
+/** The progress of the removal of another region, as this region sees it (PROTOCOL §9). */
 export interface RemovalReport {
   /**
    * `running`: the region sends heartbeats, so it cannot be removed. `removing`: this region waits for the other regions. `removed`:
@@ -25,7 +25,13 @@ export interface RemovalAdminParts {
 
 const pauseMillis = 500;
 
-/** The command of an operator that begins the removal of a region in all shards. `Removals` completes it. */
+/**
+ * Implements `atoll region remove`, with which an operator gives up a region that is lost for good. Until then, work
+ * that needs all regions waits for it, such as compaction.
+ *
+ * This class checks that the region sends no heartbeats, and asks the owner of each shard to begin the removal.
+ * `Removals` completes it in the background.
+ */
 export class RemovalAdmin {
   constructor(
     private readonly context: RegionContext,
@@ -90,6 +96,7 @@ export class RemovalAdmin {
     );
   }
 
+  /** The names (actors) of all databases of a region that this region knows from storage or from heartbeats. */
   private async actorsOf(region: string): Promise<readonly Actor[]> {
     const stored = await storedActorsOf(this.context.log, region);
     const last = this.parts.peerTracker.actorOf(region) ?? 'unknown';

@@ -25,15 +25,19 @@ const pauseMillis = 500;
 const requestMillisMax = 2_000;
 
 /**
- * Lets this region continue without a region that will not return with its data (PROTOCOL §9).
+ * Completes the removal of a region that will not return with its data (PROTOCOL §9).
  *
- *     an operator removes it in each remaining region, which then takes its events only from the others
- *        │  all of them have, and this region stores what they store of its events
- *     nothing waits for it any more
+ * An event is stable when all regions have applied it, and compaction and escrow wait for that. So a lost region blocks
+ * them. It cannot simply be ignored: its last events may have reached only some regions, and could still spread. A
+ * removal therefore has two steps in each shard:
  *
- * While only some regions have removed it, nothing becomes stable: the others can still receive its events and pass them on.
+ * 1. An operator begins it in each remaining region. That region then takes the lost region's events only from the
+ *    other remaining regions.
+ * 2. This class polls those regions, and fetches these events. When all have done step 1 and nothing is left to fetch,
+ *    the removal is complete. Nothing waits for the lost region any more.
  *
- * No command deletes a removal. If the region returns, it joins with a new actor, and accepting that ends the removal (ADR 0022).
+ * No command deletes a removal. If the region returns, it joins under a new database name (actor), and accepting that
+ * ends the removal (ADR 0022).
  */
 export class Removals {
   private readonly interval: Interval;
@@ -78,8 +82,11 @@ export class Removals {
   }
 
   /**
-   * A region that has removed all others has none left to ask, so it would complete an old removal at once. The removed region may
-   * have returned since, and be the only one with writes that it has confirmed. So this region waits while one of them responds.
+   * Whether a removed region responds again, while no other region remains.
+   *
+   * A region that has removed all others has none left to ask, so it would complete an old removal at once. The removed
+   * region may have returned since, and be the only one with writes that it has confirmed. So this region waits while
+   * one of them responds.
    */
   private async hasOneReturned(states: readonly ShardState[]): Promise<boolean> {
     const { regions } = this.context.peers;
@@ -88,7 +95,12 @@ export class Removals {
     return (await askAboutDatabases(this.parts.requests, open, requestMillisMax)).size > 0;
   }
 
-  /** @returns what the shard waits for, unless that is a removal in another region: the status shows that as an unfinished operation */
+  /**
+   * Tries once to complete a removal in a shard.
+   *
+   * @returns what the shard waits for, unless that is a removal in another region: the status shows that as an
+   *   unfinished operation
+   */
   private async complete(state: ShardState, region: string): Promise<Wait | undefined> {
     const { peers } = this.context;
     const { antiEntropy, receiver, requests, shardRemovals } = this.parts;

@@ -1,3 +1,31 @@
+/**
+ * How this region accepts a new database of another region.
+ *
+ * Each database numbers its events under its own name, the actor. The events of one actor in one shard are a stream. A
+ * region that has lost or restored its database continues under a new actor. Before it serves, it needs all surviving
+ * events of the old actor. But it cannot know that it has them all while more of them can arrive in some region, for
+ * example from Kafka.
+ *
+ * So the new database sends a replacement record: the signed statement "this actor replaces these earlier actors". A
+ * region that has accepted the record takes events of the earlier actors only from what regions already store. When all
+ * regions have accepted it, that set no longer grows.
+ *
+ *     new database of eu (`Joining`)           this region
+ *     "new replaces old"                 ──►   reads the rest of its Kafka, and saves the record
+ *                                        ◄──   "accepted; I store old up to event 41"
+ *     fetches from all regions; one has 43
+ *     "new replaces old; old ends at 43" ──►   saves the end, and never takes an event 44
+ *
+ * Each shard does this separately, and keeps the result in `ShardState.actors`. Invariants:
+ *
+ * - A record is signed by its region, and replaces only actors of that region.
+ * - A record is saved only while no event of the replaced actors is queued. Otherwise the response would report too few
+ *   events.
+ * - A response says "accepted" only after the record is saved.
+ * - A new database can end only the streams that its record replaces.
+ *
+ * The rules are in `libs/core/lifecycle/replacement-records.ts` (PROTOCOL §9).
+ */
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { StreamEnds, ReplacementRecord } from '@atoll/core/lifecycle/shard-actors.js';
@@ -24,12 +52,7 @@ export interface ReplacementRecordsParts {
   readonly peerTracker: Pick<PeerTracker, 'forgetApplied'>;
 }
 
-/**
- * Accepts the new databases of other regions in place of their earlier ones (PROTOCOL §9). It responds to their `Joining`.
- *
- * From then on this region takes events of an earlier database only from what the other regions store, which no longer grows. So
- * the new database can know when it has everything.
- */
+/** Handles the `join` requests of other regions, in the process that owns the shard. */
 export class ReplacementRecords {
   constructor(
     private readonly context: RegionContext,
@@ -37,11 +60,12 @@ export class ReplacementRecords {
   ) {}
 
   /**
-   * Answers a region that asks for its new database. The region retries the request until it is accepted, and until the response
-   * has the ends.
+   * Handles the request to accept a new database. The sender retries until a response shows both the acceptance and the
+   * ends.
    *
-   * @param ends where the earlier databases end; empty until the new one has all of their events
-   * @throws OperatingError permission_denied if the region has not signed it; database_replaced if it was replaced or removed
+   * @param ends the last sequence number of each replaced actor; empty until the new database has all their events
+   * @throws OperatingError permission_denied if the region has not signed it; database_replaced if it was replaced or
+   *   removed
    */
   async handle(
     state: ShardState,
@@ -61,7 +85,7 @@ export class ReplacementRecords {
       noteJoinFact(state, { kind: 'new-database-asked' });
     const isAccepted =
       verdict === 'acceptable' ? await this.accept(state, replacementRecord) : verdict === 'known';
-    // Also without ends: the response has to show a change that is being saved.
+    // Call `save` even if `ends` is empty, so that the response includes a save that is still in progress.
     await actorChanges.save(state, ({ actors }) =>
       isAccepted ? storeReportedEnds(actors, replacementRecord, ends) : actors,
     );
@@ -89,7 +113,7 @@ export class ReplacementRecords {
   }
 }
 
-/** Whether another region of the cluster has signed it, and it names only databases of that region. */
+/** Whether the record is signed by another configured region, and refers only to databases of that region. */
 export function isValidReplacementRecord(
   replacementRecord: ReplacementRecord,
   context: RegionContext,
@@ -102,7 +126,11 @@ export function isValidReplacementRecord(
   );
 }
 
-/** What the database `actor` knows of the shard. */
+/**
+ * Builds this region's report of a shard: its stored events, promised epoch, replacements and removals.
+ *
+ * @param actor the database of this region
+ */
 export function joinResponse(state: ShardState, actor: Actor, isAccepted: boolean): JoinResponse {
   const { promised } = state.strong.consensus;
   const report = reportShard(state.actors, { actor, isAccepted, promised, stored: storedVector(state) });

@@ -16,7 +16,13 @@ export interface ShardRemovalsParts {
   readonly peerTracker: Pick<PeerTracker, 'forgetApplied'>;
 }
 
-/** Removes a region from one shard, in the process that owns the shard (PROTOCOL §9). `Removals` sends the requests. */
+/**
+ * Saves the steps with which one shard gives up a lost region. It runs in the process that owns the shard.
+ *
+ * `remove` stops taking events directly from the lost region. Its last events may have reached only some regions, so
+ * the remaining regions compare what they store (`removal`) and fetch the rest. `completeRemoval` then records where
+ * those events end. `RemovalAdmin` and `Removals` drive these steps (PROTOCOL §9).
+ */
 export class ShardRemovals {
   constructor(
     private readonly context: RegionContext,
@@ -24,7 +30,8 @@ export class ShardRemovals {
   ) {}
 
   /**
-   * An operator has removed a region (`atoll region remove`). The request is retried until it is accepted.
+   * Begins the removal, once the region's last events are read from Kafka. The caller retries until the response says
+   * "accepted".
    *
    * @param known the databases of the region, as far as other shards and heartbeats show them
    */
@@ -39,15 +46,15 @@ export class ShardRemovals {
   }
 
   /**
-   * Answers a region that continues without another region: whether this region has removed it, and what it stores. A new database
-   * takes part when it stores what it had before.
+   * Reports whether this shard has begun to remove `region`, and which events it stores. A database that still joins
+   * would report too few events, so it confirms the removal only after it has fetched them.
    */
   removal(state: ShardState, region: string): JoinResponse {
     const isAccepted = votes(state.joinState) && state.actors.removed.has(region);
     return joinResponse(state, this.context.identity.actor, isAccepted);
   }
 
-  /** This region has everything that is left of the events of a removed one. */
+  /** Completes the removal. The shard must already store all surviving events of the removed region. */
   async completeRemoval(state: ShardState, region: string): Promise<void> {
     await this.parts.actorChanges.save(state, (shard) => completeRemoval(shard, region));
   }

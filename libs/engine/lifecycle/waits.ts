@@ -4,7 +4,7 @@ import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import { Interval } from '../runtime/interval.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
-/** What a shard waits for, and the step of an operator that ends the wait. */
+/** The reason why a shard waits, and the step of an operator that ends the wait. */
 export type Wait = Pick<DeploymentProblem, 'problem' | 'remedy'>;
 
 /** The subjects of the problems in the status. */
@@ -16,19 +16,26 @@ const givenUpSubject = 'events in Kafka';
 
 interface Entry extends Wait {
   readonly subject: string;
-  /** It is reported in this period (monotonic clock). */
+  /** The start of the period in which the entry is reported (monotonic clock). */
   readonly fromMillis: number;
   readonly untilMillis: number;
 }
 
 const pauseMillis = 1_000;
-/** Each join and removal has shorter waits. */
+/** Waits up to this length are normal, and are not reported. */
 const usualMillisMax = 5_000;
-/** Longer than a round of a join. A wait that is not noted again has ended: the shard has moved, or the requests have stopped. */
+/**
+ * The lifetime of an entry, which is longer than a round of a join. A wait that is not noted again has ended: the shard
+ * has moved, or the requests have stopped.
+ */
 const notedMillisMax = 15_000;
 const givenUpReportMillis = 3_600_000;
 
-/** Reports the waits of joins and removals as warnings, which the status, the log and a metric show (PROTOCOL §9). */
+/**
+ * Warns operators when the join of a new database or the removal of a region is stuck, or has given up events. Each
+ * shard notes what it waits for after each attempt. A wait that stays the same for 5 s appears in the status, the log
+ * and a metric (PROTOCOL §9).
+ */
 export class Waits {
   private readonly entries = new Map<string, Entry>();
   private readonly interval: Interval;
@@ -48,7 +55,8 @@ export class Waits {
   }
 
   /**
-   * Call this after each attempt. A wait is reported when its text has not changed for some time, so it should name the next event.
+   * Records what a shard waits for. Call it after each attempt. A wait is reported when its text has not changed for
+   * some time, so it should name the next event.
    *
    * @param wait `undefined` ends it
    */
@@ -61,7 +69,7 @@ export class Waits {
     this.entries.set(key, { subject, ...wait, fromMillis, untilMillis: now + notedMillisMax });
   }
 
-  /** A shard continues without events that only Kafka has. */
+  /** Warns for an hour that a shard continues without events that only Kafka has. */
   noteGivenUp(subject: string, shard: number, reason: string): void {
     const { telemetry } = this.context;
     const problem = `the ${subject} gave up the events that only Kafka has: ${reason}`;
@@ -77,7 +85,7 @@ export class Waits {
     });
   }
 
-  /** A shard continues without the events of a database, because no region has any of them. */
+  /** Warns for an hour that a shard continues without the events of a database, because no region has any of them. */
   noteLost(shard: number, actor: Actor): void {
     this.context.telemetry.log('warn', 'a shard gave up the events of a lost database', { shard, actor });
     this.reportLoss(`${actor} ${shard} lost`, {
@@ -106,7 +114,7 @@ export class Waits {
     this.report();
   }
 
-  /** Shards with the same remedy are one problem. */
+  /** Publishes the current warnings, and deletes expired entries. Shards with the same remedy are one problem. */
   private report(): void {
     const { clock, telemetry } = this.context;
     const now = clock.monotonicMillis();

@@ -49,7 +49,7 @@ import { StatusReader } from './status-reader.js';
 
 export type Components = ReturnType<typeof buildComponents>['components'];
 
-/** What the components report to their process. */
+/** The callbacks with which components report a problem of the database to their process. */
 export interface ProcessListener {
   /** The database is missing an event that this region has signed. */
   readonly onLoss: (loss: string) => void;
@@ -305,7 +305,10 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     subscribers,
   );
 
-  /** Started in this order, and stopped in the reverse: work in progress ends while everything that it waits for still runs. */
+  /**
+   * The components with background work. They start in this order, and stop in the reverse: work in progress ends while
+   * everything that it waits for still runs.
+   */
   const runnables: readonly Runnable[] = [
     // It removes its problems from the status when it stops, so no component may read after it.
     entityLog.faulty,

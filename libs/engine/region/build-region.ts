@@ -4,13 +4,17 @@ import { JoinCommand, type JoinReport, type JoinStatement } from '../lifecycle/j
 import type { GuardedPorts, RegionProcessConfig } from '../ports/region-ports.js';
 import { createRegionProcess, type RegionProcess } from './region-process.js';
 
-/** One process of a region, with the guard of its database. */
+/** One process of a region. `DatabaseGuard` wraps it, and lets it run only with a database that has lost no commits. */
 export interface Region {
   /** Serves clients, operators and other regions. The guard starts and stops it. */
   readonly process: RegionProcess;
-  /** `atoll region join`, see `JoinCommand.run`. */
+  /** Runs `atoll region join`, see `JoinCommand.run`. */
   readonly join: (apply: boolean, statement?: JoinStatement) => Promise<JoinReport>;
-  /** Resolves before the region serves, if its database has to be checked first. @throws LogUnavailable */
+  /**
+   * Starts the process. It resolves before the region serves, if its database has to be checked first.
+   *
+   * @throws LogUnavailable
+   */
   readonly start: () => Promise<void>;
   readonly stop: () => Promise<void>;
 }

@@ -32,12 +32,21 @@ export interface OperationsReaderParts {
 
 /** How long the database, or another process of this region, delays each of the two steps of `read`. */
 const waitMillisMax = 1_000;
-/** A region that has just been partitioned must not delay the status of this region for long. */
+/**
+ * The time limit for another region's response. A region that has just been partitioned must not delay the status of
+ * this region for long.
+ */
 const requestMillisMax = 500;
 
-/** Collects the facts that show unfinished operations, from this region and from the others. */
+/**
+ * An operator's command, such as the removal of a region, can stop halfway, and `atoll status` must show that. This
+ * class collects the facts from this region and the others. The pure function `unfinishedOperations` interprets them.
+ */
 export class OperationsReader {
-  /** Removed regions whose units are all revoked. Finding that out reads every bounded counter. */
+  /**
+   * A cache of the removed regions whose units of bounded counters (escrow) are all revoked. Finding that out reads
+   * every bounded counter.
+   */
   private readonly withoutEscrow = new Set<string>();
   private readonly escrowSearch = new SingleFlight(() => this.findEscrowHolders());
 
@@ -46,7 +55,10 @@ export class OperationsReader {
     private readonly parts: OperationsReaderParts,
   ) {}
 
-  /** Leaves out what cannot be read now: operators need the status most when something does not respond. */
+  /**
+   * Lists the unfinished operations. It leaves out what cannot be read now: operators need the status most when
+   * something does not respond.
+   */
   async read(links: readonly LinkStatus[]): Promise<readonly UnfinishedOperation[]> {
     const { identity, log } = this.context;
     const { lifecycle, peerTracker, typeAdmin } = this.parts;
@@ -80,7 +92,10 @@ export class OperationsReader {
     });
   }
 
-  /** Does not wait for regions that send no heartbeats, unless this process would not receive or use them. */
+  /**
+   * Asks the other regions about removals and joins. It does not wait for regions that send no heartbeats, unless this
+   * process would not receive or use them.
+   */
   private async askOthers(shards: readonly ShardOwner[]): Promise<OperationFacts['responses']> {
     const { peerTracker, requests, ownedShards } = this.parts;
     const mayRespond = (region: string): boolean =>

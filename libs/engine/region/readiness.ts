@@ -1,3 +1,26 @@
+/**
+ * Decides whether a load balancer should send requests to this process.
+ *
+ * Any process accepts requests for any shard, and forwards them to the process that holds the shard's lease (its
+ * owner). So readiness depends on all shards of the region. But shards are briefly without an owner at each deploy or
+ * crash. If that made a process unready, the load balancer would take out all processes at once, although commands only
+ * have to wait for the new owner.
+ *
+ * So it is harder to become ready than to stay ready:
+ *
+ *                  each shard has a lease that was renewed since this process
+ *                  started, and the database is checked for lost commits
+ *     not ready ──────────────────────────────────────────────────────────────► ready
+ *               ◄──────────────────────────────────────────────────────────────
+ *                  a shard has had no owner for two lease periods
+ *
+ * The strict rule also applies after an outage of Postgres. Clients that returned sooner would only wait.
+ *
+ * Invariants:
+ *
+ * - `wasReady` is the result of the last completed health check, and selects the rule for the next one.
+ * - In both states, the check fails if the region does not serve, the database fails, or the wall clock is wrong.
+ */
 import { OperatingError } from '@atoll/core/errors.js';
 import type { ClockGuard } from '../executor/clock-guard.js';
 import type { CommitHealth } from '../executor/commit-health.js';
@@ -15,18 +38,15 @@ export interface ReadinessParts {
   readonly owners: Pick<ShardOwners, 'isVacantSince' | 'isServerChecked'>;
 }
 
-/** A share that was left free for a process is taken by the others one lease after that process has died. */
+/**
+ * The number of lease periods for which a shard may have no owner. Shards can be left free for a process that has died,
+ * and the others take them only one period later.
+ */
 const vacantLeasesMax = 2;
 
-/**
- * Whether a load balancer should send requests to this process.
- *
- * A shard that changes its owner is no reason against that: its commands wait for the new owner, and a load balancer would take out all
- * processes at once. A process that is not ready needs an owner for each shard and a checked database, also after an outage of
- * Postgres. Clients that returned sooner would wait for both.
- */
+/** The readiness check of one process. */
 export class Readiness {
-  /** Health checks need no token, so any number of them may cause only one query at a time. */
+  /** Reads the owners of all shards. Anyone can send health checks without a token, so concurrent checks share one query. */
   private readonly ownersQuery = new SingleFlight(() => this.context.log.ownership.owners());
   private readonly startedMillis: number;
   /** The result of the last health check. */
@@ -39,7 +59,7 @@ export class Readiness {
     this.startedMillis = context.clock.monotonicMillis();
   }
 
-  /** Why the process cannot serve clients: the region is in another state than `serving`, the database stores nothing, the clock is wrong, or a shard has no owner. */
+  /** Runs a health check. Returns the reason why the process cannot serve clients, or `undefined` if it is ready. */
   async whyNotReady(): Promise<OperatingError | undefined> {
     const problem = await this.findProblem();
     this.wasReady = problem === undefined;
@@ -76,6 +96,7 @@ export class Readiness {
     }
   }
 
+  /** Whether a shard counts as having an owner at the time `askedMillis`. */
   private isServed({ shard, leaseRemainingMillis }: ShardOwner, askedMillis: number): boolean {
     const { leaseMillis } = this.context.timing;
     if (leaseRemainingMillis <= 0)

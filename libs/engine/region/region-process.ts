@@ -14,7 +14,12 @@ export interface RegionProcess extends Readonly<Components> {
   stop(): Promise<void>;
 }
 
-/** @param restart see `GuardedPorts`. Absent: the process has no `DatabaseGuard`, and ignores that its database may have been replaced */
+/**
+ * Builds the components of a process, and adds their start and stop.
+ *
+ * @param restart see `GuardedPorts`. Absent: the process has no `DatabaseGuard`, and ignores that its database may have
+ *   been replaced
+ */
 export function createRegionProcess(
   ports: RegionPorts,
   config: RegionProcessConfig,
@@ -46,7 +51,10 @@ export function createRegionProcess(
     else lifecycle.note({ kind: 'server-started', ownsAllShards: change === 'restarted' });
   }
 
-  /** A region that has lost commits may also have forgotten votes. So it takes part in nothing more. */
+  /**
+   * Stops all components. A region that has lost commits may also have forgotten votes, so it must not even replicate
+   * or vote.
+   */
   function onLoss(loss: string): void {
     lifecycle.note({ kind: 'loss-found', loss });
     void stop().then(() => ports.telemetry.gauge('writes_failing', 1));

@@ -1,3 +1,8 @@
+/**
+ * The status of a region. Its shards are divided among its processes, and each process knows the backlogs only of its
+ * own shards. `combineStatus` merges their reports. A total that would be incomplete is `null`, so that it cannot look
+ * healthy by mistake.
+ */
 import type { OutboxBacklog } from '../outbox/outbox-relay.js';
 import { distinctProblems } from '../ports/deployment-problems.js';
 import type { ProcessRow } from '../ports/stores/ownership-store.js';
@@ -6,13 +11,13 @@ import type { LinkStatus, ProcessReport } from '../protocol/process-report.js';
 import type { IndexStatus } from '../queries/index-builder.js';
 import { costliest } from '../shard/large-entities.js';
 
-/** What a process knows without asking another process. */
+/** The status that a process knows without asking another process. */
 export interface LocalStatus extends ProcessReport {
   readonly region: string;
   readonly actor: string;
   readonly shards: number;
   readonly indexes: readonly IndexStatus[];
-  /** Per shard and actor, the sequence numbers up to which events are stored and applied. */
+  /** The sequence numbers up to which events are stored and applied, for each shard and each database that wrote them. */
   readonly cursors: ReadonlyMap<
     number,
     ReadonlyMap<string, { readonly stored: number; readonly applied: number }>
@@ -27,11 +32,14 @@ export interface ProcessStatus extends Pick<ProcessReport, 'owned' | 'problem'> 
   readonly state: 'running' | 'silent' | 'lost';
 }
 
-/** Of all processes of the region. Only `process`, `uptimeMillis`, `owned` and `problem` are of the one that reads it. */
+/**
+ * The combined status of all processes. Only `process`, `uptimeMillis`, `owned` and `problem` describe the process that
+ * reads it.
+ */
 export interface RegionStatus extends Omit<LocalStatus, 'pending' | 'quarantined'> {
   /** Shards whose owner has responded. Unless these are all, the counts of events are `null`. */
   readonly servedShards: number;
-  /** `null` while the region does not replicate, or its database does not respond. */
+  /** The processes of the region; `null` while the region does not replicate, or its database does not respond. */
   readonly processes: readonly ProcessStatus[] | null;
   readonly pending: number | null;
   readonly quarantined: number | null;
@@ -39,13 +47,16 @@ export interface RegionStatus extends Omit<LocalStatus, 'pending' | 'quarantined
 
 export interface ServiceStatus extends RegionStatus {
   readonly operations: readonly UnfinishedOperation[];
-  /** `null` while the database does not respond. */
+  /** The unsent records for public topics; `null` while the database does not respond. */
   readonly outbox: OutboxBacklog | null;
 }
 
-/** A process that has renewed leases, by the database. */
+/** A process that the database lists as a holder of leases, with its response. */
 export interface AskedProcess extends ProcessRow {
-  /** Absent: its lease has lapsed, so it was not asked. */
+  /**
+   * The report of the process, or the failure of the request. It is absent if the lease has lapsed, or another process
+   * has the address now.
+   */
   readonly answer?: ProcessReport | Error;
 }
 

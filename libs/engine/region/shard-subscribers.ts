@@ -49,8 +49,9 @@ export interface ShardSubscribersParts {
 }
 
 /**
- * What happens in this process when it takes a shard over, commits to it, or loses it: every component that has to know,
- * in this order.
+ * One process owns each shard, and many of its components keep state for that shard. The executor calls this class when
+ * the process takes a shard over, commits a batch to it, or loses it. Each method lists the components to notify, in
+ * order.
  */
 export class ShardSubscribers implements ShardListener {
   constructor(
@@ -86,7 +87,7 @@ export class ShardSubscribers implements ShardListener {
     this.parts.dependencies.committed(state, unapplied);
     this.parts.dependencies.received(state, received);
     this.parts.dependencies.created(state, own);
-    // Their quarantined events are erased too, and can be applied now.
+    // An erasure also covers the quarantined events of its entity, so they can be applied now.
     for (const entity of erased) this.parts.workQueue.replay(state.shard, entity);
     this.parts.bookkeeping.committed(state.shard, changed);
     for (const ack of acksOf(state.shard, received)) this.context.peers.sendAck(regionOf(ack.actor), ack);

@@ -61,10 +61,16 @@ export interface StatusReaderParts {
 
 /** How long the database, or another process of this region, delays the status. */
 const waitMillisMax = 1_000;
-/** A process that has just started is not isolated: it still connects to its Kafka. */
+/** The time that a new process has to connect to its Kafka, before it is reported as isolated. */
 const connectMillisMax = 10_000;
 
-/** Reads the status for operators: the shards, links and backlogs of this process, and of the whole region. */
+/**
+ * Reads the status for operators. Each method reaches further than the one before: `report` uses memory, `readLocal`
+ * the database, `readRegion` the peer processes, and `read` the other regions.
+ *
+ * Operators need the status most during a failure. So the last two limit each wait, and report missing parts as
+ * unknown.
+ */
 export class StatusReader {
   private readonly startedMillis: number;
 
@@ -75,7 +81,10 @@ export class StatusReader {
     this.startedMillis = context.clock.monotonicMillis();
   }
 
-  /** Asks the other regions. One that has just become silent delays the result by half a second. */
+  /**
+   * Reads the status of the region, with its unfinished operations. Another region that has just become silent delays
+   * the result by half a second.
+   */
   async read(): Promise<ServiceStatus> {
     const operations = this.parts.operations.read(this.report().links);
     const backlog = this.inTime(this.parts.relay.backlog());
@@ -99,7 +108,7 @@ export class StatusReader {
     return combineStatus(this.local(), processes);
   }
 
-  /** Also sets the gauges that nothing else keeps current. */
+  /** Reads the status of this process. It also sets the gauges that nothing else keeps current. */
   async readLocal(): Promise<LocalStatus> {
     // Before the query, which may fail.
     this.setGauges(this.report());
@@ -107,7 +116,7 @@ export class StatusReader {
     return this.local();
   }
 
-  /** From memory alone. */
+  /** Builds the report of this process from memory, without I/O. */
   report(): ProcessReport {
     const { clock, peers, processId, telemetry } = this.context;
     const { ownedShards, lifecycle, commitHealth, clockGuard, forks } = this.parts;
@@ -157,7 +166,10 @@ export class StatusReader {
     return known;
   }
 
-  /** By shard of this process: upper bound on the age of anything that it has not applied, in milliseconds; `null` if unknown. */
+  /**
+   * The staleness of each owned shard: an upper bound on the age of any event that it has not applied, in milliseconds;
+   * `null` if unknown.
+   */
   stalenessOfShards(): ReadonlyMap<number, number | null> {
     const { ownedShards, staleness } = this.parts;
     return new Map(
@@ -165,7 +177,10 @@ export class StatusReader {
     );
   }
 
-  /** A drain lasts until an operator ends it, which is easy to forget. */
+  /**
+   * Warns while this region has given away its escrow (a drain). A drain lasts until an operator ends it, which is easy
+   * to forget.
+   */
   private async drainWarnings(): Promise<RegionStatus['problems']> {
     const { log, identity } = this.context;
     if ((await this.inTime(log.ownership.isDrained())) !== true) return [];
@@ -223,7 +238,7 @@ export class StatusReader {
     }
   }
 
-  /** What is unknown is NaN, which a sum over the processes keeps. */
+  /** Sets the gauges of this process. An unknown value is NaN, so that a sum over the processes is unknown too. */
   private setGauges({ owned, isolated, pending, quarantined, links }: ProcessReport): void {
     const { telemetry } = this.context;
     const { ownedShards, workQueue, admission } = this.parts;

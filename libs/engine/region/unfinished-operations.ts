@@ -1,3 +1,13 @@
+/**
+ * Finds the operations of operators that have stopped halfway, for `atoll status`.
+ *
+ * Removing a region, joining, changing the voters and moving a type each change many shards in several regions, without
+ * a transaction. No record lists the operations in progress, so this file derives them from the state. For example, if
+ * eu has removed ap and us has not, the removal is done in eu and pending in us.
+ *
+ * Each result has the steps that finish the operation (`forward`), and those that undo it (`back`), if that is still
+ * possible. Its `subject` is the region or type concerned. An actor is the name of one database of a region.
+ */
 import type { Actor } from '@atoll/core/clocks/dot.js';
 import { firstRemainingRegion } from '@atoll/core/lifecycle/removals.js';
 import { noEpoch, sameEpoch } from '@atoll/core/consensus/epoch.js';
@@ -12,7 +22,7 @@ import type { OperatorStep, UnfinishedOperation } from '../ports/unfinished-oper
 import type { LinkStatus } from '../protocol/process-report.js';
 import { silenceMillisMax } from '../replication/peer-tracker.js';
 
-/** What one process knows about the operations of operators. Nothing is stored for this purpose. */
+/** The state of the deployment, as one process sees it. */
 export interface OperationFacts {
   readonly region: string;
   readonly actor: Actor;
@@ -23,11 +33,11 @@ export interface OperationFacts {
   readonly origins: readonly string[];
   /** All shards of this region. */
   readonly shards: readonly ShardOwner[];
-  /** Of the other regions that have responded just now. */
+  /** The removals and databases that the other regions have just reported. Silent regions are absent. */
   readonly responses: DatabaseResponses;
-  /** By other region: its database, if that had not joined at its last heartbeat. */
+  /** The database of each other region that was still joining at its last heartbeat. */
   readonly joining: ReadonlyMap<string, Actor>;
-  /** `undefined` if no shard has ever had a leader. */
+  /** The current and the previous voters; `undefined` if no shard has ever had a leader. */
   readonly strong: (VoterStatus & { readonly previous: Membership | undefined }) | undefined;
   readonly types: readonly TypeModes[];
   /** Removed regions that still have units of bounded counters. */
@@ -49,7 +59,10 @@ export function unfinishedOperations(known: OperationFacts): readonly Unfinished
   ];
 }
 
-/** A join or a removal that reports a wait does not end by itself, and a retry of the removal does not help once all have begun it. */
+/**
+ * Adds the step `resolve` to an operation that is stuck. A join or a removal that reports a wait does not end by
+ * itself, and a retry of the removal does not help once all have begun it.
+ */
 export function withReportedWait(
   unfinished: UnfinishedOperation,
   { region, problems }: { readonly region: string; readonly problems: readonly DeploymentProblem[] },
@@ -142,7 +155,7 @@ function removalOf(subject: string, facts: OperationFacts): UnfinishedOperation 
   };
 }
 
-/** The removal is complete, and the settings still name the region. */
+/** Describes the last part of a removal: it is complete, but the settings still name the region. */
 function closingOf(
   subject: string,
   remaining: readonly string[],
@@ -168,7 +181,10 @@ function closingOf(
   };
 }
 
-/** A new region, or a new database. The earlier database cannot take part again, so there is no way back. */
+/**
+ * Describes the unfinished join of a new region or a new database. The earlier database cannot take part again, so
+ * there is no way back.
+ */
 function joinOf(subject: string, facts: OperationFacts): UnfinishedOperation | undefined {
   const { region, shards, responses } = facts;
   const actor = joiningActorOf(subject, facts);
@@ -198,6 +214,7 @@ function joinOf(subject: string, facts: OperationFacts): UnfinishedOperation | u
   };
 }
 
+/** Describes the need to take over the units of bounded counters that a removed region still holds. */
 function revocationOf(subject: string, facts: OperationFacts): UnfinishedOperation {
   const {
     region,
@@ -216,7 +233,10 @@ function revocationOf(subject: string, facts: OperationFacts): UnfinishedOperati
   };
 }
 
-/** A change of the voters is decided at once. Each shard then needs an election with the old and the new voters. */
+/**
+ * Describes a change of the voters that some shards do not use yet. The change is decided at once. Each shard then
+ * needs an election with the old and the new voters.
+ */
 function voterChanges(facts: OperationFacts): readonly UnfinishedOperation[] {
   const { strong } = facts;
   if (!strong?.previous) return [];
@@ -253,6 +273,7 @@ function roleOf(region: string, { voters, witnesses }: Membership): 'none' | 'wi
   return witnesses.includes(region) ? 'witness' : 'replica';
 }
 
+/** Describes a move between eventual and strong that has not ended in all shards. */
 function moveOf({ type, shards }: TypeModes, facts: OperationFacts): UnfinishedOperation | undefined {
   const known = shards.filter(({ mode }) => mode !== 'unknown');
   const closing = known.filter(({ mode }) => mode === 'closing');
@@ -279,8 +300,8 @@ function moveOf({ type, shards }: TypeModes, facts: OperationFacts): UnfinishedO
 }
 
 /**
- * Releases that do not work together. No region knows which one is the later one, so the way forward is also the way back. Other
- * differences between releases do no harm (PROTOCOL §12).
+ * Describes a deploy that has left releases that do not work together. No region knows which one is the later one, so
+ * the way forward is also the way back. Other differences between releases do no harm (PROTOCOL §12).
  */
 function deploys({ region, links, shards }: OperationFacts): readonly UnfinishedOperation[] {
   const others = links.filter(
@@ -307,7 +328,7 @@ function allRegions({ region, links }: OperationFacts): readonly string[] {
   return [region, ...links.map((link) => link.region)].sort();
 }
 
-/** By region that has removed the subject in at least one shard: the databases that it has removed. */
+/** Maps each region that has removed the subject, in at least one shard, to the databases that it has removed. */
 function removersOf(subject: string, facts: OperationFacts): ReadonlyMap<string, readonly Actor[]> {
   const removers = new Map<string, readonly Actor[]>();
   const own = facts.shards.flatMap(({ actors }) => actors.removed.get(subject) ?? []);
@@ -319,7 +340,7 @@ function removersOf(subject: string, facts: OperationFacts): ReadonlyMap<string,
   return removers;
 }
 
-/** Whether a region is silent, and all witnesses have removed it. */
+/** Whether a region is silent, and all responding regions with an intact database (`isWitness`) have removed it. */
 function isRemovedByAll(subject: string, facts: OperationFacts): boolean {
   if (subject === facts.region || facts.responses.has(subject)) return false;
   const removers = removersOf(subject, facts);

@@ -1,3 +1,21 @@
+/**
+ * Compacts the events of single entities.
+ *
+ * The state of an entity must stay reproducible from the log, for verification, repair and point-in-time reads. So old
+ * events are replaced with the state that they produce, the base snapshot, and replays start there:
+ *
+ *     before    base(1..3)  4  5  6  7  8
+ *     after     base(1..6)           7  8       the target was 6
+ *
+ * Deleting cannot be undone, so these rules hold:
+ *
+ * - A new base snapshot comes from the previous one and checked events. Damage is an `Obstacle`, and the entity keeps
+ *   its events.
+ * - A command that was retried in several regions has several events, its attempts. A base snapshot does not separate
+ *   them.
+ * - Some events stay although the base snapshot includes them, such as the competing writes (sides) of a conflict.
+ * - A change has no effect if another call has stored a different base snapshot meanwhile.
+ */
 import { dotKey, type Dot } from '@atoll/core/clocks/dot.js';
 import { covers, emptyVector, intersection, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { sidesOf } from '@atoll/core/conflicts/conflicts.js';
@@ -24,10 +42,10 @@ import { withTimeout } from '../runtime/with-timeout.js';
 import type { ShardState } from '../shard/shard-state.js';
 import { ownerOf } from './watermarks.js';
 
-/** Why the base snapshot of an entity cannot move. */
+/** The reason why the base snapshot of an entity cannot move. */
 export interface Obstacle {
   readonly cause: 'release' | 'damage' | 'replay';
-  /** A sentence without a full stop. */
+  /** The description for operators, as a sentence without a full stop. */
   readonly detail: string;
 }
 
@@ -44,7 +62,10 @@ interface Move {
 /** Limits the entities whose states are read together, and whose base snapshots are written together. */
 const bytesAtOnce = 2 * 1024 * 1024;
 
-/** While the database is down, no batch commits, and the stop of the process waits for retention. */
+/**
+ * The time limit of `writeWhole`. While the database is down, no batch commits, and the stop of the process waits for
+ * retention.
+ */
 const rewriteMillisMax = 5_000;
 
 /** Moves the base snapshots of entities forward, and deletes their events (PROTOCOL §16). */
@@ -55,8 +76,10 @@ export class BaseSnapshots {
   ) {}
 
   /**
-   * A base snapshot stays behind the target if an attempt of one of its commands is later. It then moves with that event.
-   * Concurrent calls are safe: of two that start from the same base snapshot, one has no effect.
+   * Moves the base snapshots of entities up to `target`, and deletes the events in them.
+   *
+   * A base snapshot stays behind the target if an attempt of one of its commands is later. It then moves with that
+   * event. Concurrent calls are safe: of two that start from the same base snapshot, one has no effect.
    *
    * @param ids of different entities in the shard
    * @returns the first obstacle. The other entities have moved
@@ -140,7 +163,12 @@ export class BaseSnapshots {
     return 'deleted';
   }
 
-  /** A patched row contains removed values, which must not outlive their events. @throws OperatingError */
+  /**
+   * Rewrites the rows of large entities that are stored as a state plus patches. Such a row still contains removed
+   * values, which must not outlive their events.
+   *
+   * @throws OperatingError
+   */
   private async writeWhole({ shard }: ShardState, entities: readonly EntityRef[]): Promise<void> {
     if (entities.length === 0) return;
     const { clock } = this.context;
@@ -171,7 +199,8 @@ export class BaseSnapshots {
   }
 
   /**
-   * Damage must not become part of a base snapshot: other regions compact the event too.
+   * Replays an entity up to `upTo`, which gives its next base snapshot. Damage must not become part of a base snapshot:
+   * other regions compact the event too.
    *
    * @param history `undefined` if it is not read yet
    * @returns `undefined` if the entity has no base snapshot, and gets none
@@ -200,7 +229,9 @@ export class BaseSnapshots {
   }
 
   /**
-   * Decides again which events stay. A conflict ends only by a later event of its entity, whose compaction then deletes the sides.
+   * Builds the change to store, and decides again which events stay. The `met` of an event lists the conflicts that it
+   * met, whose sides must stay readable. A conflict ends only by a later event of its entity, whose compaction then
+   * deletes the sides.
    *
    * @param mayBeMet false if no `met` can keep an event of the base snapshot
    * @throws LogUnavailable

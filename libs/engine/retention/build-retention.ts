@@ -11,7 +11,10 @@ import { Watermarks } from './watermarks.js';
 import { RestartRecords } from './restart-records.js';
 import { Retention } from './retention.js';
 
-/** Compacts the log, and deletes erased events and expired entities. */
+/**
+ * Builds the components that delete data: old events (compaction), erased events (GDPR) and expired entities (TTL).
+ * `retention.ts` has the overview.
+ */
 export function buildRetention(
   context: RegionContext,
   {

@@ -6,17 +6,28 @@ import type { ShardState } from '../shard/shard-state.js';
 import type { BaseSnapshots, Obstacle } from './base-snapshots.js';
 import { ownerOf, type Watermarks } from './watermarks.js';
 
-/** Erasures of a stream that one round completes. The others follow in the next rounds. */
+/** The number of erasures per shard and writing database that one round completes. The others follow in the next rounds. */
 const erasuresMax = 1_000;
 
-/** Deletes erased events when they are as old as the shortest history: a backup may need younger ones to catch up (PROTOCOL §17). */
+/**
+ * Completes erasures (GDPR). An erasure is an event that clears the state of its entity, but the earlier events still
+ * contain the data. The erasure is open until this class has deleted them.
+ *
+ * A restored backup may need recent events to catch up. So they are deleted only when they are as old as the shortest
+ * allowed history, which `Watermarks` measures (PROTOCOL §17).
+ */
 export class Erasures {
   constructor(
     private readonly context: RegionContext,
     private readonly parts: { readonly watermarks: Watermarks; readonly baseSnapshots: BaseSnapshots },
   ) {}
 
-  /** @returns the first obstacle @throws LogUnavailable */
+  /**
+   * Completes the open erasures of a shard that are old enough.
+   *
+   * @returns the first obstacle
+   * @throws LogUnavailable
+   */
   async completeDue(state: ShardState): Promise<Obstacle | undefined> {
     const { shard } = state;
     const target = await this.parts.watermarks.earlierTarget(shard, historyDaysMin);
@@ -34,7 +45,11 @@ export class Erasures {
     return obstacle;
   }
 
-  /** Whether erased events of the shard are still stored. @throws LogUnavailable */
+  /**
+   * Whether erased events of the shard are still stored.
+   *
+   * @throws LogUnavailable
+   */
   async hasOpen({ shard, cursors }: ShardState): Promise<boolean> {
     for (const [actor, { stored: to }] of cursors)
       if ((await this.context.log.erasures.openErasures({ shard, actor, from: 1, to }, 1)).length > 0)
@@ -42,7 +57,11 @@ export class Erasures {
     return false;
   }
 
-  /** @param watermark has all events that had not seen the erasure */
+  /**
+   * Deletes the events that one erasure covers, and marks it as complete.
+   *
+   * @param watermark has all events that had not seen the erasure
+   */
   private async complete(
     state: ShardState,
     { entity, dot }: Event,

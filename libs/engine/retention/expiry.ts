@@ -1,3 +1,10 @@
+/**
+ * TTL for entities. Regions would disagree if each hid old entities by its own clock. So one region writes an ordinary
+ * delete, which replicates like any event.
+ *
+ * An entity is old if a watermark of `historyDays` ago (the events that its shard stored then) includes all of its
+ * writes. Another region may just have changed it, so a region deletes only while it is up to date with all others.
+ */
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { writtenVersion } from '@atoll/core/entity/entity-state.js';
@@ -25,7 +32,10 @@ export interface ExpiryParts {
 const pageRows = 200;
 const pageBytesMax = 1024 * 1024;
 const submitMillisMax = 5_000;
-/** Only a change that is younger can be concurrent with an expiry. A heartbeat and its echo take up to 1 s between continents. */
+/**
+ * The furthest that this region may be behind another region when it deletes. Only a younger change can be concurrent
+ * with an expiry. A heartbeat and its echo take up to 1 s between continents.
+ */
 const stalenessMillisMax = 2_000;
 
 /**
@@ -34,7 +44,7 @@ const stalenessMillisMax = 2_000;
  */
 export class Expiry {
   private readonly rounds: Interval;
-  /** By `shard type`, in monotonic milliseconds. */
+  /** The start of the last complete scan for each key `shard type`, in monotonic milliseconds. */
   private readonly scannedAtMillis = new Map<string, number>();
 
   constructor(
@@ -89,7 +99,11 @@ export class Expiry {
       if (!unfinished.has(shard)) this.scannedAtMillis.set(`${shard} ${type.name}`, nowMillis);
   }
 
-  /** @returns false if the next round has to try again */
+  /**
+   * Deletes an entity if `old` includes all of its writes, and this region is responsible for it.
+   *
+   * @returns false if the next round has to try again
+   */
   private async deleteIfOld(
     type: EntityType,
     row: ListedRow,

@@ -1,3 +1,7 @@
+/**
+ * Compaction deletes old events only when that is safe. While something prevents it, such as an absent region, the log
+ * is held and the disk fills. This file reports each cause to operators, with a remedy and an estimate of the space.
+ */
 import type { DeploymentProblem } from '../ports/deployment-problems.js';
 import type { Telemetry } from '../ports/telemetry.js';
 
@@ -10,16 +14,16 @@ const remedies = {
   database: 'Repair the row if one is named, or look at the log of Postgres',
 };
 
-/** Why old events of a shard are not compacted. */
+/** A reason why old events of a shard are not compacted. */
 export interface Hold {
   readonly cause: keyof typeof remedies;
-  /** A sentence without a full stop. */
+  /** The description for operators, as a sentence without a full stop. */
   readonly detail: string;
-  /** Stored events that retention cannot pass. */
+  /** The number of stored events that wait for compaction because of this hold. */
   readonly events: number;
 }
 
-/** What an event of average size takes in Postgres, with its indexes. Only for an estimate. */
+/** The estimated size of an average event in Postgres, with its indexes. */
 const eventBytes = 660;
 
 /** Shows all holds of a process in the metrics and in the status, in place of the earlier ones. */

@@ -10,13 +10,15 @@ export interface RestartRecordsParts {
 }
 
 /**
- * Any start of Postgres could be an unnoticed restore (PROTOCOL §9). An event that the restore has lost can still arrive from Kafka, until
- * this region uses its number again. Merging that event needs the history, so the regions delete nothing in a shard until this region
- * has created an event there. Afterwards the number of a lost event is taken, so that event stays lost or is a fork.
+ * Lets compaction continue in an idle shard after a start of Postgres.
  *
- * An idle shard would wait for ever. So this class writes a restart record there: an event without effect.
+ * Any start could be an unnoticed restore (PROTOCOL §9). Suppose that the database now ends at event 40, and its lost
+ * event 41 is still in Kafka. That event can arrive in other regions, and merging it needs the history. So the regions
+ * delete nothing in the shard until this region has written a new event 41. After that, the old one can no longer be
+ * merged: it stays lost, or is reported as a fork.
  *
- * An event that returns earlier loses nothing. So the record waits until all regions have had time to read their Kafka.
+ * An idle shard would wait for ever. So this class writes a restart record there: an event without effect. It first
+ * gives all regions time to read their Kafka, because a lost event that arrives before the record is saved.
  */
 export class RestartRecords {
   /** The first round in which no region was away, in monotonic milliseconds. */
@@ -27,6 +29,10 @@ export class RestartRecords {
     private readonly parts: RestartRecordsParts,
   ) {}
 
+  /**
+   * Writes the restart record of a shard if it needs one and has waited long enough. Each round of `Retention` calls
+   * this.
+   */
   attend(state: ShardState): void {
     const { clock, timing } = this.context;
     if (!mayHaveLostEvents(state)) return void this.sinceMillis.delete(state);

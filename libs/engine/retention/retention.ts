@@ -1,3 +1,15 @@
+/**
+ * The background loop that keeps the event log from growing for ever. In each round, it does this for each owned shard:
+ *
+ * 1. It adds a watermark if one is due: a record of which events the shard stores now. Old watermarks show which events
+ *    are old.
+ * 2. It deletes erased events that are old enough (`Erasures`).
+ * 3. For each type with `historyDays`, it finds the entities with older events. `BaseSnapshots` replaces those events
+ *    with the state that they produce. The position in the log is saved, so the next round continues there.
+ *
+ * Anything that prevents this is a hold, for example an absent region or a damaged row. The log then grows, so holds
+ * are reported to operators.
+ */
 import {
   causalSize,
   covers,
@@ -31,10 +43,13 @@ export interface RetentionParts {
   readonly restartRecords: RestartRecords;
 }
 
-/** Events of a stream that one step passes. */
+/** The number of consecutive events of one database that one step covers. */
 const stepEvents = 2_000;
 
-/** Steps for one type and shard in a round. Then the others get their turn, and watermarks are made in time. */
+/**
+ * The maximum number of steps for one type and shard in a round. Then the others get their turn, and watermarks are
+ * made in time.
+ */
 const stepsMax = 200;
 
 /** Makes the watermarks of the owned shards, and compacts the events that are older than the `historyDays` of their type (PROTOCOL §16). */
@@ -74,7 +89,11 @@ export class Retention {
     reportHolds(this.context.telemetry, holds);
   }
 
-  /** Makes the watermark of a shard, and compacts what is due. @throws LogUnavailable, ReadRejected, OperatingError */
+  /**
+   * Makes the watermark of a shard, and compacts what is due.
+   *
+   * @throws LogUnavailable, ReadRejected, OperatingError
+   */
   private async attend(state: ShardState): Promise<readonly Hold[]> {
     const { log, userTypes } = this.context;
     const { watermarks, erasures } = this.parts;
@@ -97,7 +116,11 @@ export class Retention {
     return holds;
   }
 
-  /** Moves the base snapshot of each entity that has an event between `passed` and the target. @throws LogUnavailable */
+  /**
+   * Moves the base snapshot of each entity that has an event between `passed` and the target.
+   *
+   * @throws LogUnavailable
+   */
   private async pass(
     state: ShardState,
     type: EntityType,
@@ -135,7 +158,7 @@ export class Retention {
     return undefined;
   }
 
-  /** Why the watermark after this watermark is late. */
+  /** Explains why no watermark could be added after the given one. */
   private holdsOf(state: ShardState, { cursors, createdMillis }: Watermark): readonly Hold[] {
     const { clock, timing } = this.context;
     const { peerTracker } = this.parts;
@@ -154,7 +177,10 @@ export class Retention {
   }
 }
 
-/** A statement that fails in every round, for example by its timeout or at a damaged row, must not go unnoticed. */
+/**
+ * Turns an operating error into a hold. A statement that fails in every round, for example by its timeout or at a
+ * damaged row, must not go unnoticed.
+ */
 function toHolds(error: unknown): readonly Hold[] {
   if (!isStorageError(error) && !(error instanceof ReadRejected) && !(error instanceof OperatingError))
     throw error;

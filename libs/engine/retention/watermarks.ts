@@ -1,3 +1,22 @@
+/**
+ * Decides which events are old enough to delete.
+ *
+ * Timestamps cannot decide that. A region that was partitioned for a month can still send an event that is concurrent
+ * with month-old events, and merging it may need them.
+ *
+ * So each shard regularly saves a watermark: the version vector of the events that it stores. It adds the next one only
+ * when the previous one is stable, which means that all regions have applied its events. Age is counted in watermarks:
+ *
+ *     age          3        2        1        0 (newest)
+ *     watermark    eu:10    eu:25    eu:31    eu:40
+ *                  upTo     next
+ *
+ * With a history of three intervals, the events of eu up to 10 may be compacted. Invariants:
+ *
+ * - A watermark includes the previous one, and all events that are concurrent with it.
+ * - A target is returned only if its `next` is stable and includes its `upTo`. A damaged row can break this, so `pair`
+ *   checks it.
+ */
 import { covers, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { historyDaysMin } from '@atoll/core/entity/entity-type.js';
 import type { OwnedShard } from '../ports/stores/ownership-store.js';
@@ -6,9 +25,9 @@ import type { PeerTracker } from '../replication/peer-tracker.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import { storedVector, type ShardState } from '../shard/shard-state.js';
 
-/** Which events a base snapshot may contain. */
+/** The events that compaction may replace with a stored state, the base snapshot. */
 export interface CompactionTarget {
-  /** A watermark, or a part of one. */
+  /** The last events to compact: a watermark, or a part of one. */
   readonly upTo: VersionVector;
   /** The watermark after it. It has all events that are concurrent with `upTo`. */
   readonly next: VersionVector;
@@ -28,7 +47,12 @@ export class Watermarks {
     private readonly peerTracker: Pick<PeerTracker, 'stable' | 'awaitsRestartRecord'>,
   ) {}
 
-  /** Adds a watermark if it is time for one. @returns the newest watermark, if the next one is late @throws LogUnavailable */
+  /**
+   * Adds a watermark if it is time for one.
+   *
+   * @returns the newest watermark, if the next one is late
+   * @throws LogUnavailable
+   */
   async advance(state: ShardState): Promise<Watermark | undefined> {
     const { log, clock, timing, userTypes } = this.context;
     const [newest] = await log.retention.watermarks(state.shard, [0]);
@@ -60,7 +84,10 @@ export class Watermarks {
     return this.pair(shard, this.watermarksIn(days));
   }
 
-  /** As `target`, one watermark earlier. So also the events that are concurrent with `upTo` are old enough. */
+  /**
+   * Returns the target one watermark before that of `target`. So the events that are concurrent with `upTo` are old
+   * enough too.
+   */
   earlierTarget(shard: number, days: number): Promise<CompactionTarget | undefined> {
     return this.pair(shard, this.watermarksIn(days) + 1);
   }

@@ -1,3 +1,10 @@
+/**
+ * The source's side of a bootstrap. An empty database cannot replay events that were compacted, so its region copies
+ * this database page by page (`DatabaseBootstrap`).
+ *
+ * A stream is the events of one database in one shard, and its head is the number and hash of its last event. A request
+ * for events lists the heads that were copied so far, and the response continues from there.
+ */
 import { regionOf } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { StreamHead } from '@atoll/core/lifecycle/bootstrap-progress.js';
@@ -18,9 +25,15 @@ export interface BootstrapHandlersParts {
 type EventsRequest = Extract<Request, { readonly kind: 'bootstrap-events' }>;
 type EventsResponse = Extract<Response, { readonly kind: 'copied-events' }>;
 
-/** What each read of a stream counts in a page, so that a page of many short streams takes no longer than a full one. */
+/**
+ * The maximum number of stream reads for one page. With it, a page of many short streams takes no longer than a full
+ * one.
+ */
 const readsPerPageMax = 256;
-/** A region sends one request at a time, and a second one after a restart. Each takes a connection of the database. */
+/**
+ * The limit of concurrent requests. A region sends one request at a time, and a second one after a restart. Each takes
+ * a connection of the database.
+ */
 const requestsPerRegionMax = 2;
 
 /**
@@ -106,7 +119,11 @@ export function bootstrapHandlers(context: RegionContext, { lifecycle, proofs }:
   } satisfies RequestHandlers;
 }
 
-/** One page of the events that the other region is missing. @throws OperatingError database_replaced */
+/**
+ * One page of the events that the other region is missing.
+ *
+ * @throws OperatingError database_replaced
+ */
 async function readEvents(
   reader: BootstrapReader,
   request: EventsRequest,

@@ -1,3 +1,13 @@
+/**
+ * Fills an empty database with a copy of the database of another region, the source.
+ *
+ * A new database usually fetches all events and replays them. After compaction that is impossible, because old events
+ * are deleted. So it copies rows instead. Most events are copied first, which keeps the source's snapshot short. The
+ * last events and the other tables then come from one snapshot, so they match each other.
+ * `libs/core/lifecycle/bootstrap-progress.ts` has the stages (PROTOCOL §9).
+ *
+ * Each step stores one page together with the progress, so any process can continue after a crash.
+ */
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import {
@@ -37,22 +47,19 @@ export interface DatabaseBootstrapParts {
   readonly clock: Clock;
   readonly timing: Pick<Timing, 'leaseMillis'>;
   readonly telemetry: Telemetry;
-  /** The region uses another actor now, so the process has to start again. */
+  /** Restarts the process, which is necessary because the copied database has a new identity. */
   readonly restart: () => void;
 }
 
-/** A page takes this long at 100 kB a second. The source keeps a snapshot for longer. */
+/** The time limit for one page. A page takes this long at 100 kB a second. The source keeps a snapshot for longer. */
 const pageMillisMax = 45_000;
 const questionMillisMax = 2_000;
 /** A process takes over when no other one has stored a step for so many leases. */
 const idleLeases = 3;
 
 /**
- * Fills an empty database with a copy of the database of another region (PROTOCOL §9). `libs/core/lifecycle/bootstrap-progress.ts` has
- * the stages.
- *
- * It runs in every process of the region. The one that has stored the last step does the next one, and the others watch. If two do
- * the same step, the database takes the first. A process holds one page in memory (INV-15).
+ * Runs in every process of the region. The process that has stored the last step does the next one, and the others
+ * watch. If two do the same step, the database takes the first. A process holds one page in memory (INV-15).
  */
 export class DatabaseBootstrap {
   private readonly stopped = new Signal();
@@ -75,7 +82,7 @@ export class DatabaseBootstrap {
     return hasBegun;
   }
 
-  /** The bootstrap has begun. */
+  /** Takes part in a bootstrap that this or another process has begun. */
   resume(): void {
     if (this.state !== 'idle') return;
     this.state = 'running';
@@ -83,7 +90,7 @@ export class DatabaseBootstrap {
     void this.run();
   }
 
-  /** Does not wait for a page that is on its way. */
+  /** Stops the loop. It does not wait for a page that is on its way. */
   stop(): void {
     this.state = 'stopped';
     this.stopped.notify();
@@ -185,7 +192,12 @@ export class DatabaseBootstrap {
     stage: Extract<BootstrapStage, { readonly name: 'tables' }>,
   ): Promise<BootstrapStep> {
     const { snapshot, after } = stage;
-    const request = { kind: 'bootstrap-tables', ...this.of(progress), snapshot: snapshot.id, after } as const;
+    const request = {
+      kind: 'bootstrap-tables',
+      ...this.of(progress),
+      snapshot: snapshot.id,
+      after,
+    } as const;
     for (let tables = ''; ;) {
       const page = await this.request(region, { ...request, offset: tables.length }, 'copied-tables');
       tables += page.rows;
@@ -228,8 +240,9 @@ export class DatabaseBootstrap {
   }
 
   /**
-   * A region that has joined, if there is one. Otherwise the one that has compacted most: after a restore of all other regions, they
-   * join only together with this region. Each call tries another region.
+   * Chooses the region to copy from: one that has joined, if possible. Otherwise it chooses the one that has compacted
+   * most: after a restore of all other regions, they join only together with this region. Each call tries another
+   * region.
    *
    * @throws OperatingError unavailable
    */
@@ -260,7 +273,7 @@ export class DatabaseBootstrap {
     return askAboutDatabases(this.parts.requests, this.parts.regions, questionMillisMax);
   }
 
-  /** What each request says about the bootstrap. */
+  /** The fields of every request, with which the source checks that it fits the pages copied so far. */
   private of({ source }: BootstrapProgress) {
     return { format: this.parts.format, source };
   }

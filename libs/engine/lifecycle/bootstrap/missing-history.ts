@@ -1,9 +1,14 @@
+/**
+ * A new or restored database catches up by fetching events, but compaction deletes old events. This file finds out
+ * whether the database needs such events. If so, an empty database is copied from another region (a bootstrap). A
+ * database with data can continue only if some region still has them.
+ */
 import { formatDot } from '@atoll/core/clocks/dot.js';
 import type { ShardStore } from '../../ports/stores/shard-store.js';
 import { streamKey } from '../../runtime/stream-key.js';
 import type { DatabaseResponses } from '../ask-about-databases.js';
 
-/** Other regions have compacted events that a database is missing. */
+/** Describes a database that is missing events which other regions have compacted. */
 export interface MissingHistory {
   /** The database stores no event, so it can be bootstrapped. */
   readonly isEmpty: boolean;
@@ -14,7 +19,8 @@ export interface MissingHistory {
 /**
  * Compares a database with what the responding regions have compacted. `undefined`: it is missing none of those events.
  *
- * Only stable events are compacted. So a region that has joined stores all of them that it has not compacted itself.
+ * Events are compacted only after all regions have applied them. So a region that has joined stores all of them that it
+ * has not compacted itself.
  *
  * @throws LogUnavailable
  */
@@ -42,7 +48,7 @@ export async function findMissingHistory(
   return { isEmpty, ...(gone && { gone }) };
 }
 
-/** Why a database cannot be used, and what to do, without the last period. */
+/** Explains why a database cannot be used, and what to do, without the last period. */
 export function describeGone({ dot, compactedIn }: NonNullable<MissingHistory['gone']>): string {
   return `its database is too old: it is missing events up to ${dot}, and ${compactedIn.join(', ')} ${compactedIn.length === 1 ? 'has' : 'have'} compacted some of them. Start the region with an empty database, which is then bootstrapped from another region, or with a newer backup. Keep this database: its view atoll.event_view has the events that only it has`;
 }

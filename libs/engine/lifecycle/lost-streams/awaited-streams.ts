@@ -22,12 +22,18 @@ const awaitedMillisMax = 10_000;
 const awaitedActorsMax = 100;
 
 /**
- * Finds the databases that pending events have awaited for long, and asks `LostStreams` to give them up. It also runs after a join,
- * because such an event can arrive from a region that joins later.
+ * A received event stays pending until the events that it depends on are applied. If those were lost with their
+ * database, it would wait for ever. This class finds the former databases (actors) that pending events have awaited for
+ * 10 s, and asks `LostStreams` to give them up.
+ *
+ * It keeps running after this region has joined, because such an event can arrive from a region that joins later.
  */
 export class AwaitedStreams {
   private readonly interval: Interval;
-  /** By actor and not by shard, because an event shows its dependencies one after the other. */
+  /**
+   * The time at which each actor was first awaited. A pending event shows only one missing dependency at a time, so a
+   * timer per shard would start again for each of them.
+   */
   private readonly sinceMillis = new Map<Actor, number>();
 
   constructor(
@@ -76,7 +82,7 @@ export class AwaitedStreams {
     }
   }
 
-  /** By actor that is not the current database of its region: the shards of its awaited events. */
+  /** Maps each awaited actor to the shards of its awaited events. Leaves out the current database of each region. */
   private findAwaited(): ReadonlyMap<Actor, ReadonlySet<number>> {
     const { owners, ownedShards } = this.parts;
     const awaited = new Map<Actor, Set<number>>();

@@ -1,3 +1,13 @@
+/**
+ * Gives up the events of a database of which no region has anything left.
+ *
+ * Suppose that all regions lose their databases. Kafka still has an event of us that depends on an event of eu's old
+ * database, but no event of that database survives. The event of us would stay pending for ever. Usually a join or a
+ * removal records where the events of an old database (its stream) end, but here no region knows that database.
+ *
+ * So the owner of the shard asks all remaining regions. If they confirm the loss, it records that the stream ends at 0,
+ * which ends the wait (PROTOCOL §9).
+ */
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { isKnownToBeLost, mayGiveUp } from '@atoll/core/lifecycle/accepted-actors.js';
 import { votes } from '@atoll/core/lifecycle/join-state.js';
@@ -16,10 +26,7 @@ export interface LostStreamsParts {
 
 const requestMillisMax = 2_000;
 
-/**
- * After the loss of all databases, an event from Kafka can wait for a database of which nothing else is left. No join and no removal
- * names that database, so none ends its stream. The owner of the shard ends it at the request of `AwaitedStreams` (PROTOCOL §9).
- */
+/** Handles the `give-up` requests of `AwaitedStreams`, in the process that owns the shard. */
 export class LostStreams {
   constructor(
     private readonly context: RegionContext,
