@@ -25,7 +25,7 @@ import { createOutput, type OutputForm, type Streams } from './terminal/output.j
 import { addTransferCommands } from './transfer/transfer-commands.js';
 import { addVerifyCommand } from './verify/verify-command.js';
 
-/** What an extension of this CLI can change. */
+/** The options that an extension of this CLI can change. */
 export interface CliOptions {
   /** How users start the CLI. For usage lines and hints. Default: `npx --no -- atoll`. */
   readonly name?: string;

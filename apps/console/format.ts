@@ -33,13 +33,13 @@ export function formatMoment(moment: number | string): string {
   return `${new Date(moment).toISOString().slice(0, 19).replace('T', ' at ')} UTC`;
 }
 
-/** Empty if the regions have no access tokens, and thus no names. */
+/** The name of a caller. It is empty if the regions have no access tokens, and thus no names. */
 export function callerName(caller: string | null, user: string | null = null): string {
   const name = caller === 'local' ? '' : (caller ?? 'the region itself');
   return [name, user].filter(Boolean).join(' for ');
 }
 
-/** For a visitor: without the error code. */
+/** Formats an error for a visitor, without the error code. */
 export function formatError(error: unknown): string {
   return error instanceof RequestRejected ? error.problem.detail : messageOf(error);
 }

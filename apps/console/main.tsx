@@ -18,7 +18,7 @@ import { RegionsScreen } from './regions/regions-screen.js';
 
 interface Known extends ConsoleInfo {
   readonly types: readonly EntityTypeDescription[];
-  /** Of the access token. */
+  /** The role of the access token. */
   readonly role: string;
 }
 

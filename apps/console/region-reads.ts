@@ -2,7 +2,11 @@ import type { ConflictPage, ConflictQuery, EntityRead, EntityRef } from '@atoll/
 import type { AtollError, CallOptions, RegionCalls } from '@atoll/client/admin';
 import { clientOf } from './cli-requests.js';
 
-/** The first successful response, and the region that sent it. @throws AtollError if all regions fail */
+/**
+ * The first successful response, and the region that sent it.
+ *
+ * @throws AtollError if all regions fail
+ */
 export async function readAnywhere<Body extends object>(
   regions: readonly string[],
   read: (client: RegionCalls, signal: AbortSignal) => Promise<Body>,
@@ -22,7 +26,7 @@ export async function readAnywhere<Body extends object>(
   }
 }
 
-/** What a client of this region gets. `value` is `null` if the entity does not exist there. */
+/** An entity as a client of this region reads it. `value` is `null` if the entity does not exist there. */
 export type EntityHere = Pick<EntityRead, 'value' | 'version'>;
 
 export async function readEntity(

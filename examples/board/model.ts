@@ -1,4 +1,4 @@
-/** What service and browser share. */
+/** The definitions that service and browser share. */
 import type { EntityValue } from '@atoll/schema';
 import type schema from './atoll.config.js';
 

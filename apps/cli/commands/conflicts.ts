@@ -325,7 +325,7 @@ function showConflict(conflict: Conflict, output: Output): void {
   if (removed) output.say(`the delete removed ${JSON.stringify(removed)}`);
 }
 
-/** For example `{"value":"AUTUMN"}`. In a conflict with a delete, each change follows its field. */
+/** Formats the changes of a side, for example `{"value":"AUTUMN"}`. In a conflict with a delete, each change follows its field. */
 function changeText(conflict: Conflict, { kind, changes }: ConflictSide): string {
   if (kind === 'delete') return 'delete';
   return changes

@@ -57,7 +57,11 @@ function deployedOf(flags: EndpointFlags): {
   return { named, path, deployment: flags.deployment ?? (environment['ATOLL_DEPLOYMENT'] || undefined) };
 }
 
-/** The stack for a command that has no effect on deployed regions. @throws CommandFailed if such regions are named */
+/**
+ * The stack for a command that has no effect on deployed regions.
+ *
+ * @throws CommandFailed if such regions are named
+ */
 export function requireStack(flags: EndpointFlags): Promise<RunningStack> {
   if (!Object.values(deployedOf(flags)).some(Boolean)) return findRunningStack(flags.portBase);
   throw usage(
@@ -107,7 +111,11 @@ async function readTokenOfInput(): Promise<string> {
 
 const probeMillisMax = 3_000;
 
-/** The first URL at which a process responds, ready or not; else the last one. @throws RequestRejected `wrong_region` */
+/**
+ * The first URL at which a process responds, ready or not; else the last one.
+ *
+ * @throws RequestRejected `wrong_region`
+ */
 async function chooseUrl(
   expected: Pick<RegionClientOptions, 'region' | 'deployment'>,
   [url = '', ...others]: readonly string[],

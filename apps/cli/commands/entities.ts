@@ -236,7 +236,7 @@ function writeOptions(
   };
 }
 
-/** If the outcome of a write is unknown, the error names the mutation id with which it can be retried. */
+/** Runs a write. If its outcome is unknown, the error names the mutation id with which it can be retried. */
 async function withRetryAdvice(
   options: WriteOptions,
   write: (options: WriteOptions) => Promise<WriteResult>,
@@ -329,7 +329,7 @@ function mergedText({ state, reason, lost, met }: HistoryEntry): string {
   ].join('; ');
 }
 
-/** For example `lines/tea`. */
+/** Formats a place, for example `lines/tea`. */
 export function placeText({ field, path }: ConflictPlace): string {
   return [field, ...path].join('/');
 }

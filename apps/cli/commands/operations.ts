@@ -112,7 +112,7 @@ export async function readValue(text: string, place: Place, describeType: Descri
   return json;
 }
 
-/** What the schema accepts at the place. Elements of sets are strings unless it says otherwise. */
+/** The scalar type that the schema accepts at the place. Elements of sets are strings unless it says otherwise. */
 function acceptedScalars(
   { field, key }: Place,
   type: EntityTypeDescription | undefined,

@@ -116,7 +116,7 @@ function hasForked(answer: RegionStatus): boolean {
   return forks.length > 0 || stoppedStreams.some(({ reason }) => reason === 'fork');
 }
 
-/** Without a database that it may use, a region sends no heartbeats. */
+/** Whether a region is down for the other regions. Without a database that it may use, a region sends no heartbeats. */
 function isDown(answer: RunningStatus | DownStatus): boolean {
   return !answer.up || answer.strong === undefined || !isReplicating(answer.topology);
 }
@@ -189,7 +189,7 @@ function ignoreUnavailable(error: unknown): undefined {
   throw error;
 }
 
-/** In place of a number that is not known. */
+/** The placeholder for a number that is not known. */
 const unknown = '?';
 
 function regionRow(answer: RegionStatus): readonly string[] {
@@ -218,7 +218,7 @@ function regionRow(answer: RegionStatus): readonly string[] {
 /** Younger records are on their way. */
 const outboxAgeMillisMin = 1_000;
 
-/** What the row of a region has no room for. */
+/** The notes for which the row of a region has no room. */
 function notesOf(answer: RegionStatus): readonly string[] {
   if (!answer.up)
     return [

@@ -12,7 +12,7 @@ interface TraceFlags extends EndpointFlags {
   readonly entity?: string;
 }
 
-/** Where one event is in one region. */
+/** The state of one event in one region. */
 interface EventPlace {
   readonly region: string;
   readonly dot: string;

@@ -10,7 +10,7 @@ import type { ChangeNotification } from '@atoll/api/types.js';
  * - `POST links`: `LinksChange`, only with a development stack
  */
 export interface ConsoleInfo {
-  /** In the order of the settings. */
+  /** The names of the regions, in the order of the settings. */
   readonly regions: readonly string[];
   /** Whether the regions run on this machine, with links that can be cut. */
   readonly isDevelopment: boolean;
@@ -27,7 +27,7 @@ export interface ProcessAddresses {
   readonly grpcAddress: string;
   /** `host:port`, without the password. Absent for a region in memory. */
   readonly postgres?: string;
-  /** Absent for a region in memory. */
+  /** The address of Kafka. Absent for a region in memory. */
   readonly kafka?: string;
 }
 
@@ -67,6 +67,8 @@ export interface LinksState {
   readonly inUse: string | null;
 }
 
-/** Without `between`: all links. `isSlow`: a delay that a user can follow, instead of the real one. */
+/**
+ * A change of the links. Without `between`, it applies to all of them. `isSlow`: a delay that a user can follow, instead of the real one.
+ */
 export type LinksChange =
   { readonly isCut: boolean; readonly between?: RegionPair } | { readonly isSlow: boolean };

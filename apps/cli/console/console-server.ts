@@ -43,11 +43,11 @@ export interface ConsoleOptions {
   /** 0: any free port. */
   readonly port: number;
   readonly regions: readonly ConsoleRegion[];
-  /** Only browsers that have opened `/?key=…` get data. Absent: every user of this machine. */
+  /** The key that protects the console. Only browsers that have opened `/?key=…` get data. Absent: every user of this machine. */
   readonly key?: string | undefined;
-  /** Only with a development stack. */
+  /** The links between the regions. Only a development stack has them. */
   readonly links?: VisitorLinks;
-  /** Shown as they are. Only with a development stack. */
+  /** The addresses of the processes of a development stack, which the console shows unchanged. */
   readonly processes?: readonly ProcessAddresses[];
 }
 

@@ -21,7 +21,7 @@ export interface DevSnapshotOptions {
   readonly persist: string | undefined;
   readonly committed: CommittedSnapshot;
   readonly regions: readonly Pick<RegionClient, 'list'>[];
-  /** Absent if there is no terminal. */
+  /** The input of the terminal, if there is one. */
   readonly terminal: Readable | undefined;
   readonly output: Output;
 }
@@ -36,7 +36,7 @@ export class DevSnapshot {
     this.snapshot = (persist === undefined ? {} : readSnapshot(snapshotPathIn(persist), remedy)) ?? {};
   }
 
-  /** What to do about a change that the data does not allow. */
+  /** The advice for a schema change that the data does not allow. */
   get advice(): string {
     const { persist } = this.options;
     const remove = persist === undefined ? '' : `, remove ${persist},`;
@@ -110,7 +110,7 @@ export class DevSnapshot {
     this.snapshot = snapshot;
   }
 
-  /** Also true if a region cannot answer: it is killed, or does not declare the type. */
+  /** Whether a type may have events. That includes a region that cannot answer: it is killed, or does not declare the type. */
   private async mayHaveEvents(type: string): Promise<boolean> {
     const answers = this.options.regions.map((region) =>
       region.list(type, { limit: 1, deleted: true }).then(

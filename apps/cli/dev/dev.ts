@@ -39,7 +39,7 @@ export interface DevContext {
   readonly cliName: string;
   /** Path of the schema that is used without `--config`. */
   readonly defaultSchema?: string | undefined;
-  /** Without `--servers` and `--no-servers`: starts servers if this machine has them or can install them. */
+  /** Starts servers if this machine has them or can install them, unless `--servers` or `--no-servers` decides. */
   readonly prefersServers?: boolean;
   /** Runs when all regions are ready. Returns whether it succeeded. */
   readonly onReady?: (regions: DevRegions, startSeconds: number) => Promise<boolean>;
@@ -159,7 +159,10 @@ function stepLine(startedAt: number, step: string, millis: number): string {
   return millis === 0 ? `${at} s  ${step}` : `${at} s  ${step} (${(millis / 1000).toFixed(1)} s)`;
 }
 
-/** Like Ctrl-C, also while the regions start. Input ends when the process that holds the other end of the pipe has died. */
+/**
+ * Stops like Ctrl-C when the input ends, also while the regions start. Input ends when the process that holds the other end of the
+ * pipe has died.
+ */
 function stopWhenInputEnds(): void {
   process.stdin.once('close', () => process.kill(process.pid, 'SIGTERM')).resume();
 }
@@ -177,7 +180,7 @@ interface Addresses {
   readonly inMemory: boolean;
   /** One entry per process. */
   readonly regions: readonly (RegionAddress & Partial<ServerAddresses>)[];
-  /** With `--load-balancer`: the two base URLs of each region. */
+  /** The two base URLs of each region, with `--load-balancer`. */
   readonly loadBalancers: readonly {
     readonly region: string;
     readonly clientUrl: string;

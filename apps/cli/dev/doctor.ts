@@ -69,7 +69,7 @@ function checkNode(): Check {
   return { name: 'Node', result: 'ok', found: `${version} in ${process.execPath}` };
 }
 
-/** Only `--servers` needs them. */
+/** Checks Java, Maven and Postgres, which only `--servers` needs. */
 async function checkPrograms(): Promise<readonly Check[]> {
   const tool = findCondaTool();
   return Promise.all(

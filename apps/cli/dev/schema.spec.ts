@@ -13,7 +13,7 @@ function write(name: string, text: string): string {
   return path;
 }
 
-/** What `defineAtoll` of another copy of the package returns, as far as it is needed here. */
+/** The result of `defineAtoll` in another copy of the package, as far as it is needed here. */
 const declared =
   "{ [Symbol.for('atoll.schema')]: true, entities: {}, entityTypes: new Map([[1, { name: 'cart' }]]) }";
 

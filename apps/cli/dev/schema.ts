@@ -133,7 +133,7 @@ function typesOf({ default: declared }: { readonly default?: unknown }): readonl
   return [...declared.entityTypes.values()];
 }
 
-/** What the bundler adds to an error. */
+/** An error with the properties that the bundler adds. */
 interface SourceError extends Error {
   readonly code?: string;
   readonly loc?: { readonly file?: string; readonly line: number };
@@ -156,7 +156,7 @@ export function describeCause(error: unknown, sources: readonly string[]): strin
   return place === undefined ? error.message : `${place[1]}:${place[2]}: ${error.message}`;
 }
 
-/** Of the bundler's message only the first line: the others show the source, in colours. */
+/** Describes an error with the first line of the bundler's message. The other lines show the source, in colours. */
 function describeSourceError({ message, loc }: SourceError): string {
   const [first = ''] = stripVTControlCharacters(message).split('\n');
   const text = first.replace(/^\[\w+\] /, '');

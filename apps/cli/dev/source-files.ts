@@ -11,7 +11,7 @@ export class SourceFiles {
   hasMissingImport = false;
   private readonly states = new Map<string, string | undefined>();
 
-  /** To be called before the file is read. It need not exist. */
+  /** Remembers the state of a file, which need not exist. Call it before the file is read. */
   add(path: string): void {
     this.states.set(path, stateOf(path));
   }

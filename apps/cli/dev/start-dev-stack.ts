@@ -14,7 +14,7 @@ import type { Schema } from './schema.js';
 /** The flags that say which regions start, and how. */
 export interface StackFlags {
   readonly regions: string;
-  /** After `checkStackFlags`, `undefined` means: if this machine has them or can install them. */
+  /** Whether to start Postgres and Kafka. After `checkStackFlags`, `undefined` means: if this machine has them or can install them. */
   readonly servers?: boolean | undefined;
   readonly latency: string;
   readonly persist?: string | undefined;
@@ -95,7 +95,10 @@ function persistDirectory(given: string): string {
   return path;
 }
 
-/** @param flags of `checkStackFlags` @throws DevStackError, or the error of the schema */
+/**
+ * @param flags of `checkStackFlags`
+ * @throws DevStackError, or the error of the schema
+ */
 export async function startDevStack(flags: StackFlags, parts: StartParts): Promise<StartedStack> {
   if (flags.servers === false) return startInMemory(flags, parts);
   try {

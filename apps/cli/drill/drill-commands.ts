@@ -5,7 +5,7 @@ import type { Command } from 'commander';
 import { exitCodes, usage } from '../terminal/exit.js';
 import type { Invocation } from '../commands/invocation.js';
 
-/** What `drill(…)` of the package testing returns. That package depends on this package. */
+/** The result of `drill(…)` in the package testing. That package depends on this package. */
 interface Drill {
   readonly name: string;
   run(run: { readonly reports: string; readonly say: (line: string) => void }): Promise<DrillReport>;

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { runCli } from '../run-cli.js';
 import { useRegionSettings } from './use-region-settings.js';
 
-/** Where the chart and docs/operating/deployment.md mount the settings. */
+/** The path at which the chart and docs/operating/deployment.md mount the settings. */
 const mountedSettings = '/etc/atoll/settings.yaml';
 
 if (existsSync(mountedSettings)) process.env['ATOLL_SETTINGS'] ||= mountedSettings;

@@ -5,7 +5,7 @@ import { SettingsError, type Settings } from '@atoll/region/config/settings.js';
 /** The settings have only the gRPC addresses of other regions. Their HTTP port is assumed: 7410 for 7420, 7411 for 7421. */
 const httpPortBelowGrpc = 10;
 
-/** In the container of a region, makes its deployment the default of all commands, and trusts its CA. */
+/** Makes the deployment of a region's container the default of all commands, and trusts its CA. */
 export async function useRegionSettings(environment: NodeJS.ProcessEnv): Promise<void> {
   if (!environment['ATOLL_SETTINGS'] && !environment['ATOLL_REGION']) return;
   try {

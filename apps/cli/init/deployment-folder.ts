@@ -80,7 +80,11 @@ export class DeploymentFolder {
   }
 }
 
-/** All scalars stay strings, as in a region. The parser's messages would show secrets. @throws CommandFailed */
+/**
+ * All scalars stay strings, as in a region. The parser's messages would show secrets.
+ *
+ * @throws CommandFailed
+ */
 export function parseYamlObject(text: string, path: string): Document {
   const document = parseDocument(text, { schema: 'failsafe' });
   const [error] = document.errors;

@@ -6,7 +6,11 @@ import type { InitOutcome } from './write-deployment.js';
 /** A sentence, and the lines below it. */
 type Step = readonly string[];
 
-/** What `atoll init` has written, and the steps that are left, in their order. @param atoll how the user starts the CLI */
+/**
+ * Describes the files that `atoll init` has written, and the steps that are left, in their order.
+ *
+ * @param atoll how the user starts the CLI
+ */
 export function describeOutcome(request: InitRequest, outcome: InitOutcome, atoll: string): string {
   const { deployment, regions, created, changed } = outcome;
   const steps = [...fillSteps(request, outcome, atoll), ...deploySteps(request, outcome, atoll)];

@@ -36,7 +36,7 @@ export function readOperatorSettings(file: string): OperatorSettings {
   return content as unknown as OperatorSettings;
 }
 
-/** What a command takes from the file, unless an option replaces it. Both methods throw CommandFailed. */
+/** The settings that a command takes from the file, unless an option replaces them. Both methods throw CommandFailed. */
 export interface OperatorAccess {
   readonly deployment: string | undefined;
   /** `region=url` each. */
@@ -45,7 +45,11 @@ export interface OperatorAccess {
   tokenSource(): (() => string) | undefined;
 }
 
-/** Reads the file. From now on, all connections of this process also trust its CAs. @throws CommandFailed */
+/**
+ * Reads the file. From now on, all connections of this process also trust its CAs.
+ *
+ * @throws CommandFailed
+ */
 export function useOperatorSettings(file: string): OperatorAccess {
   const { deployment, endpoints, tokenFile, ca } = readOperatorSettings(file);
   const readBeside = (path: string): string => readText(resolve(dirname(file), path)).trim();

@@ -12,7 +12,7 @@ import {
 
 /** A change that harms stored data, writers or readers, or that the check cannot judge. */
 export interface HarmfulChange {
-  /** For `--accept`: `cart`, `cart.title`, `cart.events.Paid` or `cart.indexes.byOwner`. */
+  /** The name for `--accept`: `cart`, `cart.title`, `cart.events.Paid` or `cart.indexes.byOwner`. */
   readonly name: string;
   readonly verdict: 'needs-accept' | 'rejected';
   /** The change, its effect and the remedy. */

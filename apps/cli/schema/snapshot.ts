@@ -42,7 +42,7 @@ export interface FieldSnapshot extends ValueSnapshot {
   readonly required?: true;
   readonly merge?: true;
   readonly references?: string;
-  /** Only if it does not follow from `value`: views go by the input of a value schema. */
+  /** The type of the column, if it does not follow from `value`. Views use the input of a value schema. */
   readonly sqlType?: SqlType;
   /** Indexes and filters compare its times as instants. */
   readonly time?: true;

@@ -22,7 +22,7 @@ export interface ClearOptions {
   readonly typeName: string;
   /** `undefined`: the release does not declare the type, and its entities are deleted. */
   readonly type: EntityTypeDescription | undefined;
-  /** Empty: all. */
+  /** The fields to clear. An empty list means all. */
   readonly fields: readonly string[];
   readonly applies: boolean;
 }
@@ -30,7 +30,7 @@ export interface ClearOptions {
 export interface ClearResult {
   /** Entities with something to clear. */
   readonly found: number;
-  /** The same by field. */
+  /** The number of these entities for each field. */
   readonly byField: Readonly<Record<string, number>>;
   readonly rejected: number;
   /** The id of the first entity that was rejected, with the reason. */
@@ -158,7 +158,10 @@ async function clearEntity(
   }
 }
 
-/** @param planned the operations of each change; `undefined` is a delete. @throws RequestRejected as the changes would */
+/**
+ * @param planned the operations of each change; `undefined` is a delete.
+ * @throws RequestRejected as the changes would
+ */
 async function dryRun(
   region: RegionClient,
   { type, id }: EntityRef,

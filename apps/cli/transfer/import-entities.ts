@@ -45,7 +45,11 @@ const batchBytesMax = 2 * 1024 * 1024;
 /** Events that are searched for the last write of a client. Regions add a few for each change of a bounded counter. */
 const recentEventsMax = 50;
 
-/** Writes the entities of the lines, one batch at a time. @throws as `ValueWriter.write` */
+/**
+ * Writes the entities of the lines, one batch at a time.
+ *
+ * @throws as `ValueWriter.write`
+ */
 export async function importEntities(lines: AsyncIterable<InputLine>, options: ImportOptions): Promise<void> {
   let batch: DataLine[] = [];
   let bytes = 0;

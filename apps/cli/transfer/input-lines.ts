@@ -19,9 +19,9 @@ import { holdsTimes } from './zoned-times.js';
 
 /** A line of the input. A row of CSV with quoted line breaks counts as one, and has the number of its first line. */
 export interface RawLine {
-  /** From 1. */
+  /** The line number, counted from 1. */
   readonly number: number;
-  /** As in the input, with the line break. */
+  /** The bytes as the input has them, with the line break. */
   readonly bytes: Buffer;
 }
 
@@ -125,7 +125,11 @@ function hasKey(line: Json, name: string): boolean {
   );
 }
 
-/** Whether `value` holds the fields. @throws BadLine if the line may be an export from before the type had a field `value` */
+/**
+ * Whether `value` holds the fields.
+ *
+ * @throws BadLine if the line may be an export from before the type had a field `value`
+ */
 function isExportedLine(type: InputFormat['type'], line: JsonObject, isMarked: unknown): boolean {
   if (!isObject(line.value) || Object.keys(line).length > 1) return false;
   if (isMarked === true || !needsMark(type)) return true;

@@ -6,14 +6,14 @@ import { exportEntities } from './export-entities.js';
 import type { InputLine } from './input-lines.js';
 import type { Outcome, ValueWriter } from './value-writer.js';
 
-/** So many UUIDs take about 1 GB of memory. A `Set` ends at 2^24 elements. */
+/** Most rows of a mirror. So many UUIDs take about 1 GB of memory. A `Set` ends at 2^24 elements. */
 const rowsMax = 10_000_000;
 
 export interface MirrorOptions {
   readonly region: RegionClient;
   readonly writer: ValueWriter;
   readonly type: EntityTypeDescription;
-  /** Only a dry run may omit it. */
+  /** The number of rows that the input must have. Only a dry run may omit it. */
   readonly expectedRows: number | undefined;
   readonly onRejected: (id: string, reason: string) => void;
 }
@@ -50,7 +50,11 @@ export class Mirror {
     return `--expect-rows is ${expectedRows}, but the input has ${this.ids.size}; check the program that wrote it`;
   }
 
-  /** Deletes the entities whose ids were not recorded. @throws as `ValueWriter.write` */
+  /**
+   * Deletes the entities whose ids were not recorded.
+   *
+   * @throws as `ValueWriter.write`
+   */
   async deleteOthers(): Promise<void> {
     const { region, writer, type, onRejected } = this.options;
     // A list cannot wait for the writes of other regions. This request waits for those of the whole type; its result is not needed.

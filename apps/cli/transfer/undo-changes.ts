@@ -20,7 +20,7 @@ export interface UndoOptions {
   readonly selection: Pick<ChangedQuery, 'since' | 'until' | 'caller' | 'id'>;
 }
 
-/** What an undo does to one entity. */
+/** The effect of an undo on one entity. */
 export interface UndoneEntity {
   readonly id: string;
   /** `restored`: it was deleted. `reverted`: it had other values. `deleted`: it did not exist before. */

@@ -65,7 +65,7 @@ interface Job {
   /** The changes that are not stored yet. Empty: the entity has to be read. */
   changes: BatchChange[];
   left: readonly LeftField[];
-  /** What the stored changes have done so far. */
+  /** The effect of the stored changes so far. */
   effect: Exclude<Outcome['kind'], 'rejected'>;
   wasAbsent: boolean;
   /** The fewest operations that a read has shown to be missing, and the reads since then. */
@@ -74,7 +74,7 @@ interface Job {
   outcome?: Outcome;
 }
 
-/** With their pauses, so many reads take some seconds. */
+/** Most reads without progress. With their pauses, they take some seconds. */
 const futileReadsMax = 10;
 /** `findObjection` may send a request. */
 const concurrentObjectionsMax = 16;
@@ -222,7 +222,11 @@ export class ValueWriter {
     recordOutcomes(jobs, outcomes, (job, { write }) => advance(job, this.options.type, write));
   }
 
-  /** Sends all changes of each job together, because the region forgets the earlier ones. @throws as `sendNext` */
+  /**
+   * Sends all changes of each job together, because the region forgets the earlier ones.
+   *
+   * @throws as `sendNext`
+   */
   private async sendDryRun(jobs: readonly Job[]): Promise<void> {
     const { region, type } = this.options;
     const entities = jobs.map((job) => dryRunOf(job, type));

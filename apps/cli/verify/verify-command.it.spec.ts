@@ -105,7 +105,7 @@ const isFirstEvent = (id: string) =>
 const inEvent = (change: string) => (id: string) =>
   `update atoll.event set ${change} where ${isFirstEvent(id)}`;
 
-/** By id: the cause, and the statement that eu executes. All regions execute those that begin with `all`. */
+/** The damage of each id: the cause, and the statement that eu executes. All regions execute those that begin with `all`. */
 const damages: Readonly<Record<string, readonly [string, (id: string) => string]>> = {
   state: ['row', inRow(raised)],
   timestamp: ['row', inRow(`state = ${replaced('state', String.raw`\[1(\d{12})`, String.raw`[2\1`)}`)],
@@ -133,7 +133,7 @@ const damages: Readonly<Record<string, readonly [string, (id: string) => string]
 };
 const written = Object.keys(damages).filter((id) => id !== 'added');
 
-/** What retention makes of the entity `base`. */
+/** SQL that compacts the entity `base` as retention would. */
 const compactEvents = `
   insert into atoll.base_snapshot (events, shard, entity_type, entity_id, state)
   select 2, shard, type, id, convert_to(format('{"known":%s,"state":%s,"untilMillis":0}', atoll.parse_value(state) -> 'seen', convert_from(state, 'UTF8')), 'UTF8')

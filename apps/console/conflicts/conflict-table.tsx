@@ -23,12 +23,12 @@ interface ConflictTableProps {
   readonly source: string;
   /** The type of all conflicts. Without it, the table offers no write. */
   readonly writable: EntityTypeDescription | undefined;
-  /** Only on the screen of one entity: the value that the user sees. */
+  /** The value that the user sees. Only the screen of one entity has it. */
   readonly present?: EntityHere;
   readonly onRestored?: () => void;
 }
 
-/** What each merge kept and lost, with a button that restores a lost side. */
+/** Shows what each merge kept and lost, with a button that restores a lost side. */
 export function ConflictTable({
   conflicts,
   regions,

@@ -23,7 +23,7 @@ export interface ConflictsScreenProps {
   readonly field: string;
 }
 
-/** What waits for a user, and what a rule has decided. */
+/** Shows the conflicts that wait for a user, and those that a rule has decided. */
 export function ConflictsScreen(props: ConflictsScreenProps) {
   const { counts, part, field } = props;
   const source = counts.source.value;
@@ -56,7 +56,7 @@ export function ConflictsScreen(props: ConflictsScreenProps) {
   );
 }
 
-/** What the shown region cannot know. */
+/** Warns that the list may be incomplete, because other regions are silent or differ. */
 function Missing({ counts, source }: { readonly counts: ConflictCounts; readonly source: string }) {
   const silent = [...counts.failures.value];
   const differing = counts.differing.value;
@@ -92,7 +92,7 @@ interface SourceProps extends ConflictsScreenProps {
 function ForUsers({ types, regions, counts, canWrite, hasPlay, source }: SourceProps) {
   const list = useMemo(() => new ConflictList(source, { decision: 'user' }), [source]);
   useEffect(() => void list.refresh(), [list, JSON.stringify(counts.shown.value)]);
-  /** What was decided on this screen, by conflict. */
+  /** The decisions that were made on this screen, by conflict. */
   const decided = useSignal<ReadonlyMap<string, string>>(new Map());
   const conflicts = list.conflicts.value;
   const named = placeIn(search.value);
@@ -267,7 +267,7 @@ function ListEnd({ list }: { readonly list: ConflictList }) {
   );
 }
 
-/** Before the first response, or instead of it. */
+/** The placeholder until the first response, or the reason why there is none. */
 function Waiting({ problem }: { readonly problem: string | undefined }) {
   return (
     <div class="wide" aria-busy={problem === undefined}>

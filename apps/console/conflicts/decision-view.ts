@@ -17,9 +17,9 @@ import { readOpen, sendRestoration } from './restore.js';
 
 /** One of the results that a user can choose. */
 export interface Choice {
-  /** What is kept, such as `10:00`. */
+  /** The value that is kept, such as `10:00`. */
   readonly text: string;
-  /** On the button. */
+  /** The label of the button. */
   readonly action: string;
   /** `undefined` if an earlier decision has ruled it out. */
   readonly restoration: Restoration | undefined;
@@ -35,11 +35,11 @@ interface Loaded {
 
 const entriesMax = 50;
 
-/** What a user must know to decide the open conflict of a place, and the decision. */
+/** Loads the open conflict of a place, and sends the user's decision. */
 export class DecisionView {
   /** `undefined` until the region responds; `null` if the place has no open conflict. */
   readonly loaded = signal<Loaded | null | undefined>(undefined);
-  /** What was decided here, and the version of the entity after it. */
+  /** The decision that was made here, and the version of the entity after it. */
   readonly decided = signal<{ readonly text: string; readonly version: string } | undefined>(undefined);
   readonly problem = signal('');
   private isDeciding = false;

@@ -114,7 +114,7 @@ export function Decision(props: DecisionProps) {
   );
 }
 
-/** What happened, in two sentences. */
+/** Explains the conflict in two sentences. */
 function Story({ conflict, regions }: { readonly conflict: Conflict; readonly regions: readonly string[] }) {
   const { type, entityId, field, removed } = conflict;
   const name = `${type}/${entityId}`;

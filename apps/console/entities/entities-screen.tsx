@@ -9,9 +9,9 @@ import { TypesOverview } from './types-overview.js';
 interface EntitiesScreenProps {
   readonly types: readonly EntityTypeDescription[];
   readonly regions: readonly string[];
-  /** From the address; empty: the overview of all types. */
+  /** The type in the address. If it is empty, the screen shows the overview of all types. */
   readonly type: string;
-  /** Empty: the list. */
+  /** The id in the address. If it is empty, the screen shows the list. */
   readonly id: string;
   /** Whether the access token may write. */
   readonly canWrite: boolean;

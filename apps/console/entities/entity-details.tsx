@@ -124,7 +124,7 @@ function Undo({ command }: { readonly command: string }) {
   );
 }
 
-/** What each region is missing, in one sentence each. */
+/** Describes what each region is missing, in one sentence each. */
 function describeDifference(view: EntityView, description: EntityTypeDescription): string {
   const { regions, rows, failures, answers } = view;
   const silent = regions.filter((region) => failures.value.has(region));
@@ -266,7 +266,7 @@ interface ConflictsProps {
   readonly writable: EntityTypeDescription | undefined;
 }
 
-/** While changes travel, regions list different conflicts. This shows the longest list. */
+/** Shows the longest list of conflicts. The lists of the regions differ until all changes are replicated. */
 function Conflicts({ view: { regions, answers, failures }, writable }: ConflictsProps) {
   const countIn = (region: string): number =>
     failures.value.has(region) ? -1 : (answers.value.get(region)?.conflicts.length ?? -1);
@@ -387,7 +387,7 @@ function History({ view, rows }: { readonly view: EntityView; readonly rows: rea
   );
 }
 
-/** With the date where it differs from that of the row above. */
+/** Formats a time, with the date if that differs from the row above. */
 function formatTime(millis: number, above: number | undefined): string {
   const [date = '', time = ''] = new Date(millis).toISOString().slice(0, -1).split('T');
   const isSameDay = above !== undefined && new Date(above).toISOString().startsWith(date);

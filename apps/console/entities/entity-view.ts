@@ -9,10 +9,10 @@ import { followChanges } from '../open-changes.js';
 import { readConflicts, readEntity, type EntityHere } from '../region-reads.js';
 import { mergeHistories } from './merge-histories.js';
 
-/** What one region answered last. */
+/** The last response of one region. */
 export interface RegionAnswer {
   readonly entity: EntityHere;
-  /** Newest first. */
+  /** The history, newest first. */
   readonly entries: readonly HistoryEntry[];
   /** `after` of the next older page; `null` if there is none. */
   readonly next: string | null;
@@ -66,7 +66,7 @@ export class EntityView {
       .toSorted()
       .at(-1),
   );
-  /** By region. */
+  /** Tracks the newest response of each region. */
   private readonly responses = new NewestResponses();
   private readonly waiting = new Map<string, ReturnType<typeof setTimeout>>();
   private readonly stop: () => void;

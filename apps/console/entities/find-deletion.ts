@@ -25,7 +25,7 @@ export function findDeletion(
   return entry && { entry, existsIn };
 }
 
-/** Of several deletes in a row, the first one has removed the value. */
+/** Finds the delete that last removed the value. Of several deletes in a row, that is the first. */
 function lastDelete(entries: readonly HistoryEntry[]): HistoryEntry | undefined {
   const applied = entries.filter(({ state }) => state === 'applied').toSorted(newestFirst);
   return applied.find(({ kind }, index) => kind === 'delete' && applied[index + 1]?.kind !== 'delete');

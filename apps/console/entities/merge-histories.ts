@@ -11,7 +11,7 @@ export interface HistoryRow {
 
 /** The loaded part of the history of an entity in one region. */
 export interface RegionHistory {
-  /** Newest first. */
+  /** The history, newest first. */
   readonly entries: readonly HistoryEntry[];
   /** Whether there are older ones. */
   readonly hasMore: boolean;
@@ -62,7 +62,7 @@ export function hasSeen(context: Seen, dot: string): boolean {
 }
 
 /**
- * By event: the events that it followed directly. An event that one of them had already seen is left out.
+ * Finds the events that each event followed directly. An event that one of them had already seen is left out.
  *
  * @param entries newest first
  */

@@ -56,7 +56,10 @@ export function TypesOverview({ types, regions }: TypesOverviewProps) {
   );
 }
 
-/** Only an index can count, and a type need not have one. One page without fields bounds the work. */
+/**
+ * Counts the entities of a type, up to one page. Only an index can count, and a type need not have one. One page without fields
+ * bounds the work.
+ */
 async function countEntities(
   regions: readonly string[],
   type: string,
@@ -126,7 +129,7 @@ function Type({ type: { name, consistency, published, fields, indexes }, count }
   );
 }
 
-/** As a schema declares it: `addWinsMap(counter)`. */
+/** Formats a policy as a schema declares it: `addWinsMap(counter)`. */
 function policyName(policy: Json): string {
   if (!isObject(policy)) return '';
   const { name, of: entry } = policy;

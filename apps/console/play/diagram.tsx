@@ -10,7 +10,7 @@ const narrow = 640;
 const tickMillis = 100;
 
 /**
- * What happened in which region and when: time goes down. A dot is a change, and a slope its way to another region. It is dotted
+ * Draws the changes of each region, with time going down. A dot is a change, and a slope its way to another region. It is dotted
  * while the change waits for a link.
  */
 export function Diagram({ session }: { readonly session: PlaySession }) {
@@ -235,7 +235,7 @@ function timesToShow(times: readonly number[], yOf: (seconds: number) => number)
   return shown;
 }
 
-/** The same as the drawing, for screen readers. */
+/** Describes the drawing in sentences, for screen readers. */
 function sentencesOf({ changes, rejected, regions }: PlaySession): readonly string[] {
   const told = changes.value.map(({ from, at, label, arrivals }) => {
     const last = Math.max(...arrivals.values());

@@ -8,10 +8,10 @@ import { electionMillisMax, travelling, type Action, type Row, type Situation } 
 /** Path of the situations for declared types: `own-<type>`. */
 export const ownPath = 'own-';
 
-/** What the visitor plays with. */
+/** The field and the values that the visitor plays with. */
 export interface OwnChoice {
   readonly field: string;
-  /** What each region writes, if the field accepts any string. Otherwise empty. */
+  /** The string that each region writes, if the field accepts any string. Otherwise empty. */
   readonly texts: readonly string[];
 }
 
@@ -24,7 +24,10 @@ export function playableFields({ fields }: EntityTypeDescription): readonly stri
   return Object.entries(fields).flatMap(([field, { policy }]) => (formsOf(policy).length > 0 ? field : []));
 }
 
-/** Without `field`, it prefers one that is not set to a string: an invented string makes no sense for a password hash. */
+/**
+ * Chooses the field and the values to play with. Without `field`, it prefers one that is not set to a string: an invented string
+ * makes no sense for a password hash.
+ */
 export function defaultChoice(type: EntityTypeDescription, field?: string): OwnChoice {
   const firstForm = (name: string) => playableForms(type.fields[name]?.policy ?? null)[0];
   const playable = playableFields(type);
@@ -121,7 +124,7 @@ function playableForms(policy: Json): readonly OperationForm[] {
   return startsAtMaximum ? forms : forms.toReversed();
 }
 
-/** What a region enters into a form that takes no text. */
+/** The argument that a region enters into a form that takes no string. */
 function argumentFor({ argument, input, op }: OperationForm, region: number, value: Json): string {
   if (argument === undefined) return '';
   if (argument === 'by') return '1';

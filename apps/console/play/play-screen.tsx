@@ -31,7 +31,7 @@ export function PlayScreen({ types, regions, path }: PlayScreenProps) {
   const told = named(path) ?? named(firstSituation) ?? situations[0];
   const ownType =
     own.find(({ name }) => path === ownPath + name) ?? (told === undefined ? own[0] : undefined);
-  /** By type. */
+  /** The visitor's choices by type. */
   const [choices, setChoices] = useState<ReadonlyMap<string, OwnChoice>>(new Map());
   const choice = ownType && (choices.get(ownType.name) ?? defaultChoice(ownType));
   const storyKey = JSON.stringify([ownType?.name ?? told?.path, choice]);

@@ -41,14 +41,17 @@ export class PlaySession {
   readonly rowsAtConnect = signal<ReadonlyMap<string, readonly Row[]>>(new Map());
   /** The last error that concerns the whole screen, as a sentence. */
   readonly problem = signal<string | undefined>(undefined);
-  /** Until the visitor starts it, a session writes nothing and changes no link: the types may be those of a real service. */
+  /**
+   * True until the visitor starts the session. Until then it writes nothing and changes no link, because the types may be those of a
+   * real service.
+   */
   readonly isIdle = signal(true);
   /** True while the steps of the situation run by themselves. */
   readonly isPlaying = signal(false);
   /** Whether the steps of the situation ran to their end, and the visitor has changed nothing since. */
   readonly isAsTold = signal(false);
 
-  /** By region and type. */
+  /** The shown entities, by region and type. */
   private readonly values = signal<ReadonlyMap<string, ReadonlyMap<string, EntityHere>>>(new Map());
   private readonly isStarted = signal(false);
   /** Whether there is a result to show: a change while a link was cut, or one that can be made only once. */
@@ -56,7 +59,7 @@ export class PlaySession {
   readonly entities: readonly EntityRef[];
   private readonly startedMillis = performance.now();
   private readonly labels = new Map<string, string>();
-  /** By region and type. */
+  /** Tracks the newest response for each region and type. */
   private readonly responses = new NewestResponses();
   private readonly stops: (() => void)[] = [];
   /** Whether a link was connected since the last one was cut. */
@@ -67,7 +70,7 @@ export class PlaySession {
 
   readonly isCut = computed(() => this.links.value.links.some(({ isCut }) => isCut));
 
-  /** By region: how many changes of the others have not arrived. */
+  /** The number of changes that have not arrived in each region. */
   readonly missing = computed(() => {
     const missingIn = (region: string) => this.changes.value.filter(({ arrivals }) => !arrivals.has(region));
     return new Map(this.regions.map((region) => [region, missingIn(region).length] as const));
@@ -153,7 +156,7 @@ export class PlaySession {
     for (const other of this.regions.slice(0, -1)) await this.setCut(true, [other, last]);
   }
 
-  /** Also ends `play`. */
+  /** Connects the links, and ends `play`. */
   async connect(): Promise<void> {
     this.stopPlaying();
     await this.setCut(false);

@@ -3,11 +3,11 @@ import type { FieldOperation, JsonObject } from '@atoll/api/types.js';
 
 /** One change of an entity. */
 export interface Action {
-  /** On a button. */
+  /** The label of the button. */
   readonly name: string;
-  /** What it does, for users who do not see the row that it belongs to. */
+  /** A description of the action, for users who do not see the row that it belongs to. */
   readonly description: string;
-  /** In the diagram. */
+  /** The label in the diagram. */
   readonly label: string;
   readonly type: string;
   readonly operations: readonly FieldOperation[];
@@ -15,7 +15,7 @@ export interface Action {
   readonly replaces?: 'shown' | 'agreed';
   /** Longest wait for other regions. */
   readonly maxWaitMillis?: number;
-  /** Shown in the region when it succeeds. Default: nothing. */
+  /** The message that the region shows when the action succeeds. Default: nothing. */
   readonly done?: string;
   readonly isDisabled?: boolean;
 }
@@ -31,7 +31,7 @@ export interface Row {
   readonly label: string;
   /** Regions with equal texts agree. */
   readonly text: string;
-  /** What is true in this region only. */
+  /** A hint that applies only to this region. */
   readonly hint?: string;
   readonly actions: readonly Action[];
 }
@@ -48,7 +48,7 @@ export type Phase = 'starting' | 'ready' | 'apart' | 'travelling' | 'equal';
 /** The regions that take part, as a sentence shows them. With two regions, the last one is repeated. */
 export type RegionNames = readonly [ComponentChild, ComponentChild, ComponentChild];
 
-/** What a sentence can depend on. */
+/** The state on which a sentence of the story can depend. */
 export interface StoryState {
   readonly phase: Phase;
   readonly names: RegionNames;
@@ -62,12 +62,12 @@ export interface StoryState {
   readonly waySeconds: number;
 }
 
-/** By type: the value in one region, `null` if the entity does not exist there yet. */
+/** The values in one region by type; `null` if the entity does not exist there yet. */
 export type Values = ReadonlyMap<string, JsonObject | null>;
 
 /** A story about real entities in real regions, which the visitor can also change. */
 export interface Situation {
-  /** Its path below `/play/`. */
+  /** The path of the situation below `/play/`. */
   readonly path: string;
   readonly title: string;
   readonly question: string;
@@ -85,7 +85,7 @@ export interface Situation {
   readonly needsRealSpeed?: boolean;
   /** @param region index of the region that has these values */
   rows(values: Values, region: number): readonly Row[];
-  /** What is true now, and what the visitor can do next. */
+  /** Says what is true now, and what the visitor can do next. */
   sentence(state: StoryState): ComponentChildren;
   /** Why a partitioned region rejects a change. Default: the words of the error code. */
   rejection?(names: RegionNames): ComponentChildren;

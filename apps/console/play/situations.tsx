@@ -521,17 +521,17 @@ const threeRules: Situation = {
   },
 };
 
-/** In the order in which they are offered. */
+/** All situations, in the order in which they are offered. */
 const situations = [travel, cart, lastItem, viewing, meeting, payment, threeRules];
 
-/** What a newcomer sees first. */
+/** The situation that a newcomer sees first. */
 export const firstSituation = cart.path;
 
 /** A schema of a user can fit some situations, but hardly all of them. */
 export const isTourSchema = (types: readonly EntityTypeDescription[]): boolean =>
   situationsFor(types).length === situations.length;
 
-/** Those whose types and fields a stack declares. A type of a user can have the same name, and other fields. */
+/** The situations whose types and fields a stack declares. A type of a user can have the same name, and other fields. */
 export function situationsFor(types: readonly EntityTypeDescription[]): readonly Situation[] {
   const isDeclared = ({ type, operations }: Action): boolean =>
     types.some(({ name, fields }) => name === type && operations.every(({ field }) => field in fields));

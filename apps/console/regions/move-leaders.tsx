@@ -82,7 +82,7 @@ export function MoveLeaders({ regions }: { readonly regions: readonly string[] }
   );
 }
 
-/** For example `us would lead 5 more shards, now led by eu and ap.` */
+/** Describes a planned handover, for example `us would lead 5 more shards, now led by eu and ap.` */
 function describePlan(to: string, shards: readonly HandoverResult[]): string {
   if (shards.length === 0) return `${to} leads all strong shards already.`;
   const leaders = [...new Set(shards.map(({ leader }) => leader))].filter(Boolean);

@@ -193,7 +193,7 @@ interface LinkCellProps {
   /** Events that have not arrived; `undefined` if unknown. */
   readonly behind: number | undefined;
   readonly lag: RecentLag | undefined;
-  /** Of the region that the changes come from. */
+  /** The position of the region that the changes come from. */
   readonly place: number;
 }
 

@@ -21,15 +21,15 @@ import {
 import { clientOf } from '../cli-requests.js';
 import { RegionPoll } from '../region-poll.js';
 
-/** What one region said last about itself. */
+/** The last status that one region has reported. */
 export interface RegionStatus {
   readonly topology: Topology;
   readonly links: readonly LinkInfo[];
-  /** Of the links to this region. */
+  /** The recent lags of the links to this region. */
   readonly lags: readonly RecentLag[];
   /** `undefined` while the database of the region does not respond. */
   readonly shards: ShardCounts | undefined;
-  /** Likewise. */
+  /** The last verification; `undefined` while the database does not respond. */
   readonly verification: LastVerification | undefined;
 }
 
@@ -78,7 +78,7 @@ async function countShards(client: RegionCalls): Promise<ShardCounts | undefined
 
 /** The state of all regions, as each describes itself. */
 export class RegionsView extends RegionPoll<RegionStatus> {
-  /** Of the regions that answer now. */
+  /** The statuses of the regions that answer now. */
   private readonly statuses = computed(() =>
     this.regions.flatMap((region) =>
       this.failures.value.has(region) ? [] : (this.answers.value.get(region) ?? []),
@@ -94,7 +94,7 @@ export class RegionsView extends RegionPoll<RegionStatus> {
     });
   });
 
-  /** Like those of `atoll status` and the drills, the worst first. */
+  /** The problems, as `atoll status` and the drills find them, the worst first. */
   readonly problems = computed<readonly HealthProblem[]>(() => {
     const failures = this.failures.value;
     const statuses = this.statuses.value;

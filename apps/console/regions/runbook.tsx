@@ -13,7 +13,7 @@ function loadRunbooks(): Promise<Readonly<Record<string, string>>> {
   return runbooks;
 }
 
-/** What to do about a problem. It opens below it. */
+/** Shows the runbook of a problem, which opens below that problem. */
 export function Runbook({ name }: { readonly name: string }) {
   const shown = useSignal(name);
   const blocks = useSignal<readonly Block[]>([]);

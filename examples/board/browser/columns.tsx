@@ -8,7 +8,7 @@ import { live, newId, type Send } from './session.js';
 interface Props {
   board: string;
   names: readonly string[];
-  /** In the order of their ranks. */
+  /** The cards in the order of their ranks. */
   cards: readonly Row<Card>[];
   openId: string | undefined;
   open: (id: string) => void;

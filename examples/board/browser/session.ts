@@ -31,5 +31,5 @@ function explain({ code, detail, message }: Record<string, string>): string {
     : 'This region has used its share of the quota. The rest is available when the regions are connected.';
 }
 
-/** Like `post`, but shows the reason, and returns whether the request has succeeded. */
+/** Sends a request like `post`, but shows the reason of a failure, and returns whether the request has succeeded. */
 export type Send = (path: string, values?: object) => Promise<boolean>;

@@ -21,7 +21,10 @@ const oneCard = ({ team }: User) => [{ type: 'team', id: team, field: 'cardsLeft
 const toggle = (session: Session<Boards>, id: string, toggles: number) =>
   session.card.update(id, { toggles: { raise: toggles } }, { ifExists: true });
 
-/** What browsers cannot do by themselves: all that changes the quota, erasing, and reading conflicts. Each request can be retried. */
+/**
+ * The actions that browsers cannot do by themselves: all that changes the quota, erasing, and reading conflicts. Each request can
+ * be retried.
+ */
 @Controller('cards')
 export class CardsController {
   constructor(

@@ -28,7 +28,7 @@ export class OrdersController {
     return { id };
   }
 
-  /** Newest first. `after` is the `next` of the previous page. */
+  /** Lists the orders of a customer, newest first. `after` is the `next` of the previous page. */
   @Get('customers/:customer/orders')
   async orders(
     @Param('customer') customer: string,
@@ -40,7 +40,7 @@ export class OrdersController {
     return { orders: entities.map(({ id, value }) => ({ id, ...value })), next, syncing };
   }
 
-  /** Of several clerks who refund one order, only the one whose change is the first gives the units back. */
+  /** Refunds an order. If several clerks do so, only the first change gives the units back. */
   @Post('orders/:id/refund')
   async refund(@Param('id') id: string, @AtollSession() clerk: Session<Shop>) {
     const { changed } = await clerk.order.update(id, { status: 'refunded' }, { ifExists: true });

@@ -33,7 +33,7 @@ export class CheckoutService {
     this.orders = client.getService<OrdersClient>('Orders');
   }
 
-  /** Of several requests for one cart, one creates the order. The others fail, and give their units back. */
+  /** Creates the order. Of several requests for one cart, only one succeeds. The others fail, and give their units back. */
   async checkOut(order: NewOrder) {
     const shopper = this.sessions.current();
     const units = Object.entries(order.lines).map(([id, by]) => ({ type: 'stock', id, field: 'units', by }));

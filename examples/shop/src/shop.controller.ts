@@ -13,7 +13,7 @@ interface Line {
 }
 
 interface Checkout {
-  /** Absent for a guest. */
+  /** The customer who orders. Absent for a guest. */
   readonly customer?: string;
 }
 
@@ -57,7 +57,7 @@ export class ShopController {
     return { lines: positiveLines(value?.lines), syncing };
   }
 
-  /** After a 503 or 504 the units stay taken, so the caller must retry with the same `Idempotency-Key`. */
+  /** Checks out a cart. After a 503 or 504 the units stay taken, so the caller must retry with the same `Idempotency-Key`. */
   @Post('carts/:id/checkout')
   async checkout(@Param('id') id: string, @AtollSession() shopper: Session<Shop>, @Body() body?: Checkout) {
     const lines = positiveLines((await shopper.cart.read(id)).value?.lines);

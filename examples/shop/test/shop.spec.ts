@@ -10,7 +10,7 @@ type Region = 'us' | 'eu';
 const names: readonly Region[] = ['us', 'eu'];
 
 let atoll: TestAtoll<Shop>;
-/** By the region of the shop. Its orders service is in the other region. */
+/** The services by the region of the shop. Its orders service is in the other region. */
 const services = {} as Record<Region, Services>;
 
 beforeAll(async () => {

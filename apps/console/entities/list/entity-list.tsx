@@ -23,9 +23,9 @@ function justBefore(id: string): string {
 interface EntityListProps {
   readonly description: EntityTypeDescription;
   readonly regions: readonly string[];
-  /** Without it, the list has all entities in the order of their ids. */
+  /** The query of an index. Without it, the list has all entities in the order of their ids. */
   readonly query?: EntityQuery | undefined;
-  /** Without a query, the list begins with this id. */
+  /** The id with which the list begins if there is no query. */
   readonly from?: string;
 }
 

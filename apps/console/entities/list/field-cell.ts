@@ -6,7 +6,7 @@ import { formatValue, isObject } from '../describe-change.js';
 
 /** An element of a set, an entry of a map, or a sibling. */
 export interface CellItem {
-  /** Only in a map. */
+  /** The key of the entry, if the field is a map. */
   readonly key?: string;
   readonly text: string;
 }

@@ -9,11 +9,11 @@ export interface RangeEnd {
   readonly text: string;
 }
 
-/** What a user asks of an index, as entered. In an address: `?index=byCustomer&where.customer=c17&gte=2026-01&order=desc`. */
+/** The query of an index, as the user has entered it. In an address: `?index=byCustomer&where.customer=c17&gte=2026-01&order=desc`. */
 export interface IndexChoice {
-  /** Empty: all entities, by id. */
+  /** The name of the index. If it is empty, the list has all entities by id. */
   readonly index: string;
-  /** By field. An empty string stands for `null`, and `""` for the empty string. */
+  /** The entered keys by field. An empty string stands for `null`, and `""` for the empty string. */
   readonly where: ReadonlyMap<string, string>;
   readonly lower: RangeEnd;
   readonly upper: RangeEnd;

@@ -5,7 +5,7 @@ import { indexOf, keyInputOf, readChoice, type IndexChoice, type KeyInput } from
 
 interface IndexFormProps {
   readonly description: EntityTypeDescription;
-  /** From the address. A new object replaces what was entered. */
+  /** The query in the address. A new object replaces what was entered. */
   readonly choice: IndexChoice;
   readonly onChoose: (choice: IndexChoice) => void;
 }
@@ -110,14 +110,14 @@ export function IndexForm({ description, choice, onChoose }: IndexFormProps) {
   );
 }
 
-/** What a field of the form shows before anything is entered. */
+/** The string that a field of the form shows before anything is entered. */
 function firstText({ input, acceptsNull }: KeyInput): string {
   return acceptsNull || typeof input === 'string' ? '' : (input[0] ?? '');
 }
 
 interface KeyFieldProps extends Pick<KeyInput, 'input'> {
   readonly name: string;
-  /** What the field means while it is empty. `undefined`: it must not be. */
+  /** The meaning of the empty field; `undefined` if it must not be empty. */
   readonly empty: string | undefined;
   readonly text: string;
   readonly onText: (text: string) => void;

@@ -15,7 +15,7 @@ interface TypeListProps {
 /** The entities of a type: all of them, or those that the address asks of an index. */
 export function TypeList({ description, regions }: TypeListProps) {
   const choice = useMemo(() => readChoice(search.value), [search.value]);
-  /** The same choice once more reads the list again. */
+  /** Counts the user's choices, so that repeating one reads the list again. */
   const choices = useSignal(0);
   const choose = (chosen: IndexChoice): void => {
     go(pathTo(description.name) + searchOf(chosen));
