@@ -11,5 +11,5 @@ export function projectRoot(): string {
 /** The compiled schema of the tour's entity types. */
 export const tourSchema = join(packageDirectory, 'dist', 'tour', 'atoll.config.js');
 
-/** Its source, for `dev` and the tour: they restart the regions when it changes. */
+/** The source of the tour's schema, for `dev` and the tour: they restart the regions when it changes. */
 export const tourSchemaSource = join(packageDirectory, 'tour', 'atoll.config.ts');

@@ -116,7 +116,7 @@ const retryableCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'clock_out_of_bounds',
 ]);
 
-/** JavaScript can throw any value, not only an `Error`. */
+/** The message of a thrown value. JavaScript can throw any value, not only an `Error`. */
 export function messageOf(thrown: unknown): string {
   try {
     return thrown instanceof Error ? thrown.message : String(thrown);

@@ -98,9 +98,9 @@ export type Replaces<Change> = (write: DefinedChange<Change>, other: DefinedChan
 /**
  * The writes at one place that are not removed, replaced or hidden.
  *
- * Attempts of one command that wrote the place are twins. A write is hidden if a twin is gone, unless it is crosswise with another
- * write. The other write has lost a twin too, is not hidden, and had seen the gone twin but not the first write. The first write
- * must in turn have seen only the gone twin of such a write.
+ * A write is hidden if another attempt of its command wrote the place and is gone. The exception is a pair of commands that were
+ * retried in opposite orders. The other write then has a gone attempt too, is not hidden, and had seen the gone attempt but not the
+ * first write. The first write must in turn have seen only the gone attempt of such a write.
  */
 export function survivingWrites<Change>(
   writes: readonly DefinedChange<Change>[],
@@ -109,21 +109,21 @@ export function survivingWrites<Change>(
   const left = writes.filter(
     (write) => write.removedBy.length === 0 && !writes.some((other) => replaces(other, write)),
   );
-  const goneTwinsOf = (write: Position): readonly Position[] =>
+  const goneAttemptsOf = (write: Position): readonly Position[] =>
     writes.filter(
-      (twin) =>
-        twin.command === write.command &&
-        outlastsItsEvent(twin) &&
-        !left.some(({ attempt }) => attempt === twin.attempt),
+      (gone) =>
+        gone.command === write.command &&
+        outlastsItsEvent(gone) &&
+        !left.some(({ attempt }) => attempt === gone.attempt),
     );
-  const bereft = left.filter((write) => goneTwinsOf(write).length > 0);
+  const bereft = left.filter((write) => goneAttemptsOf(write).length > 0);
   const hidden = new Set<Position>();
-  const sawOnly = (write: Position, twin: Position, other: Position): boolean =>
-    !hidden.has(write) && !hidden.has(other) && isAfter(write, twin) && !isAfter(write, other);
+  const sawOnly = (write: Position, gone: Position, other: Position): boolean =>
+    !hidden.has(write) && !hidden.has(other) && isAfter(write, gone) && !isAfter(write, other);
   const mustHide = (write: Position): boolean =>
     !hidden.has(write) &&
-    (goneTwinsOf(write).some((twin) => !bereft.some((other) => sawOnly(other, twin, write))) ||
-      !bereft.some((other) => goneTwinsOf(other).some((twin) => sawOnly(write, twin, other))));
+    (goneAttemptsOf(write).some((gone) => !bereft.some((other) => sawOnly(other, gone, write))) ||
+      !bereft.some((other) => goneAttemptsOf(other).some((gone) => sawOnly(write, gone, other))));
   for (let next = bereft.find(mustHide); next; next = bereft.find(mustHide)) hidden.add(next);
   return left.filter((write) => !hidden.has(write));
 }
@@ -144,7 +144,7 @@ export function countedOnce<Change>(
 ): readonly DefinedChange<Change>[] {
   const made = changes.filter(outlastsItsEvent);
   return ofLatestAttempts(made).filter(({ command }) =>
-    made.every((twin) => twin.command !== command || twin.removedBy.length === 0),
+    made.every((gone) => gone.command !== command || gone.removedBy.length === 0),
   );
 }
 

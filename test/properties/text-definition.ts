@@ -45,7 +45,9 @@ export function textByDefinition(rule: DeleteRule, log: readonly Event[], key?: 
   const deletes = events.filter(({ kind }) => kind === 'delete');
   const isLost = ({ event: { context } }: Action): boolean =>
     rule === 'delete-wins' &&
-    deletes.some((one) => !deletes.some((twin) => isSameCommand(one, twin) && includes(context, twin.dot)));
+    deletes.some(
+      (one) => !deletes.some((attempt) => isSameCommand(one, attempt) && includes(context, attempt.dot)),
+    );
   const actions = events.flatMap((event) => actionsOf(event, rule, key));
   const edits = actions.filter((action): action is Edit => action.update !== undefined);
   const removals = actions.filter((action) => action.update === undefined && !isLost(action));
@@ -63,16 +65,16 @@ export function textByDefinition(rule: DeleteRule, log: readonly Event[], key?: 
     if (ofCommand.at(-1)?.event !== splice.event || ofCommand.some(isRemoved)) return inserted;
     const shownAt = (version: VersionVector): Event | undefined =>
       ofCommand.findLast(({ event }) => includes(version, event.dot))?.event;
-    const wasShown = (twin: Edit, { event }: Edit): boolean =>
-      [event, shownAt(event.context), shownAt(event.observed ?? event.context)].includes(twin.event);
+    const wasShown = (attempt: Edit, { event }: Edit): boolean =>
+      [event, shownAt(event.context), shownAt(event.observed ?? event.context)].includes(attempt.event);
     const positionOf = (edit: Edit): number =>
       ofCommand.filter(({ event }) => event === edit.event).indexOf(edit);
     return ofCommand
-      .filter((twin) => positionOf(twin) === positionOf(splice) && textOf(twin) === textOf(splice))
-      .flatMap((twin) => {
-        const ids = listOf(twin.update.itemIds);
+      .filter((attempt) => positionOf(attempt) === positionOf(splice) && textOf(attempt) === textOf(splice))
+      .flatMap((attempt) => {
+        const ids = listOf(attempt.update.itemIds);
         const gone = edits
-          .filter((edit) => wasShown(twin, edit))
+          .filter((edit) => wasShown(attempt, edit))
           .flatMap(({ update }) => listOf(update.deleted));
         return inserted.filter((_, at) => gone.includes(ids[at] as Id));
       });

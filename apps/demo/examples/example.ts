@@ -9,7 +9,7 @@ import type {
   WriteResult,
 } from '@atoll/api/types.js';
 
-/** With fewer than three regions, the last one is repeated. */
+/** The regions of an example. With fewer than three regions, the last one is repeated. */
 export type ThreeRegions = readonly [string, string, string];
 
 /** The operations of an example. Every write is recorded in the history. */
@@ -18,7 +18,11 @@ export interface ExampleClient {
   /** An entity id that is unique to this run, also if the data of an earlier run was kept. */
   id(name: string): string;
   write(region: string, entity: EntityRef, ...operations: FieldOperation[]): Promise<WriteResult>;
-  /** Returns false if the region has too little escrow for the operation. @throws CommandFailed for any other rejection */
+  /**
+   * Returns false if the region has too little escrow for the operation.
+   *
+   * @throws CommandFailed for any other rejection
+   */
   tryWrite(region: string, entity: EntityRef, operation: FieldOperation): Promise<boolean>;
   /** Tries one strong read; `undefined` if the region cannot reach a majority. */
   tryReadStrong(region: string, entity: EntityRef): Promise<EntityRead | undefined>;

@@ -164,7 +164,7 @@ function shownWrites({ onDelete }: EntityType, steps: readonly Step[]): readonly
     others.every(
       (other) =>
         other.step === step ||
-        others.some((twin) => twin.step === other.step && includesEvent(event.context, twin.event)),
+        others.some((attempt) => attempt.step === other.step && includesEvent(event.context, attempt.event)),
     );
   const all = steps.flatMap((step) => step.attempts.map((event) => ({ step, event })));
   const winningDeletes = all.filter(({ event }) => event.kind === 'delete' && onDelete === 'delete-wins');
@@ -184,18 +184,25 @@ function withoutReplaced(attempts: readonly Attempt[]): readonly Attempt[] {
   const writes = attempts.filter(({ step }) => endsWithWrite(step));
   const replacing = attempts.filter(({ step }) => canReplace(step));
   const gone = writes.filter((write) => replacing.some((later) => replaces(later, write)));
-  const goneTwinsOf = ({ step }: Attempt): readonly Attempt[] => gone.filter((twin) => twin.step === step);
+  const goneAttemptsOf = ({ step }: Attempt): readonly Attempt[] =>
+    gone.filter((attempt) => attempt.step === step);
   const left = writes.filter((write) => !gone.includes(write));
-  let crosswise = left.filter((write) => goneTwinsOf(write).length > 0 && !does(write.step, 'contribute'));
-  for (let before: readonly Attempt[] = []; before.length !== crosswise.length;) {
-    before = crosswise;
-    crosswise = before.filter(
-      (write) =>
-        goneTwinsOf(write).every((twin) => before.some((other) => sawOnly(other, twin, write))) &&
-        before.some((other) => goneTwinsOf(other).some((twin) => sawOnly(write, twin, other))),
-    );
-  }
-  return left.filter((write) => goneTwinsOf(write).length === 0 || crosswise.includes(write));
+  const stale = left.filter((write) => goneAttemptsOf(write).length > 0 && !does(write.step, 'contribute'));
+  const concurrent = retriedInOppositeOrders(stale, goneAttemptsOf);
+  return left.filter((write) => goneAttemptsOf(write).length === 0 || concurrent.includes(write));
+}
+
+/** Finds the writes that have only replaced each other's attempts: us executed A and then B, and eu executed B and then A. */
+function retriedInOppositeOrders(
+  candidates: readonly Attempt[],
+  goneAttemptsOf: (write: Attempt) => readonly Attempt[],
+): readonly Attempt[] {
+  const left = candidates.filter(
+    (write) =>
+      goneAttemptsOf(write).every((gone) => candidates.some((other) => sawOnly(other, gone, write))) &&
+      candidates.some((other) => goneAttemptsOf(other).some((gone) => sawOnly(write, gone, other))),
+  );
+  return left.length === candidates.length ? left : retriedInOppositeOrders(left, goneAttemptsOf);
 }
 
 function sawOnly({ event: { context } }: Attempt, seen: Attempt, unseen: Attempt): boolean {

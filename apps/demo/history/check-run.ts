@@ -115,7 +115,7 @@ function indexLog(
   return byMutation;
 }
 
-/** What the recorded operations allow for one field. */
+/** The values that the recorded operations allow for one field. */
 interface Expectation {
   readonly type: string;
   readonly field: string;

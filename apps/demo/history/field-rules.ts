@@ -1,7 +1,7 @@
 import type { Json, JsonObject } from '@atoll/core/encoding/json.js';
 import { stableText } from './stable-json.js';
 
-/** What a change does at a place. It is defined again here, independently of the code under test. */
+/** The effect of a change at a place. It is defined again here, independently of the code under test. */
 export interface Effect {
   /** The field, then keys of maps, then an element as JSON or the part of a counter. */
   readonly place: readonly string[];

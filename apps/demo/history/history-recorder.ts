@@ -73,14 +73,22 @@ async function openFile(path: string): Promise<WriteStream> {
   return stream;
 }
 
-/** Reads a history file. @throws SyntaxError with the number of an invalid line */
+/**
+ * Reads a history file.
+ *
+ * @throws SyntaxError with the number of an invalid line
+ */
 export async function loadHistory(path: string): Promise<History> {
   const lines: HistoryLine[] = [];
   for await (const line of readHistory(path)) lines.push(line);
   return historyOf(lines);
 }
 
-/** Reads a history file line by line. @throws SyntaxError with the number of an invalid line */
+/**
+ * Reads a history file line by line.
+ *
+ * @throws SyntaxError with the number of an invalid line
+ */
 export async function* readHistory(path: string): AsyncGenerator<HistoryLine, void> {
   const file = await open(path);
   let number = 0;

@@ -42,7 +42,7 @@ export interface RunResult {
   readonly phantoms: number;
   /** Fields whose values differ between regions. */
   readonly differences: number;
-  /** At most `findingsMax` descriptions. */
+  /** The descriptions of the findings, at most `findingsMax`. */
   readonly findings: readonly Finding[];
   /** How much was checked. */
   readonly checked: {

@@ -43,7 +43,7 @@ export interface TourReport extends TourRun {
     readonly linesReplayed: number;
     readonly commands: number;
     readonly totalsEqualSequentialPass: boolean;
-    /** By region: SHA-256 in hex of the lines `sku=total\n`, sorted by bytes. */
+    /** Each region's SHA-256, in hex, of the lines `sku=total\n`, sorted by bytes. */
     readonly digest: Readonly<Record<string, string>>;
     readonly digestOfSequentialPass: string;
     readonly commandsPerSecond: number;
@@ -58,7 +58,7 @@ export interface TourReport extends TourRun {
     readonly equalsBareReplay: boolean;
     readonly sameInAllRegions: boolean;
   };
-  /** By link: time from a write in one region to its reader in the other. Links without samples are missing. */
+  /** The time from a write in one region to its reader in the other, by link. Links without samples are missing. */
   readonly lagMillis: LagByLink;
   /** Commands of the replay that were concurrent with a command of another region on the same entity. */
   readonly concurrency: { readonly commands: number; readonly concurrent: number; readonly share: number };

@@ -9,7 +9,11 @@ export interface TourInput {
   readonly transactions: number;
 }
 
-/** Reads both files. @throws InputError naming the file and the place */
+/**
+ * Reads both files.
+ *
+ * @throws InputError naming the file and the place
+ */
 export async function readTourInput(flags: {
   readonly retail: string;
   readonly retailLines: number;

@@ -118,7 +118,7 @@ export function loggedEvents(region: string, histories: readonly LoggedHistory[]
   );
 }
 
-/** Without discarded events: they are in the log but in no state. */
+/** Leaves out the discarded events, which are in the log but in no state. */
 function effective(entries: readonly HistoryEntry[]): readonly HistoryEntry[] {
   return entries.filter(({ state }) => state !== 'discarded');
 }

@@ -9,7 +9,7 @@ export interface LagMillis {
   readonly samples: number;
 }
 
-/** By link, as `us->eu`. */
+/** The lag of each link, with keys such as `us->eu`. */
 export type LagByLink = Readonly<Record<string, LagMillis>>;
 
 export interface LagProbe {

@@ -63,7 +63,11 @@ export interface SequentialClient {
   remove(region: string, entity: EntityRef): Promise<RecordedWrite>;
   /** Compare-and-set, by the version of the entity. */
   compareAndSet(region: string, wanted: CompareAndSet, others?: readonly string[]): Promise<RecordedWrite>;
-  /** Retries the read until it succeeds. @throws RequestRejected, NoResponse at the deadline */
+  /**
+   * Retries the read until it succeeds.
+   *
+   * @throws RequestRejected, NoResponse at the deadline
+   */
   read(region: string, entity: EntityRef, field: string, take: (value: Json) => Json): Promise<Json>;
   /** Reads once. Errors are recorded too. */
   readFields(region: string, entity: EntityRef, wanted: readonly FieldRead[]): Promise<RecordedRead>;
@@ -319,7 +323,7 @@ class RecordingClient implements SequentialClient {
     };
   }
 
-  /** Of the read levels only `causal` applies to writes. */
+  /** The options of a write. Of the read levels only `causal` applies to writes. */
   private writeOptions() {
     const { consistency, acks, maxWaitMillis } = this.options;
     return {

@@ -40,14 +40,14 @@ export interface ChangeRequest {
   readonly entity: EntityRef;
   readonly operations: readonly FieldOperation[];
   readonly observed?: string;
-  /** Default: a new id of the region that it is sent to. */
+  /** The mutation id of the command. Default: a new id of the region that it is sent to. */
   readonly mutationId?: string;
 }
 
 export interface WriteRecord {
   readonly process: number;
   readonly sessionName: string | null;
-  /** Default `eventual`. */
+  /** The consistency level. Default: `eventual`. */
   readonly consistency?: string;
   readonly acks?: string;
   readonly maxWaitMillis?: number | null;

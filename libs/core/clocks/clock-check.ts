@@ -1,5 +1,10 @@
 import { driftMillisMax } from './hybrid-timestamp.js';
 
+/*
+ * Timestamps decide between concurrent writes, so a process whose clock is ahead would win against later writes. No clock is known to
+ * be right. A process therefore compares its clock with several others, and stops creating events if they outvote it.
+ */
+
 /**
  * Largest offset, in milliseconds, between this process's wall clock and its reference clocks at which it may
  * still stamp events (PROTOCOL §10). It is half of the drift that receivers accept: two regions at opposite
@@ -14,7 +19,7 @@ export const clockOffsetMillisMax = driftMillisMax / 2;
 export interface ClockSample {
   /** Milliseconds since 1970 that the other clock showed. */
   readonly shownMillis: number;
-  /** Monotonic milliseconds. `-Infinity` if the transit time is unknown. */
+  /** The monotonic time before the reading, in milliseconds. `-Infinity` if the transit time is unknown. */
   readonly notBeforeMillis: number;
   readonly notAfterMillis: number;
 }

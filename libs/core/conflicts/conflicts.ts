@@ -150,10 +150,10 @@ function changedPlaces(state: EntityState, { changes }: Pick<Event, 'changes'>):
   return outermost;
 }
 
-/** Of the keys `met` and `metOmitted` in an encoded event, with the number. */
+/** Bytes that the keys `met` and `metOmitted` and the number take in an encoded event. */
 export const metKeysBytes = 32;
 
-/** Of one UTF-16 code unit. */
+/** Most UTF-8 bytes that one UTF-16 code unit takes. */
 const utf8BytesMax = 3;
 
 /**

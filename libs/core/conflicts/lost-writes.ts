@@ -6,12 +6,19 @@ import { hasSeen, onlyRemoves } from '../crdt/policy.js';
 import type { Event, TypeOptions } from '../events/event.js';
 import { everyField } from './conflicts.js';
 
+/*
+ * The history of an entity shows which writes had no effect. Suppose that us deletes an entity under delete-wins, while eu updates it
+ * three times. All three updates lose, but the state remembers only the last. So this file compares the events themselves: a write
+ * loses against a winning removal at its place if neither had seen the other. A retried command has several events, its attempts,
+ * and loses only if all of them do.
+ */
+
 type Stamp = Pick<Event, 'dot' | 'context'>;
 
 interface Places {
-  /** Where the event wins against concurrent writes. */
+  /** The places where the event wins against concurrent writes. */
   readonly removed: ReadonlySet<string>;
-  /** For each of its writes: where it can lose. */
+  /** The places where each write of the event can lose. */
   readonly writes: readonly (readonly string[])[];
 }
 
@@ -20,9 +27,9 @@ interface Places {
  * region, so the history marks them all.
  */
 export class LostWrites {
-  /** By dot. */
+  /** The stamps of the added events, by dot. */
   private readonly stamps = new Map<string, Stamp>();
-  /** By place: the removals that win against concurrent writes. The deletes are at `*`. */
+  /** The removals that win against concurrent writes, by place. The deletes are at `*`. */
   private readonly removals = new Map<string, Dot[]>();
 
   constructor(
@@ -74,7 +81,9 @@ export class LostWrites {
     });
   }
 
-  /** With delete-wins, an update that missed a delete has no effect on the writes after the delete. */
+  /**
+   * Whether an update can affect a write. With delete-wins, an update that missed a delete has no effect on the writes after the delete.
+   */
   private affects(update: Stamp, write: Stamp): boolean {
     const deletes = this.type.onDelete === 'delete-wins' ? (this.removals.get(everyField) ?? []) : [];
     return deletes.every((one) => !this.hasSeenCommand(write, one) || this.hasSeenCommand(update, one));

@@ -1,6 +1,9 @@
 /**
- * An event has seen all that its region had, even if its client was offline for a week. An older context is no way out: the event
- * would be concurrent with stable ones. So a region rejects a queued change where that makes a difference (PROTOCOL §11).
+ * A browser queues "remove tea" while it is offline, and another user adds tea again. The two are concurrent, so the add should win.
+ * But the event of the removal is created a week later. It has seen all that its region has by then, and would remove that add too.
+ *
+ * The event cannot get an older context: regions rely on no event arriving that is concurrent with those that all have applied. So
+ * the client sends the version that it had, and the region rejects the change if it would undo such a winner (PROTOCOL §11).
  */
 import type { Dot } from '../clocks/dot.js';
 import type { VersionVector } from '../clocks/version-vector.js';
@@ -12,7 +15,9 @@ import type { EntityState } from '../entity/entity-state.js';
 import { addsSomething, type EntityType } from '../entity/entity-type.js';
 import type { Event } from '../events/event.js';
 
-/** What an event does at one place. `path` has the field, the keys of maps, and the element of a set as JSON. `[]` is the entity. */
+/**
+ * The effect of an event at one place. `path` has the field, the keys of maps, and the element of a set as JSON. `[]` is the entity.
+ */
 export type Effect = { readonly kind: 'write' | 'removal'; readonly path: readonly string[] };
 
 type Changes = Pick<Event, 'kind' | 'changes'>;
@@ -20,7 +25,10 @@ type Changes = Pick<Event, 'kind' | 'changes'>;
 const entityWrite: Effect = { kind: 'write', path: [] };
 const entityRemoval: Effect = { kind: 'removal', path: [] };
 
-/** Deleted characters and bookkeeping have no effect in this sense: they win over nothing. */
+/**
+ * Lists the places that an event writes or removes. Deleted characters and bookkeeping have no effect in this sense: they win over
+ * nothing.
+ */
 export function effectsOf(type: EntityType, { kind, changes }: Changes): readonly Effect[] {
   if (kind === 'delete') return [entityRemoval];
   if (changes.length === 0) return [entityWrite];
@@ -68,7 +76,10 @@ export function findUnseenEffects(
   return [...(overridesDelete ? [entityRemoval] : []), ...unseen.removal.values(), ...unseen.write.values()];
 }
 
-/** A delete resets a bounded counter under both rules. Units that were taken before it do not belong to the entity after it. */
+/**
+ * Whether an event refunds, settles or moves units of a bounded counter. A delete resets a bounded counter under both rules. Units
+ * that were taken before it do not belong to the entity after it.
+ */
 function returnsUnits({ changes }: Changes): boolean {
   return changes.some(({ fieldKey, change: json }) => {
     const policy = policyOf(fieldKey);

@@ -22,12 +22,12 @@ const counterMax = Number.MAX_SAFE_INTEGER;
 const epochStepMax = 1_000;
 
 /**
- * The same for the first event of a leader, compared with the leader before it. An event is judged alike in all regions,
- * so the limit leaves room for all epochs that failed or rejected elections can have used up in between.
+ * How far the first event of a leader can advance the counter, compared with the leader before it. An event is judged alike in all
+ * regions, so the limit leaves room for all epochs that failed or rejected elections can have used up in between.
  */
 const termStartStepMax = 2 ** 33;
 
-/** Below every real epoch. Means that there was no leader yet. */
+/** An epoch below every real epoch. Means that there was no leader yet. */
 export const noEpoch: Epoch = { membership: 0, counter: 0 };
 
 export function compareEpochs(a: Epoch, b: Epoch): number {
@@ -68,7 +68,7 @@ export function canFollow(epoch: Epoch, previous: Epoch): boolean {
   return isAbove(epoch, previous) && epoch.counter - counterBefore(epoch, previous) <= termStartStepMax;
 }
 
-/** The counter starts again with each membership. */
+/** The counter from which a step to `epoch` is measured. It starts at 0 with each membership. */
 function counterBefore(epoch: Epoch, earlier: Epoch): number {
   return epoch.membership === earlier.membership ? earlier.counter : 0;
 }

@@ -7,7 +7,7 @@ import type { Epoch } from './epoch.js';
  */
 export interface Membership {
   readonly number: number;
-  /** Sorted and unique. */
+  /** The names of the voting regions, sorted and unique. */
   readonly voters: readonly string[];
   /** Voters that store, vote and acknowledge, but never lead. */
   readonly witnesses: readonly string[];

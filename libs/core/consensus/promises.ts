@@ -14,6 +14,24 @@ import {
   type StoredSeq,
 } from './strong-log.js';
 
+/*
+ * The votes of a strong shard. `strong-log.ts` maps the terms to those of Raft.
+ *
+ * The problem: a new leader must not lose an event that the old leader has confirmed to a client, and the old leader may still run.
+ *
+ * The idea: a majority elects a leader, and a majority decides an event, so one region is in both. If that region acknowledged the
+ * event first, its promise reports the event to the candidate. If it promised first, its ack no longer counts for the old leader.
+ *
+ *     us leads epoch 1, and writes 8 and 9
+ *     eu acknowledges 8                        ─► us and eu are a majority: 8 is decided
+ *     eu promises epoch 2 to ap, reporting 8   ─► ap continues after 8
+ *     eu receives 9, and acknowledges it       ─► the ack has epoch 2: 9 is not decided
+ *
+ * Invariants:
+ * - `promised` never decreases, and is at least the epoch of each stored term start.
+ * - A region stores a promise before it sends it. Otherwise it could vote twice after a crash.
+ */
+
 /**
  * A region's durable consensus state of a shard, besides the entries themselves. Raft's `currentTerm` and
  * `votedFor` correspond to `promised`.
@@ -51,7 +69,7 @@ export function storeTermStart(state: ConsensusState, termStart: TermStart): Con
   };
 }
 
-/** What a region acknowledges about its own log. Both parts come from the same durable state. */
+/** A region's acknowledgement of its own log. Both parts come from the same durable state. */
 export interface Ack {
   readonly promised: Epoch;
   readonly position: Position;

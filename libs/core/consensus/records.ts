@@ -10,6 +10,12 @@ import type { EntityType } from '../entity/entity-type.js';
 import { lastWriterWins } from '../crdt/policies.js';
 import type { Membership, Memberships } from './membership.js';
 
+/*
+ * Consensus has no log of its own. Its records are events of internal entities, so they are stored and replicated like any write.
+ * This file converts three kinds to and from events: the start of a leader's term, a step in the move of a type between eventual
+ * and strong, and the list of voters. A record can come from a faulty region, so each reader returns `undefined` for an invalid one.
+ */
+
 /** Internal entity of a shard. Its events are the shard's term starts. Declared types cannot have this name. */
 const shardType = 'atoll.shard';
 const termStartKey = 'term-start:record';

@@ -13,6 +13,18 @@
  * Two things differ. Each leader writes its entries into its own stream of events, which is replicated like any other, so the
  * log consists of parts of several streams. And regions vote for a candidate whose log is behind: it continues from the most
  * up-to-date log among its voters, after it has fetched the missing entries.
+ *
+ * A stream is never truncated. Instead, each term start refers to the last entry that it keeps, and the log is read backwards along
+ * these references:
+ *
+ *     stream of us, epoch 1:   start ── 2 ── 3 ── 4        4 stays stored, and is discarded
+ *                                            ▲
+ *     stream of eu, epoch 2:                 └── start ── 2
+ *
+ * Invariants:
+ * - An epoch has at most one term start, and so one leader.
+ * - `previousEpoch` is below `epoch`, so every walk backwards ends.
+ * - An event that is decided or discarded keeps that status.
  */
 
 import type { Actor } from '../clocks/dot.js';
@@ -30,7 +42,7 @@ export interface TermStart {
   readonly leader: Actor;
   /** Seq of this entry in the leader's stream. */
   readonly seq: number;
-  /** `noEpoch` for the first epoch of a shard. */
+  /** The epoch that this one continues from, or `noEpoch` for the first epoch of a shard. */
   readonly previousEpoch: Epoch;
   /** Last valid seq in the stream of the previous leader; 0 for the first epoch. */
   readonly previousSeq: number;

@@ -30,7 +30,7 @@ interface PhaseEnd {
   readonly requiredVector: VersionVector;
 }
 
-/** What the records say about one phase of a type in a shard. */
+/** The state of one phase of a type in a shard, according to the records. */
 interface Phase {
   /** The leader has asked all regions to close the phase. */
   readonly isClosing: boolean;

@@ -14,7 +14,7 @@ import { originOf } from '../events/mutation-id.js';
 export type AttemptsByDot = ReadonlyMap<string, readonly Dot[]>;
 
 /**
- * What all attempts of a command have in common within an entity: kind, index in the group, mutation id, and the access token that
+ * The key that all attempts of a command share within an entity: kind, index in the group, mutation id, and the access token that
  * sent it. Clients choose their mutation ids, so those of one token say nothing about the commands of another.
  */
 export function commandKey({ kind, group, mutation, caller = '' }: Event): string {

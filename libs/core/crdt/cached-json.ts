@@ -7,7 +7,7 @@ import { canonicalText, quoted } from '../encoding/canonical-json.js';
 import type { Chunk, ChunkedMap } from '../encoding/chunked-map.js';
 import type { AnyPolicy, JsonForm } from './policy.js';
 
-/** A shorter string is computed again, and is copied into the string that contains it. */
+/** Length of the shortest JSON that is cached. A shorter string is computed again, and is copied into the string that contains it. */
 const cachedLengthMin = 512;
 
 const caches: Record<JsonForm, WeakMap<object, { readonly policy: AnyPolicy; readonly json: string }>> = {

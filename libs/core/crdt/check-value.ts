@@ -4,6 +4,12 @@ import { isObject, propertyOf, type Json } from '../encoding/json.js';
 import type { ValueSchema } from './policy.js';
 import { pointer } from './validation.js';
 
+/*
+ * Clients read a value, change a part, and write all of it back. A value schema (such as zod's) can damage the other parts on that
+ * way. It drops a property that only a newer release declares, and it transforms a value again that it has transformed before.
+ * So the functions here compare the input and the output of the value schema with the stored value, part by part.
+ */
+
 /** The writes that a register has now. `all`: the client writes stored data again, and each part counts as stored. */
 export type StoredValues = readonly { readonly value: Json }[] | 'all';
 
@@ -196,7 +202,7 @@ function valuesAt(stored: Exclude<StoredValues, 'all'>, path: Path): readonly Js
   return values;
 }
 
-/** What a write of the value would store; `undefined` if the value schema rejects it, or a transform throws. */
+/** The value that a write would store; `undefined` if the value schema rejects it, or a transform throws. */
 export function outputOf(
   schema: ValueSchema | undefined,
   value: Json,

@@ -19,10 +19,10 @@ export function addExactly(a: ExactSum, b: ExactSum): ExactSum {
 
 const safeMax = BigInt(Number.MAX_SAFE_INTEGER);
 
-/** A `bigint` column of an SQL view can hold this number. */
+/** The greatest number that reads show. A `bigint` column of an SQL view can hold this number. */
 const nearestMax = 9e18;
 
-/** Beyond ±(2^53−1) the result is no safe integer, so a reader can see that it may be rounded. */
+/** Converts a sum for reads. Beyond ±(2^53−1) the result is no safe integer, so a reader can see that it may be rounded. */
 export function toNearestNumber(sum: ExactSum): number {
   return Math.max(-nearestMax, Math.min(nearestMax, Number(sum)));
 }

@@ -21,7 +21,7 @@ export function nameInKey(fieldKey: FieldKey): string {
 }
 
 const policies = new Map<FieldKey, AnyPolicy>();
-/** A faulty region can send any number of keys (INV-15). */
+/** Most cached policies. A faulty region can send any number of keys (INV-15). */
 const policiesMax = 10_000;
 
 /** The policy that merges the changes under a key; `undefined` if the name is invalid, or this release does not know the policy. */
@@ -35,7 +35,7 @@ export function findPolicy(fieldKey: FieldKey): AnyPolicy | undefined {
   return policy;
 }
 
-/** The same for a key of an applied event, or of a state. */
+/** The policy of a key in an applied event or a state, where it must be known. */
 export function policyOf(fieldKey: FieldKey): AnyPolicy {
   const policy = findPolicy(fieldKey);
   assert(policy !== undefined, 'INV-14: an event with an unknown policy is quarantined');

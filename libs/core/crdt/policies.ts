@@ -38,7 +38,7 @@ export {
   text,
 };
 
-/** By the start of `MergePolicy.code`. Each gets what the code has in parentheses. */
+/** The functions that create policies, by the start of `MergePolicy.code`. Each gets what the code has in parentheses. */
 const makers: Readonly<Record<string, (options: string) => AnyPolicy | undefined>> = {
   awset: () => addWinsSet(),
   bounded: makeBoundedCounter,

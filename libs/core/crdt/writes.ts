@@ -14,21 +14,34 @@ import {
 
 /*
  * The writes at one place that nothing has replaced or removed: the values of a register, the adds of an element, or the marks that
- * say that a key or an entity exists. Lists are in order of dots, and usually have one write.
+ * say that a key or an entity exists. Each write has the dot of its event, which is the event's id. A new event replaces the writes
+ * that it has seen, and concurrent writes stay side by side.
  *
- * Each attempt of a retried command is stored like any concurrent write. Attempts that wrote the same place are twins, and get a note
- * when they meet. A note takes nothing away, so the order of arrival cannot matter. Reads use the notes (PROTOCOL §5):
+ * The problem: a client can retry a command in a second region that has not received the first event. The command then has two
+ * events, its attempts, but must take effect once. If each region dropped the attempt that arrived second, the regions would keep
+ * different ones.
  *
- *     all twins are there ───────────► the latest one shows
- *     a twin is replaced or removed ─► the others are hidden
+ * The idea: store each attempt like any concurrent write, and link the attempts that wrote the same place. A link takes nothing
+ * away, so the order of arrival cannot matter. Reads follow the links (PROTOCOL §5):
+ *
+ *     all attempts are there ────────────► the latest one shows
+ *     an attempt is replaced or removed ─► the others are hidden
+ *
+ * For example, a client adds tea in us, retries in eu, and removes the tea in eu. The add from us arrives later and is stored. Its
+ * link refers to the removed add, so the tea does not return.
+ *
+ * Invariants:
+ * - A list is in order of dots. It usually has one write.
+ * - `attempts.dots` has at least two dots, including that of the write itself. A dot stays there when its write leaves the list.
  */
 
 export interface Write {
   readonly dot: Dot;
-  readonly twins?: Twins | undefined;
+  /** The link to the attempts of the command, if several of them wrote this place. */
+  readonly attempts?: LinkedAttempts | undefined;
 }
 
-interface Twins {
+interface LinkedAttempts {
   /** All attempts that wrote the place, including this one, in order of time. */
   readonly dots: readonly Dot[];
   /** The context of this attempt. */
@@ -49,8 +62,12 @@ export function withMark(marks: readonly Write[], event: EventStamp): readonly W
   return withWrite(unseenBy(marks, event), { dot: event.dot });
 }
 
-/** Notes the twins of stored writes. @param attempts those of one command that wrote the place, in order of time */
-export function linkTwins<One extends Write>(
+/**
+ * Links the stored writes of one command to all its attempts.
+ *
+ * @param attempts those of one command that wrote the place, in order of time
+ */
+export function linkWrites<One extends Write>(
   writes: readonly One[],
   attempts: readonly Pick<Attempt<unknown>, 'event'>[],
 ): readonly One[] {
@@ -58,17 +75,17 @@ export function linkTwins<One extends Write>(
   const dots = attempts.map(({ event }) => event.dot);
   return writes.map((write) => {
     const own = attempts.find(({ event }) => sameDot(event.dot, write.dot));
-    return own ? { ...write, twins: { dots, context: own.event.context } } : write;
+    return own ? { ...write, attempts: { dots, context: own.event.context } } : write;
   });
 }
 
-/** The writes that reads show: those that are not hidden, and of twins only the latest. */
+/** The writes that reads show: those that are not hidden, and only the latest attempt of a retried command. */
 export function shownWrites<One extends Write>(writes: readonly One[]): readonly One[] {
-  if (!hasTwins(writes)) return writes;
+  if (!hasRetriedWrite(writes)) return writes;
   const left = withoutHidden(writes);
   const isLeft = lookupOf(left);
-  return left.filter(({ dot, twins }) => {
-    const latest = twins?.dots.findLast(isLeft);
+  return left.filter(({ dot, attempts }) => {
+    const latest = attempts?.dots.findLast(isLeft);
     return latest === undefined || sameDot(latest, dot);
   });
 }
@@ -77,41 +94,61 @@ export function hasShownWrite(writes: readonly Write[]): boolean {
   return shownWrites(writes).length > 0;
 }
 
-/** Leaves out the writes of which a twin was replaced or removed. */
+/** Leaves out a write if another attempt of its command was replaced or removed. */
 export function withoutHidden<One extends Write>(writes: readonly One[]): readonly One[] {
-  if (!hasTwins(writes)) return writes;
+  if (!hasRetriedWrite(writes)) return writes;
   const isStored = lookupOf(writes);
-  const goneTwinsOf = ({ twins }: Write): readonly Dot[] =>
-    twins?.dots.filter((twin) => !isStored(twin)) ?? [];
-  const stale = writes.filter((write) => goneTwinsOf(write).length > 0);
-  // us executed A and then B, and eu B and then A. The two writes that are left have replaced each other's twins: they are concurrent.
-  // A third write whose twin they have replaced stays hidden, because it has replaced no twin itself.
-  let crosswise: readonly One[] = stale;
-  for (let before: readonly One[] = []; before.length !== crosswise.length;) {
-    before = crosswise;
-    crosswise = before.filter(
-      (write) =>
-        goneTwinsOf(write).every((twin) => before.some((other) => sawOnlyTwin(other, twin, write.dot))) &&
-        before.some((other) => goneTwinsOf(other).some((twin) => sawOnlyTwin(write, twin, other.dot))),
-    );
-  }
-  const hidden = new Set(stale);
-  for (const write of crosswise) hidden.delete(write);
+  const goneAttemptsOf = ({ attempts }: Write): readonly Dot[] =>
+    attempts?.dots.filter((attempt) => !isStored(attempt)) ?? [];
+  const stale = writes.filter((write) => goneAttemptsOf(write).length > 0);
+  const hidden = new Set<Write>(stale);
+  for (const write of retriedInOppositeOrders(stale, goneAttemptsOf)) hidden.delete(write);
   return writes.filter((write) => !hidden.has(write));
 }
 
-/** As `hasWrite`, for many dots. A multi-value register can have thousands of writes. */
+/**
+ * Finds the writes that have only replaced each other's attempts. Two commands A and B set one register, and both are retried:
+ *
+ *     us:  A₁ ──► B₁      B₁ replaces A₁
+ *     eu:  B₂ ──► A₂      A₂ replaces B₂
+ *
+ * B₁ and A₂ are left, and each has an attempt that is gone. Hiding both would empty the register, although no client has removed
+ * its value. So both show, as concurrent writes.
+ *
+ * A write belongs to the result if other writes of the result have replaced all its gone attempts, and it has replaced one of theirs.
+ * Leaving out one write can disqualify another, so the filter repeats until it leaves out nothing.
+ *
+ * @param stale the stored writes of which another attempt is gone
+ */
+function retriedInOppositeOrders(
+  stale: readonly Write[],
+  goneAttemptsOf: (write: Write) => readonly Dot[],
+): readonly Write[] {
+  let candidates = stale;
+  const wasReplacedByCandidates = (write: Write): boolean =>
+    goneAttemptsOf(write).every((gone) => candidates.some((other) => sawOnly(other, gone, write.dot)));
+  const hasReplacedCandidate = (write: Write): boolean =>
+    candidates.some((other) => goneAttemptsOf(other).some((gone) => sawOnly(write, gone, other.dot)));
+  for (;;) {
+    const left = candidates.filter((write) => wasReplacedByCandidates(write) && hasReplacedCandidate(write));
+    if (left.length === candidates.length) return left;
+    candidates = left;
+  }
+}
+
+/** Builds a faster `hasWrite` for many lookups. A multi-value register can have thousands of writes. */
 function lookupOf(writes: readonly Write[]): (dot: Dot) => boolean {
   const keys = new Set(writes.map(({ dot }) => dotKey(dot)));
   return (dot) => keys.has(dotKey(dot));
 }
 
-function hasTwins(writes: readonly Write[]): boolean {
-  return writes.some(({ twins }) => twins !== undefined);
+function hasRetriedWrite(writes: readonly Write[]): boolean {
+  return writes.some(({ attempts }) => attempts !== undefined);
 }
 
-function sawOnlyTwin({ twins }: Write, twin: Dot, write: Dot): boolean {
-  return twins !== undefined && includes(twins.context, twin) && !includes(twins.context, write);
+/** Whether a retried write had seen one attempt of another command, but not a second attempt. */
+function sawOnly({ attempts }: Write, seen: Dot, unseen: Dot): boolean {
+  return attempts !== undefined && includes(attempts.context, seen) && !includes(attempts.context, unseen);
 }
 
 export function hasWrite(writes: readonly Write[], dot: Dot): boolean {
@@ -134,9 +171,9 @@ export function attemptsByKey<Change>(
   });
 }
 
-/** @param parts what a policy stores of the write besides its dot and its twins */
-export function encodeWrite({ dot, twins }: Write, ...parts: readonly Json[]): Json {
-  return twins ? [encodeDot(dot), ...parts, encodeTwins(twins)] : [encodeDot(dot), ...parts];
+/** @param parts what a policy stores of the write besides its dot and its attempts */
+export function encodeWrite({ dot, attempts }: Write, ...parts: readonly Json[]): Json {
+  return attempts ? [encodeDot(dot), ...parts, encodeAttempts(attempts)] : [encodeDot(dot), ...parts];
 }
 
 /** @param decodeParts reads the `partCount` parts of `encodeWrite` */
@@ -148,14 +185,14 @@ export function decodeWrites<Parts>(
   return storedArray(json).map((entry) => {
     const [dot, ...parts] = storedArray(entry);
     const write = { dot: decodeDot(dot), ...decodeParts(...parts) };
-    const twins = parts[partCount];
-    return twins === undefined ? write : { ...write, twins: decodeTwins(twins) };
+    const attempts = parts[partCount];
+    return attempts === undefined ? write : { ...write, attempts: decodeAttempts(attempts) };
   });
 }
 
-/** Without twins, marks are stored as their dots. */
+/** Encodes marks as their dots alone, unless one is linked to other attempts. */
 export function encodeMarks(marks: readonly Write[]): Json {
-  if (hasTwins(marks)) return { linked: marks.map((mark) => encodeWrite(mark)) };
+  if (hasRetriedWrite(marks)) return { linked: marks.map((mark) => encodeWrite(mark)) };
   return encodeDots(marks.map(({ dot }) => dot));
 }
 
@@ -164,11 +201,11 @@ export function decodeMarks(json: Json | undefined): readonly Write[] {
   return decodeWrites(json.linked ?? null, 0, () => ({}));
 }
 
-export function encodeTwins({ dots, context }: Twins): Json {
+export function encodeAttempts({ dots, context }: LinkedAttempts): Json {
   return [dots.map(encodeDot), encodeVector(context)];
 }
 
-export function decodeTwins(json: Json): Twins {
+export function decodeAttempts(json: Json): LinkedAttempts {
   const [dots, context] = storedArray(json);
   return { dots: storedArray(dots).map(decodeDot), context: decodeStoredVector(context) };
 }

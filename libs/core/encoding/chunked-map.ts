@@ -8,7 +8,7 @@ export type Chunk<Value> = readonly { readonly key: string; readonly value: Valu
  * computed from a chunk can be cached.
  */
 export class ChunkedMap<Value> implements Iterable<[string, Value]> {
-  /** No result depends on it. Tests lower it, to get many chunks from few entries. */
+  /** Most entries in a chunk. No result depends on it. Tests lower it, to get many chunks from few entries. */
   static chunkEntriesMax = 128;
 
   constructor(readonly chunks: readonly Chunk<Value>[] = []) {}
@@ -60,7 +60,7 @@ export class ChunkedMap<Value> implements Iterable<[string, Value]> {
   }
 }
 
-/** Only the last chunk of a map can be small. */
+/** Whether a chunk is less than a quarter full. Only the last chunk of a map can be small. */
 export function isSmallChunk({ length }: Chunk<unknown>): boolean {
   return 4 * length < ChunkedMap.chunkEntriesMax;
 }

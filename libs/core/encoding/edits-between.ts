@@ -5,11 +5,11 @@ export interface Edit {
   readonly added: string;
 }
 
-/** So many equal characters end an edit, if they occur only once nearby. */
+/** Fewest equal characters that end an edit. They must occur only once nearby. */
 const anchorLengthMin = 48;
-/** Longer repetitions are not told apart. */
+/** Most characters of an anchor. Longer repetitions are not told apart. */
 const anchorLengthMax = 3_072;
-/** The last edit replaces the rest. That bounds the time, also of applying the edits. */
+/** Most edits in a diff. The last edit replaces the rest. That bounds the time, also of applying the edits. */
 const editsMax = 2_000;
 
 /** A diff in linear time. It is always correct, and short if the strings differ in few places. */

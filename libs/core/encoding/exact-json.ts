@@ -32,8 +32,8 @@ function findFault(value: unknown): string | undefined {
 }
 
 /**
- * What a spread and `Object.keys` leave out: the own getters of an object that are not enumerable, and the getters and values in its
- * prototypes, without methods.
+ * The names that a spread and `Object.keys` leave out: the own getters of an object that are not enumerable, and the getters and
+ * values in its prototypes, without methods.
  */
 export function hiddenNames(object: object): readonly string[] {
   const names = Object.getOwnPropertyNames(object).filter(

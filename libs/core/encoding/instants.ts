@@ -7,7 +7,7 @@ const sixty = '[0-5][0-9]';
 /** A day that exists. JavaScript and Postgres read these patterns alike. */
 export const dayPattern = `(?:[0-9]{4}-(?:${monthAndDay})|(?:[0-9]{2}${multipleOfFour}|${multipleOfFour}00|0000)-02-29)`;
 
-/** Before time zones were introduced, offsets had seconds: `+00:19:32`. */
+/** The pattern of a time zone. Before time zones were introduced, offsets had seconds: `+00:19:32`. */
 const zone = `(?:[Zz]|[+-]${hours}(?::?${sixty}(?::${sixty})?)?)`;
 
 const timeOfDay = `${hours}:${sixty}(?::${sixty}(?:[.][0-9]+)?)?`;
@@ -36,7 +36,7 @@ export function toIsoTime(text: string): string | undefined {
   return new Date(localMillis + (sign === '-' ? offsetMillis : -offsetMillis)).toISOString();
 }
 
-/** As `toIsoTime`, for a time without a zone. With a day, it is read as UTC. A time of day gets the form `09:00:00.000`. */
+/** Converts a time without a zone, like `toIsoTime`. With a day, it is read as UTC. A time of day gets the form `09:00:00.000`. */
 export function zonelessToIsoTime(text: string): string | undefined {
   return toIsoTime(`${text}Z`) ?? toIsoTime(`1970-01-01T${text}Z`)?.slice(11, -1);
 }

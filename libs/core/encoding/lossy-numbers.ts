@@ -2,7 +2,10 @@ import type { Json } from './json.js';
 import { parseJson } from './parse-json.js';
 import { closingQuote } from './text-limits.js';
 
-/** Beyond ±(2^53−1), `JSON.parse` rounds neighbouring integers to the same number. */
+/**
+ * Whether a number is finite and, if it is an integer, safe. Beyond ±(2^53−1), `JSON.parse` rounds neighbouring integers to the
+ * same number.
+ */
 export function isExact(value: number): boolean {
   return Number.isFinite(value) && (!Number.isInteger(value) || Number.isSafeInteger(value));
 }
@@ -12,7 +15,11 @@ export function hasExactNumbers(json: Json): boolean {
   return typeof json !== 'object' || json === null || Object.values(json).every(hasExactNumbers);
 }
 
-/** `parseJson` for what a user has typed. @throws SyntaxError; RangeError if parsing would change a number */
+/**
+ * `parseJson` for what a user has typed.
+ *
+ * @throws SyntaxError; RangeError if parsing would change a number
+ */
 export function parseExactly(text: string): Json {
   const json = parseJson(text) as Json;
   if (hasExactNumbers(json) && lossyNumbers(text).next().done === true) return json;
@@ -66,7 +73,10 @@ const doubleDigits = 17;
 /** The most digits that `toPrecision` returns. */
 const precisionMax = 100;
 
-/** Also accepts the digits of languages that write more of them than necessary, such as 0.10000000000000001 for 0.1. */
+/**
+ * Whether parsing changes a written number. Some languages write more digits than necessary, such as 0.10000000000000001 for 0.1,
+ * which is no loss.
+ */
 function isLossy(written: string): boolean {
   const value = Number(written);
   if (value !== 0 && written.length <= safeDigits) return false;

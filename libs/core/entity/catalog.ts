@@ -11,7 +11,7 @@ import type { EntityType, EntityTypes } from './entity-type.js';
 
 export interface CatalogEntry {
   readonly type: string;
-  /** Those of the last start, until the type is written. Then they never change. */
+  /** The options that the last starting process declared, until the type is written. Then they never change. */
   readonly options: TypeOptions;
   /** The keys that any process of this region has ever declared. */
   readonly declared: readonly FieldKey[];
@@ -19,17 +19,20 @@ export interface CatalogEntry {
   readonly written?: readonly FieldKey[];
 }
 
-/** By type. */
+/** The entries by the name of their type. */
 export type Catalog = ReadonlyMap<string, CatalogEntry>;
 
-/** What an event adds to the catalog. */
+/** The options and keys that an event adds to the catalog. */
 export interface CatalogWrite {
   readonly type: string;
   readonly options: TypeOptions;
   readonly fieldKeys: readonly FieldKey[];
 }
 
-/** Of what no process of the region has declared. They bound what a faulty region can add for ever (INV-15). */
+/**
+ * Most types, and most keys of a type, that no process of the region has declared. They bound what a faulty region can add for
+ * ever (INV-15).
+ */
 export const undeclaredTypesMax = 1_000;
 export const undeclaredKeysMax = 1_000;
 
@@ -53,7 +56,7 @@ export function checkCatalog(
   const entry = catalog.get(entity.type);
   if ((type && differingOption(type, options)) || (entry && differingOption(entry.options, options)))
     return 'other_options';
-  // Also of a listed key: a later release may have listed it.
+  // Check the policies of listed keys too, because a later release may have listed them.
   if (!changes.every(({ fieldKey }) => findPolicy(fieldKey))) return 'unknown_policy';
   const written = entry?.written;
   if (written && changes.every(({ fieldKey }) => written.includes(fieldKey))) return 'listed';
@@ -69,14 +72,14 @@ export function checkCatalog(
   return after > Math.max(undeclaredKeysMax, undeclared(written)) ? 'catalog_full' : 'unlisted';
 }
 
-/** The entry stays as it is if it has other options. */
+/** Adds the keys that an event writes. The entry stays as it is if it has other options. */
 export function withWritten(entry: CatalogEntry | undefined, write: CatalogWrite): CatalogEntry {
   const { type, options, fieldKeys } = write;
   if (entry && differingOption(entry.options, options)) return entry;
   return { type, options, declared: entry?.declared ?? [], written: union(entry?.written, fieldKeys) };
 }
 
-/** After `findIncompatibilities` has found none. */
+/** Adds the declaration of a type. Call it only if `findIncompatibilities` has found none. */
 export function withDeclared(entry: CatalogEntry | undefined, type: EntityType): CatalogEntry {
   const keys = declaredFields(type).map(({ fieldKey }) => fieldKey);
   return { ...entry, type: type.name, options: optionsOf(type), declared: union(entry?.declared, keys) };
@@ -126,7 +129,7 @@ export function findHiddenWrites(
   });
 }
 
-/** For messages, such as `add-wins-map of counter` or `bounded-counter (0,10)`. */
+/** Describes a policy for messages, such as `add-wins-map of counter` or `bounded-counter (0,10)`. */
 function policyInWords(fieldKey: FieldKey): string {
   const code = fieldKey.slice(fieldKey.indexOf(':') + 1);
   const name = findPolicy(fieldKey)?.name;
@@ -136,7 +139,11 @@ function policyInWords(fieldKey: FieldKey): string {
   return code.startsWith('map(') ? `${name} of ${policyInWords(`entry:${options}`)}` : `${name} (${options})`;
 }
 
-/** A type with what only the catalog has. @param declared absent: the release does not declare it */
+/**
+ * A type with what only the catalog has.
+ *
+ * @param declared absent: the release does not declare it
+ */
 export function withCatalog(declared: EntityType | undefined, entry: CatalogEntry): EntityType {
   const type = declared ?? { ...entry.options, name: entry.type, schemaVersion: 0, fields: new Map() };
   // After a downgrade, the catalog can have a policy that this release does not know.

@@ -34,6 +34,17 @@ import {
 import { definitionOf } from '../policies/definition-of.js';
 import { needsResolution, resolveOperation, type ResolutionContext } from '../policies/resolve-operation.js';
 
+/*
+ * The `decide` of event sourcing. A command has operations, which say what a client wants and can be rejected. An event has changes,
+ * which every region must apply. Only the region that receives the command turns one into the other, in two steps:
+ *
+ * 1. `planOperations` rewrites what no policy knows. "Set the tags to [a, b]" can become "remove c, add b".
+ * 2. The policy of each field decides its operations. One rejection rejects the whole command.
+ *
+ * Two versions matter here. `context` has the events that this region has applied to the entity. `observed` has those that the
+ * client had read, which can be fewer. The events in between are "unread".
+ */
+
 /** An operation on one field: `{ field, op, … }`. Clients name the field. The commands of a region itself have its key. */
 export interface FieldOperation extends Operation {
   readonly field: string;
@@ -59,7 +70,7 @@ export interface EntityStamp {
   readonly observed?: VersionVector;
   /** Whether the client knew an event when it made the command. Default: whether `observed` has it. */
   readonly isKnown?: (dot: Dot) => boolean;
-  /** Default: `noClusterView`. */
+  /** The deciding region's view of the others. Default: `noClusterView`. */
   readonly cluster?: ClusterView;
 }
 
@@ -95,7 +106,7 @@ export function decideChange(
     'INV-6: the context of a command includes the state that it is decided on',
   );
   const { exists } = state;
-  // Also of a deleted entity, whose history remains.
+  // A deleted entity still has its history, so an erasure always has an effect.
   if (command.kind === 'erase') return decideDelete(command, true);
   if (command.kind === 'delete') return decideDelete(command, exists);
   const plan = planOperations(type, state, command, stamp);
@@ -176,8 +187,9 @@ export function decideChange(
 }
 
 /**
- * For an entity that does not exist. Changes that only take something away do not create it. Only the deciding region checks this,
- * so a delete that is concurrent with an update can leave an entity without its required fields.
+ * Checks the required fields of a write to an entity that does not exist. Changes that only take something away do not create it.
+ * Only the deciding region checks this, so a delete that is concurrent with an update can leave an entity without its required
+ * fields.
  */
 function checkRequired(type: EntityType, changes: readonly FieldChange[]): RejectedCommand | undefined {
   const missing: string[] = [];
@@ -215,7 +227,7 @@ interface PlannedOperation {
   /** The position of the operation in the command that it stands for. */
   readonly at: number;
   readonly isAsSent?: true;
-  /** It stands for `clear`. The client cannot have read what that replaces. */
+  /** True if the operation is a part of `clear`. The client cannot have read what that replaces. */
   readonly isClearing?: true;
 }
 

@@ -143,7 +143,7 @@ export function valueByKey(
   );
 }
 
-/** The same as `entityValue`, from the result of `valueByKey`. */
+/** Computes the same value as `entityValue`, from the result of `valueByKey`. */
 export function valueByName(type: EntityType, byKey: JsonObject, context: ReadContext): JsonObject {
   const reader = readerOf(type, context);
   return Object.fromEntries(
@@ -162,7 +162,7 @@ function shownValue(policy: Field['policy'], field: unknown, reader: ReadContext
   return reader && policy.localValue ? policy.localValue(field, reader) : policy.value(field);
 }
 
-/** What reads show for a field without changes: its default, or the first value of its policy. */
+/** The value that reads show for a field without changes: its default, or the first value of its policy. */
 export function unwrittenValue({ policy, fallback = null }: Field): Json {
   return policy.value(policy.initial()) ?? fallback;
 }

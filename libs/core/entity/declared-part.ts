@@ -7,7 +7,7 @@ import { sameValue } from '../encoding/canonical-json.js';
 import { isObject, propertyOf, type Json, type JsonObject } from '../encoding/json.js';
 import { alternatives, listOf, objectOf, tagsOf } from '../policies/schema-alternatives.js';
 
-/** A library builds its JSON Schemas again in each call, and `clear` visits every entity. */
+/** Cached JSON Schemas. A library builds its JSON Schemas again in each call, and `clear` visits every entity. */
 const jsonSchemas = new WeakMap<ValueSchema, { readonly input: Json; readonly output: Json }>();
 
 /**
@@ -69,7 +69,7 @@ function pruneObject(
   return Object.fromEntries(entries);
 }
 
-/** Each part of a union or an intersection can declare a property. */
+/** Splits unions and intersections into their parts, each of which can declare a property. */
 function partsOf(schema: Json, root: JsonObject): readonly JsonObject[] {
   return alternatives(schema, root).flatMap(({ allOf, ...own }) => [
     ...(allOf && !own.type ? [] : [own]),

@@ -23,7 +23,7 @@ import { definitionOf } from '../policies/definition-of.js';
 import { isRegister } from '../policies/policy-definition.js';
 import { decodeHead, encodeHead, type Head } from './heads.js';
 
-/** What the erasures of an entity have erased (PROTOCOL §17). */
+/** The erasures of an entity, and the events that they have erased (PROTOCOL §17). */
 export interface Erased {
   /** The last erasure of each actor. */
   readonly by: VersionVector;
@@ -41,17 +41,17 @@ export interface EntityState {
   readonly written?: VersionVector;
   /** Number of applied events, duplicates included. */
   readonly events: number;
-  /** It follows from the heads and the fields (PROTOCOL §11). */
+  /** Whether reads find the entity. It follows from the heads and the fields (PROTOCOL §11). */
   readonly exists: boolean;
   /** The deletes and erasures that no later delete has seen, in order of dots. */
   readonly deletes: readonly Dot[];
-  /** The commands that have deleted the entity since its last erasure. */
+  /** The number of commands that have deleted the entity since its last erasure. */
   readonly deleteCount: number;
-  /** Whether one of them has several attempts. */
+  /** Whether one of the commands in `deleteCount` has several attempts. */
   readonly hasRetriedDelete: boolean;
   /** Whether any update has changed a bounded counter. Such a change loses against a delete also under update-wins. */
   readonly hasBoundedCounter: boolean;
-  /** In order of dots. Usually one. */
+  /** The latest updates that added something, in order of dots. Usually there is one. */
   readonly heads: readonly Head[];
   /** State per field. Fields without changes are absent. */
   readonly fields: ReadonlyMap<FieldKey, unknown>;
@@ -60,7 +60,7 @@ export interface EntityState {
    * first. Usually empty.
    */
   readonly attempts: ReadonlyMap<string, readonly Dot[]>;
-  /** Absent if the entity was never erased. */
+  /** The erasures and what they have erased. Absent if the entity was never erased. */
   readonly erased?: Erased;
   /**
    * Unstable dependencies of the applied events; absent if there are none. Not part of the value: they are
@@ -82,7 +82,7 @@ export const emptyEntity: EntityState = {
   attempts: new Map(),
 };
 
-/** Per actor, the last applied write or erasure. Bookkeeping (PROTOCOL §11) and erased writes do not count. */
+/** The last applied write or erasure of each actor. Bookkeeping (PROTOCOL §11) and erased writes do not count. */
 export function writtenVersion({ written, seen }: EntityState): VersionVector {
   return written ?? seen;
 }
@@ -177,7 +177,7 @@ function attemptsOfCommands(attempts: AttemptsByDot): readonly (readonly Dot[])[
  * Version of what `encodeEntity` returns. A verification compares only regions with the same one. `decodeEntity` must
  * read all released forms: base snapshots cannot be computed again.
  */
-export const storedFormat = 9;
+export const storedFormat = 10;
 
 /** Decodes a state that this region encoded itself. Malformed data throws an `InvariantViolation`. */
 export function decodeEntity(json: Json): EntityState {

@@ -19,21 +19,21 @@ export interface Field {
 export interface EntityType extends TypeOptions {
   readonly name: string;
   readonly schemaVersion: number;
-  /** By name. Empty if the release does not declare the type, and only the catalog has it. */
+  /** The declared fields by name. Empty if the release does not declare the type, and only the catalog has it. */
   readonly fields: ReadonlyMap<string, Field>;
   /** The written keys in the catalog that the release does not declare. Absent: none. */
   readonly undeclaredKeys?: readonly FieldKey[];
   /** Strong types only: the fewest acks that a write may request. Absent: a majority. */
   readonly acks?: 'local' | '1';
-  /** By name: its indexes. Absent: none. */
+  /** The declared indexes by name. Absent: none. */
   readonly indexes?: ReadonlyMap<string, IndexDefinition>;
   /** How long this region keeps the events. Absent: for ever. */
   readonly historyDays?: number;
   /** An entity without an event for `historyDays` is deleted. */
   readonly expires?: true;
-  /** By name: the value schemas of its domain events. */
+  /** The value schemas of the type's domain events, by name. */
   readonly events?: ReadonlyMap<string, ValueSchema>;
-  /** Present if this region publishes the changes (PROTOCOL §19). */
+  /** The options of publishing, if this region publishes the changes (PROTOCOL §19). */
   readonly publish?: { readonly fields: readonly string[]; readonly valueBytesMax: number };
 }
 

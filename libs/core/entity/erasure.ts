@@ -4,6 +4,12 @@ import { canonicalText } from '../encoding/canonical-json.js';
 import type { Event } from '../events/event.js';
 import { emptyEntity, type EntityState } from './entity-state.js';
 
+/*
+ * A delete keeps the history of an entity. An erasure (GDPR) lets each region remove the earlier events too, and regions do so at
+ * different times. So no state may depend on their content: an event that had not seen every erasure only counts in the version.
+ * That includes a concurrent write that arrives later, under both delete rules (PROTOCOL §17).
+ */
+
 /** The last erasure of each actor, after further events. */
 export function erasuresAfter(before: VersionVector | undefined, events: readonly Event[]): VersionVector {
   let erasures = before ?? emptyVector;
@@ -46,7 +52,7 @@ export function countErased(
   return { ...emptyEntity, ...version, written: by, deletes, erased: { by, events: version.seen } };
 }
 
-/** What the region of an erasure signs. The signature can be checked without the stream, whose events may be compacted. */
+/** The string that the region of an erasure signs. The signature can be checked without the stream, whose events may be compacted. */
 export function erasureStatement({ entity, shard, dot, time, caller, note }: Event): string {
   const stated = { actor: dot.actor, caller: caller ?? null, id: entity.id, reason: note ?? null };
   const place = { seq: dot.seq, shard, type: entity.type, wallMillis: time.wallMillis };

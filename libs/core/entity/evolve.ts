@@ -3,7 +3,7 @@ import { covers, includes, withDot } from '../clocks/version-vector.js';
 import { compareEvents, isEarlierAttempt, withAttempts } from '../crdt/attempts.js';
 import { policyOf } from '../crdt/field-key.js';
 import { hasSeen, type AnyPolicy } from '../crdt/policy.js';
-import { hasShownWrite, linkTwins, unseenBy, withWrite } from '../crdt/writes.js';
+import { hasShownWrite, linkWrites, unseenBy, withWrite } from '../crdt/writes.js';
 import { assert } from '../encoding/assert.js';
 import { copyMap, type Writable } from '../encoding/collections.js';
 import { definedProperties, propertyOf } from '../encoding/json.js';
@@ -12,6 +12,27 @@ import { writtenVersion, type EntityState } from './entity-state.js';
 import { addsSomething, isBookkeeping } from './entity-type.js';
 import { countErased, erasuresAfter, isErased } from './erasure.js';
 import { linkConflicts, type Head } from './heads.js';
+
+/*
+ * Merges one event into the state of its entity: the `evolve` of event sourcing.
+ *
+ * The problem: regions receive concurrent events in different orders, and must reach the same state without replaying the log.
+ *
+ * The idea: each event has an id, its dot, and a context: the events of the entity that its region had applied. The event "has seen"
+ * those. Its effect depends on what it has seen, and never on what has arrived here first. The merge policies do that for each
+ * field. This file adds the rules for the whole entity: deletes, erasures, and retried commands.
+ *
+ *     a cart has tea; us deletes the cart, and eu concurrently adds milk
+ *     update-wins:  the delete removes only what it had seen        ─► a cart with milk
+ *     delete-wins:  an update that missed a delete has no effect    ─► no cart
+ *
+ * Invariants of the state between two events:
+ * - `seen` includes the context of every applied event. `readiness.ts` holds an event back until that is true.
+ * - `events` counts every applied event, even a duplicate or an erased one.
+ * - `heads` and `deletes` have only dots that `seen` includes.
+ * - `deleteCount` counts commands, so a further attempt of a delete does not increase it.
+ * - `exists` follows from `heads` and `fields`. It is false without a head.
+ */
 
 /**
  * Applies an event that is ready (INV-6) to an entity. The state is the fold of this function over the events, and every causal order
@@ -50,7 +71,7 @@ export function evolve(
 /** A new state that nothing refers to yet. Its parts are still immutable. */
 type Draft = Writable<EntityState>;
 
-/** What a new event of `actor` carries about the state that it was decided on. Each change has its own `carried`. */
+/** The data that a new event of `actor` carries about the state that it was decided on. Each change has its own `carried`. */
 export function carriedByEvent(
   { onDelete }: TypeOptions,
   { deleteCount, fields }: EntityState,
@@ -109,8 +130,8 @@ function applyDelete(type: TypeOptions, state: Draft, event: Event, isRetry: boo
   if (isRetry) state.hasRetriedDelete = true;
   else {
     state.deleteCount += 1;
-    // No applied update has seen the delete. Under delete-wins, a lost attempt has no twins.
-    const lost = type.onDelete === 'delete-wins' && { twins: undefined };
+    // No applied update has seen the delete. Under delete-wins, an attempt that has lost is no longer linked to the others.
+    const lost = type.onDelete === 'delete-wins' && { attempts: undefined };
     state.heads = state.heads.map((head) => ({ ...head, missedDelete: 'command', ...lost }));
   }
   const fields = new Map<FieldKey, unknown>();
@@ -129,7 +150,7 @@ function applyDelete(type: TypeOptions, state: Draft, event: Event, isRetry: boo
 
 /**
  * Makes a retried command take effect once (PROTOCOL §5).
- * An attempt that lost against a delete is no twin (`writes.ts`): it would hide the others.
+ * An attempt that lost against a delete is not linked (`writes.ts`): it would hide the others.
  */
 function linkAttempts(type: TypeOptions, state: Draft, added: Event, earlier: readonly Event[]): void {
   const attempts = [...earlier, added].sort(compareEvents);
@@ -137,7 +158,7 @@ function linkAttempts(type: TypeOptions, state: Draft, added: Event, earlier: re
   if (added.kind === 'delete') return;
   const afterDeletes = attempts.filter((attempt) => hasSeenDeletes(state, attempt));
   const marking = (type.onDelete === 'delete-wins' ? afterDeletes : attempts).filter(addsSomething);
-  const heads = linkTwins(
+  const heads = linkWrites(
     state.heads,
     marking.map((event) => ({ event })),
   );
@@ -146,19 +167,21 @@ function linkAttempts(type: TypeOptions, state: Draft, added: Event, earlier: re
   const fields = copyMap(state.fields);
   for (const fieldKey of new Set(added.changes.map((change) => change.fieldKey))) {
     const policy = policyOf(fieldKey);
-    const twins = (losesToDeletes(type, policy) ? afterDeletes : attempts).flatMap((event) => {
+    const attemptsAtField = (losesToDeletes(type, policy) ? afterDeletes : attempts).flatMap((event) => {
       const changes = event.changes
         .filter((change) => change.fieldKey === fieldKey)
         .map(({ change }): unknown => policy.readChange(change));
       return changes.length > 0 ? { event, changes, isAdded: event === added } : [];
     });
-    if (twins.length > 1 && twins.some(({ isAdded }) => isAdded))
-      fields.set(fieldKey, policy.link(fields.get(fieldKey), twins));
+    if (attemptsAtField.length > 1 && attemptsAtField.some(({ isAdded }) => isAdded))
+      fields.set(fieldKey, policy.link(fields.get(fieldKey), attemptsAtField));
   }
   state.fields = fields;
 }
 
-/** A hidden head can have replaced the head of a write that still shows. */
+/**
+ * Whether the entity exists. The heads alone cannot decide that: a hidden head can have replaced the head of a write that still shows.
+ */
 function exists({ onDelete }: TypeOptions, { heads, fields }: EntityState): boolean {
   const marks = onDelete === 'delete-wins' ? heads.filter(({ missedDelete }) => !missedDelete) : heads;
   if (marks.length === 0) return false;

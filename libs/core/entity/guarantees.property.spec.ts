@@ -1,6 +1,6 @@
 /**
  * What users can rely on with any retries (PROTOCOL §5). These properties know only which event had seen which. They use neither
- * the rules for twins nor their definitions, so they would also notice a wrong rule.
+ * the rules for attempts nor their definitions, so they would also notice a wrong rule.
  */
 
 import fc from 'fast-check';
@@ -157,7 +157,7 @@ function outcomeOf(type: EntityType, events: readonly Event[]) {
     isGone: (write: Change): boolean => isRemoved(write) || isReplaced(write),
     isUndoneByItsEvent: (write: Change): boolean =>
       removalsOf(write).some(({ event }) => event === write.event),
-    twinsOf: (write: Change): readonly Change[] =>
+    attemptsAtPlaceOf: (write: Change): readonly Change[] =>
       writes.filter((other) => isSameCommand(other.event, write.event) && isSamePlace(other, write)),
     hasMissedRemoval(add: Change): boolean {
       const here = removals.filter((one) => code.includes('rwset') && isSamePlace(one, add));
@@ -199,15 +199,18 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
   test('an increment counts once, as its latest attempt, unless an attempt was removed', () => {
     fc.assert(
       fc.property(histories(2), ({ type, events }) => {
-        const { writes, counts, isRemoved, isUndoneByItsEvent, twinsOf, shownAt } = outcomeOf(type, events);
+        const { writes, counts, isRemoved, isUndoneByItsEvent, attemptsAtPlaceOf, shownAt } = outcomeOf(
+          type,
+          events,
+        );
         const made = writes.filter(
           (one) => one.op === 'increment' && counts(one.event) && !isUndoneByItsEvent(one),
         );
         const counted = made.filter((one) =>
-          twinsOf(one).every(
-            (twin) =>
-              !made.includes(twin) ||
-              (!isRemoved(twin) && compareTimes(twin.event.time, one.event.time) <= 0),
+          attemptsAtPlaceOf(one).every(
+            (attempt) =>
+              !made.includes(attempt) ||
+              (!isRemoved(attempt) && compareTimes(attempt.event.time, one.event.time) <= 0),
           ),
         );
         for (const place of made) {
@@ -224,14 +227,12 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
   test('a write of which no attempt was removed or replaced is shown, or in a conflict', () => {
     fc.assert(
       fc.property(histories(2), ({ type, events }) => {
-        const { writes, counts, isGone, twinsOf, hasMissedRemoval, shownAt, isInConflict } = outcomeOf(
-          type,
-          events,
-        );
+        const { writes, counts, isGone, attemptsAtPlaceOf, hasMissedRemoval, shownAt, isInConflict } =
+          outcomeOf(type, events);
         for (const write of writes) {
-          const twins = twinsOf(write);
-          if (twins.some(isGone)) continue;
-          const [shown, values] = [shownAt(write), twins.map(({ value }) => value)];
+          const attempts = attemptsAtPlaceOf(write);
+          if (attempts.some(isGone)) continue;
+          const [shown, values] = [shownAt(write), attempts.map(({ value }) => value)];
           if (!counts(write.event)) {
             // In a conflict with a delete, a counter is one place, even if only one attempt has reset it.
             const atPath = writes.filter(
@@ -288,9 +289,10 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
     assertWithCoverage(
       fc.property(oneRetried, ({ type, steps }) => {
         const outcome = outcomeOf(type, playHistory(type, withOwnValues(steps)));
-        const { writes, attemptsOf, counts, isGone, isUndoneByItsEvent, twinsOf, shownAt } = outcome;
+        const { writes, attemptsOf, counts, isGone, isUndoneByItsEvent, attemptsAtPlaceOf, shownAt } =
+          outcome;
         for (const write of writes) {
-          const isLast = twinsOf(write).findLast(({ event }) => event === write.event) === write;
+          const isLast = attemptsAtPlaceOf(write).findLast(({ event }) => event === write.event) === write;
           if (attemptsOf(write.event).length < 2 || !isLast || isUndoneByItsEvent(write)) continue;
           if (!counts(write.event) || !isGone(write)) continue;
           met.goneAttempts += 1;

@@ -2,9 +2,26 @@ import { sameDot, type Dot } from '../clocks/dot.js';
 import { covers, withDot } from '../clocks/version-vector.js';
 import { scopeOfChange } from '../crdt/field-key.js';
 import { decodeDot, encodeDot, storedArray, storedObject } from '../crdt/state-codec.js';
-import { decodeTwins, encodeTwins, hasWrite, type Write } from '../crdt/writes.js';
+import { decodeAttempts, encodeAttempts, hasWrite, type Write } from '../crdt/writes.js';
 import type { Json } from '../encoding/json.js';
 import type { Event } from '../events/event.js';
+
+/*
+ * The problem: the fields cannot show whether an entity exists, because it can exist with only empty fields. They cannot show either
+ * that an update was concurrent with a delete, which users must see as a conflict.
+ *
+ * The idea: the state keeps the ids (dots) of its latest updates, like the heads of branches in Git. An update replaces the heads
+ * that it has seen, and a delete removes them. So a head that survives a delete was concurrent with it:
+ *
+ *     us:  create ──► delete         the delete removes the head `create`
+ *     eu:     └─────► update         the head `update` stays, and gets `missedDelete`
+ *
+ * A later update that has seen both replaces that head, which ends the conflict.
+ *
+ * Invariants:
+ * - No head has seen another head, so each actor has at most one.
+ * - Only a command that was retried in another region has `standIns`, `attempts`, or the `missedDelete` value `attempt`.
+ */
 
 /**
  * An update that added something, and that no later such update or delete has seen. The heads of an entity are its marks: they say that it
@@ -50,8 +67,9 @@ export function linkConflicts(
 }
 
 /**
- * A head also stands for the updates that it has replaced. An attempt that had not seen them would hide their loss. So would an attempt
- * that had seen more deletes: the characters of a Yjs client stay deleted if any attempt has lost.
+ * Whether a write that replaces the attempt `other` may end the conflict of the attempt `own`. A head also stands for the updates
+ * that it has replaced. An attempt that had not seen them would hide their loss. So would an attempt that had seen more deletes:
+ * the characters of a Yjs client stay deleted if any attempt has lost.
  */
 function canStandIn(other: Event, own: Event): boolean {
   return (
@@ -66,12 +84,12 @@ function placesOf({ changes, noop }: Event): string {
   return JSON.stringify(changes.map((change) => [change.fieldKey, scopeOfChange(change)]));
 }
 
-export function encodeHead({ dot, missedDelete, standIns, twins }: Head): Json {
-  if (!missedDelete && !standIns && !twins) return encodeDot(dot);
+export function encodeHead({ dot, missedDelete, standIns, attempts }: Head): Json {
+  if (!missedDelete && !standIns && !attempts) return encodeDot(dot);
   const notes = {
+    ...(attempts && { attempts: encodeAttempts(attempts) }),
     ...(missedDelete && { missedDelete }),
     ...(standIns && { standIns: standIns.map(encodeDot) }),
-    ...(twins && { twins: encodeTwins(twins) }),
   };
   return [dot.actor, dot.seq, notes];
 }
@@ -79,11 +97,11 @@ export function encodeHead({ dot, missedDelete, standIns, twins }: Head): Json {
 export function decodeHead(json: Json): Head {
   const [dot, notes] = [decodeDot(json), storedArray(json)[2]];
   if (notes === undefined) return { dot };
-  const { missedDelete, standIns, twins } = storedObject(notes);
+  const { missedDelete, standIns, attempts } = storedObject(notes);
   return {
     dot,
     missedDelete: missedDelete === 'attempt' || missedDelete === 'command' ? missedDelete : undefined,
     standIns: standIns === undefined ? undefined : storedArray(standIns).map(decodeDot),
-    twins: twins === undefined ? undefined : decodeTwins(twins),
+    attempts: attempts === undefined ? undefined : decodeAttempts(attempts),
   };
 }

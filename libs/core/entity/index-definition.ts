@@ -24,9 +24,9 @@ export type IndexedField = {
  */
 export type IndexDefinition = {
   readonly type: string;
-  /** A query names a key of each. At most one has several keys. */
+  /** The fields that select entities. A query names a key of each. At most one has several keys. */
   readonly by: readonly IndexedField[];
-  /** Has the shape `value` or `bounded`. `null`: entities are ordered by id alone. */
+  /** The field that orders the results, with the shape `value` or `bounded`. `null`: entities are ordered by id alone. */
   readonly orderBy: IndexedField | null;
 };
 
@@ -95,7 +95,10 @@ function keysInShape(shape: KeyShape, value: Json): readonly Json[] {
   return [shape === 'bounded' && isObject(value) ? (value.value ?? null) : value];
 }
 
-/** @param where one key for each field of `by`, in that order @param stored see `storedValue` */
+/**
+ * @param where one key for each field of `by`, in that order
+ * @param stored see `storedValue`
+ */
 export function matchesWhere({ by }: IndexDefinition, where: readonly Json[], stored: JsonObject): boolean {
   return by.every((field, place) => {
     const wanted = canonicalText(where[place] ?? null);

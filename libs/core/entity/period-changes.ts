@@ -12,6 +12,12 @@ import { getOrPut } from '../encoding/collections.js';
 import { isExpiry, type Event, type FieldKey } from '../events/event.js';
 import type { EntityState } from './entity-state.js';
 
+/*
+ * `atoll undo` reverts what one caller did in a period, such as a faulty job between 10:00 and 10:05. For each entity it needs the
+ * version before that caller's first change. It must also know whether a later change exists, which it would overwrite. This file
+ * finds both in one pass over the events.
+ */
+
 /** The note of each change that `atoll undo` writes begins with this. */
 export const undoNote = 'atoll undo';
 
@@ -32,7 +38,7 @@ export type ChangeStamp = Pick<Event, 'dot' | 'time' | 'context' | 'kind' | 'not
   readonly caller: string;
 };
 
-/** What one caller did to one entity in a period. */
+/** The changes of one caller to one entity in a period. */
 export interface PeriodSummary {
   readonly first: ChangeStamp;
   /** True if one of its changes is a delete. */
@@ -46,9 +52,9 @@ export interface PeriodSummary {
 interface CallerChanges {
   first?: ChangeStamp;
   hasDelete: boolean;
-  /** Without those of an undo. */
+  /** The caller's last change that is not part of an undo. */
   last?: ChangeStamp;
-  /** Its events, and what they had seen. */
+  /** The caller's events, and the events that they had seen. */
   seen: VersionVector;
 }
 
@@ -61,7 +67,7 @@ export class PeriodChanges {
   /** The first attempt of each retried command, by its canonical dot. */
   private readonly retried = new Map<string, ChangeStamp>();
   private readonly deletes: Dot[] = [];
-  /** By field: what its changes had seen. */
+  /** The events that the changes of each field had seen. */
   private readonly seenByField = new Map<FieldKey, VersionVector>();
 
   /** @param start the events before the period */

@@ -7,6 +7,19 @@ import type { CatalogCheck } from './catalog.js';
 import { isErased } from './erasure.js';
 import type { Event } from '../events/event.js';
 
+/*
+ * Events of different regions arrive independently. So an update from eu can arrive before the event from us that created its
+ * entity. A faulty region or a later release can also send an event that this process cannot apply at all.
+ *
+ * A region therefore stores an event first, and then decides here:
+ *
+ *     ready         all that the event had seen or depends on is here; it is applied now
+ *     pending       something is missing that will arrive; it is checked again later
+ *     quarantined   it is invalid or unknown; it blocks its entity, and no other
+ *
+ * The quarantine is checked first. Otherwise an event that depends on itself would wait for ever, and nothing would report it.
+ */
+
 export type QuarantinedReason =
   | Exclude<CatalogCheck, 'listed' | 'unlisted'>
   | 'invalid_change'

@@ -33,7 +33,7 @@ test('the stored form of states changes only together with its version', () => {
   addStates(type, operationsOnFewFields.chain(historiesOf));
   addStates({ ...type, fields: new Map([['text', { policy: text() }]]) }, historiesOf(typing));
   expect({ storedFormat, hash: hash.digest('hex').slice(0, 16) }, advice).toEqual({
-    storedFormat: 9,
-    hash: 'c7449c3e7ae27b28',
+    storedFormat: 10,
+    hash: 'd8bcdf9543837f85',
   });
 });

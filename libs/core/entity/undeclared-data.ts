@@ -1,6 +1,6 @@
 /**
- * What an entity stores and the release does not declare (PROTOCOL §12): fields, and properties in the values of registers.
- * `atoll clear` lists and removes it.
+ * Finds the data that an entity stores and the release does not declare (PROTOCOL §12): fields, and properties in the values of
+ * registers. `atoll clear` lists and removes it.
  */
 import { nameInKey, policyOf } from '../crdt/field-key.js';
 import { withoutUndeclared } from '../crdt/check-value.js';
@@ -78,7 +78,7 @@ function rewritesOf(definition: PolicyDefinition, schema: ValueSchema, value: Js
   return values.length > 1 ? 'siblings' : [{ op: 'set', value: declared[0] ?? null }];
 }
 
-/** By name: the whole values of the fields with undeclared data. */
+/** The whole values of the fields with undeclared data, by name. */
 export function undeclaredValues(type: EntityType, state: Pick<EntityState, 'fields'>): JsonObject {
   return Object.fromEntries(
     findUndeclared(type, state).map(({ fieldKey, value }) => [nameInKey(fieldKey), value]),
@@ -100,7 +100,7 @@ export function changedUndeclared(
     .sort();
 }
 
-/** What the operation `clear` stands for. The fields have no value schema, which could change what remains. */
+/** The operations that `clear` stands for. The fields have no value schema, which could change what remains. */
 export function clearingOperations(
   type: EntityType,
   state: EntityState,

@@ -15,7 +15,7 @@ import type { Json } from '../encoding/json.js';
 import { entityValue } from './declared-fields.js';
 import { encodeEntity } from './entity-state.js';
 
-/** As a handler that reads the entity in a region, and replaces the value there. */
+/** Acts like a handler that reads the entity in a region, and replaces the value there. */
 function replace(regions: Scenario, at: RegionName, value: Json, as?: string): Scenario {
   const operation = { op: 'set', value, basedOn: regions.valueAt(at) ?? null };
   return regions.write(at, operation, { observed: 'all', ...(as && { as }) }).thenAt(at, value);
@@ -136,7 +136,7 @@ describe('two whole values that two partitioned regions write in opposite orders
   /** Each letter is the next write of us or eu. */
   const schedules = ['uuee', 'ueue', 'ueeu', 'euue', 'eueu', 'eeuu'];
 
-  // An attempt that finds the wanted value changes nothing, so it is no twin of the attempt that added something.
+  // An attempt that finds the wanted value changes nothing, so it is not linked to the attempt that added something.
   it.each<[string, AnyPolicy, Json, Json, Json, Json[]]>([
     ['equal counters', counter(), 1, 5, 5, [5]],
     ['different counters', counter(), 1, 5, 7, [5, 5, 7, 5, 7, 7]],

@@ -2,22 +2,22 @@ import { custom, isPlain } from '../encoding/codec.js';
 import { isObject, type Json } from '../encoding/json.js';
 import { isWellFormed } from '../encoding/text-limits.js';
 
-/** What a change means to the application, such as `OrderPlaced`. */
+/** The meaning of a change for the application, such as `OrderPlaced`. */
 export type DomainEvent = { readonly name: string; readonly data: Json };
 
 export type Metadata = Readonly<Record<string, string>>;
 
-/** What a client adds to the change of one entity. It has no effect on the state, and an erasure removes it. */
+/** The data that a client adds to the change of one entity. It has no effect on the state, and an erasure removes it. */
 export interface Annotations {
   readonly domainEvent?: DomainEvent;
-  /** Not part of the command's digest: a retry can have another correlation id. */
+  /** Metadata is not part of the command's digest, because a retry can have another correlation id. */
   readonly metadata?: Metadata;
 }
 
 /** The types of published records without a domain event. */
 export const builtInEventNames = ['updated', 'deleted', 'expired', 'erased'] as const;
 
-/** Of the name of a domain event, and of a key of metadata. */
+/** The pattern for the name of a domain event, and for a key of metadata. */
 export const annotationNamePattern = /^[A-Za-z][\w.-]{0,63}$/;
 
 /** Lengths are in UTF-16 code units. With these limits, a published record fits Kafka's default limit of 1 MiB. */
@@ -25,7 +25,7 @@ export const eventDataLengthMax = 65_536;
 export const metadataKeysMax = 16;
 export const metadataValueLengthMax = 256;
 
-/** Greater than the limit for clients. */
+/** Deepest nesting of the data of a domain event. It is greater than the limit for clients. */
 const dataDepthMax = 80;
 
 export function isEventName(name: string): boolean {

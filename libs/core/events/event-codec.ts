@@ -261,7 +261,7 @@ export function isEntityRef({ type, id }: EntityRef): boolean {
   return isType(type) && isEntityId(id);
 }
 
-/** Whether its name and its policy are valid is checked before the event is applied. */
+/** Checks only the form of a field key. Its name and its policy are checked before the event is applied. */
 export function isFieldKey(json: Json | undefined): json is FieldKey {
   return isText(json, fieldKeyLengthMax) && json.includes(':');
 }

@@ -8,7 +8,10 @@
 const packVersion = 0x01;
 const lengthBytes = 4;
 
-/** Far more than a region packs. A record is split before its signature is verified, and each part needs an object. */
+/**
+ * Most events in a pack, which is far more than a region writes. A record is split before its signature is verified, and each part
+ * needs an object.
+ */
 const packEventsMax = 4096;
 
 /** Bytes that a pack needs per event, besides the event itself. */

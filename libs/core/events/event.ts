@@ -7,7 +7,7 @@ import type { Annotations } from './annotations.js';
 /** Longest `Event.caller`, in UTF-16 code units. Each event carries the name. */
 export const callerLengthMax = 64;
 
-/** OpenID Connect has the same limit for the claim `sub`. */
+/** Longest `Event.user`. OpenID Connect has the same limit for the claim `sub`. */
 export const userLengthMax = 255;
 
 export function isUserId(text: string): boolean {
@@ -48,9 +48,9 @@ export type DeleteRule = 'update-wins' | 'delete-wins';
 /** The options of an entity type that decide how its events are applied. They never change. */
 export interface TypeOptions {
   readonly onDelete: DeleteRule;
-  /** As declared. A move of the type changes only the `phase` of its events. */
+  /** The declared consistency. A move of the type changes only the `phase` of its events. */
   readonly consistency: 'eventual' | 'strong';
-  /** Absent: the whole id decides the shard. */
+  /** The rule for the partition key. Absent: the whole id decides the shard. */
   readonly partitionBy?: { readonly idBefore: string };
 }
 
@@ -58,13 +58,13 @@ export interface TypeOptions {
 export interface FieldChange {
   readonly fieldKey: FieldKey;
   readonly change: Json;
-  /** What the policy needs to know of the state that the change was decided on, such as a running total. Clients do not see it. */
+  /** The data that the policy needs from the state that the change was decided on, such as a running total. Clients do not see it. */
   readonly carried?: Json;
 }
 
 /** A part of an entity that changes write. */
 export interface Place {
-  /** `*` for the entity. */
+  /** The key of the field, or `*` for the whole entity. */
   readonly fieldKey: FieldKey | '*';
   /** The keys of maps, and then the element of a set as canonical JSON. */
   readonly path: readonly string[];
@@ -107,18 +107,15 @@ export interface Event extends Annotations {
   readonly kind: 'update' | 'delete';
   readonly schemaVersion: number;
   readonly changes: readonly FieldChange[];
-  /** Only of a delete under update-wins: as `FieldChange.carried`, by field key. */
+  /** The `carried` data of each field (see `FieldChange`), by field key. Only a delete under update-wins has it. */
   readonly carried?: JsonObject;
-  /** Only of an update: the `deleteCount` of the entity in the region that created the event. Absent: 0. */
+  /** The `deleteCount` of the entity in the region that created the event. Only an update has it. Absent: 0. */
   readonly deleteCount?: number;
-  /** Absent: the defaults (`type-options.ts`). */
+  /** The options of the entity type. Absent: the defaults (`type-options.ts`). */
   readonly options?: TypeOptions;
   /** Causal context: the entity's `seen` vector in the region that created the event. */
   readonly context: VersionVector;
-  /**
-   * What the client had read, for writes of multi-value fields. Never more than `context`. Absent: same as
-   * `context`.
-   */
+  /** The version that the client had read, for writes of multi-value fields. Never more than `context`. Absent: same as `context`. */
   readonly observed?: VersionVector;
   /** The conflicts that were open at the places that the event writes, in its region. They change no state. Never empty. */
   readonly met?: readonly Conflict[];
@@ -162,7 +159,7 @@ export interface MutationRef {
   readonly digest: string;
 }
 
-/** What other regions need of an event: its bytes, and its entity for the record key. */
+/** The parts of an event that replication needs: its bytes, and its entity for the record key. */
 export interface EventBytes {
   readonly event: Pick<Event, 'entity'>;
   readonly bytes: Uint8Array;
@@ -183,7 +180,7 @@ export interface StoredEvent extends EventBytes {
 /** The note of the delete with which an entity expires. */
 export const expiryNote = 'expired';
 
-/** A client can send the same note, but its events have a caller. */
+/** Whether an event is the delete with which an entity expires. A client can send the same note, but its events have a caller. */
 export function isExpiry({ kind, note, caller }: Event): boolean {
   return kind === 'delete' && note === expiryNote && caller === undefined;
 }

@@ -1,4 +1,4 @@
-/** Where and when a client created a mutation id of the form `region.uuidv7`. */
+/** The region and the time in a mutation id of the form `region.uuidv7`. */
 export interface MutationOrigin {
   readonly region: string;
   readonly createdMillis: number;
@@ -25,8 +25,8 @@ export function originOf(mutationId: string): MutationOrigin | undefined {
 }
 
 /**
- * Parsed by character. Measured: this runs for every command and event, and a regular expression allocates
- * its groups.
+ * Reads the time of a UUIDv7, character by character. Measured: this runs for every command and event, and a regular expression
+ * allocates its groups.
  */
 function uuidV7Millis(text: string, from: number): number | undefined {
   let millis = 0;

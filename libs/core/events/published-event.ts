@@ -6,7 +6,7 @@ export const publishedFormat = 'urn:atoll:published-event:1';
 /** A record of a public topic: a CloudEvent in JSON. */
 export interface PublishedRecord<Name = string, Data = unknown, Value = unknown> {
   readonly specversion: '1.0';
-  /** For a write, it is the same in all regions and for all attempts. Deduplicate side effects by it. */
+  /** The id of the record. For a write, it is the same in all regions and for all attempts. Deduplicate side effects by it. */
   readonly id: string;
   /** `/atoll/DEPLOYMENT/TYPE` */
   readonly source: string;
@@ -31,7 +31,7 @@ export interface PublishedChange<Data = unknown, Value = unknown> {
   readonly user: string | null;
   /** `schemaVersion` of the type in the release that has executed the write; `null` for other causes. */
   readonly schemaVersion: number | null;
-  /** Only fields of `publish.fields`. */
+  /** The changed fields, as far as they are in `publish.fields`. */
   readonly changedFields: readonly string[];
   /** The data of the named event; `null` without a name. */
   readonly eventData: Data;

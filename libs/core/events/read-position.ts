@@ -25,7 +25,10 @@ export interface StartRule<Item> {
 export class ReadPosition<Item extends { readonly offset: string }> {
   /** The offset to fetch. */
   next: number;
-  /** Where the current attempt began. Records before `range.end` are skipped until one is missing. */
+  /**
+   * The offset at which the current attempt began; `undefined` once the search has ended. Records before `range.end` are skipped
+   * until one is missing.
+   */
   private attempt: number | undefined;
 
   /** @param rule absent: reading begins at the earliest record */

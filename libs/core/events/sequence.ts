@@ -1,6 +1,12 @@
 import type { Dot } from '../clocks/dot.js';
 import type { StoredEvent } from './event.js';
 
+/*
+ * A stream is the events that one database (an actor) has created in one shard, numbered from 1. Each event has the hash of the one
+ * before it. Events can arrive twice or out of order, and a database that was restored from a backup can use a number again for
+ * another event, which is a fork. The last stored number and its hash let a receiver tell these cases apart.
+ */
+
 /**
  * Head of one actor's stream as stored in this region: the highest seq without a gap, and the hash of that
  * event.

@@ -30,7 +30,10 @@ export function mayBeAccepted(
   return isReplacing && !reports.some(knowsEarlierDatabases);
 }
 
-/** A faulty region can name any number of databases in its events, and a shard stores the end of each stream for ever. */
+/**
+ * Most unknown databases whose streams a shard ends. A faulty region can name any number of databases in its events, and a shard
+ * stores the end of each stream for ever.
+ */
 const givenUpActorsMax = 20;
 
 /** Whether the shard knows nothing of a database, and has room to store that its stream has ended. */
@@ -57,7 +60,10 @@ function names(report: ShardReport, actor: Actor): boolean {
   );
 }
 
-/** A database stores its own signed replacement record when it has everything that is left of earlier ones. */
+/**
+ * Whether the reporting database knows the earlier ones. A database stores its own signed replacement record when it has
+ * everything that is left of earlier ones.
+ */
 function knowsEarlierDatabases({ actor, replacementRecords }: ShardReport): boolean {
   return replacementRecords.some((one) => one.actor === actor);
 }

@@ -35,17 +35,17 @@ export type BootstrapStage =
   | { readonly name: 'tables'; readonly snapshot: Snapshot; readonly after?: string; readonly rows: number }
   | { readonly name: 'complete' };
 
-/** It is stored as JSON. */
+/** The progress of a bootstrap, which is stored as JSON. */
 export interface BootstrapProgress {
   /** The earlier databases of the region, if an operator has stated that they are gone. */
   readonly replaces?: readonly Actor[] | undefined;
-  /** Absent until the first page is stored. */
+  /** The database that is copied. Absent until the first page is stored. */
   readonly source?: Actor;
   readonly stage: BootstrapStage;
   /** How far each stream is copied. */
   readonly heads: readonly StreamHead[];
   readonly events: number;
-  /** Includes events that the source has compacted. */
+  /** The number of events still to copy, including those that the source has compacted. */
   readonly eventsLeft: number;
 }
 
@@ -56,14 +56,14 @@ export function initialBootstrapProgress(replaces: readonly Actor[] | undefined)
   return { replaces, stage: { name: 'events', round: 0, shard: 0 }, heads: [], events: 0, eventsLeft: 0 };
 }
 
-/** What the source has responded to a request for events. */
+/** The source's response to a request for events. */
 export interface CopiedEvents {
   readonly source: Actor;
-  /** Only those that have moved. */
+  /** The heads of the streams that this page has advanced. */
   readonly heads: readonly StreamHead[];
   readonly events: number;
   readonly eventsLeft: number;
-  /** Absent at the end of the round. */
+  /** The shard at which the round continues. Absent at the end of the round. */
   readonly nextShard?: number | undefined;
 }
 
@@ -91,14 +91,16 @@ function afterRound(stage: EventStage): BootstrapStage {
   return { name: 'tables', snapshot: stage.snapshot, rows: 0 };
 }
 
-/** The events stay. One more round copies those that were written since. */
+/**
+ * The progress after the source has ended its snapshot. The copied events stay, and one more round copies those that were written since.
+ */
 export function afterSnapshotEnded(progress: BootstrapProgress): BootstrapProgress {
   return { ...progress, stage: { name: 'events', round: roundsWithoutSnapshot - 1, shard: 0 } };
 }
 
-/** What one process knows about the bootstrap. */
+/** The bootstrap as one process sees it. */
 export interface BootstrapStatus {
-  /** Absent until it is read. */
+  /** The stored progress. Absent until it is read. */
   readonly progress?: BootstrapProgress | undefined;
   /** Why the last step of this process has failed. */
   readonly problem?: string | undefined;

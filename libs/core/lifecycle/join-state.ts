@@ -58,14 +58,14 @@ export interface JoinState {
   readonly excused: readonly string[];
   /** Another region has a new database since the round began, and may have forgotten its response. */
   readonly isOutdated: boolean;
-  /** Where the earlier databases of this region end. Empty until the step `end-streams` was done. */
+  /** The last seq of each earlier database of this region. Empty until the step `end-streams` was done. */
   readonly ends: StreamEnds;
 }
 
-/** What this process knows of another region, apart from its report. */
+/** Another region as this process sees it, apart from its report. */
 export interface OtherRegion {
   readonly region: string;
-  /** It has sent no heartbeat, although this process has waited long enough. */
+  /** The region has sent no heartbeat, although this process has waited long enough. */
   readonly isSilent: boolean;
   /** An operator has removed it in this shard, or has begun to. */
   readonly isRemoving: boolean;
@@ -74,7 +74,7 @@ export interface OtherRegion {
 /** The database that joins, and the earlier ones that it names in the requests of the round. */
 interface Claim {
   readonly actor: Actor;
-  /** Sorted. */
+  /** The earlier databases, sorted. */
   readonly replaces: readonly Actor[];
 }
 
@@ -152,6 +152,7 @@ export function advanceJoin(state: JoinState, fact: JoinFact): JoinTransition {
       return afterResponses(state, fact);
     case 'kafka-checked':
       assertStep(state, 'read-kafka');
+      assert(receives(state), 'a shard reads Kafka only after the other regions have responded');
       return fact.isRead ? proceed(state, 'fetch') : pause(state);
     case 'fetched':
       assertStep(state, 'fetch');
@@ -174,6 +175,7 @@ export function advanceJoin(state: JoinState, fact: JoinFact): JoinTransition {
     }
     case 'saved':
       assertStep(state, 'save');
+      assert(votes(state), 'a shard has promised the epoch of the other regions before it serves');
       return { state: { ...state, stage: 'joined', reports: new Map() }, action: 'none' };
     case 'postponed':
       return pause(state);
@@ -258,7 +260,7 @@ function mayEndStreams(state: JoinState, { claim, shard, stored }: Fact<'fetched
   return namesAll && storedLostEvents(shard).length === 0;
 }
 
-/** The requests of the next round report the ends. */
+/** Continues if all regions have stored where the earlier databases end. Otherwise the requests of the next round report these ends. */
 function afterPromise(state: JoinState): JoinTransition {
   return notReportedTo(state).length === 0
     ? proceed(state, 'membership')

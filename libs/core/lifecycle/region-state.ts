@@ -54,7 +54,7 @@ export interface Check {
   readonly silent: readonly string[];
   /** The last events in the region's own topic were compared with the database. */
   readonly isTopicRead: boolean;
-  /** Absent until it is read. */
+  /** The last heartbeat in the region's Kafka. Absent until it is read. */
   readonly heartbeat: LastHeartbeat | undefined;
   /** The highest count of renewals that another region remembers. */
   readonly renewals: number;
@@ -65,12 +65,12 @@ export interface Check {
 /** The last heartbeat in the region's Kafka: the renewals of this database, or that it has none of this database. */
 export type LastHeartbeat = number | 'none' | 'of-another-database';
 
-/** What one round of questions has found. The database is read last, so no witness can be ahead of it without a loss. */
+/** The results of one round of questions. The database is read last, so no witness can be ahead of it without a loss. */
 export interface Findings {
   readonly nowMillis: number;
   /** The other regions, without those that are certainly removed. */
   readonly regions: readonly string[];
-  /** By region that has responded in this round, and has no event that the database is missing: the renewals that it remembers. */
+  /** The renewals that each region remembers, if it has responded in this round, and has no event that the database is missing. */
   readonly responses: ReadonlyMap<string, number>;
   /** The regions that have responded in this round that they have stopped or join. They may have lost what this region has lost. */
   readonly incomplete: readonly string[];
@@ -207,7 +207,7 @@ function withFindings(check: Check, findings: Findings): Check {
 }
 
 /**
- * What shows that the database has lost no commits, if no witness is ahead of it.
+ * Finds evidence that the database has lost no commits, given that no witness is ahead of it.
  *
  * Some of the other regions show nothing: they may have been down since before a snapshot. The same holds for a process or a Kafka
  * cluster whose count is old, and for a cluster that has no heartbeat of this database. A witness counts only if it has seen the
@@ -268,7 +268,7 @@ export interface JoinProgress {
 /** The state of a region, for operators and programs. */
 export interface RegionStanding {
   readonly state: (typeof regionStates)[number];
-  /** Only while it joins. */
+  /** The current step, or `null` unless the region joins. */
   readonly step: (typeof standingSteps)[number] | null;
   readonly waitsFor: readonly string[];
 }
@@ -319,7 +319,7 @@ function describeCheck(region: string, state: RegionState): string {
   return `${waits} If they were removed, take them out of ATOLL_PEERS. If the database was restored, or may have been, start them or ${remove}, and run: ${join} --apply. If you are certain that it was not, run: ${join} --not-restored --apply`;
 }
 
-/** What each step waits for. The awaited regions follow after a colon. */
+/** The condition that each step waits for. The awaited regions follow after a colon. */
 const waitsUntil: Readonly<Record<JoinStep, string>> = {
   accept: 'it is accepted by',
   'read-kafka': 'it has read its Kafka cluster',

@@ -3,13 +3,15 @@ import { actorsOf, endStreams, type ShardActors, type StoredShard } from './shar
 import type { ShardReports } from './shard-report.js';
 
 /*
- * What the removal of a region changes in a shard (PROTOCOL §9).
+ * An event is stable only when every region has applied it, so a region that is gone for good would block the others for ever. An
+ * operator therefore removes it. The remaining regions may have different parts of its events, and must exchange them before they
+ * stop waiting. So a removal has two steps in each shard (PROTOCOL §9):
  *
  *     beginRemoval      the region's events are taken only from what the other regions store
- *     completeRemoval   its streams end, and nothing waits for it any more
+ *     completeRemoval   its streams end (`shard-actors.ts`), and nothing waits for it any more
  */
 
-/** By region that an operator has removed: its databases. */
+/** The databases of each region that an operator has removed. */
 export type RemovedActors = ReadonlyMap<string, readonly Actor[]>;
 
 /** @param ended all known databases of the region */
@@ -17,7 +19,10 @@ export function beginRemoval(actors: ShardActors, region: string, ended: readonl
   return { ...actors, removed: new Map(actors.removed).set(region, { actors: ended, isComplete: false }) };
 }
 
-/** The shard stores all that the remaining regions store of the removed one. No effect if the region has returned meanwhile. */
+/**
+ * Ends the streams of a removed region. Call it once the shard stores all of them that the remaining regions store. No effect if
+ * the region has returned meanwhile.
+ */
 export function completeRemoval(shard: StoredShard, region: string): ShardActors {
   const { removed } = shard.actors;
   const removal = removed.get(region);

@@ -14,7 +14,11 @@ import {
 import { currentReports, reportedEnd, type ShardReport, type ShardReports } from './shard-report.js';
 
 /*
- * What a new database changes in a shard (PROTOCOL §9). The caller has checked the signature of each replacement record.
+ * A region whose database was lost or restored must not use the numbers of its lost events again. So its new database writes under a
+ * new name (actor), and sends the other regions a signed replacement record: "eu~2 replaces eu~1". Each responds with a report of
+ * what it stores. The new database fetches those events, and then announces where the stream of eu~1 ends (`shard-actors.ts`).
+ *
+ * This file has the changes to one shard on both sides (PROTOCOL §9). The caller has checked the signature of each record.
  *
  *     the new database                      each other region
  *                          ── request ──►   judgeReplacement, acceptReplacement
@@ -58,7 +62,7 @@ export function isNewDatabase({ replacementRecords }: ShardActors, actor: Actor)
   return replacementRecords.get(regionOf(actor))?.actor !== actor;
 }
 
-/** From now on the earlier databases are replaced. A removed region takes part again. */
+/** Stores the record, so that the earlier databases count as replaced. A removed region takes part again. */
 export function acceptReplacement(actors: ShardActors, replacementRecord: ReplacementRecord): ShardActors {
   const region = regionOf(replacementRecord.actor);
   return {
@@ -134,7 +138,10 @@ function learnReplacement(actors: ShardActors, replacementRecord: ReplacementRec
   return isLater && hasEnded ? withReplacementRecord(actors, replacementRecord) : actors;
 }
 
-/** Where a stream ends. Its own region decides; no other one can truncate what any region stores. */
+/**
+ * The last seq of an actor's stream; `undefined` if no report ends it. Its own region decides; no other one can truncate what any
+ * region stores.
+ */
 function lastSeqOf(
   actor: Actor,
   reports: readonly ShardReport[],

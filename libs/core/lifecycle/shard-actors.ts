@@ -1,8 +1,21 @@
 import { regionOf, type Actor, type Dot } from '../clocks/dot.js';
 
 /*
- * Which databases take part in a shard, and where the streams of the others end (PROTOCOL §9). A database stops taking part by
- * a replacement record (`replacement-records.ts`) or by a removal (`removals.ts`).
+ * Which databases take part in a shard, and where the streams of the others end (PROTOCOL §9).
+ *
+ * The problem: each database numbers its events under its own name, its actor, such as `eu~1`. These events are its stream. If the
+ * database is lost, its last events may have reached some regions, or none. The regions must agree on which of them count. Otherwise
+ * they would diverge, or wait for ever for an event that no region has.
+ *
+ * The idea: a stream ends in two steps. First the regions stop taking its events from Kafka, because of a replacement record
+ * (`replacement-records.ts`) or a removal (`removals.ts`). Then the highest number that any of them stores becomes its end:
+ *
+ *     eu~1 wrote 1 to 9;  us stores 7, and ap stores 8   ─►  the stream ends at 8, us fetches 8, and 9 is lost
+ *
+ * Invariants:
+ * - `replacementRecords` has one record per region. It lists all known earlier actors, and not only the last one.
+ * - A replaced or removed actor without an entry in `lastSeqs` is between the two steps.
+ * - Each actor of a complete removal has an entry in `lastSeqs`.
  */
 
 /** A database that its region uses in place of earlier ones. */
@@ -16,7 +29,7 @@ export interface ReplacementRecord {
 
 /** A region that an operator has removed: it will not return with the data that it had. */
 export interface Removal {
-  /** Its databases. */
+  /** The databases of the removed region. */
   readonly actors: readonly Actor[];
   /** Whether this region has everything that is left of their events. From then on, nothing waits for the region. */
   readonly isComplete: boolean;
@@ -26,21 +39,21 @@ export interface Removal {
 export interface ShardActors {
   /** False while this region's database may be missing something that it had stored before, or that every other region has. */
   readonly isJoined: boolean;
-  /** By region: the databases that this region has accepted in place of earlier ones, and its own. */
+  /** The latest accepted replacement record of each region, including this region's own. */
   readonly replacementRecords: ReadonlyMap<string, ReplacementRecord>;
-  /** By region. */
+  /** The removals by region. */
   readonly removed: ReadonlyMap<string, Removal>;
   /**
-   * By replaced or removed actor: the number of the last event that any region has. Absent until that is certain. What the actor
-   * wrote after that is lost.
+   * The number of the last event that any region has of each replaced or removed actor. Absent until that is certain. What the
+   * actor wrote after that is lost.
    */
   readonly lastSeqs: ReadonlyMap<Actor, number>;
 }
 
-/** What a database stores of one shard. */
+/** The part of a stored shard that joins and removals read. */
 export interface StoredShard {
   readonly actors: ShardActors;
-  /** By actor: the number of its last stored event. */
+  /** The number of each actor's last stored event. */
   readonly cursors: ReadonlyMap<Actor, { readonly stored: number }>;
 }
 

@@ -3,11 +3,11 @@ import type { VersionVector } from '../clocks/version-vector.js';
 import type { Epoch } from '../consensus/epoch.js';
 import type { ShardActors, StreamEnds, ReplacementRecord } from './shard-actors.js';
 
-/** What a database knows of a shard. It is the response to each request about a replacement or a removal (PROTOCOL §9). */
+/** The state of a shard in one database. It is the response to each request about a replacement or a removal (PROTOCOL §9). */
 export interface ShardReport {
   /** The database that responds. */
   readonly actor: Actor;
-  /** It has not joined in this shard, so it may be older than the return of a region that it has removed. */
+  /** The database has not joined in this shard, so it may be older than the return of a region that it has removed. */
   readonly isJoining?: boolean;
   /** Whether it has accepted the replacement record, or has removed the region. */
   readonly isAccepted: boolean;
@@ -19,7 +19,7 @@ export interface ShardReport {
   readonly replacementRecords: readonly ReplacementRecord[];
 }
 
-/** By region: its response to one round of requests. */
+/** The responses to one round of requests, by region. */
 export type ShardReports = ReadonlyMap<string, ShardReport>;
 
 export function reportShard(
@@ -45,7 +45,7 @@ export function currentReports(
   return new Map([...reports].filter(isCurrent));
 }
 
-/** Where the stream of an actor ends according to the report; `undefined` if it does not say. */
+/** The last seq of an actor's stream according to the report; `undefined` if it does not say. */
 export function reportedEnd({ lastSeqs }: ShardReport, actor: Actor): number | undefined {
   return lastSeqs.find(([ended]) => ended === actor)?.[1];
 }

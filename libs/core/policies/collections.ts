@@ -69,7 +69,7 @@ function setDetails(summary: string, valueSchema: Json | undefined): PolicyDetai
   };
 }
 
-/** In the order of a read. */
+/** Inserts an element at the position where a read would show it. */
 function withElement(elements: readonly Json[], element: Json): readonly Json[] {
   if (elements.includes(element)) return elements;
   const text = JSON.stringify(element);
@@ -77,7 +77,7 @@ function withElement(elements: readonly Json[], element: Json): readonly Json[] 
   return elements.toSpliced(at === -1 ? elements.length : at, 0, element);
 }
 
-/** Removals come first: a value schema may turn an added element into a removed one. */
+/** The steps between two sets. Removals come first: a value schema may turn an added element into a removed one. */
 function setSteps(from: readonly Json[], to: Json): readonly Step[] {
   if (!Array.isArray(to)) throw expected('a JSON array', to);
   const [present, wanted] = [new Set(from), new Set(to as readonly Json[])];
@@ -179,7 +179,11 @@ function mapDetails(entry: PolicyDefinition): PolicyDetails {
   };
 }
 
-/** The steps of all entries, as steps of their map. @throws UnreachableValue that names the key */
+/**
+ * The steps of all entries, as steps of their map.
+ *
+ * @throws UnreachableValue that names the key
+ */
 function atEachKey(
   entries: JsonObject,
   stepsOf: (value: Json, key: string) => readonly Step[],

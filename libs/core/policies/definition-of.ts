@@ -11,7 +11,7 @@ type PolicyName = keyof typeof builtInPreviews;
 
 const builtIn: Record<PolicyName, Define> = { ...registers, ...counters, ...collections, text: textDetails };
 
-/** Requests look up the definitions of their fields. */
+/** Definitions are cached, because each request looks up those of its fields. */
 const cached = new WeakMap<JsonObject, PolicyDefinition>();
 
 /** @param description of a policy, as the API and `MergePolicy.description` have it */
@@ -27,7 +27,7 @@ export function definitionOf(description: Json | undefined): PolicyDefinition {
   return definition;
 }
 
-/** A client can meet a policy of a later release. */
+/** The details of a policy that only a later release knows. A client can receive one from a newer region. */
 function unknown({ name = '' }: JsonObject): PolicyDetails {
   return {
     summary: `Unknown policy ${name}`,

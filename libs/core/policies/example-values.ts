@@ -11,7 +11,7 @@ const texts: Readonly<Record<string, string>> = {
   uri: 'https://example.com',
 };
 
-/** Used where a JSON Schema allows any JSON, or where the library cannot describe what it accepts. */
+/** Examples for places where a JSON Schema allows any JSON, or where the library cannot describe what it accepts. */
 const anyJson: readonly Json[] = [texts['date-time'] as string, 'a', 1, true, null, ['a'], { a: 'a' }];
 
 /** Values that a JSON Schema probably accepts. It may have conditions, such as patterns, that they do not fulfil. */
@@ -19,7 +19,7 @@ export function jsonExamples(schema: Json): readonly unknown[] {
   return examplesWith(schema, anyJson);
 }
 
-/** The same, with the given values where the schema allows anything. */
+/** Makes examples like `jsonExamples`, with the given values where the schema allows anything. */
 export function examplesWith(schema: Json, values: readonly unknown[]): readonly unknown[] {
   return values.flatMap((any) => examples(schema, any));
 }

@@ -11,9 +11,9 @@ export interface PolicyPreview {
   readonly kind: ValueKind;
   /** The value before the first change. */
   readonly initial: Json;
-  /** Only for a map: the policy of its entries. */
+  /** The policy of the entries, if this is a map. */
   readonly entry?: PolicyPreview;
-  /** By `op`. An operation that is absent has no preview. */
+  /** The operations by `op`. An operation that is absent has no preview. */
   readonly operations: Readonly<Record<string, PolicyOperation>>;
 }
 
@@ -21,11 +21,11 @@ export interface PolicyPreview {
 export interface PolicyDetails {
   /** How concurrent changes merge, in a few words for the console. */
   readonly summary: string;
-  /** By `op`: the operations that the console offers, each with its label and the property that a user enters. */
+  /** The operations that the console offers, by `op`, each with its label and the property that a user enters. */
   readonly forms: Readonly<Record<string, { readonly label: string; readonly argument?: string }>>;
   /** The JSON Schema of the value, or of a sibling, an element or a number of units; `undefined` if there is none. */
   readonly valueSchema: Json | undefined;
-  /** Only for a map: the policy of its entries. */
+  /** The policy of the entries, if this is a map. */
   readonly entry?: PolicyDefinition;
   /** The type of the column in SQL views. */
   readonly column: ColumnType | 'from-value-schema';

@@ -73,7 +73,10 @@ function multiValueDetails(description: JsonObject): PolicyDetails {
   };
 }
 
-/** Each sibling is a change of its own. It does not replace the earlier ones, because `observed` does not have them. */
+/**
+ * The steps between two values of a multi-value register. Each sibling is a change of its own. It does not replace the earlier
+ * ones, because `observed` does not have them.
+ */
 function siblingSteps(from: Json, to: Json): readonly Step[] {
   const [present, wanted] = [byText(siblingsOf(from)), byText(siblingsOf(to))];
   if (present.size === wanted.size && [...wanted.keys()].every((text) => present.has(text))) return [];

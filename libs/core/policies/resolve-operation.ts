@@ -19,7 +19,7 @@ export interface ResolutionContext {
   readonly present: () => Json;
   /** The operations of the command on this field, before this one. */
   readonly earlier: readonly Operation[];
-  /** What the command requires of the entity: that it does not exist, that it has a version, or that its texts are unchanged. */
+  /** The command's precondition: that the entity does not exist, that it has a version, or that its texts are unchanged. */
   readonly basis: 'absent' | 'version' | 'observed' | 'none';
   /** Whether the entity exists before the command. */
   readonly exists: boolean;
@@ -91,7 +91,10 @@ export function withoutBasis(operation: JsonObject): JsonObject {
   return rest;
 }
 
-/** @returns `undefined` if it is unknown which value the client replaces @throws UnreachableValue */
+/**
+ * @returns `undefined` if it is unknown which value the client replaces
+ * @throws UnreachableValue
+ */
 function operationsFor(
   { keys, definition, operation }: InnerOperation,
   context: ResolutionContext,

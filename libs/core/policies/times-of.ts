@@ -5,14 +5,14 @@ import { formatsOf } from './scalar-type.js';
 /** `only`: the value schema declares that each value is an instant. `some`: other values may be valid too, such as `'never'`. */
 export type Times = 'only' | 'some';
 
-/** In the past and in the future. */
+/** Example days, one in the past and one in the future. */
 const days = ['2001-01-01', '2999-01-01'];
-/** With each usual precision. */
+/** Example times of day, with each usual precision. */
 const timesOfDay = ['', ':00', ':00.000', ':00.000000', ':00.000000000'].map((seconds) => `00:00${seconds}`);
 const localTimes = days.flatMap((day) => timesOfDay.map((time) => `${day}T${time}`));
 const instants = localTimes.map((time) => `${time}Z`);
 
-/** Each query with a filter needs one. */
+/** Cached results of `timesOf`, which each query with a filter needs. */
 const known = new WeakMap<AnyPolicy, Times | undefined>();
 
 /** Whether the values or elements of a field are times; `undefined` if they are not. */

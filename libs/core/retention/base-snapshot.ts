@@ -8,6 +8,11 @@ import type { Json, JsonObject } from '../encoding/json.js';
 import { decodeEntity, emptyEntity, encodeEntity, type EntityState } from '../entity/entity-state.js';
 import type { TypeOptions } from '../events/event.js';
 
+/*
+ * Compaction deletes the old events of an entity, and stores the state after them in their place. A replay begins with that state.
+ * But conflicts refer to events by their ids (dots), and users can still ask for the values that lost. So a few old events must stay.
+ */
+
 /** The state after the events that were compacted. The log of its entity begins with it (PROTOCOL §16). */
 export interface BaseSnapshot {
   readonly state: EntityState;
@@ -15,7 +20,7 @@ export interface BaseSnapshot {
   readonly untilMillis: number;
 }
 
-/** Of an entity that has all its events. */
+/** The base snapshot of an entity that has all its events. */
 export const emptyBaseSnapshot: BaseSnapshot = { state: emptyEntity, untilMillis: 0 };
 
 export function encodeBaseSnapshot({ state, untilMillis }: BaseSnapshot): JsonObject {

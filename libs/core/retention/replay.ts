@@ -15,7 +15,20 @@ import { countErased } from '../entity/erasure.js';
 import { evolve } from '../entity/evolve.js';
 import type { Event, TypeOptions } from '../events/event.js';
 
-/** What a replay must know about the whole log before it reads a page. */
+/*
+ * The problem: an earlier state must be computed from the log, which can be larger than memory. The log is ordered only within the
+ * events of each database (actor), and an event must be applied after all events that it had seen.
+ *
+ * The idea: merge the actors' events as a merge sort does, with one page of each. The next event is the first of some page, and all
+ * that it had seen is applied. When a page runs out, the merge stops until the next page is read. So the order does not depend on the
+ * size of the pages.
+ *
+ * Invariants:
+ * - `streams` has only events that `state` does not have.
+ * - After `apply`, `snapshot` equals `state` unless `awaited` has a dot: a retried command is then applied only in part.
+ */
+
+/** The facts about the whole log that a replay needs before it reads a page. */
 export interface LogOutline {
   /** The events that are known to be applied. */
   readonly seen: VersionVector;
@@ -59,7 +72,7 @@ interface Stream {
  * All replays take the same causal order. So they agree even if an event carries a wrong total.
  */
 export class Replay {
-  /** After all events so far. */
+  /** The state after all events so far. */
   state: EntityState;
   /** The last state that has all attempts of each of its commands. A later replay from it needs none of its events. */
   snapshot: EntityState;
@@ -103,7 +116,7 @@ export class Replay {
     return ordered;
   }
 
-  /** Of the events that are ready, the one that had seen least is next, and then the one with the least actor. */
+  /** Chooses the stream to continue. Among the events that are ready, the smallest context comes first, and then the least actor. */
   private nextStream(seen: VersionVector): Stream | undefined {
     let next: { readonly stream: Stream; readonly size: number; readonly actor: Actor } | undefined;
     for (const [actor, stream] of this.streams) {

@@ -1,4 +1,4 @@
-/** How many other regions must store a write before it is acknowledged. */
+/** The number of other regions that must store a write before it is acknowledged. */
 export type Acks = 'local' | '1' | 'majority' | 'all';
 
 export function parseAcks(text: string): Acks | undefined {

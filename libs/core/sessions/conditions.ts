@@ -4,7 +4,7 @@ import { count, custom, list, object, optional, pair, text, type TypeOf } from '
 import { getOrPut } from '../encoding/collections.js';
 import { digestLengthMax, fieldNameLengthMax } from '../events/event.js';
 
-/** More than the headers of a request can name. */
+/** Most fields in a condition, which is more than the headers of a request can name. */
 const fieldsMax = 20_000;
 /** Keys of a path, and characters of a key. More than a header can carry. */
 const pathMax = 64_000;
@@ -14,8 +14,8 @@ export const ownEventsMax = 1_500;
 const vector = custom('a version vector', { write: encodeVector, read: decodeVector });
 
 /**
- * What must hold in the region that decides a write. The header `Atoll-Conditions` has them as JSON. They are not part of the
- * command's digest: the retry of a stored command gets its first result, whatever its conditions are.
+ * The conditions that must hold in the region that decides a write. The header `Atoll-Conditions` has them as JSON. They are not
+ * part of the command's digest: the retry of a stored command gets its first result, whatever its conditions are.
  */
 export const conditionsCodec = object({
   /** The fields have the values that the client has read, and the entity still exists, or is still absent. See `comparedValue`. */

@@ -1,6 +1,12 @@
 import type { Actor } from '../clocks/dot.js';
 import { emptyVector, type VersionVector } from '../clocks/version-vector.js';
 
+/*
+ * A read with bounded staleness must know how far this region can be behind. The time of the last received event cannot show that,
+ * because an idle region and an unreachable one both send nothing. So this region asks. If it asks at 10:00:00, and eu responds "my
+ * last event is 7", then having event 7 proves that it has all that eu wrote before 10:00:00.
+ */
+
 /**
  * A statement of another region: every event that it created in the shard before `sinceMillis` has at most
  * the seq `lastSeq`.
@@ -8,9 +14,9 @@ import { emptyVector, type VersionVector } from '../clocks/version-vector.js';
 export interface FreshnessReport {
   readonly actor: Actor;
   readonly lastSeq: number;
-  /** By earlier actor of the region: its last event. Absent if the region has always had the same database. */
+  /** The last event of each earlier actor of the region. Absent if the region has always had the same database. */
   readonly earlier?: VersionVector;
-  /** When this region sent the request that the report answers, in its own monotonic milliseconds. */
+  /** The time at which this region sent the request that the report answers, in its own monotonic milliseconds. */
   readonly sinceMillis: number;
 }
 
@@ -48,7 +54,7 @@ export class Freshness {
     return this.confirmed.get(region);
   }
 
-  /** The same for all regions: the oldest of their times. */
+  /** The oldest `freshSince` of all regions; `undefined` if one is unknown. */
   allFreshSince(seqHere: (actor: Actor) => number): number | undefined {
     let oldest = Infinity;
     for (const region of this.regions) {

@@ -2,13 +2,13 @@
 export type Level =
   | { readonly kind: 'eventual' }
   | { readonly kind: 'session' }
-  /** As `session`. The returned token also covers the dependencies of the value. */
+  /** This level reads like `session`. The returned token also covers the dependencies of the value. */
   | { readonly kind: 'causal' }
   | {
       readonly kind: 'bounded';
       /** Maximum staleness when the response is sent. */
       readonly maxMillis: number;
-      /** What to do if the region is staler: fetch the missing events, redirect the client, or reject the read. */
+      /** The action if the region is staler: fetch the missing events, redirect the client, or reject the read. */
       readonly otherwise: 'fetch' | 'redirect' | 'reject';
     }
   | { readonly kind: 'quorum' }

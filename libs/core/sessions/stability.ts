@@ -1,7 +1,22 @@
 import type { Actor } from '../clocks/dot.js';
 import { covers, intersection, emptyVector, seqOf, type VersionVector } from '../clocks/version-vector.js';
 
-/** What one region's heartbeat reports about one shard. */
+/*
+ * The problem: some steps are safe only when no event that is concurrent with a given one can still arrive, such as spending units
+ * that a duplicate could take back. It is not enough that all regions have applied the event:
+ *
+ *     eu creates its event 7, and then applies X
+ *     eu's heartbeat "X is applied" arrives here, while event 7 is still in Kafka
+ *
+ * The idea: the heartbeat also says "my last event is 7", and counts only once this region has applied event 7. Any later event of eu
+ * was created after X was applied there.
+ *
+ * Invariants:
+ * - Each region has at most one report in `pending` and one in `confirmed`. The pending one has arrived later.
+ * - The stable vector is never ahead of this region, or of the confirmed report of a counted region.
+ */
+
+/** The part of a region's heartbeat that describes one shard. */
 export interface StabilityReport {
   readonly applied: VersionVector;
   /** The region's own actor, and the last seq that it had created in the shard. */
@@ -68,7 +83,11 @@ export class StabilityTracker {
     return stable;
   }
 
-  /** Whether `stable` rests on the report of a region that may have lost events. @param isCounted as for `stable` */
+  /**
+   * Whether `stable` rests on the report of a region that may have lost events.
+   *
+   * @param isCounted as for `stable`
+   */
   awaitsRestartRecord(isCounted: (region: string) => boolean): boolean {
     return [...this.confirmed].some(([peer, report]) => report.mayHaveLostEvents === true && isCounted(peer));
   }

@@ -92,7 +92,7 @@ describe('with several processes', () => {
     const { world } = await started();
     await world.clock.advance(1_000);
     const log = new MemoryEventLog(world.databases.get('eu')!);
-    await world.run(log.ownership.renew({ id: 'twin', address: 'eu:1' }, [], timingDefault.leaseMillis));
+    await world.run(log.ownership.renew({ id: 'duplicate', address: 'eu:1' }, [], timingDefault.leaseMillis));
     await world.clock.advance(1_000);
     const problems = () => world.telemetry.get('eu')?.problems();
     expect(problems()).toMatchObject([{ remedy: expect.stringContaining('ATOLL_ADVERTISE') as string }]);

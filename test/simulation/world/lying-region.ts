@@ -100,17 +100,17 @@ export class LyingRegion {
 }
 
 /** The database of a region in another deployment with the same name and keys. */
-export const twinOf = (region: string): string => `${region}~twin`;
+export const cloneOf = (region: string): string => `${region}~clone`;
 
 /** Publishes the first event of such a database: it deletes an entity that the region has just written. */
-export function writeAsTwin(world: ObservedWorld, random: SeededRandom): void {
+export function writeAsClone(world: ObservedWorld, random: SeededRandom): void {
   const region = random.pick(world.regions);
   const cluster = world.clusters.cluster(random.pick(world.regions));
   const { shard, records } = random.pick(cluster.partitionsOf(region));
   const last = unpackEvents(records.at(-1)?.value ?? new Uint8Array())?.at(-1);
   const event = last && decodeEvent(Buffer.from(last).toString());
   if (!event) return;
-  const actor = twinOf(region);
+  const actor = cloneOf(region);
   const first = {
     ...event,
     dot: { actor, seq: 1 },

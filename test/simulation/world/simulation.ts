@@ -33,7 +33,7 @@ import { accounts, lastRelease, unmovableTypes, visitsField } from './entity-typ
 import { causeFaults, causeLongOutage } from './faults.js';
 import { FeedFollower } from './feed-follower.js';
 import { sendHostileEvents } from './hostile-events.js';
-import { LyingRegion, twinOf, writeAsTwin } from './lying-region.js';
+import { LyingRegion, cloneOf, writeAsClone } from './lying-region.js';
 import { Operator } from './operator.js';
 import { QuietEntities } from './quiet-entities.js';
 import { Races } from './races.js';
@@ -233,7 +233,7 @@ async function causeTrouble({
         spanMillis: swarm.spanMillis,
       }),
     swarm.has('liar') && lie(world, random.branch('liar'), untilMillis),
-    swarm.has('twin') && runTwin(world, random.branch('twin'), untilMillis),
+    swarm.has('clone') && runClone(world, random.branch('clone'), untilMillis),
     swarm.has('repair') && verifyMeanwhile(world, random.branch('verifications'), untilMillis),
   ]);
 }
@@ -248,8 +248,8 @@ async function lie(world: SimWorld, random: SeededRandom, untilMillis: number): 
 }
 
 /** Lets another deployment with the same name and keys write until a time. */
-async function runTwin(world: SimWorld, random: SeededRandom, untilMillis: number): Promise<void> {
-  for (; world.now < untilMillis; await world.pause(forgedRecordMillis)) writeAsTwin(world, random);
+async function runClone(world: SimWorld, random: SeededRandom, untilMillis: number): Promise<void> {
+  for (; world.now < untilMillis; await world.pause(forgedRecordMillis)) writeAsClone(world, random);
 }
 
 /** Waits until `whyNot` finds nothing. @throws BrokenInvariant with its last result */
@@ -377,9 +377,9 @@ async function checkEnd(run: Run): Promise<void> {
     '§16: a region has met a gap in its log',
   );
   checkConverged(databases);
-  const hasTwin = (region: string): boolean =>
-    databases[0]!.shards.some(({ cursors }) => cursors.has(twinOf(region)));
-  check(!world.regions.some(hasTwin), 'the regions store events of another deployment');
+  const hasClone = (region: string): boolean =>
+    databases[0]!.shards.some(({ cursors }) => cursors.has(cloneOf(region)));
+  check(!world.regions.some(hasClone), 'the regions store events of another deployment');
   check(!world.telemetry.counts.has('unexpected_errors_total'), 'a region has met an unexpected error');
   const checks = new HistoryChecks(history, databases[0]!, observer);
   checks.checkCommands();

@@ -45,7 +45,7 @@ const featureShares = {
   deploys: 0.8,
   liar: 0.25,
   // Another deployment with the same name and keys writes into the topics.
-  twin: 0.3,
+  clone: 0.3,
   // Events are compacted after a few watermarks.
   retention: 0.4,
   erasures: 0.6,
@@ -133,7 +133,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
     others.includes('twoRegions') && disasters.includes('destruction') && disasters.includes('removals');
   const drawn = features
     .filter((feature) => others.includes(feature) || disasters.includes(feature))
-    .filter((feature) => feature !== 'twin' || !(isRestored || mayLoseAll))
+    .filter((feature) => feature !== 'clone' || !(isRestored || mayLoseAll))
     // All regions must declare `expires`.
     .filter((feature) => feature !== 'archives' || !others.includes('expiry'));
   const kept = drawn.filter((feature) => drawn.includes('retention') || !needWatermarks.includes(feature));
@@ -165,7 +165,7 @@ export function drawSwarm(random: SeededRandom): Swarm {
     regionsWithTwoProcesses: regions.filter(() => random.chance(0.25)),
     // Far more than real clocks. It makes the check of staleness less exact.
     driftPart: random.chance(0.2) ? 0.25 : 0,
-    isFirstStart: random.chance(0.2) || has('twin'),
+    isFirstStart: random.chance(0.2) || has('clone'),
     mixesReleases: has('deploys'),
     compactsEvents: has('retention'),
     expires: has('expiry'),

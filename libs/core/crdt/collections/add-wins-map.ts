@@ -23,7 +23,7 @@ import {
   decodeMarks,
   encodeMarks,
   hasShownWrite,
-  linkTwins,
+  linkWrites,
   unseenBy,
   withMark,
   type Write,
@@ -255,7 +255,7 @@ function entryPolicy<Inner, InnerChange>(inner: MergePolicy<Inner, InnerChange>)
       .filter(({ changes }) => changes.length > 0);
     if (left.length < 2 || !left.some(({ isAdded }) => isAdded)) return entry;
     const marking = left.filter(({ changes }) => changes.some((change) => !onlyRemoves(inner, change)));
-    return { marks: linkTwins(entry.marks, marking), inner: inner.link(entry.inner, left) };
+    return { marks: linkWrites(entry.marks, marking), inner: inner.link(entry.inner, left) };
   }
 
   /** The changes of the value, without the writes that their own event has removed with the key. */
@@ -267,7 +267,9 @@ function entryPolicy<Inner, InnerChange>(inner: MergePolicy<Inner, InnerChange>)
     });
   }
 
-  /** A hidden mark can have replaced the mark of a write that still shows. */
+  /**
+   * Whether reads show the key. The marks alone cannot decide that: a hidden mark can have replaced the mark of a write that still shows.
+   */
   const isPresent = ({ marks, inner: state }: Entry<Inner>): boolean =>
     marks.length > 0 && (hasShownWrite(marks) || inner.showsWrite(state));
 

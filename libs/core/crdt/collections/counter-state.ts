@@ -16,6 +16,9 @@ import { decodeDot, storedArray, storedNumber, storedObject } from '../state-cod
  *     removal first:    the run ends; the increment carries "2 before me"   ─► total 5, removed 2
  *     increment first:  the total is 5; the removal carries "I saw 2"       ─► total 5, removed 2
  *
+ * Invariants: a run has `removed.seq < seq`, and is dropped once all its increments are removed. The totals include every attempt of
+ * a retried command, and `sumOf` subtracts the duplicates that `retried` lists.
+ *
  * Source: Weidner and Almeida, "An Oblivious Observed-Reset Embeddable Replicated Counter", PaPoC 2022.
  */
 
@@ -34,8 +37,8 @@ interface Run extends Total {
   readonly removed: Total;
 }
 
-/** What one attempt of a retried command has added. */
-interface TwinIncrement {
+/** The amount that one attempt of a retried command has added. */
+interface AttemptIncrement {
   readonly dot: Dot;
   readonly by: ExactSum;
 }
@@ -43,7 +46,7 @@ interface TwinIncrement {
 export interface Counter {
   readonly runs: ReadonlyMap<Actor, Run>;
   /** The attempts of each retried command, in order of time, while one of them is in a run. */
-  readonly retried: readonly (readonly TwinIncrement[])[];
+  readonly retried: readonly (readonly AttemptIncrement[])[];
 }
 
 export const emptyCounter: Counter = { runs: new Map(), retried: [] };
@@ -52,14 +55,15 @@ export function sumOf({ runs, retried }: Counter): ExactSum {
   let sum: ExactSum = 0;
   for (const { total, removed } of runs.values()) sum = addExactly(addExactly(sum, total), -removed.total);
   // A retried command counts once, as its latest attempt. It does not count if any attempt was removed.
-  for (const twins of retried) {
-    const left = twins.filter((twin) => isInRun(runs, twin));
-    for (const { by } of left.length === twins.length ? left.slice(0, -1) : left) sum = addExactly(sum, -by);
+  for (const attempts of retried) {
+    const left = attempts.filter((attempt) => isInRun(runs, attempt));
+    for (const { by } of left.length === attempts.length ? left.slice(0, -1) : left)
+      sum = addExactly(sum, -by);
   }
   return sum;
 }
 
-function isInRun(runs: Counter['runs'], { dot: { actor, seq } }: TwinIncrement): boolean {
+function isInRun(runs: Counter['runs'], { dot: { actor, seq } }: AttemptIncrement): boolean {
   return seq > (runs.get(actor)?.removed.seq ?? Infinity);
 }
 
@@ -95,18 +99,22 @@ export function withoutIncrements(counter: Counter, { event, carried }: Stamp): 
     const seen = readTotal(isObject(carried) ? propertyOf(carried, actor) : undefined, run.seq);
     runs.set(actor, seen && seen.seq > run.removed.seq ? { ...run, removed: seen } : run);
   }
-  return { runs, retried: counter.retried.filter((twins) => twins.some((twin) => isInRun(runs, twin))) };
+  return {
+    runs,
+    retried: counter.retried.filter((attempts) => attempts.some((attempt) => isInRun(runs, attempt))),
+  };
 }
 
 export function linkIncrements(counter: Counter, attempts: readonly Attempt<CounterChange>[]): Counter {
+  assert(attempts.length > 1, 'only a command with several attempts is linked');
   const { runs, retried } = counter;
-  const twins = attempts.map(({ event: { dot }, changes }) => ({
+  const increments = attempts.map(({ event: { dot }, changes }) => ({
     dot,
     by: changes.reduce<ExactSum>((sum, { by }) => addExactly(sum, by), 0),
   }));
-  const firstOf = ([first]: readonly TwinIncrement[]): Dot => (first as TwinIncrement).dot;
-  const others = retried.filter((other) => !twins.some(({ dot }) => sameDot(dot, firstOf(other))));
-  return { runs, retried: [...others, twins].sort((a, b) => compareDots(firstOf(a), firstOf(b))) };
+  const firstOf = ([first]: readonly AttemptIncrement[]): Dot => (first as AttemptIncrement).dot;
+  const others = retried.filter((other) => !increments.some(({ dot }) => sameDot(dot, firstOf(other))));
+  return { runs, retried: [...others, increments].sort((a, b) => compareDots(firstOf(a), firstOf(b))) };
 }
 
 function encodeTotal({ seq, total }: Total): readonly Json[] {
@@ -130,7 +138,10 @@ export function encodeCounter({ runs, retried }: Counter): Json {
       .map(([actor, run]) => [actor, [...encodeTotal(run), ...encodeTotal(run.removed)]]),
   );
   if (retried.length === 0) return byActor;
-  return [byActor, retried.map((twins) => twins.map(({ dot, by }) => [dot.actor, dot.seq, encodeSum(by)]))];
+  return [
+    byActor,
+    retried.map((attempts) => attempts.map(({ dot, by }) => [dot.actor, dot.seq, encodeSum(by)])),
+  ];
 }
 
 export function decodeCounter(json: Json): Counter {
@@ -142,9 +153,9 @@ export function decodeCounter(json: Json): Counter {
     runs.set(actor, { seq: storedNumber(seq), total: decodeSum(total), removed });
   }
   if (retried === undefined) return { runs, retried: emptyCounter.retried };
-  const decodeTwin = (twin: Json): TwinIncrement => ({
-    dot: decodeDot(twin),
-    by: decodeSum(storedArray(twin)[2]),
+  const decodeAttempt = (attempt: Json): AttemptIncrement => ({
+    dot: decodeDot(attempt),
+    by: decodeSum(storedArray(attempt)[2]),
   });
-  return { runs, retried: storedArray(retried).map((twins) => storedArray(twins).map(decodeTwin)) };
+  return { runs, retried: storedArray(retried).map((attempts) => storedArray(attempts).map(decodeAttempt)) };
 }

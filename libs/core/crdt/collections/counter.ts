@@ -12,7 +12,7 @@ import {
   unknownOperation,
   wrongArguments,
 } from '../validation.js';
-import { linkTwins } from '../writes.js';
+import { linkWrites } from '../writes.js';
 import {
   decodeCounter,
   emptyCounter,
@@ -164,7 +164,10 @@ function leavesRange(sum: ExactSum, by: number): boolean {
   return sum > 0 ? by >= 0 : by <= 0;
 }
 
-/** A reset also removes increments that its client has not read. The optional `from`, the value that was read, prevents this. */
+/**
+ * Decides a reset. A reset also removes increments that its client has not read. The optional `from`, the value that was read,
+ * prevents this.
+ */
 function decideReset(
   state: ResettableCounter,
   operation: Operation,
@@ -225,9 +228,9 @@ function link(
     const changes = attempt.changes.slice(lastReset + 1) as CounterChange[];
     if (changes.length > 0) adding.push({ ...attempt, changes });
   }
-  const hasNewTwin = adding.length > 1 && adding.some(({ isAdded }) => isAdded);
+  const hasNewAttempt = adding.length > 1 && adding.some(({ isAdded }) => isAdded);
   return {
-    increments: hasNewTwin ? linkIncrements(increments, adding) : increments,
-    base: linkTwins(base, resetting),
+    increments: hasNewAttempt ? linkIncrements(increments, adding) : increments,
+    base: linkWrites(base, resetting),
   };
 }

@@ -147,7 +147,10 @@ function observedRemoveSet<Presence>(
   };
 }
 
-/** Chunks are sorted by UTF-16, and the value by UTF-8. These orders differ only between a surrogate and a higher code unit. */
+/**
+ * Whether the elements may need sorting again. Chunks are sorted by UTF-16, and the value by UTF-8. These orders differ only
+ * between a surrogate and a higher code unit.
+ */
 function mayDifferInOrder(texts: readonly string[]): boolean {
   return [/[\ue000-\uffff]/, /[\ud800-\udfff]/].every((units) => texts.some((text) => units.test(text)));
 }

@@ -14,13 +14,26 @@ import {
   encodeMarks,
   hasShownWrite,
   hasWrite,
-  linkTwins,
+  linkWrites,
   unseenBy,
   withMark,
   withoutHidden,
   withWrite,
   type Write,
 } from '../writes.js';
+
+/*
+ * Decides whether one element is in a set, when one region adds it and another removes it concurrently.
+ *
+ * Under add-wins, the state lists the adds, and a removal takes those that it has seen. A concurrent add stays in the list.
+ *
+ * Under remove-wins, an add must have seen every removal. The state counts the removals, and each add carries the count of its
+ * region. An add with a lower count than the state has missed a removal:
+ *
+ *     us removes tea                       the count is 1
+ *     eu concurrently adds tea, with 0     ─► absent, and a conflict
+ *     eu later adds tea again, with 1      ─► present
+ */
 
 /** A change of one element of a set. For a flag, which is a set of one element, enabling adds and disabling removes. */
 export type SetOperation = 'add' | 'remove';
@@ -57,7 +70,7 @@ export const addWins: PresencePolicy<AddWins> = {
   carriedByAdd: () => undefined,
   evolve: (adds, operation, { event }) =>
     operation === 'add' ? withMark(adds, event) : unseenBy(adds, event),
-  link: (adds, attempts) => linkTwins(adds, attempts.filter(endsWithAdd)),
+  link: (adds, attempts) => linkWrites(adds, attempts.filter(endsWithAdd)),
   remove: unseenBy,
   isPresent: hasShownWrite,
   winnersOver: (adds, operation) => (operation === 'remove' ? withoutHidden(adds).map(({ dot }) => dot) : []),
@@ -71,7 +84,7 @@ function endsWithAdd({ changes }: Attempt<SetOperation>): boolean {
 }
 
 interface CountingAdd extends Write {
-  /** The `removalCount` in its region. */
+  /** The element's `removalCount` in the region of the add, when it decided the add. */
   readonly removalCount: number;
 }
 
@@ -80,7 +93,9 @@ export interface RemoveWins {
   readonly adds: readonly CountingAdd[];
   /** The removals that no later removal had seen. They are the winning sides of a conflict. */
   readonly removals: readonly Dot[];
-  /** The commands that have removed the element. An add needs to have seen only one attempt of each, so dots cannot decide. */
+  /**
+   * The number of commands that have removed the element. An add needs to have seen only one attempt of each, so dots cannot decide.
+   */
   readonly removalCount: number;
 }
 
@@ -107,7 +122,7 @@ export const removeWins: PresencePolicy<RemoveWins> = {
     const removing = attempts.filter(({ changes }) => changes.includes('remove'));
     const isCountedTwice = removing.length > 1 && removing.some(({ isAdded }) => isAdded);
     return {
-      adds: linkTwins(adds, attempts.filter(endsWithAdd)),
+      adds: linkWrites(adds, attempts.filter(endsWithAdd)),
       removals,
       removalCount: isCountedTwice ? removalCount - 1 : removalCount,
     };
@@ -118,7 +133,7 @@ export const removeWins: PresencePolicy<RemoveWins> = {
     if (adds.every((add) => add.removalCount >= removalCount)) return [];
     const winning = winningAdds(presence);
     const lost = withoutHidden(adds)
-      .filter(({ dot, twins }) => !(twins?.dots ?? [dot]).some((attempt) => hasWrite(winning, attempt)))
+      .filter(({ dot, attempts }) => !(attempts?.dots ?? [dot]).some((attempt) => hasWrite(winning, attempt)))
       .map(({ dot }) => dot);
     return lost.length === 0 ? [] : [{ path: [], kept: removals, lost }];
   },

@@ -38,7 +38,10 @@ export interface BoundedCounterPolicy extends MergePolicy<Escrow, BoundedCounter
   readonly initialEscrow: InitialEscrow;
 }
 
-/** `claim`, `expire`: a region for itself. `grant`: at the request of another region. `revoke`: at that of an operator. */
+/**
+ * The operations that clients cannot send. A region executes `claim` and `expire` by itself, `grant` at the request of another
+ * region, and `revoke` at the request of an operator.
+ */
 export const internalOperations: ReadonlySet<string> = new Set(['claim', 'expire', 'grant', 'revoke']);
 
 /**
@@ -119,7 +122,10 @@ export function isBoundedCounter(policy: { readonly name: string }): policy is B
   return policy.name === 'bounded-counter';
 }
 
-/** The earlier `spend` or `reserve` is the write. If a delete has removed that, its end must not bring the entity back. */
+/**
+ * Whether a change refunds, confirms or cancels. The earlier `spend` or `reserve` is the write. If a delete has removed that, its
+ * end must not bring the entity back.
+ */
 function endsSale({ action }: BoundedCounterChange): boolean {
   if (action.kind === 'increment') return action.isRefund === true;
   return action.kind === 'confirm' || action.kind === 'cancel';
@@ -154,8 +160,9 @@ function applyChange(escrow: Escrow, change: BoundedCounterChange, dot: Dot, has
 }
 
 /**
- * Only the canonical attempt counts, because its region knows from the start that its units are final. The added attempt competes with
- * the attempt that has counted so far, and the loser is taken back. That is safe: its credits and its reservation were not usable yet (PROTOCOL §5).
+ * Undoes the duplicate when a further attempt of a command arrives. Only the canonical attempt counts, because its region knows
+ * from the start that its units are final. The added attempt competes with the attempt that has counted so far, and the loser is
+ * taken back. That is safe: its credits and its reservation were not usable yet (PROTOCOL §5).
  */
 function takeBackDuplicate(
   escrow: Escrow,
@@ -180,7 +187,9 @@ function takeBackDuplicate(
   return after;
 }
 
-/** What an action adds to accounts and takes from them. The end of a reservation depends on the state, and is never taken back. */
+/**
+ * The amounts that an action adds to accounts and takes from them. The end of a reservation depends on the state, and is never taken back.
+ */
 function postingsOf(action: CounterAction, own: Actor): readonly Posting[] {
   const move = (by: number, [from, fromSide]: Account, [to, toSide]: Account): readonly Posting[] => [
     { actor: from, side: fromSide, by: -by },
@@ -208,7 +217,7 @@ function postingsOf(action: CounterAction, own: Actor): readonly Posting[] {
 
 type Account = readonly [Actor, EscrowSide];
 
-/** Without a maximum, increments need no escrow. */
+/** Keeps the postings that change an account. Without a maximum, increments need no escrow. */
 function limitedBy(hasMaximum: boolean, postings: readonly Posting[]): readonly Posting[] {
   return postings.filter(({ side, by }) => by !== 0 && (hasMaximum || side === 'spend'));
 }

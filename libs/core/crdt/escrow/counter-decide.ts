@@ -26,6 +26,11 @@ import {
   type Reservation,
 } from './escrow.js';
 
+/*
+ * The checks that keep a bounded counter within its bounds. `escrow.ts` explains the idea. Only the region that receives an operation
+ * checks it, against the units that it owns. Other regions apply the resulting change without checking any balance.
+ */
+
 /** A bounded counter in the region that decides an operation. */
 export interface CounterState {
   readonly escrow: Escrow;
@@ -105,14 +110,17 @@ function decideMove(context: Context, operation: Operation, kind: EscrowSide): C
   return { kind, by };
 }
 
-/** A refund creates no entity, so its units would stay hidden in one that does not exist. */
+/** Decides a refund. A refund creates no entity, so its units would stay hidden in one that does not exist. */
 function decideRefund(context: Context, operation: Operation): CounterAction | Rejection {
   if (context.stamp.isEntityAbsent) return precondition('A refund needs an entity that exists.');
   const action = decideMove(context, operation, 'increment');
   return action.kind === 'increment' ? { ...action, isRefund: true } : action;
 }
 
-/** The value is the minimum plus all escrow to spend. Reserved units count too, because they may be returned. */
+/**
+ * Whether an increment could take the value beyond ±(2^53−1). The value is the minimum plus all escrow to spend. Reserved units
+ * count too, because they may be returned.
+ */
 function leavesRange({ escrow, initial, bounds }: Context, by: number): boolean {
   let highest = addExactly(addExactly(totalOf(escrow, initial, 'spend'), bounds.min), by);
   for (const reservation of escrow.reservations) highest = addExactly(highest, reservation.by);
@@ -278,7 +286,9 @@ function checkBalance(context: Context, side: EscrowSide, by: number): Rejection
   };
 }
 
-/** Names no `regions`: the rejection of a leader holds for all of them. */
+/**
+ * Rejects an amount that exceeds the escrow of all regions together. No other region could accept it, so the error names no `regions`.
+ */
 function checkBounds({ escrow, initial }: Context, side: EscrowSide, by: number): Rejection | undefined {
   const available = Number(totalOf(escrow, initial, side));
   if (by <= available) return undefined;
@@ -308,7 +318,10 @@ function decideRevoke(
   return { kind: 'revoke', holder, spend, increment };
 }
 
-/** With bounds that are far apart, a balance can exceed the safe range. The excess stays with the holder. */
+/**
+ * Limits an amount to a safe integer. With bounds that are far apart, a balance can exceed the safe range. The excess stays with
+ * the holder.
+ */
 function safeAmount(balance: number): number {
   return Math.min(balance, Number.MAX_SAFE_INTEGER);
 }

@@ -8,7 +8,7 @@ import {
   decodeWrites,
   encodeWrite,
   hasShownWrite,
-  linkTwins,
+  linkWrites,
   shownWrites,
   unseenBy,
   withWrite,
@@ -59,7 +59,7 @@ export function lastWriterWins(schema?: ValueSchema): MergePolicy<LastWriterWins
       return {
         ...decision,
         // Replacing one attempt of a retried write would hide the others.
-        carried: unread.flatMap(({ write }) => write.twins?.dots ?? [write.dot]).map(dotKey),
+        carried: unread.flatMap(({ write }) => write.attempts?.dots ?? [write.dot]).map(dotKey),
         steps: unread.reduce((sum, { text }) => sum + text.length, 0),
       };
     },
@@ -68,7 +68,7 @@ export function lastWriterWins(schema?: ValueSchema): MergePolicy<LastWriterWins
 
     evolve: (state, { change: { value }, event, carried }) =>
       withWrite(withoutReplaced(state, { event, carried }), { dot: event.dot, time: event.time, value }),
-    link: linkTwins,
+    link: linkWrites,
     remove: (state, { event }) => unseenBy(state, event),
     showsWrite: hasShownWrite,
     scopeOf: () => ({ path: [], removes: 'nothing' }),

@@ -9,7 +9,7 @@ import {
   unknownOperation,
   wrongArguments,
 } from '../validation.js';
-import { decodeWrites, encodeWrite, hasShownWrite, linkTwins, unseenBy } from '../writes.js';
+import { decodeWrites, encodeWrite, hasShownWrite, linkWrites, unseenBy } from '../writes.js';
 import {
   carriedByValue,
   greatestValue,
@@ -71,7 +71,7 @@ function extremumRegister({
     writeChange: ({ value }) => ({ value }),
 
     evolve: (state, stamped) => withValue(state, stamped.change.value, stamped, compare),
-    link: linkTwins,
+    link: linkWrites,
     remove: (state, { event }) => unseenBy(state, event),
     showsWrite: hasShownWrite,
     scopeOf: () => ({ path: [], removes: 'nothing' }),

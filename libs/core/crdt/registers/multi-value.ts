@@ -18,7 +18,7 @@ import {
   decodeWrites,
   encodeWrite,
   hasShownWrite,
-  linkTwins,
+  linkWrites,
   shownWrites,
   unseenBy,
   withWrite,
@@ -66,7 +66,7 @@ export function multiValue(schema?: ValueSchema, merge?: Merge): MergePolicy<Mul
       const left = state.filter(({ dot }) => !wasRead(event, dot));
       return withWrite(left, { dot: event.dot, value });
     },
-    link: linkTwins,
+    link: linkWrites,
     remove: (state, { event }) => unseenBy(state, event),
     showsWrite: hasShownWrite,
     scopeOf: () => ({ path: [], removes: 'nothing' }),
@@ -94,10 +94,15 @@ export function multiValue(schema?: ValueSchema, merge?: Merge): MergePolicy<Mul
   return policy;
 }
 
-/** @returns `undefined` if the result of the user's function is not JSON. @throws anything */
+/**
+ * @returns `undefined` if the result of the user's function is not JSON.
+ * @throws anything
+ */
 type Merge = (siblings: readonly Json[]) => Json | undefined;
 
-/** Choosing a sibling after a failure would lose the others at the next write. */
+/**
+ * Merges the siblings with the user's function. If that fails, all siblings stay: choosing one would lose the others at the next write.
+ */
 function merged(
   value: Json,
   {
@@ -150,7 +155,10 @@ const mergeNeedsObserved: Rejection = {
 
 const stepsPerSibling = 20;
 
-/** Each operation compares the siblings that it keeps. Weak, because the limits of memory do not count these strings. */
+/**
+ * The canonical JSON of siblings, which each operation compares. The cache is weak, because the limits of memory do not count
+ * these strings.
+ */
 let cachedTexts: WeakRef<WeakMap<Sibling, string>> | undefined;
 
 function textOf(sibling: Sibling): string {

@@ -10,10 +10,10 @@ import {
   unknownOperation,
   wrongArguments,
 } from '../validation.js';
-import { decodeWrites, encodeWrite, hasShownWrite, linkTwins, unseenBy } from '../writes.js';
+import { decodeWrites, encodeWrite, hasShownWrite, linkWrites, unseenBy } from '../writes.js';
 import { carriedByValue, greatestValue, withValue, type RankedWrite } from './greatest-value.js';
 
-/** It carries the rank, so that releases with different statuses merge alike. */
+/** A change of the status. It carries the rank, so that releases with different statuses merge alike. */
 export type StatusChange = {
   readonly rank: number;
   readonly to: string;
@@ -72,7 +72,7 @@ export function orderedStatus(
     writeChange: (change) => change,
 
     evolve: (state, stamped) => withValue(state, stamped.change, stamped, compareStatuses),
-    link: linkTwins,
+    link: linkWrites,
     remove: (state, { event }) => unseenBy(state, event),
     showsWrite: hasShownWrite,
     scopeOf: () => ({ path: [], removes: 'nothing' }),

@@ -178,7 +178,7 @@ describe('a removal of a text', () => {
 });
 
 describe('the update of a Yjs client', () => {
-  it('has no twins, whether its characters are new or those of a splice', () => {
+  it('has no linked attempts, whether its characters are new or those of a splice', () => {
     const regions = scenario(text())
       .write('eu', splice(0, 0, 'pot'))
       .heal();

@@ -1,5 +1,6 @@
 import { compareDots, sameDot, type Dot } from '../../clocks/dot.js';
 import { includes, type VersionVector } from '../../clocks/version-vector.js';
+import { assert } from '../../encoding/assert.js';
 import { getOrPut } from '../../encoding/collections.js';
 import type { Json } from '../../encoding/json.js';
 import type { Attempt, EventStamp } from '../policy.js';
@@ -9,15 +10,29 @@ import type { TextContent } from './text-content.js';
 import { charactersOf, type TextUpdate } from './text-update.js';
 
 /*
- * Each attempt of a retried splice inserts its characters with ids of its own. The text shows those of the latest attempt. The others are
- * deleted, and keep their position, because later items may refer to them. A deletion in any attempt applies to all (PROTOCOL §5).
+ * The problem: a client sends the splice "insert abc" to us, and retries it in eu. Each region gives the characters ids of its own,
+ * so yjs would merge the two attempts to "abcabc".
+ *
+ * The idea: the text shows the characters of the latest attempt. The others are deleted, and keep their position, because later
+ * items may refer to them. A user may have edited an attempt before it was hidden, so a deletion in one attempt applies to the same
+ * offsets in all (PROTOCOL §5):
+ *
+ *     us inserts abc, and a user deletes b;  eu later inserts abc   ─►  ac, with the ids of eu
+ *
+ * Invariants of a `RetriedInsertion`:
+ * - `attempts` has at least two dots, and each run belongs to one of them.
+ * - All `runs` were inserted with the same characters, so an offset means the same character in each.
+ * - The offsets in `deleted` are deleted in every run. The runs of all but the last attempt are deleted completely.
  */
 
 /** The characters inserted by a single splice of a retried command. */
 export interface RetriedInsertion {
   /** All attempts that edited the text, in order of time. */
   readonly attempts: readonly Dot[];
-  /** Of those that inserted these characters, in the same order. The attempts of a whole text can insert different ones. */
+  /**
+   * The ids of the characters in each attempt that inserted them, in the same order. The attempts of a whole text can insert
+   * different ones.
+   */
   readonly runs: readonly InsertedRun[];
   /** The offsets that edits have deleted. A hidden run does not show them any more, and a further attempt needs them. */
   readonly deleted: readonly ClockRange[];
@@ -29,7 +44,7 @@ interface InsertedRun extends IdRange {
 }
 
 /** The insertions after a step, and the ids that the text has to delete for it. */
-interface Followed {
+interface UpdatedInsertions {
   readonly retried: readonly RetriedInsertion[];
   readonly deleted: IdRanges;
 }
@@ -39,7 +54,8 @@ export function linkInsertions(
   before: readonly RetriedInsertion[],
   content: TextContent,
   attempts: readonly Attempt<TextUpdate>[],
-): Followed {
+): UpdatedInsertions {
+  assert(attempts.length > 1, 'only a command with several attempts is linked');
   const dots = attempts.map(({ event }) => event.dot);
   const isOfCommand = ({ attempts: known }: RetriedInsertion): boolean =>
     known.some((attempt) => dots.some((dot) => sameDot(dot, attempt)));
@@ -80,7 +96,7 @@ function equalRuns(attempts: readonly Attempt<TextUpdate>[]): readonly (readonly
   return [...groups.values()].filter((runs) => runs.every((run) => attemptsById.get(idOf(run))?.size === 1));
 }
 
-/** A splice inserts one run. */
+/** The one run of ids that a splice inserts; `undefined` if the update has none, or several. */
 function insertedRun({ itemIds }: TextUpdate): IdRange | undefined {
   const [entry, ...others] = itemIds;
   if (entry === undefined || others.length > 0) return undefined;
@@ -88,8 +104,14 @@ function insertedRun({ itemIds }: TextUpdate): IdRange | undefined {
   return clocks === undefined || further.length > 0 ? undefined : { client, clocks };
 }
 
-/** A removal that had seen one attempt deletes the characters of all, also different ones. Nothing is left to follow. */
-export function removeInsertions(before: readonly RetriedInsertion[], removed: VersionVector): Followed {
+/**
+ * Deletes the characters of all attempts, also different ones, if a removal had seen one attempt. The insertion then needs no
+ * entry any more.
+ */
+export function removeInsertions(
+  before: readonly RetriedInsertion[],
+  removed: VersionVector,
+): UpdatedInsertions {
   const isRemoved = ({ attempts }: RetriedInsertion): boolean =>
     attempts.some((dot) => includes(removed, dot));
   return {
@@ -107,7 +129,7 @@ export function followDeletions(
   before: readonly RetriedInsertion[],
   ids: IdRanges,
   { context, observed = context }: EventStamp,
-): Followed {
+): UpdatedInsertions {
   const deleted: IdRange[] = [];
   const retried = before.map((insertion) => {
     const { attempts, runs } = insertion;

@@ -1,6 +1,6 @@
 /**
  * Bounds on the work that a text causes (ADR 0053). Only the region that decides a change checks them, so concurrent changes of several
- * regions can exceed them together.
+ * regions can exceed them together. `text-update.ts` explains items, clients and origins.
  */
 import { compareIDs, type Doc, type Item } from 'yjs';
 import { stepsMax } from '../policy.js';
@@ -8,16 +8,19 @@ import { rootOf } from './text-document.js';
 import { holds } from './text-placement.js';
 import type { TextItem } from './text-update.js';
 
-/** Deleted items count too. Each batch visits all. */
+/** Most items in a text, including deleted ones. Each batch visits all of them. */
 export const itemsMax = 32_000;
-/** Each operation copies a list of all clients, and each state vector has them. */
+/** Most yjs client ids in a text. Each operation copies a list of all clients, and each state vector has them. */
 export const clientsMax = 5_000;
-/** As many as 1,000 insertions at one place have. */
+/** Most pairs of insertions that compete for a place. 1,000 insertions at one place make about so many. */
 export const competingPairsMax = 500_000;
 /** Items and deleted ranges in the update of a client: enough for a whole document. */
 export const updateEntriesMax = 2 * itemsMax;
 
-/** A deletion within an item makes three of it. So a full text has a reserve, of which each deletion can take a little. */
+/**
+ * Most items that a text may have after a deletion. A deletion within an item makes three of it. So a full text has a reserve, of
+ * which each deletion can take a little.
+ */
 export function itemsMaxAfterDeletion(items: number): number {
   return Math.max(itemsMax, items < 4 * itemsMax ? items + 64 : items);
 }
@@ -31,14 +34,17 @@ export const stepsPer = {
   updateEntry: 10,
   /** A splice passes the items several times. */
   passedItem: 3,
-  /** By the search of yjs itself, or by `countCompetingPairs`. */
+  /** An item is compared by the search of yjs itself, or by `countCompetingPairs`. */
   comparedItem: 10,
   copiedCharacter: 1 / 32,
-  /** In the list of a client's items, after a split. */
+  /** A split moves the later items in the list of their client. */
   movedItem: 1 / 32,
 } as const;
 
-/** Of a forked text, before each operation. A command has room for one operation on the largest text, and for other fields. */
+/**
+ * The steps to reorder a forked text, which happens before each operation. A command has room for one operation on the largest
+ * text, and for other fields.
+ */
 export function stepsOfReordering(items: number): number {
   return Math.min(stepsMax / 2, items * (stepsPer.insertedItem + items * stepsPer.comparedItem));
 }

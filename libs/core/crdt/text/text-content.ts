@@ -32,6 +32,22 @@ import { findMismatches, mergeEdit, reordered } from './text-forks.js';
 import { integrate, newItemsOf, type Integrated } from './text-integration.js';
 import { emptyUpdate, readTextUpdate, type TextEdit, type TextUpdate } from './text-update.js';
 
+/*
+ * The problem: the states of entities are immutable, because a command can be rejected and a batch can be decided twice. A yjs
+ * document is mutable, and copying it for each keystroke would take time in proportion to the whole text.
+ *
+ * The idea: a value is a stored form and a list of later edits. The document is only a cache of these, and moves to the newest value:
+ *
+ *     A: base             B: base + e1             C: base + e1 + e2, has the document
+ *
+ * If B is used again, it loads `base` and applies e1. `text-update.ts` explains the terms of yjs.
+ *
+ * Invariants:
+ * - `base` and `edits` together always give the same content. `storeEdits` only moves the edits into `base`.
+ * - No two values share a document.
+ * - `ownDocument`, if present, has that content. Code that changes it must then call `handOver` or `dropDocument`.
+ */
+
 /** Edits, the newest first, with the steps that all of them take. */
 interface EditList {
   readonly edit: TextEdit;
@@ -55,7 +71,7 @@ interface CachedChecks {
 export interface TextDifference {
   /** A yjs update, version 1. */
   readonly update: Uint8Array;
-  /** Of the whole text. */
+  /** The state vector of the whole text. */
   readonly stateVector: Uint8Array;
 }
 
@@ -66,12 +82,7 @@ const editStepsMax = stepsMax / 4;
 const documentBytes = 3_500;
 const itemBytes = 400;
 
-/**
- * The content of a document as an immutable value: its stored form and the edits since.
- *
- * The yjs document behind it is mutable and expensive to build. So it belongs to one value at a time: `updated` hands it
- * over to the new value. An older value builds its own document when it is used again.
- */
+/** The content of a document as an immutable value. */
 export class TextContent {
   private edits: EditList | undefined;
   private ownDocument: Doc | undefined;
@@ -88,12 +99,12 @@ export class TextContent {
     readonly length = base.text.length,
   ) {}
 
-  /** Callers that change the document must then call `handOver` or `dropDocument`. */
+  /** The yjs document, which is built on demand. Callers that change the document must then call `handOver` or `dropDocument`. */
   get document(): Doc {
     return (this.ownDocument ??= this.rebuildDocument());
   }
 
-  /** As `document`, with the items in the order of the text also if it is forked. */
+  /** The document with its items in the order of the text, even if the text is forked. */
   get orderedDocument(): Doc {
     if (this.isForked) this.storeEdits();
     return this.document;
@@ -124,7 +135,7 @@ export class TextContent {
   }
 
   /**
-   * What a yjs document with this state vector is missing. As always in yjs, that includes all deletions.
+   * The update that a yjs document with this state vector is missing. As always in yjs, that includes all deletions.
    *
    * @param stateVector encoded by yjs; no bytes for an empty document
    * @returns `undefined` if the bytes are no state vector
@@ -214,7 +225,7 @@ function isSameBytes(a: Uint8Array, b: Uint8Array): boolean {
 export interface Splice {
   /** The yjs client id of the inserted characters. */
   readonly client: number;
-  /** In UTF-16 code units, like `remove`. */
+  /** The start of the splice, in UTF-16 code units like `remove`. */
   readonly index: number;
   readonly remove: number;
   readonly insert: string;

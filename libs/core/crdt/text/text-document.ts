@@ -22,12 +22,12 @@ import { chunksOf, getOrPut } from '../../encoding/collections.js';
 import { decodeUtf8, textRoot } from './text-update.js';
 
 export interface StoredText {
-  /** Of each item: its length and whether it is deleted, its left origin, its id and its right origin. */
+  /** The encoded items. Each has its length and whether it is deleted, its left origin, its id and its right origin. */
   readonly items: string;
   /** An update with what yjs keeps back, as base64. Only events of a faulty region refer to unknown items. */
   readonly pending?: string;
   readonly text: string;
-  /** Of a text with several blocks. They are not stored. */
+  /** The characters of each block, if the text has several blocks. They are not stored. */
   readonly parts?: readonly TextPart[];
 }
 
@@ -40,19 +40,19 @@ interface TextPart {
 /** Consecutive items as they were last encoded. A keystroke changes one block. */
 interface Block {
   readonly items: readonly Item[];
-  /** Of each item: its characters, or its length if it is deleted. yjs changes items in place. */
+  /** The characters of each item, or its length if it is deleted. yjs changes items in place. */
   readonly contents: readonly (string | number)[];
-  /** What the encoding of its first item depends on. */
+  /** The facts about the preceding item on which the encoding of the first item depends. */
   readonly context: string;
   readonly encoded: string;
-  /** Of the last id in `encoded`. */
+  /** The client of the last id in `encoded`. */
   readonly client: number;
   readonly part: TextPart;
 }
 
 const blockItemsMax = 256;
 
-/** By their first items. */
+/** The blocks of each document, by their first items. */
 const blocksOfDocuments = new WeakMap<Doc, ReadonlyMap<Item, Block>>();
 
 /** An id that no client has. yjs logs a warning and changes `clientID` when a remote update uses the same one. */
@@ -82,7 +82,7 @@ export function hasPendingItems({ store }: Doc): boolean {
   return store.pendingStructs !== null || store.pendingDs !== null;
 }
 
-/** Empty for a deleted item. */
+/** The characters of an item; empty if it is deleted. */
 export function textOf({ content }: Item): string {
   return content instanceof ContentString ? content.str : '';
 }
@@ -198,7 +198,7 @@ export function loadDocument({ items, pending, text }: StoredText): Doc {
 const base = 32;
 const lastZero = 0x3b;
 const innerZero = 0x5d;
-/** Of a count with 55 bits. */
+/** Digits of a count with 55 bits. */
 const digitsMax = 11;
 
 /** An id is one of these codes. From `firstClock` on, the code has the clock, and is odd if another client than before follows. */

@@ -57,12 +57,12 @@ describe.each(['update-wins', 'delete-wins'] as const)('%s', (onDelete) => {
     'INV-4: retried splices, whole values and removals of %s give the value of the definition in any order',
     (_, policy, operation, places) => {
       const type = entityTypeOf({ it: policy }, onDelete);
-      const met = { twins: 0, threeAttempts: 0, retriedDeletes: 0, erasures: 0 };
+      const met = { retriedInsertions: 0, threeAttempts: 0, retriedDeletes: 0, erasures: 0 };
       assertWithCoverage(
         fc.property(histories(operation), fc.nat(), (steps, seed) => {
           const events = playHistory(type, steps);
           const replica = expectDefinedTexts(type, events, seed, places);
-          if (storedBytes(replica).includes('"retried"')) met.twins += 1;
+          if (storedBytes(replica).includes('"retried"')) met.retriedInsertions += 1;
           if (hasAttempts(events, 'update', 3)) met.threeAttempts += 1;
           if (hasAttempts(events, 'delete', 2)) met.retriedDeletes += 1;
           if (replica.state.erased) met.erasures += 1;

@@ -19,7 +19,7 @@ const step = fc.record({
   characters: fc.constantFrom('a', 'ab', 'bab', '😀', '😁', 'a😀', '\ufffd', undefined),
 });
 
-/** In the order of the text, deleted ones included. */
+/** The ids of the characters in the order of the text, deleted ones included. */
 function idsOf({ content }: TextState): readonly Id[] {
   const ids: Id[] = [];
   for (let item = content.document.getText('text')._start; item; item = item.right) {

@@ -38,13 +38,13 @@ interface Mismatch {
   readonly known: Item;
   readonly from: number;
   readonly to: number;
-  /** Those of the edit, if they differ. Deleted items have none to compare. */
+  /** The characters of the edit, if they differ. Deleted items have none to compare. */
   readonly characters: string | undefined;
   readonly hasOtherOrigin: boolean;
   readonly hasOtherRightOrigin: boolean;
 }
 
-/** Those of each client in the order of their clocks. */
+/** Finds where an edit contradicts the document. The mismatches of each client are in the order of their clocks. */
 export function findMismatches({ store }: Doc, edit: TextEdit): readonly Mismatch[] {
   const mismatches: Mismatch[] = [];
   for (const sent of edit.items) {
@@ -71,7 +71,7 @@ export function findMismatches({ store }: Doc, edit: TextEdit): readonly Mismatc
   return mismatches;
 }
 
-/** As `integrate`, for an edit that may have mismatches. */
+/** Applies an edit like `integrate`, and resolves its mismatches by the rules above. */
 export function mergeEdit(document: Doc, edit: TextEdit, isForked: boolean): Integrated {
   const mismatches = findMismatches(document, edit);
   const byItem = new Map<Item, Mismatch[]>();

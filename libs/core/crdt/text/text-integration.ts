@@ -1,6 +1,10 @@
 /**
  * Applies an update to a yjs document item by item, with the result of `applyUpdate`. That function can neither count its work nor stop,
- * and several of its parts take quadratic time (ADR 0053).
+ * and several of its parts take quadratic time (ADR 0053). So one hostile update could block the process.
+ *
+ * An item belongs between its origins, the neighbours that it had when it was typed (`text-update.ts`). If they are still neighbours,
+ * it needs no search. Otherwise concurrent items lie between them, and `findLeftNeighbour` finds the same place in every region.
+ * The work is counted in steps (`text-bounds.ts`), so that the deciding region can stop and reject the update.
  */
 import {
   applyUpdate,
@@ -69,13 +73,13 @@ export function newItemsOf({ store }: Doc, { items, deleted }: TextEdit): readon
 }
 
 export interface IntegrationOptions {
-  /** With more steps, it stops, and leaves a part of the edit in the document. */
+  /** The limit of steps. Beyond it, the integration stops, and leaves a part of the edit in the document. */
   readonly stepsMax?: number;
   /** The result of `newItemsOf`, if it is known. */
   readonly items?: readonly TextItem[];
   /**
-   * Present for a forked text. Up to so many steps, it uses the slower search of yjs, which can find another place among misplaced
-   * items. Further items directly follow their left origins.
+   * The limit of steps for searches, present only for a forked text. Up to so many steps, it uses the slower search of yjs, which
+   * can find another place among misplaced items. Further items directly follow their left origins.
    */
   readonly forkedStepsMax?: number | undefined;
 }
@@ -110,7 +114,10 @@ export function integrate(document: Doc, edit: TextEdit, options: IntegrationOpt
   }
 }
 
-/** Only a faulty region sends such an edit. yjs keeps its items back until those arrive that they refer to. */
+/**
+ * Applies an edit that refers to unknown items, which only a faulty region sends. yjs keeps its items back until those arrive that
+ * they refer to.
+ */
 function integrateIncomplete(document: Doc, { bytes, deleted }: TextEdit): Integrated {
   const { store } = document;
   const before = new Map([...store.clients.keys()].map((client) => [client, getState(store, client)]));

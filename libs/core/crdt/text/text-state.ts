@@ -31,6 +31,12 @@ import { emptyContent, TextContent } from './text-content.js';
 import { quotedText } from './text-document.js';
 import { deletionOf, readTextUpdate, type TextUpdate } from './text-update.js';
 
+/*
+ * yjs merges the edits of a text, but knows nothing of deleted entities, removed map keys or retried commands. This state adds what
+ * those need. Each of them becomes a deletion of characters in the same document, and never a new document: a concurrent edit
+ * can still arrive, and refers to the old characters as its neighbours.
+ */
+
 export interface TextChange {
   readonly update: TextUpdate;
   /** The encoded update, if it is known. */
@@ -38,15 +44,15 @@ export interface TextChange {
 }
 
 export interface TextState {
-  /** Deleted items keep their position, because later items may refer to them. */
+  /** The items and their characters. Deleted items keep their position, because later items may refer to them. */
   readonly content: TextContent;
   /** The items that any change has carried. Usually one range per client. */
   readonly ids: IdRanges;
-  /** Of each actor, the last edit or removal that no removal had seen. A splice is outdated if its client has not read them. */
+  /** Each actor's last edit or removal that no removal had seen. A splice is outdated if its client has not read them. */
   readonly edits: VersionVector;
   /** The events that removals had seen. Further attempts of their commands are removed too. */
   readonly removed: VersionVector;
-  /** Usually empty. */
+  /** The insertions of retried splices. Usually there are none. */
   readonly retried: readonly RetriedInsertion[];
 }
 
@@ -71,14 +77,14 @@ export function evolveText(
   return { ...state, content: withDeleted(content, deleted), ids, edits, retried };
 }
 
-/** Only attempts with the same operations are twins. Other updates could carry characters that earlier events have inserted. */
+/** Links only the attempts with the same operations. Other updates could carry characters that earlier events have inserted. */
 export function linkText(state: TextState, attempts: readonly Attempt<TextChange>[]): TextState {
   const digest = attempts.find(({ isAdded }) => isAdded)?.event.mutation.digest;
-  const twins = attempts
+  const equalAttempts = attempts
     .filter(({ event }) => event.mutation.digest === digest)
     .map((attempt) => ({ ...attempt, changes: attempt.changes.map(({ update }) => update) }));
-  if (twins.length < 2) return state;
-  const { retried, deleted } = linkInsertions(state.retried, state.content, twins);
+  if (equalAttempts.length < 2) return state;
+  const { retried, deleted } = linkInsertions(state.retried, state.content, equalAttempts);
   return withoutRemovedAttempts({ ...state, content: withDeleted(state.content, deleted), retried });
 }
 

@@ -1,10 +1,20 @@
 import { updateBytesMax } from '../../policies/text.js';
 import { idsFrom, type ClockRange, type IdRange, type IdRanges } from './id-ranges.js';
 
+/*
+ * The binary updates of yjs, the CRDT for texts. This folder uses its terms:
+ *
+ * - A client is one writer. It numbers the characters that it inserts with its clock, so client and clock are a character's id.
+ * - An item is a run of characters with consecutive ids. A deleted item loses its characters, and keeps its ids and its position.
+ * - The origin and the right origin of an item are the ids of its neighbours when it was typed. Unlike an index, they stay valid
+ *   after concurrent edits.
+ * - An update has new items, and the ids of deleted characters.
+ */
+
 /** The only root of a document. Clients edit `doc.getText('text')`. */
 export const textRoot = 'text';
 
-/** More than any document needs, and far below 2^53, where doubles lose integers. */
+/** The greatest accepted clock. It is more than any document needs, and far below 2^53, where doubles lose integers. */
 const clockMax = 2 ** 40;
 
 export interface ItemId {
@@ -15,14 +25,14 @@ export interface ItemId {
 /** A run of characters that were typed together, or a run of deleted ones. */
 export interface TextItem {
   readonly id: ItemId;
-  /** In UTF-16 code units. */
+  /** The length in UTF-16 code units. */
   readonly length: number;
   readonly isDeleted: boolean;
   readonly origin: ItemId | undefined;
   readonly rightOrigin: ItemId | undefined;
   /** Offsets of its characters in the update. Deleted items have no characters. */
   readonly bytes: ClockRange | undefined;
-  /** In place of `bytes`, for an item from a document. */
+  /** The characters of an item that comes from a document, and so has no `bytes`. */
   readonly characters?: string;
 }
 
@@ -36,7 +46,7 @@ export interface TextUpdate {
   readonly deleted: IdRanges;
 }
 
-/** What is applied to a document: an update, or a part of one. */
+/** An update, or a part of one, that is applied to a document. */
 export type TextEdit = Pick<TextUpdate, 'bytes' | 'items' | 'deleted'>;
 
 /**
