@@ -33,7 +33,7 @@ export class ClockGuard {
    * The last sample of each clock that has both bounds. A heartbeat that echoes none of ours gives no lower bound.
    * Warnings use these samples, so they do not come and go with such heartbeats.
    */
-  private readonly bounded = new Map<string, ClockSample>();
+  private readonly boundedSamples = new Map<string, ClockSample>();
   private readonly polls: Interval;
 
   constructor(private readonly context: RegionContext) {
@@ -89,7 +89,7 @@ export class ClockGuard {
 
   private record(source: string, sample: ClockSample): void {
     this.samples.set(source, sample);
-    if (Number.isFinite(sample.notBeforeMillis)) this.bounded.set(source, sample);
+    if (Number.isFinite(sample.notBeforeMillis)) this.boundedSamples.set(source, sample);
   }
 
   private dropOld(nowMillis: number): void {
@@ -126,7 +126,7 @@ export class ClockGuard {
       const { least, most } = offsetBounds(sample, own);
       if (Number.isFinite(least)) telemetry.gauge('clock_ahead_millis', (least + most) / 2, { against });
     }
-    const recent = [...this.bounded].filter(
+    const recent = [...this.boundedSamples].filter(
       ([, { notAfterMillis }]) => own.monotonicMillis - notAfterMillis <= sampleMillisMax,
     );
     telemetry.report('clock', clockProblems(new Map(recent), own, timing.clockBoundMillis, check));

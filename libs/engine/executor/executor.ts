@@ -210,7 +210,7 @@ export class Executor {
       hasDependents = isOptimistic && decisions.some(({ batch }) => batch.hasDependents);
       const reliedOn = hasDependents
         ? await applyDependents(decisions, { causal, limits: this.context.limits })
-        : nothing;
+        : nothingReliedOn;
       if (!isFulfilled(reliedOn)) return { kind: 'too-optimistic' };
       const shards: DecidedShard[] = [];
       const repeated = { length: 0 };
@@ -522,7 +522,7 @@ export class Executor {
   }
 }
 
-const nothing: ReliedOn = new Map();
+const nothingReliedOn: ReliedOn = new Map();
 
 function failureOf(error: unknown, hasDependents: boolean): Failure {
   const isSlow = error instanceof CommitTimedOut;

@@ -32,16 +32,16 @@ export function planOwnership(input: {
     input.claims
       .filter((claim) => claim.owner === process && claim.leaseRemainingMillis > 0)
       .map(({ shard }) => shard);
-  const share = Math.ceil(input.claims.length / live.size);
+  const shareMax = Math.ceil(input.claims.length / live.size);
   const mine = owned(input.self);
   const free = input.claims.filter((claim) => claim.leaseRemainingMillis <= 0).map(({ shard }) => shard);
-  const take = free.slice(0, Math.max(0, share - mine.length));
+  const take = free.slice(0, Math.max(0, shareMax - mine.length));
 
-  const lowest = Math.floor(input.claims.length / live.size);
-  let needed = 0;
+  const shareMin = Math.floor(input.claims.length / live.size);
+  let neededByOthers = 0;
   for (const process of live) {
-    if (process !== input.self) needed += Math.max(0, lowest - owned(process).length);
+    if (process !== input.self) neededByOthers += Math.max(0, shareMin - owned(process).length);
   }
-  const surplus = Math.min(Math.max(0, mine.length - lowest), Math.max(0, needed - free.length));
+  const surplus = Math.min(Math.max(0, mine.length - shareMin), Math.max(0, neededByOthers - free.length));
   return { take, release: mine.slice(mine.length - surplus) };
 }

@@ -135,10 +135,10 @@ export function takeBatch(shards: readonly ShardQueues[], rules: BatchRules): Ta
  */
 function takeLocalItems(all: readonly PartialWork[], progress: Progress, rules: BatchRules): void {
   const partial = all.filter(({ queues }) => localItemsOf(queues) > 0);
-  const even = Math.max(1, Math.floor(progress.itemsLeft / 2 / Math.max(1, partial.length)));
+  const evenShare = Math.max(1, Math.floor(progress.itemsLeft / 2 / Math.max(1, partial.length)));
   // At least one item of every shard, whatever the limit: shards at the end of the list would starve.
-  for (const one of partial)
-    while (one.items.length < even && progress.bytesLeft > 0 && takeOne(one, progress, rules));
+  for (const shard of partial)
+    while (shard.items.length < evenShare && progress.bytesLeft > 0 && takeOne(shard, progress, rules));
   while (hasRoom(progress)) {
     const longest = longestWaiting(partial, rules.nowMillis);
     if (!longest) break;
@@ -156,22 +156,22 @@ function takeEvents(all: readonly PartialWork[], progress: Progress, rules: Batc
   const hasEvents = ({ queues }: PartialWork): boolean => queues.events.length > 0;
   let waiting = all.filter(hasEvents).sort((a, b) => a.queues.eventsTakenIn - b.queues.eventsTakenIn);
   for (; waiting.length > 0; waiting = waiting.filter(hasEvents))
-    for (const one of waiting) {
-      one.queues.eventsTakenIn = rules.batchNumber;
+    for (const shard of waiting) {
+      shard.queues.eventsTakenIn = rules.batchNumber;
       let event;
       do {
-        event = rules.nextEvent(one.queues);
-        if (event) add(one, event, progress);
+        event = rules.nextEvent(shard.queues);
+        if (event) add(shard, event, progress);
       } while (hasNoProof(event));
       if (!hasRoom(progress)) return;
     }
 }
 
 /** @returns `false` if no item was left */
-function takeOne(one: PartialWork, progress: Progress, { nextLocal, nowMillis }: BatchRules): boolean {
-  const item = nextLocal(one.queues);
+function takeOne(shard: PartialWork, progress: Progress, { nextLocal, nowMillis }: BatchRules): boolean {
+  const item = nextLocal(shard.queues);
   if (!item) return false;
-  add(one, item, progress);
+  add(shard, item, progress);
   if (item.kind === 'command') {
     progress.commands += 1;
     progress.waitedMillis += nowMillis - item.queuedMillis;
@@ -194,12 +194,12 @@ function longestWaiting(partial: readonly PartialWork[], nowMillis: number): Par
   let longest: PartialWork | undefined;
   let since = Infinity;
   let most = 0;
-  for (const one of partial) {
-    const items = localItemsOf(one.queues);
+  for (const shard of partial) {
+    const items = localItemsOf(shard.queues);
     if (items === 0) continue;
-    const queuedMillis = one.queues.commands.peek()?.queuedMillis ?? nowMillis;
+    const queuedMillis = shard.queues.commands.peek()?.queuedMillis ?? nowMillis;
     if (queuedMillis > since || (queuedMillis === since && items <= most)) continue;
-    longest = one;
+    longest = shard;
     since = queuedMillis;
     most = items;
   }

@@ -302,6 +302,7 @@ export class WorkQueue {
    * batch has the shards, or while so few items wait that they are left for the batch after it.
    */
   nextBatch(worker: Worker): readonly ShardWork[] {
+    assert(this.queuedItems >= this.queuedCommands.total, 'the queued items include the queued commands');
     if (this.queuedItems === 0) return [];
     const workers = this.availableTo(worker);
     const commands = this.queuedCommands.total;

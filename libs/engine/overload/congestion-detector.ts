@@ -17,7 +17,7 @@ const toleranceMillis = 3_000;
  * Batches with long waits that are needed to detect congestion. Without this, a stalled database would count
  * as overload.
  */
-const takesMin = 8;
+const lateBatchesMin = 8;
 
 /** Throughput is counted over one second, in parts of this length. */
 const partMillis = 100;
@@ -46,7 +46,7 @@ export class CongestionDetector {
   /** The time since which all waits were long; `undefined` after a short wait. */
   private longWaitsSinceMillis: number | undefined;
   /** The number of consecutive batches that had long waits and did not keep up. */
-  private takes = 0;
+  private lateBatches = 0;
   private congestedAtMillis = -Infinity;
   private congestedLengthMax = 0;
   /** A ring buffer with the number of commands taken in each part of the last second. `part` is the latest part. */
@@ -66,16 +66,16 @@ export class CongestionDetector {
     this.taken[this.part % parts] = (this.taken[this.part % parts] ?? 0) + count;
     if (waitedMillis < shortWaitMillis) {
       this.longWaitsSinceMillis = undefined;
-      this.takes = 0;
+      this.lateBatches = 0;
       return;
     }
     this.longWaitsSinceMillis ??= nowMillis;
     const isBounded = this.lengthMax(nowMillis) < Infinity;
     const keepsUp = isEmptied && !isBounded && waitedMillis < slowBatchMillis;
-    this.takes = keepsUp ? 0 : this.takes + 1;
+    this.lateBatches = keepsUp ? 0 : this.lateBatches + 1;
     // While a bound is relaxed, a second tolerance would let it grow to several seconds.
     const isTolerated = nowMillis - this.longWaitsSinceMillis < toleranceMillis && !isBounded;
-    if (this.takes < takesMin || isTolerated) return;
+    if (this.lateBatches < lateBatchesMin || isTolerated) return;
     this.congestedAtMillis = nowMillis;
     this.congestedLengthMax = this.lengthByThroughput();
   }

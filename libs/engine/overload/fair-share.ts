@@ -43,7 +43,7 @@ export class FairShare {
 
   constructor(readonly max: number) {}
 
-  /** What all clients hold together. */
+  /** The amount that all clients hold together. */
   get total(): number {
     return this.usage.total;
   }

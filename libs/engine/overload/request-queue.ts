@@ -13,6 +13,7 @@
  * - `scheduledSteps` counts the scheduled calls of `step` that have not finished. A turn ends when it reaches 0.
  * - While a request waits, a step or a poll is scheduled.
  */
+import { assert } from '@atoll/core/encoding/assert.js';
 import type { Clock } from '../ports/clock.js';
 
 /** One turn of the event loop starts requests up to these limits. Later turns have several times as much work to complete them. */
@@ -153,6 +154,7 @@ export class RequestQueue {
   }
 
   private step(): void {
+    assert(this.scheduledSteps > 0, 'each step was counted when it was scheduled');
     const nowMillis = this.clock.monotonicMillis();
     if (this.running) countTime(this.running.lane, nowMillis - this.running.sinceMillis);
     const lane = this.nextLane();

@@ -11,6 +11,7 @@
  * - Each record of the shard whose id was created after `completeSince` of its region is in `young` or `old`.
  * - `completeSince` never decreases. Before `old` is dropped, it advances to the newest id in `old`.
  */
+import { assert } from '@atoll/core/encoding/assert.js';
 import { originOf } from '@atoll/core/events/mutation-id.js';
 
 /** Ids that one process keeps for all its shards. Each takes about 16 bytes (INV-15). */
@@ -104,6 +105,7 @@ class NumberTable {
     if (this.places[place] === number) return;
     this.places[place] = number;
     this.size += 1;
+    assert(2 * this.size <= this.places.length, 'a table of mutation ids is at most half full');
   }
 
   has(number: number): boolean {

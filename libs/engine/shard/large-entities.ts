@@ -16,7 +16,7 @@ interface Entry extends LargeEntity {
 }
 
 /** The status lists at most this many entities, and this many warnings. */
-const namedMax = 5;
+const listedMax = 5;
 /** When more entities than this are tracked, the cheaper half is dropped (INV-15). */
 const entriesMax = 200;
 const keptMillis = 3_600_000;
@@ -26,7 +26,7 @@ const warningShare = 0.8;
 /** Returns the entities that cause the most work: size times write rate. Idle entities are ordered by their size. */
 export function costliest<One extends LargeEntity>(
   entities: readonly One[],
-  count = namedMax,
+  count = listedMax,
 ): readonly One[] {
   const costOf = ({ bytes, batchesPerMinute }: One): number => bytes * (1 + batchesPerMinute);
   return entities.toSorted((a, b) => costOf(b) - costOf(a)).slice(0, count);
@@ -87,7 +87,7 @@ export class LargeEntities {
     const nearLimit = recent
       .filter(({ bytes }) => this.isNearLimit(bytes))
       .sort((a, b) => b.bytes - a.bytes)
-      .slice(0, namedMax);
+      .slice(0, listedMax);
     const kept = new Set([...nearLimit, ...costliest(recent, entriesMax / 2)].map(entityKey));
     for (const key of this.entries.keys()) if (!kept.has(key)) this.entries.delete(key);
     telemetry.report(

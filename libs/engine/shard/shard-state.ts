@@ -99,7 +99,7 @@ export interface ShardState {
 }
 
 export interface ShardStateOptions {
-  /** By default, the lease is over, and another process may own the shard. */
+  /** The end of the lease. By default it is over, and another process may own the shard. */
   readonly leaseUntilMillis?: number;
   /** The shard's term start events. */
   readonly termStarts?: readonly Event[];

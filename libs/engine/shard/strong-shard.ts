@@ -14,6 +14,7 @@
  * - Each dot in `inheritedDots` is in `rows`.
  * - `bytesInMemory` is the sum of `bytes` over the rows that have their `event`.
  */
+import { assert } from '@atoll/core/encoding/assert.js';
 import { dotKey, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import type { EntityRef, Event } from '@atoll/core/events/event.js';
 import {
@@ -165,6 +166,7 @@ export class StrongShard {
   removeUndecided(dot: Dot): void {
     this.removeRow(dot);
     this.inheritedDots.delete(dotKey(dot));
+    assert(this.inheritedDots.size <= this.rows.size, 'each inherited dot belongs to an undecided event');
   }
 
   private removeRow(dot: Dot): void {

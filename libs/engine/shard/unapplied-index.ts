@@ -14,6 +14,7 @@
  * - An entity is in `summaries` exactly if it has at least `summarizedRowsMin` rows.
  * - All rows are committed. A batch keeps its changes in `BatchUnapplied` until its commit.
  */
+import { assert } from '@atoll/core/encoding/assert.js';
 import { dotKey, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
@@ -79,6 +80,10 @@ export class UnappliedIndex {
     this.dependents.delete(row);
     if (row.state === 'quarantined') this.quarantinedCount -= 1;
     else this.pendingCount -= 1;
+    assert(
+      this.isEmpty === (this.pendingCount + this.quarantinedCount === 0),
+      'each unapplied event is counted once',
+    );
   }
 
   /** The unapplied events of an entity by dot, in order of arrival. */

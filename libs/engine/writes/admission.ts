@@ -14,6 +14,7 @@
  * - A step that throws has taken nothing.
  * - `incompleteWrites` counts a subset of `writeRequests`.
  */
+import { assert } from '@atoll/core/encoding/assert.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { ClientUsage, FairShare } from '../overload/fair-share.js';
 import { RequestQueue } from '../overload/request-queue.js';
@@ -162,6 +163,10 @@ export class Admission {
         requests.release(client);
         bytes.release(client, countedBytes);
         if (isWrite) this.writeRequests -= 1;
+        assert(
+          this.incompleteWrites.total <= this.writeRequests,
+          'an incomplete write is a request in progress',
+        );
       },
     };
   }

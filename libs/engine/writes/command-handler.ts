@@ -161,18 +161,18 @@ export class CommandHandler {
     const { clock } = this.context;
     const { workQueue } = this.parts;
     const { shard, prepared, deadlineMillis } = write;
-    const goOn = (): void => {
+    const takeFullPath = (): void => {
       write.prepared = { ...prepared, isFirstTry: false };
       answer.follow(complete());
     };
     workQueue.queueCommand(shard, prepared, deadlineMillis, {
       done: (committed) => {
         if (isComplete(committed)) answer.succeed(this.outcomeOf(write, committed, []));
-        else goOn();
+        else takeFullPath();
       },
       failed: (error) => {
         const left = deadlineMillis - clock.monotonicMillis();
-        if (resolvable.has(error.code) && left > lastAttemptMillis) goOn();
+        if (resolvable.has(error.code) && left > lastAttemptMillis) takeFullPath();
         else answer.fail(error);
       },
     });
