@@ -1,14 +1,14 @@
 import { Module, type DynamicModule } from '@nestjs/common';
+import { AccessModule } from './access/access.module.js';
+import { ApiModule } from './api.module.js';
 import { DeploymentMonitor } from './checks/deployment-monitor.js';
 import type { Settings } from './config/settings.js';
-import { SettingsModule, type ProcessHost } from './config/settings.module.js';
+import { ProcessHost, SettingsModule } from './config/settings.module.js';
 import { EngineModule } from './engine/engine.module.js';
-import { GrpcModule } from './grpc/grpc.module.js';
-import { HttpModule } from './http/http.module.js';
-import { KafkaModule } from './kafka/kafka.module.js';
-import { OperationsModule } from './operations/operations.module.js';
-import { PeersModule } from './peers/peers.module.js';
 import { PostgresModule } from './postgres/postgres.module.js';
+import { KafkaModule } from './replication/kafka.module.js';
+import { PeersModule } from './replication/peers.module.js';
+import { ReplicationModule } from './replication/replication.module.js';
 import { SecretRotation } from './secret-rotation.js';
 import { TelemetryModule } from './telemetry/telemetry.module.js';
 
@@ -36,9 +36,9 @@ import { TelemetryModule } from './telemetry/telemetry.module.js';
     KafkaModule,
     PeersModule,
     EngineModule,
-    OperationsModule,
-    HttpModule,
-    GrpcModule,
+    ReplicationModule,
+    AccessModule,
+    ApiModule,
   ],
   providers: [SecretRotation, DeploymentMonitor],
 })

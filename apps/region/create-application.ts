@@ -12,7 +12,11 @@ export interface ApplicationOptions {
   readonly log: Log;
 }
 
-/** Builds the providers of a root module that imports `HttpModule`. @throws the error of a provider */
+/**
+ * Builds the providers of a root module that imports `ApiModule`.
+ *
+ * @throws the error of a provider
+ */
 export function createApplication(
   root: DynamicModule,
   { region, usesTls, log }: ApplicationOptions,

@@ -25,7 +25,7 @@ export async function listen(
   }
 }
 
-/** By the text, because grpc-js passes on only the message of Node's error. */
+/** Recognizes an unusable address by the text of the error, because grpc-js passes on only the message of Node's error. */
 function addressErrorIn(error: unknown): SettingsError | undefined {
   const [reason] = /\blisten E[A-Z]+: .*:\d+/.exec(String(error)) ?? [];
   if (reason === undefined) return undefined;

@@ -64,7 +64,7 @@ async function run(): Promise<void> {
   void announceWhenReady(region, settings, log).then(() => (wasReady = true));
   const restartReason = await Promise.race([region.restartReason, stopped]);
   if (restartReason !== undefined) await startAgain(region, restartReason, log);
-  region.api.announceStop();
+  region.health.announceStop();
   const delaySeconds = wasReady ? settings.stopDelaySeconds : 0;
   log('info', 'stopping', { delaySeconds });
   // Load balancers send requests until they notice that the process is not ready.
@@ -111,7 +111,7 @@ function keepSecretsCurrent(starting: Promise<RunningRegion>): void {
 }
 
 async function announceWhenReady(region: RunningRegion, settings: Settings, log: Log): Promise<void> {
-  while (!(await region.api.isReady())) await pause(readyPollMillis);
+  while (!(await region.health.isReady())) await pause(readyPollMillis);
   process.stdout.write(`${JSON.stringify({ ready: true, http: region.http, grpc: region.grpc })}\n`);
   log('info', 'ready', { http: region.http, grpc: region.grpc, advertise: settings.advertise });
   // Node would write it at the exit, which a killed process does not reach.

@@ -6,7 +6,7 @@ import { parseJson } from '@atoll/core/encoding/parse-json.js';
 /** The build writes one beside each file of the bundle. */
 interface SourceLines {
   readonly sources: readonly string[];
-  /** For each line of the file, its parts as `first column,index of the source,line in the source`, separated by spaces. */
+  /** The parts of each line of the file, as `first column,index of the source,line in the source`, separated by spaces. */
   readonly lines: readonly string[];
 }
 

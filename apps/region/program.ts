@@ -1,4 +1,4 @@
-/** What the programs that run regions share. */
+/** Functions that `main.ts` and `memory/main.ts` share. */
 import { createRequire } from 'node:module';
 import type { Log } from '@atoll/adapters/metrics/json-log.js';
 

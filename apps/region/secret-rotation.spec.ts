@@ -5,7 +5,7 @@ import { MemoryTelemetry } from '@atoll/test/simulation/harness/memory-telemetry
 import { BearerTokens } from './access/bearer-tokens.js';
 import { readSettings } from './config/read-settings.js';
 import { LatestSettings } from './config/settings.module.js';
-import { PeerKeys } from './peers/peer-keys.js';
+import { PeerKeys } from './replication/peer-keys.js';
 import { SecretRotation } from './secret-rotation.js';
 
 const token = 'the-token-of-the-shop-service';

@@ -1,14 +1,13 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { Inject, Injectable } from '@nestjs/common';
-import type { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
+import { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import { messageOf } from '@atoll/core/errors.js';
-import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import { BearerTokens } from './access/bearer-tokens.js';
 import { SettingsError, type Settings } from './config/settings.js';
 import { LatestSettings } from './config/settings.module.js';
-import { CERTIFICATES, TELEMETRY } from './injection-tokens.js';
-import { PeerKeys } from './peers/peer-keys.js';
+import { RegionTelemetry } from './injection-tokens.js';
+import { PeerKeys } from './replication/peer-keys.js';
 
 /** A file that is half written can be valid, for example with a token and without its `types`. So two reads must agree. */
 const settleMillis = 250;
@@ -18,8 +17,8 @@ const settleMillis = 250;
 export class SecretRotation {
   constructor(
     private readonly latest: LatestSettings,
-    @Inject(CERTIFICATES) private readonly certificates: TlsCertificates | undefined,
-    @Inject(TELEMETRY) private readonly telemetry: Telemetry,
+    @Inject(TlsCertificates) private readonly certificates: TlsCertificates | undefined,
+    @Inject(RegionTelemetry) private readonly telemetry: Pick<RegionTelemetry, 'log' | 'report'>,
     private readonly keys: PeerKeys,
     private readonly tokens: BearerTokens,
   ) {}

@@ -1,15 +1,14 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Log } from '@atoll/adapters/metrics/json-log.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
-import type { Region } from '@atoll/engine/region/build-region.js';
 import { AppModule } from './app.module.js';
 import { formatEndpoint } from './config/read-settings.js';
 import type { Settings } from './config/settings.js';
 import { createApplication } from './create-application.js';
-import { ReplicatorStrategy } from './engine/replicator.strategy.js';
-import { ENGINE, REGION_API } from './injection-tokens.js';
+import { ProcessHealth } from './health/process-health.js';
+import { Engine } from './injection-tokens.js';
 import { listen } from './listen.js';
-import type { RegionApi } from './operations/region-api.js';
+import { ReplicatorStrategy } from './replication/replicator.strategy.js';
 import { SecretRotation } from './secret-rotation.js';
 
 /** Enough for a database that responds. */
@@ -20,7 +19,7 @@ export interface RunningRegion {
   readonly http: string;
   /** `host:port` */
   readonly grpc: string;
-  readonly api: RegionApi;
+  readonly health: ProcessHealth;
   readonly secrets: SecretRotation;
   /** Resolves with the reason when the process has to be stopped, and started again. */
   readonly restartReason: Promise<string>;
@@ -31,7 +30,7 @@ export interface RunningRegion {
 /**
  * Starts `AppModule`, which describes the steps.
  *
- * The process listens when the promise resolves. It may become ready later (`api.isReady`), because another process can own the
+ * The process listens when the promise resolves. It may become ready later (`health.isReady`), because another process can own the
  * shards until its lease expires.
  *
  * @throws SettingsError, DatabaseRejected, PartitionMismatch, LogUnavailable
@@ -58,13 +57,13 @@ export async function startRegion(
   return {
     http: await app.getUrl(),
     grpc: formatEndpoint(settings.grpc),
-    api: app.get<RegionApi>(REGION_API),
+    health: app.get(ProcessHealth),
     secrets: app.get(SecretRotation),
     restartReason: restartReason.promise,
     async stop() {
       // First, because other processes cannot forward commands to this process when its port is closed.
       await Promise.race([
-        app.get<Region>(ENGINE).process.executor.leave(),
+        app.get(Engine).process.executor.leave(),
         pause(leaveMillisMax, undefined, { ref: false }),
       ]);
       await app.close();

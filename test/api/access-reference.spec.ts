@@ -111,7 +111,7 @@ async function tryHttp({ name, method, path }: HttpOperation, headers: object): 
     return 'answered';
   }
   const { code } = (await response.json()) as { readonly code: string };
-  expect(code, `${name} needs a method in a controller of apps/region/http`).not.toBe('route_not_found');
+  expect(code, `${name} needs a method in a controller of apps/region`).not.toBe('route_not_found');
   return code;
 }
 

@@ -179,7 +179,7 @@ describe('the console', () => {
   });
 
   it('ends its feeds in the regions when the browser is closed', async () => {
-    const follow = vi.spyOn(servers.at('us').api, 'follow');
+    const follow = vi.spyOn(servers.at('us').feeds, 'follow');
     const browser = new AbortController();
     await fetch(`${server.url}/api/changes?entity=cart/1`, { signal: browser.signal });
     const feed = await vi.waitUntil(() => follow.mock.results[0], { timeout: apiServerStartMillisMax });

@@ -9,7 +9,7 @@ import type { AccessToken } from '@atoll/region/config/access-settings.js';
 import type { Settings } from '@atoll/region/config/settings.js';
 import { BearerTokens } from '@atoll/region/access/bearer-tokens.js';
 import { CallAuthenticator, type CallSecrets } from '@atoll/adapters/grpc/peer-authentication.js';
-import type { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
+import { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import type { PeerServiceOptions } from '@atoll/adapters/grpc/peer-service.js';
 import type { PrometheusTelemetry } from '@atoll/adapters/metrics/prometheus.js';
 import type {
@@ -18,8 +18,6 @@ import type {
 } from '@atoll/adapters/postgres/postgres-event-log.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 import { systemRandom } from '@atoll/adapters/system/system-random.js';
-import { FixedLinks } from '../simulation/harness/fixed-links.js';
-import { testAuth, testHashing, testTokenAuth } from '../simulation/harness/memory-auth.js';
 import { MemoryClusters } from '@atoll/adapters/memory/memory-clusters.js';
 import { MemoryDatabase } from '@atoll/adapters/memory/memory-database.js';
 import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
@@ -27,27 +25,28 @@ import { lateHandlers, MemoryNetwork } from '@atoll/adapters/memory/memory-peers
 import { MemoryRegionDatabase } from '@atoll/adapters/memory/memory-region-database.js';
 import { MemoryTransport } from '@atoll/adapters/memory/memory-transport.js';
 import type { AuditLine } from '@atoll/engine/runtime/audited.js';
-import type { RegionApi } from '@atoll/region/operations/region-api.js';
-import { SettingsModule, type ProcessHost } from '@atoll/region/config/settings.module.js';
+import { ProcessHost, SettingsModule } from '@atoll/region/config/settings.module.js';
 import { createApplication } from '@atoll/region/create-application.js';
 import { GrpcServer } from '@atoll/region/grpc/grpc-server.js';
-import { GrpcModule } from '@atoll/region/grpc/grpc.module.js';
-import { HttpModule } from '@atoll/region/http/http.module.js';
-import {
-  AUDIT,
-  CERTIFICATES,
-  DECLARED_TYPES,
-  ENGINE,
-  ENGINE_CONFIG,
-  ENGINE_PORTS,
-  HOST,
-  PEER_SERVICE,
-  REGION_API,
-  REPORT_ERROR,
-  SETTINGS,
-  TELEMETRY,
-} from '@atoll/region/injection-tokens.js';
 import { TelemetryModule } from '@atoll/region/telemetry/telemetry.module.js';
+import { rulesOf } from '@atoll/region/http/pipeline/route-rules.js';
+import type { OperationName } from '@atoll/api/operations.js';
+import { OpenFeeds } from '@atoll/region/feed/open-feeds.js';
+import { ProcessHealth } from '@atoll/region/health/process-health.js';
+import { ApiModule } from '@atoll/region/api.module.js';
+import {
+  DeclaredTypes,
+  Engine,
+  EngineConfig,
+  EnginePorts,
+  PeerService,
+  RegionTelemetry,
+  StartSettings,
+} from '@atoll/region/injection-tokens.js';
+import { ErrorReporter } from '@atoll/region/telemetry/error-reporter.js';
+import { AuditLog } from '@atoll/region/telemetry/audit-log.js';
+import { FixedLinks } from '../simulation/harness/fixed-links.js';
+import { testAuth, testHashing, testTokenAuth } from '../simulation/harness/memory-auth.js';
 import { freePort } from './free-port.js';
 import { apiSchema } from './schema.js';
 
@@ -73,7 +72,10 @@ interface Overrides {
 
 export interface MemoryApiServer {
   readonly app: NestFastifyApplication;
-  readonly api: RegionApi;
+  readonly health: ProcessHealth;
+  readonly feeds: OpenFeeds;
+  /** Runs before each operation over HTTP. A test can spy on it, and throw the error that the client should get. */
+  readonly beforeOperation: (name: OperationName | undefined) => void;
   readonly process: RegionProcess;
   readonly tokens: BearerTokens;
   readonly telemetry: PrometheusTelemetry;
@@ -84,14 +86,14 @@ export interface MemoryApiServer {
 }
 
 /** The API of `AppModule`, without its adapters. */
-@Module({ imports: [HttpModule, GrpcModule] })
+@Module({ imports: [ApiModule] })
 class MemoryAppModule {}
 
 /** Takes the place of `EngineModule`. `MemoryApiServers` adds the ports and the configuration. */
 @Global()
 @Module({
-  providers: [{ provide: ENGINE, inject: [ENGINE_PORTS, ENGINE_CONFIG], useFactory: buildRegion }],
-  exports: [ENGINE, ENGINE_CONFIG, PEER_SERVICE],
+  providers: [{ provide: Engine, inject: [EnginePorts, EngineConfig], useFactory: buildRegion }],
+  exports: [Engine, EngineConfig, PeerService],
 })
 class MemoryEngineModule {}
 
@@ -162,7 +164,7 @@ export class MemoryApiServers {
     schemas: Readonly<Record<string, Atoll>>,
   ): Promise<this> {
     for (const region of this.regions) await this.join(region, tokens, schemas[region] ?? apiSchema);
-    await Promise.all([...this.apiServers.values()].map(({ app }) => app.get<Region>(ENGINE).start()));
+    await Promise.all([...this.apiServers.values()].map(({ app }) => app.get(Engine).start()));
     return this;
   }
 
@@ -170,13 +172,13 @@ export class MemoryApiServers {
   async restart(region: string, schema: Atoll): Promise<void> {
     await this.stopRegion(region);
     await this.join(region, [], schema);
-    await this.at(region).app.get<Region>(ENGINE).start();
+    await this.at(region).app.get(Engine).start();
   }
 
   /** Starts a further process of a region. @param name such as `us#2`, also for `at` and `listen` */
   async addProcess(name: string, tokens: readonly AccessToken[], schema: Atoll): Promise<void> {
     await this.join(name, tokens, schema);
-    await this.at(name).app.get<Region>(ENGINE).start();
+    await this.at(name).app.get(Engine).start();
   }
 
   async stopRegion(region: string): Promise<void> {
@@ -228,38 +230,46 @@ export class MemoryApiServers {
       module: SettingsModule,
       providers: [
         {
-          provide: SETTINGS,
+          provide: StartSettings,
           useValue: {
             deployment: this.overrides.deployment ?? 'default',
             region,
             tokens: [...tokens],
           } satisfies Partial<Settings>,
         },
-        { provide: HOST, useValue: host },
-        { provide: DECLARED_TYPES, useValue: types },
-        { provide: CERTIFICATES, useFactory: () => this.certificates },
+        { provide: ProcessHost, useValue: host },
+        { provide: DeclaredTypes, useValue: types },
+        { provide: TlsCertificates, useFactory: () => this.certificates },
       ],
     };
     const telemetry: DynamicModule = {
       module: TelemetryModule,
       providers: [
-        { provide: REPORT_ERROR, useValue: (error: unknown) => void reported.push(error) },
-        { provide: AUDIT, useValue: (line: AuditLine) => void audited.push(line) },
+        { provide: ErrorReporter, useValue: { report: (error: unknown) => void reported.push(error) } },
+        { provide: AuditLog, useValue: new AuditLog((line) => void audited.push(line)) },
       ],
     };
     const app = await createApplication(
       { module: MemoryAppModule, imports: [settings, telemetry, this.engineModuleOf(name, types)] },
       { region, usesTls: this.certificates !== undefined, log: host.log },
     );
-    this.apiServers.set(name, {
+    const server: MemoryApiServer = {
       app,
-      api: app.get<RegionApi>(REGION_API),
-      process: app.get<Region>(ENGINE).process,
+      health: app.get(ProcessHealth),
+      feeds: app.get(OpenFeeds),
+      beforeOperation: () => undefined,
+      process: app.get(Engine).process,
       tokens: app.get(BearerTokens),
-      telemetry: app.get<PrometheusTelemetry>(TELEMETRY),
+      telemetry: app.get(RegionTelemetry),
       reported,
       audited,
+    };
+    const fastify = app.getHttpAdapter().getInstance();
+    fastify.addHook('preHandler', (request, _reply, done) => {
+      server.beforeOperation(rulesOf(request).operation);
+      done();
     });
+    this.apiServers.set(name, server);
   }
 
   private engineModuleOf(name: string, types: Atoll['entityTypes']): DynamicModule {
@@ -284,8 +294,8 @@ export class MemoryApiServers {
       module: MemoryEngineModule,
       providers: [
         {
-          provide: ENGINE_PORTS,
-          inject: [TELEMETRY],
+          provide: EnginePorts,
+          inject: [RegionTelemetry],
           useFactory: async (telemetry: PrometheusTelemetry): Promise<GuardedPorts> => {
             const log = await this.openLog?.({ region, shards, types });
             return {
@@ -294,8 +304,8 @@ export class MemoryApiServers {
             };
           },
         },
-        { provide: ENGINE_CONFIG, useValue: config },
-        { provide: PEER_SERVICE, inject: [ENGINE], useFactory: peerServiceOf },
+        { provide: EngineConfig, useValue: config },
+        { provide: PeerService, inject: [Engine], useFactory: peerServiceOf },
       ],
     };
   }
@@ -335,8 +345,8 @@ export class MemoryApiServers {
   }
 }
 
-async function stopServer({ app, api }: MemoryApiServer): Promise<void> {
-  api.stopFeeds();
-  await app.get<Region>(ENGINE).stop();
+async function stopServer({ app, feeds }: MemoryApiServer): Promise<void> {
+  feeds.stopAll();
+  await app.get(Engine).stop();
   await app.close();
 }

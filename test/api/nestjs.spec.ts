@@ -381,7 +381,7 @@ describe('a Nest service with AtollModule', () => {
   });
 
   it('sends changes to a browser', async () => {
-    const follow = vi.spyOn(servers.at('eu').api, 'follow');
+    const follow = vi.spyOn(servers.at('eu').feeds, 'follow');
     const abort = new AbortController();
     const response = await fetch(`${base}/carts/live/live`, { signal: abort.signal });
     // The service responds before its feed has started in the region.

@@ -41,7 +41,7 @@ it('a process that is about to stop fails its health checks, serves on, and ends
   await expect
     .poll(observe)
     .toEqual({ ...always, connection: 'keep-alive', readyz: 200, health: { status: 'SERVING' } });
-  servers.at('us').api.announceStop();
+  servers.at('us').health.announceStop();
   expect(await observe()).toEqual({
     ...always,
     connection: 'close',

@@ -2,9 +2,9 @@ import { beforeAll, describe, expect, it } from 'vitest';
 import { counter } from '@atoll/core/crdt/policies.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { readCall } from '@atoll/region/operations/call.js';
-import { createRegionApi } from '@atoll/region/operations/region-api.js';
 import type { RequestContext } from '@atoll/region/operations/request-context.js';
 import { appliedOtherwise, MemoryWorld } from '../simulation/harness/memory-world.js';
+import { buildControllers } from './build-controllers.js';
 
 const likes: EntityType = {
   name: 'likes',
@@ -17,19 +17,10 @@ const votes: EntityType = { ...likes, name: 'votes' };
 const types = new Map([likes, votes].map((type) => [type.name, type]));
 
 function listIn(world: MemoryWorld, region: string, type: string, session: string): Promise<unknown> {
-  const api = createRegionApi({
-    service: world.region(region),
-    types: world.region(region).types,
-    region,
-    allRegions: ['us', 'eu'],
-    quantiles: () => Promise.resolve([]),
-    recentLag: () => [],
-    report: () => undefined,
-    audit: () => undefined,
-  });
+  const api = buildControllers(world.region(region), ['us', 'eu']);
   const context = { level: { kind: 'session' }, session, maxWaitMillis: 60_000 } as RequestContext;
   return world.run(
-    api.handlers.ListEntities(readCall('ListEntities', context, { path: { type }, query: { limit: 10 } })),
+    api.handlers.execute(readCall('ListEntities', context, { path: { type }, query: { limit: 10 } })),
   );
 }
 

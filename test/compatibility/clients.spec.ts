@@ -34,7 +34,7 @@ async function startService(declared: Atoll) {
     us.close();
     await servers.stop();
   });
-  await expect.poll(() => servers.at('us').api.isReady()).toBe(true);
+  await expect.poll(() => servers.at('us').health.isReady()).toBe(true);
   return { atoll, service, us };
 }
 

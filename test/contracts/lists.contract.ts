@@ -2,9 +2,8 @@ import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { z } from 'zod';
 import { pageSizeMax } from '@atoll/api/limits.js';
 import { connectAtoll, type AtollClient, type Session } from '@atoll/client';
-import type { Region } from '@atoll/engine/region/build-region.js';
-import { ENGINE } from '@atoll/region/injection-tokens.js';
 import { addWinsSet, counter, defineAtoll, entity, lastWriterWins, type EntityFilter } from '@atoll/schema';
+import { Engine } from '@atoll/region/injection-tokens.js';
 import { apiServerStartMillisMax, type MemoryApiServers } from '../api/memory-api-servers.js';
 import { collect } from '../collect.js';
 import { SeededRandom } from '../simulation/harness/seeded-random.js';
@@ -204,7 +203,7 @@ export function listsContract(start: () => Promise<MemoryApiServers>): void {
   it('reads at most 1,000 entities per request, and at first four per entity of the limit', async () => {
     const read: number[] = [];
     for (const region of ['us', 'eu']) {
-      const { indexes } = servers.at(region).app.get<Region>(ENGINE).process.log;
+      const { indexes } = servers.at(region).app.get(Engine).process.log;
       const queryIndex = indexes.queryIndex.bind(indexes);
       const spy = vi.spyOn(indexes, 'queryIndex').mockImplementation(async (query) => {
         const page = await queryIndex(query);

@@ -69,7 +69,7 @@ async function expectAllClosed(): Promise<void> {
 
 it('releases its shards, and closes its connections and ports when it stops', async () => {
   const region = await start();
-  await expect.poll(() => region.api.isReady()).toBe(true);
+  await expect.poll(() => region.health.isReady()).toBe(true);
   await region.stop();
   await expectAllClosed();
   await occupy(settings.http.port);

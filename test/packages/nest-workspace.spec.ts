@@ -82,7 +82,7 @@ it('`npm run start:dev` replicates a write, restarts its region after an edit, a
 
   // The restart proves that the region needs only the output of Nest.
   for (const folder of packages) rmSync(join(clone, folder, 'dist'), { recursive: true });
-  edit('apps/region/http/health.controller.ts', '@Controller()', "@Controller('edited')");
+  edit('apps/region/health/health.controller.ts', '@Controller()', "@Controller('edited')");
   await expect.poll(() => get(`${us}/edited/livez`)).toMatchObject({ status: 'live', region: 'us' });
 
   const stack = identify(Number(/^Process (\d+)/m.exec(printed)?.[1]))!;

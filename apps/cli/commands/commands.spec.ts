@@ -83,6 +83,12 @@ interface JsonResult {
 const json = async (...args: string[]): Promise<JsonResult> =>
   JSON.parse((await atoll(['--output', 'json', ...args])).out) as JsonResult;
 
+function failOperation(region: string, operation: string, error: OperatingError) {
+  return vi.spyOn(apiServers.at(region), 'beforeOperation').mockImplementation((name) => {
+    if (name === operation) throw error;
+  });
+}
+
 describe('atoll status', () => {
   it('shows the regions, the voters of strong shards, and the links', async () => {
     await vi.waitFor(async () => {
@@ -122,7 +128,7 @@ describe('atoll status', () => {
 
   it('shows all regions while the database of one does not respond, and ends with 3', async () => {
     const unavailable = new OperatingError('unavailable', 'the database of this region does not respond');
-    const voters = vi.spyOn(apiServers.at('eu').api.handlers, 'GetVoters').mockRejectedValue(unavailable);
+    const voters = failOperation('eu', 'GetVoters', unavailable);
     const { code, out } = await atoll(['status']);
     voters.mockRestore();
     expect(code).toBe(3);
@@ -140,7 +146,7 @@ describe('atoll status', () => {
 
   it('shows the other regions while one rejects the token, and ends with 4', async () => {
     const rejection = new OperatingError('unauthenticated', 'The token is not valid.');
-    const links = vi.spyOn(apiServers.at('eu').api.handlers, 'GetLinks').mockRejectedValue(rejection);
+    const links = failOperation('eu', 'GetLinks', rejection);
     const { code, out } = await atoll(['status']);
     links.mockRestore();
     expect(code).toBe(4);
@@ -168,7 +174,7 @@ describe('atoll status', () => {
 
 it('atoll change names the mutation id to retry a write with, if its outcome is unknown', async () => {
   const late = new OperatingError('deadline_exceeded', 'not decided in time');
-  const change = vi.spyOn(apiServers.at('us').api.handlers, 'ChangeEntity').mockRejectedValue(late);
+  const change = failOperation('us', 'ChangeEntity', late);
   const { code, err } = await atoll(['change', 'cart', '1', '--set', 'coupon=A']);
   change.mockRestore();
   expect([code, err]).toEqual([

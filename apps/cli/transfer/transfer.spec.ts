@@ -383,11 +383,10 @@ describe('atoll import', () => {
         .toMatchObject({ title: 'New' });
       servers.cut();
       await eu.remove({ type: 'card', id: 'renamed500' }, { mutationId: newMutationId('eu') });
-      const { handlers } = servers.at('us').api;
-      const read = handlers.GetEntities;
-      vi.spyOn(handlers, 'GetEntities').mockImplementationOnce((call) => {
+      const before = vi.spyOn(servers.at('us'), 'beforeOperation').mockImplementation((name) => {
+        if (name !== 'GetEntities') return;
+        before.mockRestore();
         servers.heal();
-        return read(call);
       });
       yield Buffer.from(jsonLines(lines.slice(500)));
     }

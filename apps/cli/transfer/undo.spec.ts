@@ -270,14 +270,17 @@ describe('atoll undo', () => {
     const since = await now();
     await write(client('script'), 'card/large', 'delete');
     const undone = await now();
-    const { handlers } = servers.at('us').api;
-    const batch = handlers.Batch;
+    const { commands } = servers.at('us').process;
+    const handle = commands.handle.bind(commands);
     let isStopped = false;
-    vi.spyOn(handlers, 'Batch').mockImplementation(async (...request) => {
-      if (isStopped) throw new OperatingError('permission_denied', 'The token was removed.');
-      const result = await batch(...request);
-      isStopped = result.body.outcomes.some(({ ok }) => ok);
-      return result;
+    vi.spyOn(commands, 'handle').mockImplementation(async (command, ...rest) => {
+      const outcome = await handle(command, ...rest);
+      isStopped ||= command.entity.id === 'large' && !command.isDryRun;
+      return outcome;
+    });
+    vi.spyOn(servers.at('us'), 'beforeOperation').mockImplementation((name) => {
+      if (isStopped && name === 'Batch')
+        throw new OperatingError('permission_denied', 'The token was removed.');
     });
     const line = `card --since ${since} --caller script --apply`;
     expect((await atoll(`undo ${line}`)).code).toBe(4);

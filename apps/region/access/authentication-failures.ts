@@ -10,7 +10,7 @@ const addressesMax = 1_000;
 
 /** Counts the callers that any interface rejects, and logs them at most once a minute per address or name. */
 export class AuthenticationFailures {
-  /** When each address was last logged, oldest first. */
+  /** The time at which each address was last logged, oldest first. */
   private readonly addresses = new Map<string, number>();
   /** The same for the names of tokens. Strangers with many addresses must not keep these out of the log. */
   private readonly callers = new Map<string, number>();

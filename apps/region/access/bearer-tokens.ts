@@ -30,7 +30,7 @@ export class BearerTokens {
     this.replace(tokens, issuers);
   }
 
-  /** From now on, these entries are valid and no others. Callers of entries that have changed are revoked. */
+  /** Makes these entries the only valid ones. Callers of entries that have changed are revoked. */
   replace(tokens: readonly AccessToken[], issuers: Issuers = new Map()): void {
     const before = [this.local, ...this.known];
     this.local =

@@ -8,7 +8,7 @@ export interface Caller {
   readonly role: Role;
   /** Absent: the role applies to all types. */
   readonly types?: ReadonlyMap<string, Permission> | undefined;
-  /** From the claim that the entry names. */
+  /** The user of a JWT, from the claim that its entry in the settings names. */
   readonly user?: string | undefined;
   /** Aborts when the token has to be checked again, because settings or keys have changed. */
   readonly revoked: AbortSignal;
@@ -38,7 +38,11 @@ export function hasAccessEnded({ revoked, expiresMillis = Infinity }: Caller): b
 /** Node runs a longer timer at once. */
 const timerMillisMax = 2 ** 31 - 1;
 
-/** Calls `end` when the token expires or is revoked, also if that has happened already. @returns a function that cancels this */
+/**
+ * Calls `end` when the token expires or is revoked, also if that has happened already.
+ *
+ * @returns a function that cancels this
+ */
 export function onAccessEnd({ revoked, expiresMillis }: Caller, end: () => void): () => void {
   if (revoked.aborted) end();
   revoked.addEventListener('abort', end);

@@ -102,7 +102,11 @@ export async function fetchKeys(url: string): Promise<{ readonly keys?: KeySet; 
   }
 }
 
-/** For the status and the doctor. @param hasKeys whether the last key set has a key */
+/**
+ * Describes the problems with the keys of an issuer, for the status and the doctor.
+ *
+ * @param hasKeys whether the last key set has a key
+ */
 export function keyProblems(
   name: string,
   failure: string | undefined,

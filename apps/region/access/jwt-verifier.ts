@@ -16,7 +16,7 @@ import { claimAt, hasClaims, textOf } from '../config/claims.js';
 import { hasAccessEnded, revocableCaller, type Caller, type RevocableCaller } from './caller.js';
 import { IssuerKeys, keyProblems } from './issuer-keys.js';
 
-/** Only asymmetric ones: with a shared secret, each region could issue tokens. */
+/** The accepted algorithms are all asymmetric: with a shared secret, each region could issue tokens. */
 const algorithms = 'RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 ES512 EdDSA Ed25519'.split(' ');
 /** The clock of an issuer can be ahead, so a new token may begin in the future. Its end has no tolerance. */
 const notBeforeToleranceSeconds = 30;
@@ -36,7 +36,7 @@ export class JwtVerifier {
   private known: readonly KnownEntry[] = [];
   private issuers: Issuers = new Map();
   private readonly keys = new Map<string, IssuerKeys>();
-  /** By the hash of the token, oldest first. */
+  /** The callers of verified tokens, by the hash of the token, oldest first. */
   private readonly verified = new Map<string, Caller>();
   private readonly pending = new Map<string, Promise<Caller>>();
   private readonly waitingChecks: (() => void)[] = [];

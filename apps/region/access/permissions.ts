@@ -9,7 +9,7 @@ import {
 import type { RequestClass } from '@atoll/engine/writes/admission.js';
 import type { Caller } from './caller.js';
 
-/** What the table of operations requires of a caller. */
+/** The role and the permission that an operation requires of a caller. */
 export type AccessRule = Pick<OperationDefinition, 'role' | 'permission'>;
 
 const includes: Readonly<Record<Role, readonly RequiredRole[]>> = {
@@ -31,7 +31,11 @@ export function hasPermission(caller: Caller | undefined, needed: Permission, ty
   return granted !== undefined && permissions.indexOf(granted) >= permissions.indexOf(needed);
 }
 
-/** The check before the body is read. @returns the reason for a rejection */
+/**
+ * The check before the body is read.
+ *
+ * @returns the reason for a rejection
+ */
 export function whyNotOperation(caller: Caller, { role, permission }: AccessRule): string | undefined {
   if (hasRole(caller, role)) return undefined;
   const instead = permission !== 'none' && 'suffices' in permission ? permission.suffices : undefined;
@@ -41,7 +45,11 @@ export function whyNotOperation(caller: Caller, { role, permission }: AccessRule
   return `The operation needs the role '${role}'${or}; the token '${caller.name}' has the role '${caller.role}'.`;
 }
 
-/** The check of a valid request, before anything is looked up. @returns the reason for a rejection */
+/**
+ * The check of a valid request, before anything is looked up.
+ *
+ * @returns the reason for a rejection
+ */
 export function whyNotRequest(
   caller: Caller,
   { role, permission }: AccessRule,
@@ -55,7 +63,10 @@ export function whyNotRequest(
     .find((reason) => reason !== undefined);
 }
 
-/** @param type absent if the request is for all types @returns the reason for a rejection */
+/**
+ * @param type absent if the request is for all types
+ * @returns the reason for a rejection
+ */
 export function whyNotType(caller: Caller, needed: Permission, type: string | undefined): string | undefined {
   if (type === undefined)
     return `The token '${caller.name}' has permissions per type, so the request must name a type.`;

@@ -13,7 +13,7 @@ import { loadSchema } from '../config/load-schema.js';
 import { readSettings, withNamesOfFile } from '../config/read-settings.js';
 import { SettingsError, type Settings } from '../config/settings.js';
 import { engineConfigOf } from '../engine/engine-config.js';
-import { kafkaSettingsOf } from '../kafka/kafka-settings.js';
+import { kafkaSettingsOf } from '../replication/kafka-settings.js';
 import { expiryProblems, usedCertificates } from './check-certificates.js';
 
 /** One line of the report. A subject has one for each of its problems, or one that is `ok`. */
@@ -124,7 +124,7 @@ async function checkSchema({ config }: Settings): Promise<readonly [CheckResult,
   return [{ name, result: 'ok', found: [...declared.entityTypes.keys()].join(', ') }, declared.entityTypes];
 }
 
-/** Only a warning, because a permission can be deployed before its type. */
+/** A permission for an unknown type is only a warning, because a permission can be deployed before its type. */
 function checkPermissions({ tokens }: Settings, declared: EntityTypes | undefined): readonly CheckResult[] {
   return tokens.flatMap(({ name, types = {} }): CheckResult[] => {
     const unknown = Object.keys(types).filter((type) => declared?.has(type) === false);

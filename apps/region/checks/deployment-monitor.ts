@@ -1,16 +1,12 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { Inject, Injectable, type OnApplicationBootstrap, type OnModuleDestroy } from '@nestjs/common';
 import type { DeploymentProblem } from '@atoll/engine/ports/deployment-problems.js';
-import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
-import type { Region } from '@atoll/engine/region/build-region.js';
 import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { checkPeer } from '@atoll/adapters/grpc/check-peer.js';
-import type { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
-import type { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
-import type { Settings } from '../config/settings.js';
-import { LatestSettings, type ProcessHost } from '../config/settings.module.js';
-import { CERTIFICATES, ENGINE, EVENT_LOG, HOST, SETTINGS, TELEMETRY } from '../injection-tokens.js';
-import { PeerKeys } from '../peers/peer-keys.js';
+import { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
+import { LatestSettings, ProcessHost } from '../config/settings.module.js';
+import { Engine, RegionEventLog, RegionTelemetry, StartSettings } from '../injection-tokens.js';
+import { PeerKeys } from '../replication/peer-keys.js';
 import { expiryProblems, usedCertificates } from './check-certificates.js';
 
 const pauseMillis = 10_000;
@@ -29,12 +25,12 @@ export class DeploymentMonitor implements OnApplicationBootstrap, OnModuleDestro
   private readonly stopped = new AbortController();
 
   constructor(
-    @Inject(SETTINGS) private readonly settings: Settings,
-    @Inject(TELEMETRY) private readonly telemetry: Telemetry,
-    @Inject(CERTIFICATES) private readonly certificates: TlsCertificates | undefined,
-    @Inject(ENGINE) private readonly engine: Region,
-    @Inject(HOST) private readonly host: ProcessHost,
-    @Inject(EVENT_LOG) private readonly log: PostgresEventLog,
+    private readonly settings: StartSettings,
+    private readonly telemetry: RegionTelemetry,
+    @Inject(TlsCertificates) private readonly certificates: TlsCertificates | undefined,
+    private readonly engine: Engine,
+    private readonly host: ProcessHost,
+    private readonly log: RegionEventLog,
     private readonly keys: PeerKeys,
     private readonly latest: LatestSettings,
   ) {}

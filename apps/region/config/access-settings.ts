@@ -4,12 +4,12 @@ import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import { callerLengthMax } from '@atoll/core/events/event.js';
 import { hasClaims, isClaimPath, type RequiredClaims } from './claims.js';
 
-/** What follows it in a token of the settings is the hash of the real token, in hexadecimal. */
+/** In the settings, this prefix is followed by the hash of the real token, in hexadecimal. */
 export const hashedTokenPrefix = 'sha256:';
 /** 128 bits in base64. */
 const tokenLengthMin = 22;
 
-/** What an entry of `tokens` allows. */
+/** The access that an entry of `tokens` grants. */
 export interface Grant {
   /**
    * Name of the owner, for logs, the audit and the history of entities. Tokens with the same name share the limits and the mutation

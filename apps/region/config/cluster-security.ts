@@ -44,7 +44,11 @@ export function securityConflicts(
   ];
 }
 
-/** Reads the files that the settings name. @throws SettingsError */
+/**
+ * Reads the files that the settings name.
+ *
+ * @throws SettingsError
+ */
 export async function readSecurity(
   { kafkaTls, kafkaSasl }: SecuritySettings,
   regions: readonly string[],
@@ -61,7 +65,11 @@ export async function readSecurity(
   return read;
 }
 
-/** Checks the files in the Postgres URL at once. Otherwise every attempt to connect would fail. @throws SettingsError */
+/**
+ * Checks the files in the Postgres URL at once. Otherwise every attempt to connect would fail.
+ *
+ * @throws SettingsError
+ */
 export async function checkPostgresFiles(postgresUrl: string): Promise<void> {
   const { searchParams } = new URL(postgresUrl);
   for (const name of ['sslrootcert', 'sslcert', 'sslkey']) {
@@ -104,7 +112,10 @@ async function readCredential(file: string): Promise<string> {
   return found;
 }
 
-/** @param from the setting that names the file, for the error message @throws SettingsError */
+/**
+ * @param from the setting that names the file, for the error message
+ * @throws SettingsError
+ */
 export async function readText(file: string, from: string): Promise<string> {
   try {
     return await readFile(file, 'utf8');

@@ -38,7 +38,7 @@ it('the build of the image gets no secrets, in any folder', () => {
 });
 
 describe('docker-compose.yml', () => {
-  /** With the variables of .env, as `docker compose config` prints it. */
+  /** The Compose file with the variables of .env, as `docker compose config` prints it. */
   function composeWith(env: Variables): Compose {
     const text = textOf('docker-compose.yml').replace(
       /\$\{(\w+)(?::-([^}]*)|:\?[^}]*)?\}/g,

@@ -4,7 +4,7 @@ import { memoryPerHeapByte, SettingsError, type Settings } from './settings.js';
 
 const mebibyte = 1024 * 1024;
 
-/** What limits the memory of a process from outside, in bytes. */
+/** The external limits on the memory of a process, in bytes. */
 export interface MemoryBounds {
   /** `Infinity` if there is no limit. */
   readonly containerBytes: number;
@@ -47,7 +47,11 @@ export function memoryBounds(): MemoryBounds {
   };
 }
 
-/** The limits of this process. @throws SettingsError if it has too little memory */
+/**
+ * The limits of this process.
+ *
+ * @throws SettingsError if it has too little memory
+ */
 export function limitsOf(settings: Settings): Limits {
   return limitsFor({ heapBytes: heapBytesOf(settings, memoryBounds()), shards: settings.shards });
 }

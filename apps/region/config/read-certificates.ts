@@ -9,7 +9,11 @@ import {
 import { readText } from './cluster-security.js';
 import { settingDefinitions, SettingsError } from './settings.js';
 
-/** Reads the files of `ATOLL_TLS`. @throws SettingsError, also for a certificate that other regions would reject */
+/**
+ * Reads the files of `ATOLL_TLS`.
+ *
+ * @throws SettingsError, also for a certificate that other regions would reject
+ */
 export async function readCertificates(
   paths: { readonly cert: string; readonly key: string; readonly ca: string },
   region: string,

@@ -9,7 +9,7 @@ import type { CertificateFiles } from '@atoll/adapters/grpc/tls-certificates.js'
 import { counter, defineAtoll, entity } from '@atoll/schema';
 import { CertificateAuthority } from '@atoll/test/api/certificate-authority.js';
 import { engineConfigOf } from '../engine/engine-config.js';
-import { kafkaSettingsOf } from '../kafka/kafka-settings.js';
+import { kafkaSettingsOf } from '../replication/kafka-settings.js';
 import { readSettings } from './read-settings.js';
 
 const key = Buffer.alloc(32, 7).toString('base64');

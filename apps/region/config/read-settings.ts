@@ -134,7 +134,7 @@ function describeProblem(
   return `${raw.from}: ${[...reasons].join('; ')}${shown}; for example ${exampleOf(key)}`;
 }
 
-/** What has no value yet, as in a file that `atoll init` wrote without addresses. */
+/** The parts of a setting that have no value yet, as in a file that `atoll init` wrote without addresses. */
 function emptyPlaces(value: unknown): readonly string[] {
   if (value === '') return ['its value'];
   const entries = typeof value === 'object' && value !== null ? Object.entries(value) : [];

@@ -178,7 +178,7 @@ interface SettingDefinition {
   readonly schema: z.ZodType;
   /** Text of the reference. */
   readonly description: string;
-  /** What the error message adds if a required setting is missing. */
+  /** A hint that the error message adds if a required setting is missing. */
   readonly ifMissing?: string;
   /** Error messages do not show the value, and it can be in a file of its own. */
   readonly secret?: boolean;

@@ -10,7 +10,11 @@ const hourMillis = 3_600_000;
 /** The schemas of the tests of retention set it. It is no setting: with shorter days, no backup could catch up. */
 const timingOfTests = Symbol.for('atoll.timing-of-tests');
 
-/** The settings in the form that the engine takes. @throws SettingsError */
+/**
+ * The settings in the form that the engine takes.
+ *
+ * @throws SettingsError
+ */
 export function engineConfigOf(
   settings: Settings,
   types: EntityTypes,
@@ -38,7 +42,11 @@ export function engineConfigOf(
   };
 }
 
-/** The response to a retried command is read from its event (PROTOCOL §16). @throws SettingsError */
+/**
+ * The response to a retried command is read from its event (PROTOCOL §16).
+ *
+ * @throws SettingsError
+ */
 function checkHistories({ mutationRetentionHours }: Settings, types: EntityTypes): void {
   for (const { name, historyDays = Infinity } of types.values()) {
     if (24 * historyDays > mutationRetentionHours) continue;

@@ -1,4 +1,4 @@
-import { Global, Inject, Module, type OnModuleInit } from '@nestjs/common';
+import { Global, Module, type OnModuleInit } from '@nestjs/common';
 import type { GuardedPorts } from '@atoll/engine/ports/region-ports.js';
 import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import { buildRegion, type Region } from '@atoll/engine/region/build-region.js';
@@ -11,32 +11,27 @@ import { nodeHashing } from '@atoll/adapters/system/hashing.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 import { systemRandom } from '@atoll/adapters/system/system-random.js';
 import type { Settings } from '../config/settings.js';
-import type { ProcessHost } from '../config/settings.module.js';
+import { ProcessHost } from '../config/settings.module.js';
 import {
-  DECLARED_TYPES,
-  ENGINE,
-  ENGINE_CONFIG,
-  ENGINE_PORTS,
-  EVENT_LOG,
-  HOST,
-  KEY_FINGERPRINTS,
-  PEER_SERVICE,
+  DeclaredTypes,
+  Engine,
+  EngineConfig,
+  EnginePorts,
+  PeerService,
   PROCESS_ID,
-  SETTINGS,
-  STORAGE,
-  TELEMETRY,
+  RegionEventLog,
+  RegionTelemetry,
+  StartSettings,
 } from '../injection-tokens.js';
-import { KafkaModule } from '../kafka/kafka.module.js';
-import { PeerKeys } from '../peers/peer-keys.js';
-import { PeersModule } from '../peers/peers.module.js';
 import { PostgresModule } from '../postgres/postgres.module.js';
-import { StorageMeter } from '../postgres/storage-meter.js';
 import { TypeViewUpdates } from '../postgres/type-view-updates.js';
+import { KafkaModule } from '../replication/kafka.module.js';
+import { PeerKeys } from '../replication/peer-keys.js';
+import { PeersModule } from '../replication/peers.module.js';
 import { engineConfigOf } from './engine-config.js';
-import { ReplicatorStrategy } from './replicator.strategy.js';
 
 /**
- * Builds `libs/engine`, which knows nothing of Nest, on the adapters. `ReplicatorStrategy` starts and stops it.
+ * Builds `libs/engine`, which knows nothing of Nest, on the adapters. `ReplicationModule` starts and stops it.
  *
  * It is global, so the modules of the API import no adapter. The tests of the API run them with an engine in memory.
  */
@@ -45,31 +40,23 @@ import { ReplicatorStrategy } from './replicator.strategy.js';
   imports: [PostgresModule, KafkaModule, PeersModule],
   providers: [
     {
-      provide: ENGINE_PORTS,
-      inject: [EVENT_LOG, KafkaTransport, GrpcPeers, PeerKeys, TELEMETRY, HOST],
+      provide: EnginePorts,
+      inject: [RegionEventLog, KafkaTransport, GrpcPeers, PeerKeys, RegionTelemetry, ProcessHost],
       useFactory: portsOf,
     },
-    { provide: ENGINE_CONFIG, inject: [SETTINGS, DECLARED_TYPES, PROCESS_ID], useFactory: engineConfigOf },
-    { provide: ENGINE, inject: [ENGINE_PORTS, ENGINE_CONFIG], useFactory: buildRegion },
+    { provide: EngineConfig, inject: [StartSettings, DeclaredTypes, PROCESS_ID], useFactory: engineConfigOf },
+    { provide: Engine, inject: [EnginePorts, EngineConfig], useFactory: buildRegion },
     {
-      provide: ReplicatorStrategy,
-      inject: [ENGINE, KafkaTransport],
-      useFactory: ({ start, stop }: Region, transport: KafkaTransport) =>
-        new ReplicatorStrategy({ start, stop, isHealthy: () => transport.isConnected() }),
-    },
-    {
-      provide: PEER_SERVICE,
-      inject: [SETTINGS, ENGINE, GrpcPeers, CallAuthenticator, PeerKeys],
+      provide: PeerService,
+      inject: [StartSettings, Engine, GrpcPeers, CallAuthenticator, PeerKeys],
       useFactory: peerServiceOf,
     },
-    { provide: KEY_FINGERPRINTS, inject: [PeerKeys], useFactory: (keys: PeerKeys) => keys.fingerprints },
-    { provide: STORAGE, inject: [StorageMeter], useFactory: (meter: StorageMeter) => () => meter.read() },
   ],
-  exports: [ENGINE, ENGINE_CONFIG, PEER_SERVICE, KEY_FINGERPRINTS, STORAGE],
+  exports: [Engine, EngineConfig, PeerService, PostgresModule, PeersModule],
 })
 export class EngineModule implements OnModuleInit {
   constructor(
-    @Inject(ENGINE) private readonly engine: Region,
+    private readonly engine: Engine,
     private readonly views: TypeViewUpdates,
   ) {}
 

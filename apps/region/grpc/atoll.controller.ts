@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import type { Metadata, ServerUnaryCall, ServerWritableStream } from '@grpc/grpc-js';
-import { Controller, Inject } from '@nestjs/common';
+import { Controller, type OnModuleInit } from '@nestjs/common';
 import {
   GrpcMethod,
   GrpcMethodStreamingType,
@@ -9,6 +9,7 @@ import {
   Transport,
 } from '@nestjs/microservices';
 import { Observable } from 'rxjs';
+import { DiscoveryService } from '@nestjs/core';
 import {
   feedHeartbeatMillis,
   feedSilenceMillisMax,
@@ -17,11 +18,13 @@ import {
 } from '@atoll/api/limits.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { RunningFeed } from '@atoll/engine/feed/change-feeds.js';
-import { REGION_API, REPORT_ERROR } from '../injection-tokens.js';
+import { ProcessIdentity } from '../engine/process-identity.js';
+import { OpenFeeds } from '../feed/open-feeds.js';
 import type { Call } from '../operations/call.js';
-import type { RegionApi, UnaryName } from '../operations/region-api.js';
+import { OperationHandlers, type UnaryName } from '../operations/operation-handlers.js';
 import type { Result } from '../operations/result.js';
-import { toAtollError, type ReportError } from '../operations/to-atoll-error.js';
+import { toAtollError } from '../operations/to-atoll-error.js';
+import { ErrorReporter } from '../telemetry/error-reporter.js';
 import { grpcStatusOf, responseMetadata } from './error-status.js';
 import { FeedWriter, type NotificationMessage } from './feed-writer.js';
 import { atollMethods, methodAt } from './methods.js';
@@ -35,11 +38,20 @@ const unaryMethods = atollMethods
 
 /** The service `atoll.v1.Atoll`. `clientRules` have checked the role of the caller before its message was read. */
 @Controller()
-export class AtollGrpcController {
+export class AtollGrpcController implements OnModuleInit {
+  private readonly handlers = new OperationHandlers();
+
   constructor(
-    @Inject(REGION_API) private readonly api: RegionApi,
-    @Inject(REPORT_ERROR) private readonly report: ReportError,
+    private readonly discovery: DiscoveryService,
+    private readonly feeds: OpenFeeds,
+    private readonly identity: ProcessIdentity,
+    private readonly errors: ErrorReporter,
   ) {}
+
+  /** Finds the methods that also serve HTTP, so both protocols behave alike. */
+  onModuleInit(): void {
+    for (const { instance } of this.discovery.getControllers()) this.handlers.add(instance as object);
+  }
 
   /** Executes the operation that has the name of the method. */
   @MessagePattern(unaryMethods, Transport.GRPC)
@@ -53,12 +65,12 @@ export class AtollGrpcController {
     try {
       const queuedMillis = await awaitTurn(call);
       const result = await this.execute(readGrpcCall(name as UnaryName, call, requestId, queuedMillis));
-      call.sendMetadata(responseMetadata(this.api.region, requestId, result));
+      call.sendMetadata(responseMetadata(this.identity.region, requestId, result));
       return writeResponse(result.body);
     } catch (thrown) {
       // As over HTTP, a client continues its session from the headers, also after an error such as `not_found`.
       if (thrown instanceof OperatingError && 'session' in thrown.properties)
-        call.sendMetadata(responseMetadata(this.api.region, requestId, thrown.properties));
+        call.sendMetadata(responseMetadata(this.identity.region, requestId, thrown.properties));
       throw this.exceptionOf(thrown, requestId);
     }
   }
@@ -76,13 +88,13 @@ export class AtollGrpcController {
     return new Observable((subscriber) => {
       const fail = (thrown: unknown): void => subscriber.error(this.exceptionOf(thrown, requestId));
       try {
-        const feed = this.api.follow(readGrpcCall('FollowChanges', call, requestId), (notification) =>
+        const feed = this.feeds.follow(readGrpcCall('FollowChanges', call, requestId), (notification) =>
           writer.write(writeResponse(notification) as NotificationMessage),
         );
         subscriber.add(() => feed.stop());
         subscriber.add(failWhenStalled(feed, fail));
         feed.started.then(
-          () => call.sendMetadata(responseMetadata(this.api.region, requestId)),
+          () => call.sendMetadata(responseMetadata(this.identity.region, requestId)),
           () => undefined,
         );
         feed.ended.then(() => subscriber.complete(), fail);
@@ -94,7 +106,7 @@ export class AtollGrpcController {
 
   private execute<Name extends UnaryName>(call: Call<Name>): Promise<Result<unknown>> {
     return new Promise((resolve, reject) => {
-      const result = this.api.handlers[call.operation](call);
+      const result = this.handlers.execute(call);
       const expire = (): void =>
         reject(
           new OperatingError('deadline_exceeded', 'The response was not ready within the maximum wait.'),
@@ -105,12 +117,16 @@ export class AtollGrpcController {
   }
 
   private exceptionOf(thrown: unknown, requestId: string): RpcException {
-    const status = grpcStatusOf(toAtollError(thrown, this.report), this.api.region, requestId);
+    const status = grpcStatusOf(toAtollError(thrown, this.errors.report), this.identity.region, requestId);
     return new RpcException({ ...status, message: status.details });
   }
 }
 
-/** A process without its database still answers pings, so only an error moves the client. @returns a function that ends the check */
+/**
+ * A process without its database still answers pings, so only an error moves the client.
+ *
+ * @returns a function that ends the check
+ */
 function failWhenStalled(feed: RunningFeed, fail: (error: OperatingError) => void): () => void {
   let stalledMillis = 0;
   const timer = setInterval(() => {

@@ -6,8 +6,6 @@ import { ReflectionService } from '@grpc/reflection';
 import { Inject, Injectable, type OnModuleDestroy } from '@nestjs/common';
 import { Transport, type GrpcOptions } from '@nestjs/microservices';
 import { drainMillisMax, headerBytesMax, jsonValuesMax } from '@atoll/api/limits.js';
-import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
-import type { Region } from '@atoll/engine/region/build-region.js';
 import { createCallGuard, type CallTicket, type ServiceRules } from '@atoll/adapters/grpc/call-guard.js';
 import { limitRequestFields } from '@atoll/adapters/grpc/field-limit.js';
 import {
@@ -19,13 +17,14 @@ import { peerRules } from '@atoll/adapters/grpc/peer-rules.js';
 import { peerService, type PeerServiceOptions } from '@atoll/adapters/grpc/peer-service.js';
 import { publicRules } from '@atoll/adapters/grpc/public-rules.js';
 import { protoRoot } from '@atoll/adapters/grpc/proto-path.js';
-import { serverCredentialsOf, type TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
+import { serverCredentialsOf, TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
 import { UnidentifiedConnections } from '@atoll/adapters/grpc/unidentified-connections.js';
-import type { Settings } from '../config/settings.js';
-import { CERTIFICATES, ENGINE, PEER_SERVICE, REGION_API, SETTINGS, TELEMETRY } from '../injection-tokens.js';
+import { Admission } from '@atoll/engine/writes/admission.js';
 import { addressOfPeer, AuthenticationFailures } from '../access/authentication-failures.js';
 import { BearerTokens } from '../access/bearer-tokens.js';
-import type { RegionApi } from '../operations/region-api.js';
+import { OpenFeeds } from '../feed/open-feeds.js';
+import { ProcessHealth } from '../health/process-health.js';
+import { PeerService, RegionTelemetry, StartSettings } from '../injection-tokens.js';
 import { clientRules } from './access-rules.js';
 import { createRejectionInterceptor } from './error-status.js';
 import { healthService } from './health-service.js';
@@ -78,21 +77,25 @@ export class GrpcServer implements OnModuleDestroy {
   private readonly clientCalls = new Set<CallTicket>();
 
   constructor(
-    @Inject(SETTINGS) private readonly settings: Settings,
-    @Inject(REGION_API) private readonly api: RegionApi,
-    @Inject(ENGINE) private readonly engine: Region,
-    @Inject(PEER_SERVICE) private readonly peerService: PeerServiceOptions,
-    @Inject(CERTIFICATES) private readonly certificates: TlsCertificates | undefined,
-    @Inject(TELEMETRY) private readonly telemetry: Telemetry,
+    private readonly settings: StartSettings,
+    private readonly health: ProcessHealth,
+    private readonly feeds: OpenFeeds,
+    private readonly admission: Admission,
+    private readonly peerService: PeerService,
+    @Inject(TlsCertificates) private readonly certificates: TlsCertificates | undefined,
+    private readonly telemetry: RegionTelemetry,
     private readonly tokens: BearerTokens,
     private readonly failures: AuthenticationFailures,
   ) {}
 
-  /** The argument of `app.connectMicroservice`. @param address `host:port` */
+  /**
+   * The argument of `app.connectMicroservice`.
+   *
+   * @param address `host:port`
+   */
   options(address: string): GrpcOptions {
-    const { api, tokens, failures } = this;
+    const { admission, health, tokens, failures } = this;
     const { deployment, region } = this.settings;
-    const { admission } = this.engine.process;
     const peers = this.peerOptions();
     const withoutToken = publicRules();
     const rules = new Map<string, ServiceRules>([
@@ -126,7 +129,7 @@ export class GrpcServer implements OnModuleDestroy {
           reflection.addToServer(server);
           server.addService(
             definition[healthServiceName] as ServiceDefinition,
-            healthService([atollServiceName], () => api.isReady()),
+            healthService([atollServiceName], () => health.isReady()),
           );
           server.addService(peerServiceDefinition(), peerService(peers));
         },
@@ -139,7 +142,7 @@ export class GrpcServer implements OnModuleDestroy {
    * process. Their calls in progress may finish. Nest ends all others, because streams of peers and health checks have no end.
    */
   async onModuleDestroy(): Promise<void> {
-    this.api.stopFeeds();
+    this.feeds.stopAll();
     this.server?.tryShutdown(() => undefined);
     this.connections?.close();
     const untilMillis = performance.now() + drainMillisMax;

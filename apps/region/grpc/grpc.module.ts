@@ -1,11 +1,14 @@
 import { Module } from '@nestjs/common';
-import { OperationsModule } from '../operations/operations.module.js';
+import { DiscoveryModule } from '@nestjs/core';
+import { AccessModule } from '../access/access.module.js';
+import { FeedModule } from '../feed/feed.module.js';
+import { HealthModule } from '../health/health.module.js';
 import { AtollGrpcController } from './atoll.controller.js';
 import { GrpcServer } from './grpc-server.js';
 
 /** The gRPC server. Clients, other regions and other processes of this region share it. */
 @Module({
-  imports: [OperationsModule],
+  imports: [DiscoveryModule, AccessModule, FeedModule, HealthModule],
   controllers: [AtollGrpcController],
   providers: [GrpcServer],
 })

@@ -10,7 +10,12 @@ import type { Message } from './request-reader.js';
 
 type GrpcCall = ServerUnaryCall<Message, unknown>;
 
-/** Waits until the thread has time for a call. @returns how long it waited @throws OperatingError overloaded */
+/**
+ * Waits until the thread has time for a call.
+ *
+ * @returns how long it waited
+ * @throws OperatingError overloaded
+ */
 export function awaitTurn({ metadata, request: message }: GrpcCall): Promise<number> {
   const { admitted } = admittedCall(metadata);
   // grpc-js keeps the bytes and the message until the call ends.
@@ -18,7 +23,11 @@ export function awaitTurn({ metadata, request: message }: GrpcCall): Promise<num
   return new Promise((resolve, reject) => admitted.awaitTurn(resolve, reject));
 }
 
-/** Checks the metadata and the message of a call, as the request pipeline does for HTTP. @throws OperatingError */
+/**
+ * Checks the metadata and the message of a call, as the request pipeline does for HTTP.
+ *
+ * @throws OperatingError
+ */
 export function readGrpcCall<Name extends OperationName>(
   name: Name,
   call: GrpcCall,

@@ -9,7 +9,11 @@ import { escapePointer, parseJsonBody, type ValueBudget } from '../operations/pa
 
 export type Message = Readonly<Record<string, unknown>>;
 
-/** Converts a message to the parts of the same request over HTTP, which are not validated yet. @throws OperatingError */
+/**
+ * Converts a message to the parts of the same request over HTTP, which are not validated yet.
+ *
+ * @throws OperatingError
+ */
 export type RequestReader = (message: Message) => {
   readonly path: Message;
   readonly query: Message;

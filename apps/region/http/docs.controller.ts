@@ -1,10 +1,11 @@
 import { createReadStream } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { Controller, Get, Inject, Res } from '@nestjs/common';
-import { OPENAPI } from '../injection-tokens.js';
+import { Controller, Get, Res } from '@nestjs/common';
+import { ProcessHost } from '../config/settings.module.js';
 import type { OpenApiDocument } from './openapi/document.js';
-import { HasRules } from './pipeline/route-rules.js';
+import { describeApi } from './openapi/openapi.js';
 import type { ApiReply } from './pipeline/request.js';
+import { HasRules } from './pipeline/route-rules.js';
 
 const html = `<!doctype html>
 <html lang="en">
@@ -33,12 +34,15 @@ const contentSecurityPolicy =
 /** The OpenAPI description, and a web page that shows it. */
 @Controller()
 export class DocsController {
-  constructor(@Inject(OPENAPI) private readonly openapi: () => OpenApiDocument) {}
+  private document: OpenApiDocument | undefined;
+
+  constructor(private readonly host: ProcessHost) {}
 
   @Get('openapi.json')
   @HasRules({ role: 'none', permission: 'none' })
   description(@Res() reply: ApiReply): void {
-    void reply.type('application/json').send(JSON.stringify(this.openapi()));
+    this.document ??= describeApi(this.host.version);
+    void reply.type('application/json').send(JSON.stringify(this.document));
   }
 
   @Get('docs')

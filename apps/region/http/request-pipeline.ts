@@ -131,11 +131,15 @@ export function installRequestPipeline(
     }),
   );
   // 9. `@Valid()` validates path, query and body.
-  // 10. The controller calls the handler in ../operations/handlers. `withPermissions` checks the types first.
+  // 10. `@Operation` checks the permission for the entity types, and the method of the controller runs.
   // 11. `ApiAdapter` sends the result.
 }
 
-/** Fastify would pass an undecodable query on as it is. @throws OperatingError invalid_request */
+/**
+ * Fastify would pass an undecodable query on as it is.
+ *
+ * @throws OperatingError invalid_request
+ */
 function checkEncodings({ url, headers }: FastifyRequest): void {
   const queryStart = url.indexOf('?');
   if (queryStart >= 0 && !isDecodable(url.slice(queryStart)))

@@ -20,11 +20,10 @@ import type { Settings } from '../config/settings.js';
 import type { ProcessHost } from '../config/settings.module.js';
 import { createApplication } from '../create-application.js';
 import { engineConfigOf } from '../engine/engine-config.js';
-import { ReplicatorStrategy } from '../engine/replicator.strategy.js';
 import { GrpcServer } from '../grpc/grpc-server.js';
-import { REGION_API } from '../injection-tokens.js';
+import { ProcessHealth } from '../health/process-health.js';
 import { listen } from '../listen.js';
-import type { RegionApi } from '../operations/region-api.js';
+import { ReplicatorStrategy } from '../replication/replicator.strategy.js';
 import { MemoryModule } from './memory.module.js';
 
 export interface MemoryProcessOptions {
@@ -44,7 +43,11 @@ export interface MemoryProcess {
   kill(): Promise<void>;
 }
 
-/** Resolves when the region listens. After an error nothing of it runs. @throws SettingsError */
+/**
+ * Resolves when the region listens. After an error nothing of it runs.
+ *
+ * @throws SettingsError
+ */
 export async function startMemoryProcess(options: MemoryProcessOptions): Promise<MemoryProcess> {
   const { settings, types, host, database, clusters, network } = options;
   const { region, deployment, peerKeys, advertise } = settings;
@@ -93,7 +96,7 @@ export async function startMemoryProcess(options: MemoryProcessOptions): Promise
     const replicator = { start: engine.start, stop: async () => undefined, isHealthy: () => true };
     await listen(app, settings, new ReplicatorStrategy(replicator));
     return {
-      isReady: app.get<RegionApi>(REGION_API).isReady,
+      isReady: () => app.get(ProcessHealth).isReady(),
       async kill() {
         killEngine();
         app.get(GrpcServer).abort();

@@ -4,19 +4,11 @@ import type { PeerServiceOptions } from '@atoll/adapters/grpc/peer-service.js';
 import type { PrometheusTelemetry } from '@atoll/adapters/metrics/prometheus.js';
 import type { RegionProcessConfig } from '@atoll/engine/ports/region-ports.js';
 import type { Region } from '@atoll/engine/region/build-region.js';
+import { TlsCertificates } from '@atoll/adapters/grpc/tls-certificates.js';
+import { ApiModule } from '../api.module.js';
 import type { Settings } from '../config/settings.js';
-import type { ProcessHost } from '../config/settings.module.js';
-import { GrpcModule } from '../grpc/grpc.module.js';
-import { HttpModule } from '../http/http.module.js';
-import {
-  CERTIFICATES,
-  ENGINE,
-  ENGINE_CONFIG,
-  HOST,
-  PEER_SERVICE,
-  SETTINGS,
-  TELEMETRY,
-} from '../injection-tokens.js';
+import { ProcessHost } from '../config/settings.module.js';
+import { Engine, EngineConfig, PeerService, RegionTelemetry, StartSettings } from '../injection-tokens.js';
 import { TelemetryModule } from '../telemetry/telemetry.module.js';
 
 export interface MemoryModuleParts {
@@ -29,21 +21,21 @@ export interface MemoryModuleParts {
 
 /** The API of `AppModule`, for an engine on adapters in memory. */
 @Global()
-@Module({ imports: [HttpModule, GrpcModule] })
+@Module({ imports: [ApiModule] })
 export class MemoryModule {
   static forRoot({ settings, host, telemetry, config, engine }: MemoryModuleParts): DynamicModule {
     const providers = [
-      { provide: SETTINGS, useValue: settings },
-      { provide: HOST, useValue: host },
-      { provide: CERTIFICATES, useFactory: () => undefined },
-      { provide: ENGINE_CONFIG, useValue: config },
-      { provide: ENGINE, useValue: engine },
-      { provide: PEER_SERVICE, useValue: closedPeerService(settings, engine) },
+      { provide: StartSettings, useValue: settings },
+      { provide: ProcessHost, useValue: host },
+      { provide: TlsCertificates, useFactory: () => undefined },
+      { provide: EngineConfig, useValue: config },
+      { provide: Engine, useValue: engine },
+      { provide: PeerService, useValue: closedPeerService(settings, engine) },
     ];
     return {
       module: MemoryModule,
       // The providers of a dynamic module replace those of its class.
-      imports: [{ module: TelemetryModule, providers: [{ provide: TELEMETRY, useValue: telemetry }] }],
+      imports: [{ module: TelemetryModule, providers: [{ provide: RegionTelemetry, useValue: telemetry }] }],
       providers,
       exports: providers.map(({ provide }) => provide),
     };

@@ -15,12 +15,17 @@ export type Call<Name extends OperationName> = {
   readonly request: RequestContext;
 } & ValidRequestOf<Name>;
 
-/** The functions that execute these operations. */
-export type Handlers<Names extends OperationName> = {
-  readonly [Name in Names]: (call: Call<Name>) => Promise<Result<ResponseOf<Name>>>;
-};
+/** The properties that the calls of all operations have. */
+export type AnyCall = Pick<Call<OperationName>, 'operation' | 'request'>;
 
-/** Validates a request with the schemas of its operation. @throws OperatingError with paths such as `/query/limit` */
+/** The result that the handler of an operation returns. */
+export type ResultOf<Name extends OperationName> = Result<ResponseOf<Name>>;
+
+/**
+ * Validates a request with the schemas of its operation.
+ *
+ * @throws OperatingError with paths such as `/query/limit`
+ */
 export function readCall<Name extends OperationName>(
   operation: Name,
   request: RequestContext,

@@ -131,7 +131,7 @@ function isDigit(byte = 0): boolean {
   return byte >= zero && byte <= nine;
 }
 
-/** So many bytes of a string are read one by one before `indexOf` is called, because the call takes longer. */
+/** The number of bytes of a string that are read one by one before `indexOf` is called, because the call takes longer. */
 const shortStringBytes = 32;
 
 /** Index of the closing quote of the string that starts at `open`, or the length of the text. */

@@ -24,15 +24,15 @@ import {
 } from '@atoll/api/limits.js';
 import type { Precondition } from '@atoll/engine/ports/commands.js';
 
-/** What a request asks for besides its body: its HTTP headers, or its gRPC metadata. */
+/** The options of a request, from its HTTP headers or its gRPC metadata. */
 export interface RequestContext {
   readonly requestId: string;
   /** Absent if the operation needs no authentication. */
   readonly caller?: Caller | undefined;
-  /** For whom the caller acts. It grants nothing. */
+  /** The user for whom the caller acts. It grants nothing. */
   readonly user?: string | undefined;
   readonly level: Level;
-  /** Absent: the default of the entity type. */
+  /** The acknowledgements that a write waits for. If absent, the default of the entity type applies. */
   readonly acks: Acks | undefined;
   readonly session?: string;
   /** Longest wait for other regions, shorter than `Atoll-Max-Wait` to leave time for the response. */
@@ -191,7 +191,11 @@ function readMaxWait(text: string | undefined): number {
   );
 }
 
-/** Checks only the syntax; the engine checks the age. @throws OperatingError invalid_mutation_id */
+/**
+ * Checks only the syntax; the engine checks the age.
+ *
+ * @throws OperatingError invalid_mutation_id
+ */
 export function readMutationId(text: string | undefined): string | undefined {
   if (text === undefined) return undefined;
   if (text.length > mutationIdLengthMax || !/^[\x21-\x7e]+$/.test(text) || isDotSegment(text)) {
@@ -203,7 +207,11 @@ export function readMutationId(text: string | undefined): string | undefined {
   return text;
 }
 
-/** The headers `If-Match` and `If-None-Match` of a write. @throws OperatingError invalid_request */
+/**
+ * The headers `If-Match` and `If-None-Match` of a write.
+ *
+ * @throws OperatingError invalid_request
+ */
 export function readPrecondition(
   ifMatch: string | undefined,
   ifNoneMatch: string | undefined,
@@ -227,7 +235,10 @@ function readConditionsHeader(text: string | undefined): Conditions | undefined 
   return text === undefined ? undefined : readConditions('Atoll-Conditions', () => parseJson(text));
 }
 
-/** @param place names the header or the property in the error @throws OperatingError invalid_request */
+/**
+ * @param place names the header or the property in the error
+ * @throws OperatingError invalid_request
+ */
 export function readConditions(place: string, read: () => unknown): Conditions {
   try {
     const json = read() as Json;

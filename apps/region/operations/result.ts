@@ -25,7 +25,11 @@ export function epochField({ epoch }: { readonly epoch?: Epoch }): { readonly ep
   return epoch ? { epoch: formatEpoch(epoch) } : {};
 }
 
-/** Reads the version that a client has read. @throws OperatingError invalid_request, observed_required at `path` */
+/**
+ * Reads the version that a client has read.
+ *
+ * @throws OperatingError invalid_request, observed_required at `path`
+ */
 export function readVersion(text: string | undefined, path: string): VersionVector | undefined {
   if (text === undefined) return undefined;
   const version = parseETag(text);

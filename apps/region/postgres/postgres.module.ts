@@ -1,13 +1,12 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { Inject, Module, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
+import { Module, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
 import type { EntityTypes } from '@atoll/core/entity/entity-type.js';
 import { LogUnavailable } from '@atoll/engine/ports/event-log.js';
-import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import { MigrationBlocked } from '@atoll/adapters/postgres/failures.js';
 import { openPostgresEventLog, type PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import type { Settings } from '../config/settings.js';
-import { LatestSettings, type ProcessHost } from '../config/settings.module.js';
-import { DECLARED_TYPES, EVENT_LOG, HOST, PROCESS_ID, SETTINGS, TELEMETRY } from '../injection-tokens.js';
+import { LatestSettings, ProcessHost } from '../config/settings.module.js';
+import { DeclaredTypes, PROCESS_ID, RegionEventLog, StartSettings } from '../injection-tokens.js';
 import { StorageMeter } from './storage-meter.js';
 import { TypeViewUpdates } from './type-view-updates.js';
 
@@ -20,29 +19,21 @@ const migrationRetryMillis = 5_000;
 @Module({
   providers: [
     {
-      provide: EVENT_LOG,
-      inject: [SETTINGS, LatestSettings, DECLARED_TYPES, PROCESS_ID, HOST],
+      provide: RegionEventLog,
+      inject: [StartSettings, LatestSettings, DeclaredTypes, PROCESS_ID, ProcessHost],
       useFactory: openLog,
     },
-    {
-      provide: TypeViewUpdates,
-      inject: [EVENT_LOG, TELEMETRY],
-      useFactory: (log: PostgresEventLog, telemetry: Telemetry) => new TypeViewUpdates(log, telemetry),
-    },
-    {
-      provide: StorageMeter,
-      inject: [EVENT_LOG],
-      useFactory: (log: PostgresEventLog) => new StorageMeter(log),
-    },
+    TypeViewUpdates,
+    StorageMeter,
   ],
-  exports: [EVENT_LOG, StorageMeter, TypeViewUpdates],
+  exports: [RegionEventLog, StorageMeter, TypeViewUpdates],
 })
 export class PostgresModule implements OnModuleInit, OnApplicationShutdown {
   constructor(
-    @Inject(EVENT_LOG) private readonly log: PostgresEventLog,
+    private readonly log: RegionEventLog,
     private readonly views: TypeViewUpdates,
     private readonly storage: StorageMeter,
-    @Inject(DECLARED_TYPES) private readonly types: EntityTypes,
+    private readonly types: DeclaredTypes,
   ) {}
 
   /** @throws LogUnavailable */
@@ -58,7 +49,11 @@ export class PostgresModule implements OnModuleInit, OnApplicationShutdown {
   }
 }
 
-/** Leaves no connection open if it fails. @throws DatabaseRejected; LogUnavailable after `databaseMillisMax` */
+/**
+ * Leaves no connection open if it fails.
+ *
+ * @throws DatabaseRejected; LogUnavailable after `databaseMillisMax`
+ */
 async function openLog(
   { deployment, region, shards, standby, trustStorage, cloneOf }: Settings,
   latest: LatestSettings,

@@ -1,9 +1,10 @@
 import { setTimeout as pause } from 'node:timers/promises';
+import { Injectable } from '@nestjs/common';
 import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { Interval } from '@atoll/engine/runtime/interval.js';
-import type { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import type { Storage } from '@atoll/adapters/postgres/sizes/measure-storage.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
+import { RegionEventLog } from '../injection-tokens.js';
 
 /** The growth per day needs regular measurements, also without requests for the status. */
 const roundMillis = 3_600_000;
@@ -13,13 +14,14 @@ const reusedMillis = 30_000;
 const waitMillisMax = 500;
 
 /** Measures the size of the database for the status. */
+@Injectable()
 export class StorageMeter {
   private readonly rounds = new Interval(systemClock, roundMillis, () => this.measure());
   private last: Storage | undefined;
   private measuring: Promise<void> | undefined;
   private measuredMillis = -Infinity;
 
-  constructor(private readonly log: Pick<PostgresEventLog, 'measureStorage'>) {}
+  constructor(private readonly log: RegionEventLog) {}
 
   start(): void {
     this.rounds.start();

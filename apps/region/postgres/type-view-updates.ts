@@ -1,10 +1,10 @@
+import { Injectable } from '@nestjs/common';
 import type { EntityType, EntityTypes } from '@atoll/core/entity/entity-type.js';
-import type { Telemetry } from '@atoll/engine/ports/telemetry.js';
 import { isStorageError } from '@atoll/engine/runtime/errors.js';
 import { Interval } from '@atoll/engine/runtime/interval.js';
-import type { PostgresEventLog } from '@atoll/adapters/postgres/postgres-event-log.js';
 import { systemClock } from '@atoll/adapters/system/system-clock.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
+import { RegionEventLog, RegionTelemetry } from '../injection-tokens.js';
 
 const roundMillis = 1_000;
 const retryMillis = 10_000;
@@ -13,6 +13,7 @@ const retryMillis = 10_000;
  * Brings the SQL views in line with the types that this process declares, and stores how stale their data is. A view that an open
  * transaction has read is changed later, because waiting for it would delay the start and all other readers.
  */
+@Injectable()
 export class TypeViewUpdates {
   private rounds: Interval | undefined;
   /** Views that were logged as not updated. */
@@ -21,11 +22,15 @@ export class TypeViewUpdates {
   private retryAtMillis = Infinity;
 
   constructor(
-    private readonly log: Pick<PostgresEventLog, 'createTypeViews' | 'saveStaleness'>,
-    private readonly telemetry: Telemetry,
+    private readonly log: RegionEventLog,
+    private readonly telemetry: RegionTelemetry,
   ) {}
 
-  /** Makes the views before the engine runs. @throws LogUnavailable */
+  /**
+   * Makes the views before the engine runs.
+   *
+   * @throws LogUnavailable
+   */
   start(types: EntityTypes): Promise<void> {
     this.types = [...types.values()];
     return this.change();

@@ -234,6 +234,19 @@ describe('a token with types', () => {
     },
   );
 
+  const withNamedTypes = Object.entries<OperationDefinition>(operations)
+    .filter(([, { permission }]) => permission !== 'none' && permission.on !== 'items')
+    .map(([name]) => name as OperationName);
+
+  it.each(withNamedTypes)('is denied %s for another type, over each protocol', async (name) => {
+    for (const request of requests[name]())
+      for (const response of await sendEverywhere('service', name, request)) {
+        expect.soft(response).toContain('permission_denied');
+        // The check of the role lets this token pass, and has another message.
+        expect.soft(response).toContain('does not have the permission');
+      }
+  });
+
   it('cannot meet an operation without a rule, because that does not compile', () => {
     expectTypeOf<Omit<OperationDefinition, 'permission'>>().not.toExtend<OperationDefinition>();
   });

@@ -116,7 +116,7 @@ describe('the changes feed over HTTP', () => {
 
   it('ends when the service stops its feeds', async () => {
     const feed = await openFeed(`${base.us}/v1/changes`);
-    apiServers.at('us').api.stopFeeds();
+    apiServers.at('us').feeds.stopAll();
     expect(await feed.next().catch((error: unknown) => String(error))).toMatch(/ended/);
   });
 });

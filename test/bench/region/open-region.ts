@@ -4,22 +4,21 @@ import type { RegionPorts, RegionProcessConfig } from '@atoll/engine/ports/regio
 import type { Region } from '@atoll/engine/region/build-region.js';
 import { createRegionProcess, type RegionProcess } from '@atoll/engine/region/region-process.js';
 import { readSettings } from '@atoll/region/config/read-settings.js';
-import { SettingsModule, type ProcessHost } from '@atoll/region/config/settings.module.js';
+import { ProcessHost, SettingsModule } from '@atoll/region/config/settings.module.js';
 import { createApplication } from '@atoll/region/create-application.js';
 import { EngineModule } from '@atoll/region/engine/engine.module.js';
-import { GrpcModule } from '@atoll/region/grpc/grpc.module.js';
-import { HttpModule } from '@atoll/region/http/http.module.js';
-import {
-  DECLARED_TYPES,
-  ENGINE,
-  ENGINE_CONFIG,
-  ENGINE_PORTS,
-  HOST,
-  SETTINGS,
-} from '@atoll/region/injection-tokens.js';
-import { ReplicatorStrategy } from '@atoll/region/engine/replicator.strategy.js';
+import { ReplicatorStrategy } from '@atoll/region/replication/replicator.strategy.js';
 import { listen } from '@atoll/region/listen.js';
 import { TelemetryModule } from '@atoll/region/telemetry/telemetry.module.js';
+import { ApiModule } from '@atoll/region/api.module.js';
+import {
+  DeclaredTypes,
+  Engine,
+  EngineConfig,
+  EnginePorts,
+  StartSettings,
+} from '@atoll/region/injection-tokens.js';
+import { ReplicationModule } from '@atoll/region/replication/replication.module.js';
 import { benchTypes as types } from './entity-types.js';
 import { environmentOf, type RegionSettings } from './region-settings.js';
 
@@ -28,7 +27,7 @@ export interface OpenRegion {
   close(): Promise<void>;
 }
 
-@Module({ imports: [TelemetryModule, HttpModule, GrpcModule] })
+@Module({ imports: [TelemetryModule, ReplicationModule, ApiModule] })
 class BenchAppModule {}
 
 /**
@@ -54,17 +53,17 @@ export async function openRegion(
     {
       module: SettingsModule,
       providers: [
-        { provide: SETTINGS, useValue: settings },
-        { provide: HOST, useValue: host },
-        { provide: DECLARED_TYPES, useValue: types },
+        { provide: StartSettings, useValue: settings },
+        { provide: ProcessHost, useValue: host },
+        { provide: DeclaredTypes, useValue: types },
       ],
     },
     {
       module: EngineModule,
       providers: [
         {
-          provide: ENGINE,
-          inject: [ENGINE_PORTS, ENGINE_CONFIG],
+          provide: Engine,
+          inject: [EnginePorts, EngineConfig],
           useFactory: (ports: RegionPorts, config: RegionProcessConfig) =>
             withoutGuard(createRegionProcess(instrument(ports), config)),
         },
@@ -73,7 +72,7 @@ export async function openRegion(
   ];
   const app = await createApplication({ module: BenchAppModule, imports }, { region, usesTls: false, log });
   await listen(app, settings, app.get(ReplicatorStrategy));
-  return { process: app.get<Region>(ENGINE).process, close: () => app.close() };
+  return { process: app.get(Engine).process, close: () => app.close() };
 }
 
 /** The guard of the database would wait for the other regions, and some benchmarks start them later or never. */

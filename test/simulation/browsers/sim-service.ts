@@ -8,13 +8,14 @@ import { OperatingError } from '@atoll/core/errors.js';
 import { Signal } from '@atoll/engine/runtime/signal.js';
 import { LiveService } from '@atoll/nestjs/internal';
 import { readCall } from '@atoll/region/operations/call.js';
-import { createRegionApi, type RegionApi, type UnaryName } from '@atoll/region/operations/region-api.js';
+import type { UnaryName } from '@atoll/region/operations/operation-handlers.js';
 import { readRequestContext, type RequestContext } from '@atoll/region/operations/request-context.js';
 import type { RequestOf, ResponseOf } from '@atoll/api/operations.js';
 import type { RegionProcess } from '@atoll/engine/region/region-process.js';
-import type { SeededRandom } from '../harness/seeded-random.js';
+import { buildControllers, type Controllers } from '../../api/build-controllers.js';
 import { readEvent } from '../checks/commit-checks.js';
 import { compactedFrom } from '../checks/compacted-events.js';
+import type { SeededRandom } from '../harness/seeded-random.js';
 import type { SimProcess } from '../world/sim-process.js';
 import { toRejection, type SimWorld } from '../world/sim-world.js';
 
@@ -95,7 +96,7 @@ type Methods =
 
 /** Takes the place of HTTP between a service and the operations of a region's API. */
 class SimRegionClient implements Pick<RegionClient, Methods> {
-  private readonly apis = new WeakMap<SimProcess, RegionApi>();
+  private readonly apis = new WeakMap<SimProcess, Controllers>();
 
   constructor(
     private readonly surroundings: Surroundings,
@@ -156,12 +157,15 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
       changed.notify();
     };
     const opening = this.call<string>(options, async (api, request, process) => {
-      const feed = api.follow(readCall('FollowChanges', request, { query }), async (notification) => {
-        if (faults.unreachable.has(this.region)) return stop();
-        world.observer.textReceived(JSON.stringify(notification));
-        notifications.push(notification);
-        changed.notify();
-      });
+      const feed = api.openFeeds.follow(
+        readCall('FollowChanges', request, { query }),
+        async (notification) => {
+          if (faults.unreachable.has(this.region)) return stop();
+          world.observer.textReceived(JSON.stringify(notification));
+          notifications.push(notification);
+          changed.notify();
+        },
+      );
       stopFeed = () => feed.stop();
       if (!isOpen) stopFeed();
       process
@@ -187,7 +191,9 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
   readonly isReady: RegionClient['isReady'] = async (withinMillis = 1_000) => {
     const { world, faults } = this.surroundings;
     const process = faults.unreachable.has(this.region) ? undefined : world.anyProcess(this.region);
-    const answer = process?.call(() => this.apiOf(process).isReady()) ?? new Promise<never>(() => undefined);
+    const answer =
+      process?.call(async () => (await process.service.readiness.whyNotReady()) === undefined) ??
+      new Promise<never>(() => undefined);
     const isReady = await world.respond(answer, withinMillis / pace);
     return typeof isReady === 'boolean' ? isReady : undefined;
   };
@@ -199,7 +205,7 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
     parts: RequestOf<Name>,
     options: Partial<Options> | undefined,
   ): Promise<ResponseOf<Name>> {
-    return this.call(options, (api, request) => api.handlers[name](readCall(name, request, parts)));
+    return this.call(options, (api, request) => api.handlers.execute(readCall(name, request, parts)));
   }
 
   private async call<Body>(
@@ -212,7 +218,7 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
       user,
       signal,
     }: Partial<Options> = {},
-    operation: (api: RegionApi, request: RequestContext, process: SimProcess) => Promise<{ body: unknown }>,
+    operation: (api: Controllers, request: RequestContext, process: SimProcess) => Promise<{ body: unknown }>,
   ): Promise<Body> {
     const { world, random, faults } = this.surroundings;
     const { region } = this;
@@ -232,7 +238,11 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
       const { rejection } = process.service.lifecycle;
       if (rejection) throw rejection;
       const request = readRequestContext({ requestId: '', header: (name) => headers[name], names: [] });
-      return operation(this.apiOf(process), { ...request, maxWaitMillis: maxWaitMillis / pace }, process);
+      return operation(
+        this.controllersOf(process),
+        { ...request, maxWaitMillis: maxWaitMillis / pace },
+        process,
+      );
     });
     const aborted = new Promise<undefined>((resolve) =>
       signal?.addEventListener('abort', () => resolve(undefined)),
@@ -252,20 +262,10 @@ class SimRegionClient implements Pick<RegionClient, Methods> {
     ) as Body;
   }
 
-  private apiOf(process: SimProcess): RegionApi {
+  private controllersOf(process: SimProcess): Controllers {
     const { world } = this.surroundings;
     const api =
-      this.apis.get(process) ??
-      createRegionApi({
-        service: withKeptEvents(world, process),
-        types: process.service.types,
-        region: this.region,
-        allRegions: world.regions,
-        quantiles: () => Promise.resolve([]),
-        recentLag: () => [],
-        report: world.fail,
-        audit: () => undefined,
-      });
+      this.apis.get(process) ?? buildControllers(withKeptEvents(world, process), world.regions, world.fail);
     this.apis.set(process, api);
     return api;
   }

@@ -2,15 +2,17 @@ import { Catch, HttpException, type ArgumentsHost, type ExceptionFilter } from '
 import { OperatingError } from '@atoll/core/errors.js';
 import { batchBodyBytesMax, bodyBytesMax, retryAfterSeconds } from '@atoll/api/limits.js';
 import { problemMediaType, problemOf, type Problem } from '@atoll/api/problem.js';
-import { toAtollError, type ReportError } from '../../operations/to-atoll-error.js';
+import { ProcessIdentity } from '../../engine/process-identity.js';
+import { toAtollError } from '../../operations/to-atoll-error.js';
+import { ErrorReporter } from '../../telemetry/error-reporter.js';
 import type { ApiReply, ApiRequest } from './request.js';
 
 /** Sends every thrown error as an RFC 9457 problem. The HTTP status comes from libs/api/error-catalogue.ts. */
 @Catch()
 export class ErrorResponseFilter implements ExceptionFilter {
   constructor(
-    private readonly region: string,
-    private readonly report: ReportError,
+    private readonly identity: ProcessIdentity,
+    private readonly errors: ErrorReporter,
   ) {}
 
   catch(thrown: unknown, host: ArgumentsHost): void {
@@ -22,8 +24,10 @@ export class ErrorResponseFilter implements ExceptionFilter {
   send(thrown: unknown, request: ApiRequest, reply: ApiReply): void {
     if (reply.sent) return;
     const error =
-      thrown instanceof HttpException ? frameworkError(thrown, request) : toAtollError(thrown, this.report);
-    const problem = problemOf(error, { requestId: request.id, region: this.region });
+      thrown instanceof HttpException
+        ? frameworkError(thrown, request)
+        : toAtollError(thrown, this.errors.report);
+    const problem = problemOf(error, { requestId: request.id, region: this.identity.region });
     // Fastify would close the connection of a client that is still sending, which then may not read the response.
     reply.removeHeader('connection');
     void reply

@@ -149,7 +149,7 @@ function parserError(code: string | undefined): OperatingError {
   }
 }
 
-/** For requests without a response object, because Node could not parse them. */
+/** Responds to a request that Node could not parse, and that therefore has no response object. */
 function respondOnSocket(socket: Socket, problem: Problem): void {
   if (socket.destroyed || !socket.writable) {
     socket.destroy();

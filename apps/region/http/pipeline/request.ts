@@ -19,7 +19,11 @@ export interface ApiRequest extends FastifyRequest {
 
 export type ApiReply = FastifyReply;
 
-/** Reads the request headers on the first call. @throws OperatingError */
+/**
+ * Reads the request headers on the first call.
+ *
+ * @throws OperatingError
+ */
 export function contextOf(request: ApiRequest): RequestContext {
   return (request.context ??= readContext(request));
 }

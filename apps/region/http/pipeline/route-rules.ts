@@ -4,7 +4,7 @@ import type { FastifyRequest } from 'fastify';
 import type { OperationName } from '@atoll/api/operations.js';
 import type { AccessRule } from '../../access/permissions.js';
 
-/** What the pipeline checks for a route before its handler runs. */
+/** The rules that the pipeline checks for a route before its handler runs. */
 export interface RouteRules extends AccessRule {
   /** Absent if the route is not part of the API. */
   readonly operation?: OperationName;

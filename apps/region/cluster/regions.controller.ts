@@ -1,0 +1,50 @@
+import { Controller } from '@nestjs/common';
+import { RemovalAdmin } from '@atoll/engine/lifecycle/removal-admin.js';
+import { ProcessIdentity } from '../engine/process-identity.js';
+import { Operation, Valid } from '../http/operation.decorator.js';
+import { Engine } from '../injection-tokens.js';
+import type { Call, ResultOf } from '../operations/call.js';
+import { AuditLog } from '../telemetry/audit-log.js';
+
+/** Joins and removes regions. The routes are in `libs/api/operations/cluster.ts`. */
+@Controller()
+export class RegionsController {
+  constructor(
+    private readonly removalAdmin: RemovalAdmin,
+    private readonly engine: Engine,
+    private readonly identity: ProcessIdentity,
+    private readonly audit: AuditLog,
+  ) {}
+
+  @Operation('JoinRegion')
+  joinRegion(
+    @Valid() { request, body: { dryRun, notRestored } }: Call<'JoinRegion'>,
+  ): Promise<ResultOf<'JoinRegion'>> {
+    const { region } = this.identity;
+    const target = { region, ...(notRestored === true && { notRestored }) };
+    return this.audit.record(request, { action: 'JoinRegion', target, dryRun }, async () => {
+      const {
+        state,
+        isApplied: applied,
+        reason,
+        missing,
+        onlyHere,
+      } = await this.engine.join(!dryRun, { notRestored });
+      return { body: { region, applied, state, reason, missingEvents: missing, eventsOnlyHere: onlyHere } };
+    });
+  }
+
+  @Operation('RemoveRegion')
+  removeRegion(
+    @Valid() { request, body: { region: removed, dryRun } }: Call<'RemoveRegion'>,
+  ): Promise<ResultOf<'RemoveRegion'>> {
+    const { region } = this.identity;
+    return this.audit.record(request, { action: 'RemoveRegion', target: { removed }, dryRun }, async () => {
+      const { state, isApplied: applied } = await this.removalAdmin.remove(removed, {
+        apply: !dryRun,
+        waitMillis: request.maxWaitMillis,
+      });
+      return { body: { region, applied, removed, state } };
+    });
+  }
+}
