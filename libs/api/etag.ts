@@ -8,7 +8,7 @@ import { intersection, type VersionVector } from '@atoll/core/clocks/version-vec
  */
 export type Version = string;
 
-/** About 60 actors of 64 characters. */
+/** Maximum length of an encoded version. It has room for about 60 actors of 64 characters. */
 export const versionLengthMax = 6_000;
 
 /**
@@ -60,16 +60,16 @@ export function coversUnread(text: string): boolean {
  * The entity tag of a read. Equal versions can show other values: a release changes a default, and each region shows its own
  * escrow. Caches compare the whole tag, and the conditions of a write only its version.
  *
- * @param digest of what the read shows, in hexadecimal digits
+ * @param digest the hash of the content of the read, in hexadecimal digits
  */
 export function encodeReadTag(version: Version, digest: string): string {
   return `${version}.${digest.slice(0, 16)}`;
 }
 
-/** What follows the version in the tag of a read, or of a write that covers unread values. */
+/** The suffix after the version in the tag of a read, or of a write that covers unread values. */
 const versionSuffix = /\.(unread|[\da-f]{16})$/;
 
-/** What proxies that compress a response append to its entity tag. Others make the tag weak. */
+/** The suffix that some proxies append to the entity tag when they compress a response. Other proxies make the tag weak. */
 const encodingSuffix = /[-;](gzip|br|zstd|deflate)$/;
 
 /**

@@ -12,7 +12,7 @@ export const bodyBytesMax = 1024 * 1024;
 export const batchBodyBytesMax = 8 * 1024 * 1024;
 /** One gRPC request: a batch, plus the overhead of its message encoding. */
 export const messageBytesMax = batchBodyBytesMax + 1024 * 1024;
-/** About as many as one group commit takes. */
+/** Maximum number of changes in a batch, which is about as many as one group commit takes. */
 export const batchChangesMax = 500;
 /** Session tokens in the changes of a batch together. Each can need a check of its signature. */
 export const batchTokensMax = 16 * batchChangesMax;
@@ -23,7 +23,7 @@ export const getManyIdsMax = 500;
  * Reading so many takes up to some tenths of a second, during which the process serves no other request.
  */
 export const jsonValuesMax = 250_000;
-/** Of one JSON object. Each write and read sorts them. */
+/** Maximum number of properties of one JSON object. Each write and read sorts them. */
 export const jsonPropertiesMax = 20_000;
 /** Rows per page of a list. */
 export const pageSizeMax = 1_000;

@@ -14,7 +14,7 @@ import { writeOperations } from './operations/writes.js';
  * Clients import only types from here, so that they do not load zod.
  */
 
-/** Over HTTP and gRPC. */
+/** The operations for applications. A region serves them over HTTP and gRPC. */
 export const applicationOperations = {
   ...entityOperations,
   ...writeOperations,
@@ -23,7 +23,7 @@ export const applicationOperations = {
   ...feedOperations,
 };
 
-/** Only over HTTP, under `/v1/admin`. */
+/** The operations for operators. A region serves them only over HTTP, under `/v1/admin`. */
 export const operatorOperations = { ...statusOperations, ...clusterOperations };
 
 export const operations: Operations = {
@@ -46,7 +46,7 @@ export type ResponseOf<Name extends OperationName> = Plain<z.output<Operations[N
 
 type RequestPart = 'path' | 'query' | 'body';
 
-/** What a client sends: those of `path`, `query` and `body` that the operation has. */
+/** The request that a client sends. It has `path`, `query` and `body`, as far as the operation declares them. */
 export type RequestOf<Name extends OperationName> = {
   readonly [Part in keyof Operations[Name] & RequestPart]: Part extends 'body'
     ? Plain<z.input<Operations[Name][Part]>>
@@ -58,7 +58,7 @@ type UrlParameters<Input, Output> = {
   readonly [K in keyof Input]: Input[K] & (Output[K & keyof Output] | undefined);
 };
 
-/** What a handler receives: the request after validation, with its defaults. */
+/** The request that a handler receives: validated, and with its defaults. */
 export type ValidRequestOf<Name extends OperationName> = {
   readonly [Part in keyof Operations[Name] & RequestPart]: Plain<z.output<Operations[Name][Part]>>;
 };

@@ -15,8 +15,11 @@ export type Seen = ListedEntity['seen'];
 export type Change = RequestOf<'ChangeEntity'>['body'];
 /** `{ field, op, … }`; the merge policy of the field defines `op` and its arguments. */
 export type FieldOperation = Change['operations'][number];
+/** The response to a successful write to one entity. */
 export type WriteResult = ResponseOf<'ChangeEntity'>;
+/** The status of a write in one region, looked up by its mutation id. */
 export type WriteStatus = ResponseOf<'GetWrite'>;
+/** The states that a region can report for a write. */
 export type WriteState = WriteStatus['state'];
 
 /** A write that is stored, but not yet confirmed by the requested number of regions: properties of the problem `acks_incomplete`. */
@@ -31,21 +34,24 @@ export interface IncompleteWrite extends Pick<
 export type BatchChange = RequestOf<'Batch'>['body']['changes'][number] & { readonly mutationId: string };
 /** One outcome per change, in the order of the request. `session` covers all writes. */
 export type BatchResult = ResponseOf<'Batch'>;
+/** The result or the error of one change in a batch. */
 export type BatchOutcome = BatchResult['outcomes'][number];
 /** An entity, and the changes that a dry run decides one after another. */
 export type DryRunEntity = RequestOf<'DryRun'>['body']['entities'][number];
+/** The response to a dry run, which checks a write without storing it. */
 export type DryRunResult = ResponseOf<'DryRun'>;
 /** Part of an atomic change that concerns one entity. */
 export type TransactionChange = RequestOf<'Transact'>['body']['changes'][number];
+/** The response to a successful transaction. */
 export type TransactionResult = ResponseOf<'Transact'>;
 
 /** An RFC 9457 problem. */
 export interface Problem extends Omit<Plain<z.output<typeof problem>>, 'type'> {
-  /** With the code `session_lost_writes`: the token to continue with. */
+  /** The session token to continue with, if the code is `session_lost_writes`. */
   readonly session?: string;
-  /** With the code `precondition_failed` for the condition `seen`: the effects that the change would undo. */
+  /** The effects that the change would undo, if the code is `precondition_failed` for the condition `seen`. */
   readonly unseen?: HistoryPage['entries'][number]['effects'];
-  /** With the code `index_not_ready`: entities that the build has done, and their number when it began. */
+  /** The progress of the index build, if the code is `index_not_ready`. `total` is the number of entities when it began. */
   readonly progress?: { readonly done: number; readonly total: number };
 }
 
@@ -55,7 +61,7 @@ export type EntityPage = ResponseOf<'ListEntities'>;
 export type EntitiesById = ResponseOf<'GetEntities'>;
 /** `value` is `null` if the entity was never written or is deleted. */
 export type ListedEntity = EntityPage['entities'][number];
-/** What the client's document of a text is missing, as a Yjs update. */
+/** The edits that are missing in the client's document of a text, as a Yjs update. */
 export type TextDifference = NonNullable<ListedEntity['texts']>[string];
 /** Result of a read. The client returns the problem `not_found` as an entity with the value `null`. */
 export type EntityRead = Omit<ResponseOf<'GetEntity'>, 'value'> & Pick<ListedEntity, 'value'>;
@@ -79,14 +85,16 @@ export type Moment =
 
 /** Selects changes. Times have a zone, such as `2026-03-01T14:30:00Z`, and belong to the period. */
 export type ChangedQuery = RequestOf<'ListChangedEntities'>['body'];
-/** In id order. A page can be empty although further pages follow. */
+/** A page of the entities that changed in a period, in id order. It can be empty although further pages follow. */
 export type ChangedPage = ResponseOf<'ListChangedEntities'>;
 /** An entity that was changed or deleted in a period, with its present `value` and its `earlier` one. */
 export type ChangedInPeriod = ChangedPage['entities'][number];
+/** The details of one change of an entity in a period, such as the first change. */
 export type ChangeStamp = NonNullable<ChangedInPeriod['first']>;
 
+/** The query parameters that filter and paginate a list of conflicts. */
 export type ConflictQuery = RequestOf<'ListConflicts'>['query'];
-/** By entity. A page can be empty although further pages follow. */
+/** A page of conflicts, ordered by entity. It can be empty although further pages follow. */
 export type ConflictPage = ResponseOf<'ListConflicts'>;
 /** Concurrent writes at one place of an entity. */
 export type Conflict = ConflictPage['conflicts'][number];
@@ -97,6 +105,7 @@ export type ConflictSide = Conflict['sides'][number];
 /** The open conflicts of a field. */
 export type ConflictCount = ResponseOf<'SummarizeConflicts'>['fields'][number];
 
+/** The response to a wait until a region has applied all events that a barrier covers. */
 export type BarrierState = ResponseOf<'AwaitBarrier'>;
 /** `after` is the position of a notification, a session token or a barrier, from any region; or `beginning`. Default: now. */
 export type FeedQuery = RequestOf<'FollowChanges'>['query'];

@@ -12,6 +12,7 @@ export type JsonRoute = Exclude<Operations[OperationName], { mediaType: string }
 export type RequestAt<R extends Route> = RequestOf<NameByRoute[R]>;
 export type ResponseAt<R extends Route> = ResponseOf<NameByRoute[R]>;
 
+/** The options that reads and writes of a `RegionClient` share. */
 export interface CallOptions {
   /** Session token of the last response. The region waits until it has applied everything that the token covers. */
   readonly session?: string | undefined;
@@ -23,6 +24,7 @@ export interface CallOptions {
   readonly consistency?: string | undefined;
 }
 
+/** The options of a call that can wait until other regions have its writes. */
 export interface AcksOptions extends CallOptions {
   /**
    * `Atoll-Acks`: `local`, `1`, `majority` or `all`. Default: `local`, and `majority` for strong types. If the acknowledgements
@@ -35,8 +37,9 @@ export interface AcksOptions extends CallOptions {
   readonly user?: string | undefined;
 }
 
+/** The options of a write through a `RegionClient`: its mutation id and its conditions. */
 export interface WriteOptions extends AcksOptions {
-  /** Created once per command and sent with every attempt. */
+  /** The idempotency key of the write. Create it once per command, and send it with every attempt. */
   readonly mutationId: string;
   /** The write fails unless the entity has this version, or with `*` unless it exists. */
   readonly ifMatch?: string | undefined;
@@ -49,10 +52,10 @@ export interface WriteOptions extends AcksOptions {
 /** The HTTP request for an operation. */
 export interface ApiCall extends Pick<CallOptions, 'maxWaitMillis' | 'signal'> {
   readonly method: HttpMethod;
-  /** Including the query. */
+  /** The path, including the query. */
   readonly path: string;
   readonly headers: Readonly<Record<string, string>>;
-  /** Sent as JSON. */
+  /** The body, which is sent as JSON. */
   readonly body?: unknown;
   /** The owner of this entity serves the call best. */
   readonly entity?: EntityRef | undefined;
@@ -83,7 +86,11 @@ export function buildCall<R extends Route>(
   };
 }
 
-/** Without the check, all calls with a missing id would share the entity "undefined". @throws RequestRejected */
+/**
+ * Encodes a segment of a path. Without the check, all calls with a missing id would share the entity "undefined".
+ *
+ * @throws RequestRejected
+ */
 function segmentOf(name: string, value: unknown): string {
   if (typeof value === 'string' || Number.isInteger(value)) return encodeURIComponent(String(value));
   throw notSent(
@@ -137,7 +144,12 @@ interface ApiResponse {
   readonly text: string;
 }
 
-/** @param name of the sender, for error messages @throws RequestRejected, NoResponse */
+/**
+ * Returns the parsed JSON body of a successful response.
+ *
+ * @param name the name of the sender, for error messages
+ * @throws RequestRejected, NoResponse
+ */
 export function bodyOf(response: ApiResponse, name: string): unknown {
   if (response.status >= 400) throw errorOf(response, name);
   try {

@@ -2,7 +2,7 @@
 export interface Clock {
   /** Milliseconds since 1970. */
   wallMillis(): number;
-  /** Never goes back. */
+  /** The time for measuring durations. It never goes back. */
   monotonicMillis(): number;
   /**
    * Runs `action` once, unless the returned function is called first.
@@ -14,6 +14,7 @@ export interface Clock {
   fraction(): number;
 }
 
+/** The real time, timers and randomness of the process. */
 export const systemClock: Clock = {
   wallMillis: () => Date.now(),
   monotonicMillis: () => performance.now(),

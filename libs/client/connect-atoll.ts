@@ -8,6 +8,7 @@ import { createSession, type Session } from './session/session.js';
 import { SharedFeeds } from './feeds/shared-feeds.js';
 import { traceCall } from './tracing.js';
 
+/** The options of `connectAtoll`. */
 export interface AtollOptions {
   /** Base URL of each region, for example `{ us: 'http://atoll.us:7410', eu: 'http://atoll.eu:7410' }`. The names must be those of the regions. */
   readonly regions: Readonly<Record<string, string>>;
@@ -65,7 +66,23 @@ const connectMillisDefault = 300;
 const timeoutMillisDefault = 15_000;
 const refreshMillisDefault = 60_000;
 
-/** Creates the client of a process. It sends nothing yet. @throws AtollError `invalid_request` if an option is wrong */
+/**
+ * Creates the client of a process. It sends nothing yet.
+ *
+ * @throws AtollError `invalid_request` if an option is wrong
+ *
+ * @example
+ * ```ts
+ * import { connectAtoll } from '@atoll/client';
+ * import type schema from './atoll.config.js';
+ *
+ * const atoll = connectAtoll<typeof schema>({
+ *   regions: { us: 'http://atoll.us:7410', eu: 'http://atoll.eu:7410' },
+ *   nearest: 'eu',
+ * });
+ * await atoll.session().cart.update('42', { coupon: 'SPRING' });
+ * ```
+ */
 export function connectAtoll<S = unknown>(options: AtollOptions): AtollClient<S> {
   checkedOptions(options, optionNames);
   for (const name of ['connectMillis', 'timeoutMillis'] as const)
@@ -126,7 +143,11 @@ export function combineRegions<S>(
 /** The same symbol in the ES module and in the CommonJS bundle: a service can load both. */
 const contextKey = Symbol.for('atoll.client-context');
 
-/** @throws TypeError if this package has not created the client */
+/**
+ * Returns the internal state of a client.
+ *
+ * @throws TypeError if this package has not created the client
+ */
 export function contextOf(client: object): ClientContext {
   const { [contextKey]: context } = client as { readonly [contextKey]?: ClientContext };
   if (context === undefined) throw new TypeError('expected a client that connectAtoll has created');

@@ -13,6 +13,7 @@ export type ClientErrorCode =
   /** A change of a strong type is based on a read that may be stale and is not validated. Nothing was sent. */
   | 'unvalidated_input';
 
+/** The details that an `AtollError` has besides its code and message. */
 export interface AtollErrorOptions extends ErrorOptions {
   /** True if the same request can succeed later. Retry a write with the same idempotency key. */
   readonly retryable: boolean;
@@ -22,7 +23,21 @@ export interface AtollErrorOptions extends ErrorOptions {
   readonly region?: string | undefined;
 }
 
-/** Every error of this package. `code` says what happened. */
+/**
+ * Every error of this package. `code` says what happened.
+ *
+ * @example
+ * ```ts
+ * import { AtollError } from '@atoll/client';
+ *
+ * try {
+ *   await session.stock.update('tea', { units: { spend: 2 } });
+ * } catch (error) {
+ *   if (!(error instanceof AtollError) || error.code !== 'insufficient_escrow') throw error;
+ *   console.log('Not enough tea is available.');
+ * }
+ * ```
+ */
 export class AtollError extends Error {
   override readonly name = 'AtollError';
   readonly code: ClientErrorCode;
@@ -43,7 +58,7 @@ export class AtollError extends Error {
   }
 }
 
-/** For a call that the client rejects by itself. */
+/** Creates the error for a call that the client rejects without asking a region. */
 export function invalidRequest(message: string): AtollError {
   return new AtollError('invalid_request', message, { retryable: false });
 }
@@ -93,7 +108,7 @@ export function mayHaveTakenEffect(thrown: unknown): boolean {
   return false;
 }
 
-/** For the error `acks_incomplete`, returns the details of the stored write. For other errors, returns `undefined`. */
+/** Returns the details of the stored write if the error is `acks_incomplete`, and otherwise `undefined`. */
 export function incompleteWrite(error: unknown): IncompleteWrite | undefined {
   if (!(error instanceof RequestRejected) || error.code !== 'acks_incomplete') return undefined;
   return error.problem as Problem & IncompleteWrite;

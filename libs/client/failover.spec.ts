@@ -53,7 +53,11 @@ async function connect({ hasOtherRegion = false, timeoutMillis = 15_000 } = {}) 
     eu,
     atoll,
     failover,
-    /** Starts a call that gets no response. @returns the signal of its first attempt */
+    /**
+     * Starts a call that gets no response.
+     *
+     * @returns the signal of its first attempt
+     */
     call: (rules: Parameters<typeof failover.call>[1] = {}) =>
       new Promise<AbortSignal>((resolve) => {
         const send = (_region: RegionClient, signal: AbortSignal) => new Promise(() => resolve(signal));

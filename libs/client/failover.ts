@@ -48,9 +48,9 @@ interface Target {
   /** The last health request had no response in time, and no call had one meanwhile. The region is dead, busy or distant. */
   isSilent: boolean;
   probedMillis: number;
-  /** When a health request last succeeded. */
+  /** The time of the last successful health request. */
   readyMillis: number;
-  /** When a call last had a response. */
+  /** The time of the last response to a call. */
   respondedMillis: number;
   /** The health request that is under way. */
   check?: Promise<boolean> | undefined;
@@ -181,7 +181,10 @@ export class Failover {
     );
   }
 
-  /** While the region of a reservation is down, the others accept the call if the type is strong. The client does not know that. */
+  /**
+   * Sends a call to the region of its reservation. If that region is down, the others accept the call for a strong type. The
+   * client does not know whether the type is strong, so it tries them.
+   */
   private async settle<T>(send: Send<T>, onlyRegion: string, isFinal: CallRules['isFinal']): Promise<T> {
     try {
       return await this.retry(send, {

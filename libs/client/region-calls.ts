@@ -39,15 +39,17 @@ import {
 import { invalidRequest, RequestRejected } from './errors.js';
 import { rejectUndefined } from './session/query/reject-undefined.js';
 
+/** The options of a read through a `RegionClient`. */
 export interface ReadCallOptions extends CallOptions {
   /** The fields that each value has. Default: all. */
   readonly select?: readonly string[] | undefined;
 }
 
+/** The options of `readMany` of a `RegionClient`. */
 export interface ReadManyOptions extends ReadCallOptions {
   /**
-   * For one id: text fields, each with the Yjs state vector of the caller's document as base64, or '' if it has none. The entity
-   * then has `texts` with what these documents do not have.
+   * Text fields, each with the Yjs state vector of the caller's document as base64, or '' if it has none. The entity then has
+   * `texts` with the edits that these documents are missing. The read must have only one id.
    */
   readonly texts?: Readonly<Record<string, string>> | undefined;
 }
@@ -65,14 +67,17 @@ export interface RegionCalls {
     options?: Partial<WriteOptions>,
   ): Promise<ResponseAt<R>>;
   read(entity: EntityRef, options?: ReadCallOptions): Promise<EntityRead>;
-  /** At most 500 ids. One entry per id, in the same order. */
+  /** Reads at most 500 entities. The result has one entry per id, in the same order. */
   readMany(type: string, ids: readonly string[], options?: ReadManyOptions): Promise<EntitiesById>;
-  /** With `removed`, each entity also has the values that reads do not show any more. With `deleted`, deleted entities are listed too. */
+  /**
+   * Reads a page of entities. With `removed`, each entity also has the values that reads do not show any more. With `deleted`,
+   * deleted entities are listed too.
+   */
   list(type: string, page: RequestOf<'ListEntities'>['query'], options?: CallOptions): Promise<EntityPage>;
   query(type: string, query: EntityQuery, options?: CallOptions): Promise<QueryPage>;
   change(entity: EntityRef, change: Change, options: WriteOptions): Promise<WriteResult>;
   remove(entity: EntityRef, options: WriteOptions): Promise<WriteResult>;
-  /** Not atomic. One outcome per change, in the same order. */
+  /** Executes several changes, but not atomically. The result has one outcome per change, in the same order. */
   batch(changes: readonly BatchChange[], options?: AcksOptions): Promise<BatchResult>;
   /** Decides the changes as a write does, and stores nothing. One outcome per entity, in the same order. */
   dryRun(entities: readonly DryRunEntity[], options?: CallOptions): Promise<DryRunResult>;
@@ -87,7 +92,7 @@ export interface RegionCalls {
   readAt(entity: EntityRef, moment: Moment, options?: ReadCallOptions): Promise<EntityRead>;
   /** Entities that were changed or deleted in a period, with their earlier values. */
   listChanged(type: string, query: ChangedQuery, options?: CallOptions): Promise<ChangedPage>;
-  /** Newest first. */
+  /** Reads a page of the history of an entity, newest first. */
   history(
     entity: EntityRef,
     page: RequestOf<'GetHistory'>['query'],
@@ -105,7 +110,11 @@ export interface RegionCalls {
   awaitBarrier(token: string, maxWaitMillis: number): Promise<BarrierState>;
 }
 
-/** @param send returns the parsed body of the response, see `bodyOf` */
+/**
+ * Creates the typed calls of the HTTP API on top of any transport.
+ *
+ * @param send returns the parsed body of the response, see `bodyOf`
+ */
 export function createRegionCalls(region: string, send: (call: ApiCall) => Promise<unknown>): RegionCalls {
   function request<R extends JsonRoute>(
     route: R,
@@ -169,7 +178,11 @@ export function createRegionCalls(region: string, send: (call: ApiCall) => Promi
   };
 }
 
-/** @throws AtollError `invalid_request` */
+/**
+ * Encodes field names as the query parameter `select`.
+ *
+ * @throws AtollError `invalid_request`
+ */
 export function selectParameter(select: readonly string[] | undefined): string | undefined {
   if (select !== undefined && !Array.isArray(select))
     throw invalidRequest(`select: expected an array of field names, got ${JSON.stringify(select)}`);

@@ -18,7 +18,7 @@ import type { TokenSource } from './http/token-source.js';
 /** One address of one region, over HTTP: a process, or a load balancer before several. Every method throws RequestRejected or NoResponse. */
 export interface RegionClient extends RegionCalls {
   readonly url: string;
-  /** Only with the option `direct`: groups items so that a call for one group goes to the owner of all its entities. */
+  /** Groups items so that a call for one group goes to the owner of all its entities. It exists only with the option `direct`. */
   readonly groupByOwner?: ShardRouter['groupByOwner'];
   /** Resolves when the feed has started. */
   changes(query?: FeedQuery, options?: Pick<CallOptions, 'signal'>): Promise<Feed>;
@@ -37,12 +37,13 @@ export interface RegionClient extends RegionCalls {
   close(): void;
 }
 
+/** The options of `createRegionClient`. */
 export interface RegionClientOptions {
   /** Any other region rejects the requests. */
   readonly region: string;
   /** Give the clients of all regions the same object. Absent: the deployment that responds first. */
   readonly deployment?: ExpectedDeployment;
-  /** For example `http://127.0.0.1:7410`. */
+  /** The base URL of the region, for example `http://127.0.0.1:7410`. */
   readonly url: string;
   /** Further addresses of the region. After a call without a response, the next one gets the calls. */
   readonly otherUrls?: readonly string[];
@@ -55,7 +56,7 @@ export interface RegionClientOptions {
    * `unavailable`. Absent: all calls go to `url`.
    */
   readonly direct?: { readonly connectMillis: number };
-  /** For a caller without retries of its own: reads, and writes with a mutation id, are retried while they reach no process. */
+  /** Retries reads, and writes with a mutation id, while they reach no process. Set it if the caller has no retries of its own. */
   readonly retriesAtOnce?: boolean;
 }
 
@@ -65,6 +66,7 @@ const silenceMillisMin = 5_000;
 /** The default of `Atoll-Max-Wait`. */
 const regionWaitMillisDefault = 5_000;
 
+/** Creates a client for the HTTP API of one region. Unlike `connectAtoll`, it never fails over to another region. */
 export function createRegionClient({
   region,
   deployment = {},
@@ -161,12 +163,18 @@ export function createRegionClient({
   };
 }
 
-/** Without a mutation id, the retry of an erasure would also erase the writes since the first attempt. */
+/**
+ * True for an admin call that is safe to retry. An erasure needs a mutation id, or its retry would also erase the writes since
+ * the first attempt.
+ */
 function isIdempotentAdminCall({ path, headers }: ApiCall): boolean {
   return path === '/v1/admin/erase' ? 'idempotency-key' in headers : path.startsWith('/v1/admin/');
 }
 
-/** Enough to reach a process that runs, if a load balancer chooses at random and half of the processes are down. */
+/**
+ * This many attempts are enough to reach a process that runs, if a load balancer chooses at random and half of the processes
+ * are down.
+ */
 const processAttemptsMax = 8;
 
 /**

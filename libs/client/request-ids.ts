@@ -23,8 +23,8 @@ export interface RetryableRequest {
    */
   readonly user: string | number | null;
   /**
-   * What the request asks for, as JSON: `[request.method, request.url, request.body]`. Leave out anything that changes
-   * between retries.
+   * The content of the request, as JSON: `[request.method, request.url, request.body]`. Leave out anything that changes between
+   * retries.
    */
   readonly content: unknown;
 }
@@ -61,7 +61,7 @@ export class RequestIds {
     return new RequestIds(key, digestOf([String(user), jsonOf(content)]));
   }
 
-  /** Always the same id for the same request and step. */
+  /** Returns the mutation id of a step. It is always the same for the same request and step. */
   idOf(step: string): string {
     return mutationIdOfStep(this.key, `${this.scope}\n${step}`);
   }
@@ -71,7 +71,7 @@ export class RequestIds {
     return originOf(this.key) === undefined ? this.entityIdOf(step) : this.idOf(step);
   }
 
-  /** Always the same UUID for the same request and step. */
+  /** Returns the UUID for a new entity. It is always the same for the same request and step. */
   entityIdOf(step: string): string {
     return v4({ random: createHash('sha256').update(`${this.key}\n${this.scope}\n${step}`).digest() });
   }

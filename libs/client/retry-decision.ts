@@ -75,7 +75,7 @@ function findNoMajority(errors: readonly AtollError[]): AtollError | undefined {
   return isKnown ? responses[0] : undefined;
 }
 
-/** Without them, `no_majority` can mean that a new leader was too slow for a short wait. */
+/** True if `no_majority` lists unreachable voters. Without that list, a new leader may only have been too slow for a short wait. */
 function namesUnreachableVoters(error: AtollError): boolean {
   return error instanceof RequestRejected && error.code === 'no_majority' && 'unreachable' in error.problem;
 }

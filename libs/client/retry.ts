@@ -17,15 +17,18 @@ export interface RetryOptions {
   readonly isFinal?: ((error: AtollError) => boolean) | undefined;
   /** Receives the error of each attempt that is followed by another attempt. */
   readonly onRetry?: (error: AtollError) => void;
-  /** Absent: `send` knows its region, and each failure is followed by a pause, also `no_majority`. */
+  /**
+   * Chooses the region of each attempt. Without it, `send` knows its region, and each failure is followed by a pause, also
+   * `no_majority`.
+   */
   readonly choice?: RegionChoice;
   readonly clock?: Clock;
 }
 
 interface Attempt {
-  /** As `choice` has chosen it. */
+  /** The region that `choice` has chosen for this attempt. */
   readonly region: string;
-  /** On the monotonic clock. */
+  /** The deadline of the call, on the monotonic clock. */
   readonly deadline: number;
 }
 

@@ -25,7 +25,11 @@ export class AtollDeployments {
     this.names = [...clients.keys()].filter((name) => name !== undefined);
   }
 
-  /** `S` is the type of the deployment's schema. @throws UnknownDeployment */
+  /**
+   * `S` is the type of the deployment's schema.
+   *
+   * @throws UnknownDeployment
+   */
   client<S = unknown>(name: string | undefined): AtollClient<S> {
     const client = this.clients.get(name);
     if (client === undefined) throw new UnknownDeployment(name, this.names);

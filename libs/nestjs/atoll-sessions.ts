@@ -6,6 +6,7 @@ import { AtollDeployments } from './atoll-deployments.js';
 import { scopeOf } from './request-hooks.js';
 import { currentScope, RequestScope, type DeploymentName } from './request-scope.js';
 
+/** The options of `AtollSessions.run`. They give a job the user, token and key that a request would carry. */
 export interface RunOptions {
   /** The id of the user or service for which the work runs. With `null`, a key must end with a random UUID. */
   readonly user: string | number | null;
@@ -15,13 +16,30 @@ export interface RunOptions {
   readonly key?: string | undefined;
   /** JSON that distinguishes runs with the same key, such as the names of two consumers of one message. */
   readonly content?: unknown;
-  /** With several deployments: the one that `resolve()` returns. */
+  /** The deployment whose session `resolve()` returns, if there are several. */
   readonly deployment?: string | undefined;
   /** The W3C trace context. */
   readonly traceparent?: string | undefined;
 }
 
-/** Gives providers, guards and resolvers the session of the current request. `S` is the type of the schema. */
+/**
+ * Gives providers, guards and resolvers the session of the current request. `S` is the type of the schema.
+ *
+ * @example
+ * ```ts
+ * import { AtollSessions } from '@atoll/nestjs';
+ * import { Inject } from '@nestjs/common';
+ * import type schema from './atoll.config.js';
+ *
+ * export class CartsService {
+ *   constructor(@Inject(AtollSessions) private readonly sessions: AtollSessions<typeof schema>) {}
+ *
+ *   setCoupon(id: string, coupon: string) {
+ *     return this.sessions.current().cart.update(id, { coupon });
+ *   }
+ * }
+ * ```
+ */
 @Injectable()
 export class AtollSessions<S = unknown> {
   constructor(@Inject(AtollDeployments) private readonly deployments: AtollDeployments) {}
@@ -88,6 +106,22 @@ export class AtollSessions<S = unknown> {
  * and body counts once. Over gRPC, both names are metadata.
  *
  * With several deployments, `@AtollSession('global')` names one. Without a name, `deploymentOf` chooses it.
+ *
+ * @example
+ * ```ts
+ * import type { Session } from '@atoll/client';
+ * import { AtollSession } from '@atoll/nestjs';
+ * import { Controller, Param, Post } from '@nestjs/common';
+ * import type schema from './atoll.config.js';
+ *
+ * @Controller('carts')
+ * export class CartsController {
+ *   @Post(':id/tea')
+ *   addTea(@Param('id') id: string, @AtollSession() session: Session<typeof schema>) {
+ *     return session.cart.update(id, { lines: { at: { tea: { increment: 1 } } } });
+ *   }
+ * }
+ * ```
  */
 export const AtollSession = createParamDecorator((deployment: DeploymentName, context: ExecutionContext) => {
   const current = currentScope.getStore();

@@ -22,6 +22,7 @@ import { LiveRoutes } from './live/live-routes.js';
 import { RequestHooks, type RequestOptions } from './request-hooks.js';
 import { deploymentNamePattern } from './session-header.js';
 
+/** The options of `AtollModule.forRoot` for one deployment: those of `connectAtoll`, and `user`. */
 export interface AtollModuleOptions extends AtollOptions, Pick<RequestOptions, 'user'> {}
 
 /** The options of a service with several deployments. */
@@ -35,7 +36,10 @@ export interface AtollDeploymentsOptions extends Required<RequestOptions> {
 
 type Options = AtollModuleOptions | AtollDeploymentsOptions;
 
-/** As for other dynamic modules: `useFactory` returns the options and gets what `inject` names. */
+/**
+ * The options of `AtollModule.forRootAsync`. `useFactory` gets the providers in `inject`, and returns the options of the
+ * module.
+ */
 export interface AtollModuleAsyncOptions extends Pick<ModuleMetadata, 'imports'> {
   readonly inject?: FactoryProvider['inject'];
   // Nest passes what `inject` names, whose types it does not know either.
@@ -46,6 +50,18 @@ export interface AtollModuleAsyncOptions extends Pick<ModuleMetadata, 'imports'>
 /**
  * Provides the clients for all modules. It also gives each request its session, turns errors of Atoll into responses, and runs
  * the handlers of changes.
+ *
+ * @example
+ * ```ts
+ * import { AtollModule } from '@atoll/nestjs';
+ *
+ * // Add it to `imports` of your root module.
+ * const atollModule = AtollModule.forRoot({
+ *   regions: { us: 'http://atoll.us:7410', eu: 'http://atoll.eu:7410' },
+ *   nearest: 'eu',
+ *   user: (request) => (request.user ? request.user.id : null),
+ * });
+ * ```
  */
 @Module({})
 export class AtollModule implements NestModule, OnApplicationShutdown {

@@ -3,12 +3,13 @@ import { joinHeader } from '@atoll/api/header-values.js';
 import type { CallingSession } from '@atoll/client';
 import { callService, callTimeoutMillis, invalidRequest, type ServiceResponse } from '@atoll/client/internal';
 
+/** The options of `callGrpc`. */
 export interface GrpcCallOptions {
   /** The statuses with which the service says that no attempt of this call has taken effect. Default: none. */
   readonly rejections?: readonly number[];
   /** Further metadata, such as `authorization`. */
   readonly metadata?: Readonly<Record<string, string>>;
-  /** Default: in 30 seconds. */
+  /** The deadline of the call. Default: in 30 seconds. */
   readonly deadline?: Date | number;
   /** The call has an interceptor of its own, so @grpc/grpc-js skips those in the client's `channelOptions`. Pass them here. */
   readonly interceptors?: readonly unknown[];

@@ -12,10 +12,14 @@ import type { AtollClient, Changed } from '@atoll/client';
 import { backoffMillis, checkedOptions, checkText, invalidRequest } from '@atoll/client/internal';
 import { AtollDeployments } from './atoll-deployments.js';
 
+/** The options of the decorator `OnChange`. */
 export interface OnChangeOptions {
   /** Where the handler starts, in each process: `now` (default), or with the first change that was ever made. */
   readonly from?: 'now' | 'beginning';
-  /** Required with several deployments. Each name gets its own feed, and is the second argument of the method. */
+  /**
+   * The deployments to follow, required if there are several. Each name gets its own feed, and is the second argument of the
+   * method.
+   */
   readonly deployment?: string | readonly string[];
 }
 
@@ -30,6 +34,21 @@ const subscriptionKey = 'atoll:changes-of';
  * Calls the method with each change of an entity type, one after another, by whichever region it was made. A change can come more
  * than once. If the method throws, the error is logged and the call is retried; later changes wait. The application stops when
  * the running calls have ended. The position is in memory: a handler that must continue after a restart reads the public topic.
+ *
+ * @example
+ * ```ts
+ * import type { Changed } from '@atoll/client';
+ * import { OnChange } from '@atoll/nestjs';
+ * import type schema from './atoll.config.js';
+ *
+ * // Add it to `providers` of a module.
+ * export class OrderLog {
+ *   @OnChange('order')
+ *   log({ id, value }: Changed<typeof schema.entities.order>) {
+ *     console.log(id, value?.status ?? 'deleted');
+ *   }
+ * }
+ * ```
  */
 export const OnChange = (type: string, options: OnChangeOptions = {}): MethodDecorator => {
   checkText('the type of @OnChange', type);
@@ -122,7 +141,7 @@ export class ChangeHandlers implements OnApplicationBootstrap, OnModuleDestroy {
     });
   }
 
-  /** For a provider that is not a singleton, Nest has only a placeholder whose constructor never ran. */
+  /** Rejects `@OnChange` on a provider that is not a singleton. Nest has only a placeholder for it, whose constructor never ran. */
   private rejectHandlersOf(placeholder: unknown): void {
     const [handler] = this.methodsOf(placeholder);
     if (handler)

@@ -38,7 +38,10 @@ export interface RequestSource {
   responseState(): 'open' | 'closed' | 'sent';
 }
 
-/** Never call `enterWith`: the scope would stay on the connection, for the request of the next user. */
+/**
+ * The scope of the running request. Never call `enterWith`: the scope would stay on the connection, for the request of the next
+ * user.
+ */
 export const currentScope = new AsyncLocalStorage<RequestScope | undefined>();
 
 /**
@@ -47,7 +50,7 @@ export const currentScope = new AsyncLocalStorage<RequestScope | undefined>();
  * A timer or socket that is opened during a request keeps its scope for ever, and may later work for other users. So a scope ends.
  */
 export class RequestScope {
-  /** Set when the guards of a controller have passed. A GraphQL request has no single handler, and ends with its response. */
+  /** True once the guards of a controller have passed. A GraphQL request has no single handler, and ends with its response. */
   hasReachedHandler = false;
   private runningHandlers = 0;
   private readonly sessions = new Map<DeploymentName, Session<unknown>>();

@@ -7,13 +7,17 @@ import { sessionLengthMax } from '@atoll/api/limits.js';
 import { AtollError } from '@atoll/client';
 import { checkReturnedTokens } from '@atoll/client/internal';
 
-/** As `ATOLL_DEPLOYMENT`. */
+/** The valid names of a deployment, which are the same as for `ATOLL_DEPLOYMENT`. */
 export const deploymentNamePattern = /^[a-z0-9][a-z0-9-]{0,31}$/;
 
 /** The tokens of each deployment, as `token` of a session has them. */
 export type SessionParts = Map<string | undefined, string | undefined>;
 
-/** Keeps the parts of all names: another service may have further deployments. @throws AtollError `invalid_session` */
+/**
+ * Keeps the parts of all names: another service may have further deployments.
+ *
+ * @throws AtollError `invalid_session`
+ */
 export function parseSessionHeader(header = ''): SessionParts {
   if (header.length > sessionLengthMax) throw invalid(`has more than ${sessionLengthMax} characters`);
   const parts: SessionParts = new Map();

@@ -4,7 +4,10 @@ import type { MessageEvent } from '@nestjs/common';
 import { Observable } from 'rxjs';
 import { currentScope } from './request-scope.js';
 
-/** Without probes, a browser that has lost its network would hold an idle feed for ever. */
+/**
+ * The idle time before TCP keep-alive probes. Without them, a browser that has lost its network would hold an idle feed for
+ * ever.
+ */
 const keepAliveMillis = 30_000;
 
 /**

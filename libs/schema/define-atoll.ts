@@ -8,6 +8,7 @@ import { entity, type EntityOptions, type EntitySchema } from './entity.js';
 import type { Fields, FieldSchema } from './field.js';
 import { defineIndexes } from './indexes.js';
 
+/** The entity types of a schema, by name. */
 export type Entities = Readonly<Record<string, EntitySchema>>;
 
 /** A complete schema. Regions run with it, and clients are typed from it. */
@@ -30,6 +31,15 @@ const brand = Symbol.for('atoll.schema');
  * Declares the entity types of a service. Use the result as the default export of `atoll.config.ts`.
  *
  * @throws SchemaError with the path of the mistake
+ *
+ * @example
+ * ```ts
+ * import { counter, defineAtoll, entity } from '@atoll/schema';
+ *
+ * const post = entity({ fields: { likes: counter() } });
+ *
+ * export default defineAtoll({ entities: { post } });
+ * ```
  */
 export function defineAtoll<const E extends Entities>(options: { readonly entities: E }): Atoll<E> {
   checkArguments('defineAtoll', arguments.length, 1);

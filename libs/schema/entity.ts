@@ -26,7 +26,7 @@ export interface EntityOptions<
 > {
   /** 1 to 256 fields by name, each with its merge policy. */
   readonly fields: F;
-  /** At most 8, by name. A query uses one of them (`docs/guides/queries.md`). */
+  /** The indexes by name, at most 8. A query uses one of them (`docs/guides/queries.md`). */
   readonly indexes?: I;
   /**
    * Effect of a delete on concurrent updates. `update-wins` (default): the delete removes only the updates
@@ -73,6 +73,7 @@ export interface EntityOptions<
   readonly schemaVersion?: number;
 }
 
+/** An entity type, as `entity` returns it: its fields and its options. */
 export interface EntitySchema<
   F extends Fields = Fields,
   C extends Consistency = Consistency,
@@ -130,6 +131,18 @@ const historyDaysMax = 36_500;
  * Declares an entity type: its fields, each with a merge policy, and its options.
  *
  * @throws SchemaError if an option is invalid
+ *
+ * @example
+ * ```ts
+ * import { entity, lastWriterWins, orderedStatus } from '@atoll/schema';
+ * import { z } from 'zod';
+ *
+ * const order = entity({
+ *   consistency: 'strong',
+ *   fields: { customer: lastWriterWins(z.string()), status: orderedStatus(['created', 'paid']) },
+ *   indexes: { byCustomer: { by: ['customer'] } },
+ * });
+ * ```
  */
 export function entity<
   const F extends Fields,

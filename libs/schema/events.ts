@@ -7,7 +7,7 @@ import { SchemaError } from './schema-error.js';
 import type { InputOf, OutputOf, StandardSchema } from './standard-schema.js';
 import { toValueSchema } from './value-schema.js';
 
-/** By the name of an event: the value schema of its data. */
+/** The value schema of each event's data, by event name. */
 export type Events = Readonly<Record<string, StandardSchema>>;
 
 /** An event that a write may send. */

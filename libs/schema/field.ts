@@ -13,7 +13,7 @@ export interface FieldSchema<Value = unknown, Operation = unknown, Keys = unknow
   readonly isRequired?: true;
   /** The type of the entity whose id is the value. */
   readonly references?: string;
-  /** For the compiler only. A string key, so that the types of several copies of this package are compatible. */
+  /** Carries types for the compiler only. The key is a string, so the types of several copies of this package are compatible. */
   readonly '~types'?: {
     readonly value: Value;
     readonly operation: Operation;
@@ -27,8 +27,11 @@ export function hasPolicy(field: FieldSchema | undefined): boolean {
   return field?.policy !== undefined;
 }
 
+/** The fields of an entity type by name, each with its merge policy. */
 export type Fields = Readonly<Record<string, FieldSchema>>;
 
+/** The value that a read returns for a field. */
 export type ValueOf<Field> = Field extends FieldSchema<infer Value, unknown> ? Value : never;
+/** The operations of the HTTP API that a field accepts. */
 export type OperationOf<Field> = Field extends FieldSchema<unknown, infer Operation> ? Operation : never;
 export type KeysOf<Field> = Field extends FieldSchema<unknown, unknown, infer Keys> ? Keys : never;

@@ -28,7 +28,7 @@ interface ChangedPart {
 
 /** Each part costs a few validations of the whole value. */
 export const changedPartsMax = 256;
-/** If more parts have only another spelling, they are first probed together. */
+/** Above this number of parts that changed only their spelling, the parts are first probed together. */
 const respelledPartsMax = 64;
 const splitsMax = 4;
 const tupleLengthMax = 16;
@@ -63,7 +63,7 @@ export function findFallback(parse: Parse, sent: Json, output: Json): Finding | 
   return search(sent, output, []);
 }
 
-/** Without dropped properties, which `checkValue` handles. */
+/** Yields the parts whose output differs from the sent value. It skips dropped properties, which `checkValue` handles. */
 function* changedParts(sent: Json, output: Json | undefined, path: Path): Generator<ChangedPart> {
   if (sent === output) return;
   if (isObject(sent) && isObject(output)) {

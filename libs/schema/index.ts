@@ -1,4 +1,4 @@
-/** What a schema (`atoll.config.ts`) imports. */
+/** `@atoll/schema`: the functions and types with which `atoll.config.ts` declares a schema. */
 export { defineAtoll, type Atoll, type Entities } from './define-atoll.js';
 export {
   entity,

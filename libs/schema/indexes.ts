@@ -23,7 +23,10 @@ type FieldsFor<F extends Fields, U extends Use> = {
   [K in keyof F & string]: KeysOf<F[K]> extends Record<U, unknown> ? K : never;
 }[keyof F & string];
 
-/** Without such a field, the compiler would only say that a name is not assignable to `never`. */
+/**
+ * The fields that an index can use, or a hint if there is none. The compiler would otherwise only say that a name is not
+ * assignable to `never`.
+ */
 type FieldsOrHint<F extends Fields, U extends Use> = [FieldsFor<F, U>] extends [never]
   ? `no field has a policy for ${U}`
   : FieldsFor<F, U>;
@@ -77,8 +80,7 @@ export type IndexRange<E, Name> =
 
 /** A string, number, boolean or null is short for `{ eq: … }`. */
 type Comparison<Key, Bound = BoundOf<Key>> =
-  | Extract<Key, string | number | boolean | null>
-  | ({ readonly eq?: Key; readonly ne?: Key } & Bounds<Bound>);
+  Extract<Key, string | number | boolean | null> | ({ readonly eq?: Key; readonly ne?: Key } & Bounds<Bound>);
 
 type BoundOf<Key> = Key extends string
   ? string | Date
@@ -102,7 +104,7 @@ export type EntityFilter<E> = E extends { readonly fields: infer F extends Field
   ? { readonly [Name in FieldsFor<F, 'by'> | FieldsFor<F, 'orderBy'>]?: Condition<F[Name]> }
   : never;
 
-/** By the name of each field that has `references`: the name of that type. */
+/** Maps each field that has `references` to the name of the type that it refers to. */
 export type EntityReferences<E> = E extends { readonly fields: infer F }
   ? {
       readonly [
@@ -120,7 +122,11 @@ const usable: Readonly<Record<Use, string>> = {
   orderBy: 'a counter, or a register other than multiValue',
 };
 
-/** The definitions of the indexes that a type declares, by name. @throws SchemaError */
+/**
+ * The definitions of the indexes that a type declares, by name.
+ *
+ * @throws SchemaError
+ */
 export function defineIndexes(
   type: string,
   fields: Fields,

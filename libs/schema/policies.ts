@@ -11,6 +11,7 @@ import type { InputOf, OutputOf, StandardSchema } from './standard-schema.js';
 import { isThenable, toJson, toValueSchema } from './value-schema.js';
 import type { FieldWrites, MapWrites, NewValue, RegisterWrites } from './writes.js';
 
+/** The operation that writes a register. */
 export interface SetValue<Value> {
   readonly op: 'set';
   /** `null` removes the value, also if the value schema does not accept `null`. Reads then return the default, or null. */
@@ -59,6 +60,14 @@ type OrNull<Options> = Options extends { readonly default: NonNullable<unknown> 
  * wins, and a conflict keeps the other. Without a value schema, it accepts any JSON.
  *
  * @param options `LastWriterWinsOptions`: `default`, `required` and `references`
+ *
+ * @example
+ * ```ts
+ * import { entity, lastWriterWins } from '@atoll/schema';
+ * import { z } from 'zod';
+ *
+ * const profile = entity({ fields: { language: lastWriterWins(z.string(), { default: 'en' }) } });
+ * ```
  */
 export function lastWriterWins<
   Schema extends StandardSchema = StandardSchema<Json>,
@@ -100,6 +109,14 @@ type Siblings<Value, Options> = Options extends { readonly merge: object }
  * `{ siblings }`, or as the result of `merge`. A value cannot have a property `siblings`.
  *
  * @param options `MultiValueOptions`: `default`, `required` and `merge`
+ *
+ * @example
+ * ```ts
+ * import { entity, multiValue } from '@atoll/schema';
+ * import { z } from 'zod';
+ *
+ * const delivery = entity({ fields: { address: multiValue(z.string()) } });
+ * ```
  */
 export function multiValue<
   Schema extends StandardSchema = StandardSchema<Json>,
@@ -140,6 +157,7 @@ function hasPropertySiblings(jsonSchema: Json | undefined): boolean {
   return readsAsSiblings(properties) || alternatives.some(hasPropertySiblings);
 }
 
+/** The operation that adds to a counter. */
 export interface Increment {
   readonly op: 'increment';
   /** A whole number. Negative numbers decrement. */
@@ -149,6 +167,13 @@ export interface Increment {
 /**
  * A counter without bounds. Count with `increment`: concurrent increments add up, and a retried one takes effect once. If two regions set
  * it to different numbers, the later number wins, with a conflict. For stock and quotas, use `boundedCounter`.
+ *
+ * @example
+ * ```ts
+ * import { counter, entity } from '@atoll/schema';
+ *
+ * const post = entity({ fields: { likes: counter() } });
+ * ```
  */
 export function counter(): FieldSchema<
   number,
@@ -160,7 +185,16 @@ export function counter(): FieldSchema<
   return { policy: core.counter() };
 }
 
-/** A counter that only increases. */
+/**
+ * A counter that only increases.
+ *
+ * @example
+ * ```ts
+ * import { entity, growOnlyCounter } from '@atoll/schema';
+ *
+ * const video = entity({ fields: { views: growOnlyCounter() } });
+ * ```
+ */
 export function growOnlyCounter(): FieldSchema<
   number,
   Increment,
@@ -171,6 +205,7 @@ export function growOnlyCounter(): FieldSchema<
   return { policy: core.growOnlyCounter() };
 }
 
+/** The operations of a bounded counter in the HTTP API. `update` takes a `BoundedUpdate` instead. */
 export type BoundedOperation =
   | { readonly op: 'increment' | 'spend' | 'refund'; readonly by: number }
   | {
@@ -178,7 +213,7 @@ export type BoundedOperation =
       /** Name of the receiving region. */
       readonly to: string;
       readonly by: number;
-      /** What to transfer. Default: units that may be spent. `increment`: room below the maximum. */
+      /** The kind of escrow to transfer. Default: units that may be spent. `increment`: room below the maximum. */
       readonly of?: 'spend' | 'increment';
     }
   | { readonly op: 'reserve'; readonly by: number; readonly forMillis: number }
@@ -188,7 +223,10 @@ export type BoundedOperation =
       readonly reservation: string;
     };
 
-/** What `create` and `update` take for a bounded counter. `confirm` and `cancel` take the `dot` of the write that reserved. */
+/**
+ * The operators that `create` and `update` take for a bounded counter. `confirm` and `cancel` take the `dot` of the write that
+ * reserved.
+ */
 export type BoundedUpdate =
   | { readonly increment: number }
   | { readonly spend: number }
@@ -198,6 +236,7 @@ export type BoundedUpdate =
   | { readonly confirm: string }
   | { readonly cancel: string };
 
+/** The value that a read returns for a bounded counter. */
 export interface BoundedValue {
   /** Units that are neither spent nor reserved. */
   readonly value: number;
@@ -213,10 +252,17 @@ export interface BoundedValue {
  * the bounds. A strong type has no escrow: its leader checks the bounds, and rejects `transfer`.
  *
  * @throws SchemaError if the bounds are invalid
+ *
+ * @example
+ * ```ts
+ * import { boundedCounter, entity } from '@atoll/schema';
+ *
+ * const stock = entity({ fields: { units: boundedCounter({ min: 0 }) } });
+ * ```
  */
 export function boundedCounter(options: {
   readonly min: number;
-  /** Default: none. Each region then rejects an increment beyond 2^53−1. */
+  /** The upper bound. Without it, each region rejects an increment beyond 2^53−1. */
   readonly max?: number;
 }): FieldSchema<BoundedValue, BoundedOperation, { readonly orderBy: number }, FieldWrites<BoundedUpdate>> {
   checkArguments('boundedCounter', arguments.length, 1);
@@ -244,6 +290,7 @@ function toElementSchema(schema: ElementSchema): ReturnType<typeof toValueSchema
   throw new SchemaError('invalid_value_schema', detail);
 }
 
+/** The operation that adds one element to a set, or removes one. */
 export interface SetOperation<Element> {
   readonly op: 'add' | 'remove';
   readonly element: Element;
@@ -258,8 +305,16 @@ export interface SetUpdate<Element> {
 /**
  * A set of strings, numbers or booleans, in which an add wins over concurrent removes.
  *
- * @param valueSchema of one element, for example `z.int()`. Without it, TypeScript and the CLI treat elements as strings,
+ * @param valueSchema the schema of one element, for example `z.int()`. Without it, TypeScript and the CLI treat elements as strings,
  *   but a region accepts any scalar.
+ *
+ * @example
+ * ```ts
+ * import { addWinsSet, entity } from '@atoll/schema';
+ * import { z } from 'zod';
+ *
+ * const card = entity({ fields: { labels: addWinsSet(z.enum(['bug', 'urgent'])) } });
+ * ```
  */
 export function addWinsSet<Schema extends ElementSchema = StandardSchema<string>>(
   valueSchema?: Schema,
@@ -276,7 +331,14 @@ export function addWinsSet<Schema extends ElementSchema = StandardSchema<string>
 /**
  * A set in which a remove wins over concurrent adds.
  *
- * @param valueSchema of one element, as for `addWinsSet`
+ * @param valueSchema the schema of one element, as for `addWinsSet`
+ *
+ * @example
+ * ```ts
+ * import { entity, removeWinsSet } from '@atoll/schema';
+ *
+ * const team = entity({ fields: { members: removeWinsSet() } });
+ * ```
  */
 export function removeWinsSet<Schema extends ElementSchema = StandardSchema<string>>(
   valueSchema?: Schema,
@@ -290,7 +352,16 @@ export function removeWinsSet<Schema extends ElementSchema = StandardSchema<stri
   return { policy: core.removeWinsSet(valueSchema && toElementSchema(valueSchema)) };
 }
 
-/** A boolean. The schema chooses whether a concurrent enable or disable wins. */
+/**
+ * A boolean. The schema chooses whether a concurrent enable or disable wins.
+ *
+ * @example
+ * ```ts
+ * import { entity, flag } from '@atoll/schema';
+ *
+ * const consent = entity({ fields: { newsletter: flag({ concurrent: 'disable-wins' }) } });
+ * ```
+ */
 export function flag(
   options: FlagOptions,
 ): FieldSchema<
@@ -311,7 +382,16 @@ export function flag(
   return { policy: core.flag({ concurrent }) };
 }
 
-/** A register that keeps the greatest number written. */
+/**
+ * A register that keeps the greatest number written.
+ *
+ * @example
+ * ```ts
+ * import { entity, maxRegister } from '@atoll/schema';
+ *
+ * const player = entity({ fields: { highScore: maxRegister() } });
+ * ```
+ */
 export function maxRegister(): FieldSchema<
   number | null,
   { readonly op: 'raise'; readonly value: number },
@@ -322,7 +402,16 @@ export function maxRegister(): FieldSchema<
   return { policy: core.maxRegister() };
 }
 
-/** A register that keeps the smallest number written. */
+/**
+ * A register that keeps the smallest number written.
+ *
+ * @example
+ * ```ts
+ * import { entity, minRegister } from '@atoll/schema';
+ *
+ * const product = entity({ fields: { lowestPrice: minRegister() } });
+ * ```
+ */
 export function minRegister(): FieldSchema<
   number | null,
   { readonly op: 'lower'; readonly value: number },
@@ -342,6 +431,13 @@ const statusesMax = 256;
  * @param statuses from first to last, with the ranks 0, 1, 2 and so on. Stored ranks must not change, so to insert a status
  *   later, give the ranks yourself: `{ placed: 0, packed: 0.5, shipped: 1 }`
  * @throws SchemaError if names are missing, duplicated or too long, or if two ranks are equal
+ *
+ * @example
+ * ```ts
+ * import { entity, orderedStatus } from '@atoll/schema';
+ *
+ * const order = entity({ fields: { status: orderedStatus(['created', 'paid', 'sent']) } });
+ * ```
  */
 export function orderedStatus<const Status extends string>(
   statuses: readonly Status[] | Readonly<Record<Status, number>>,
@@ -375,11 +471,23 @@ type TextOperation =
   | { readonly op: 'update'; readonly update: string };
 
 type TextUpdate = {
-  /** If it deletes, the write needs the read that `index` refers to, as `basedOn` or `ifUnchanged`. */
+  /**
+   * Deletes and inserts at `index`. If it deletes, the write needs the read that `index` refers to, as `basedOn` or
+   * `ifUnchanged`.
+   */
   readonly splice: { readonly index: number; readonly delete: number; readonly insert: string };
 };
 
-/** A text field that several users can edit at the same time. It keeps all their insertions (yjs). */
+/**
+ * A text field that several users can edit at the same time. It keeps all their insertions (yjs).
+ *
+ * @example
+ * ```ts
+ * import { entity, text } from '@atoll/schema';
+ *
+ * const note = entity({ fields: { body: text() } });
+ * ```
+ */
 export function text(): FieldSchema<
   string,
   TextOperation,
@@ -397,6 +505,13 @@ type MapOperation<Field> =
 /**
  * A map whose entries share one policy. `addWinsMap(counter())` suits the lines of a shopping cart. A change
  * of an entry wins over a concurrent removal of its key.
+ *
+ * @example
+ * ```ts
+ * import { addWinsMap, counter, entity } from '@atoll/schema';
+ *
+ * const cart = entity({ fields: { lines: addWinsMap(counter()) } });
+ * ```
  */
 export function addWinsMap<const Field extends FieldSchema>(
   inner: Field,

@@ -1,3 +1,4 @@
+/** The kinds of mistakes that a `SchemaError` reports. */
 export type SchemaErrorCode =
   'invalid_name' | 'invalid_options' | 'invalid_value_schema' | 'invalid_default' | 'invalid_index';
 

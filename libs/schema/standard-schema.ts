@@ -8,7 +8,7 @@ export interface StandardSchema<Input = unknown, Output = Input> {
     readonly vendor: string;
     readonly validate: (value: unknown) => StandardResult<Output> | Promise<StandardResult<Output>>;
     readonly types?: { readonly input: Input; readonly output: Output } | undefined;
-    /** From Standard JSON Schema, an optional extension. */
+    /** The converters of Standard JSON Schema, an optional extension. */
     readonly jsonSchema?: {
       readonly input: ToJsonSchema;
       readonly output?: ToJsonSchema;

@@ -2,7 +2,7 @@
 import type { Json } from '@atoll/core/encoding/json.js';
 import type { FieldSchema } from './field.js';
 
-/** What a write can have for a field: `Update` always, and `Whole` if it is known which value it replaces. */
+/** The inputs that a write accepts for a field: `Update` always, and `Whole` if it is known which value it replaces. */
 export interface FieldWrites<Update, Whole = never, IsRequired = false> {
   readonly update: Update;
   readonly whole: Whole;
@@ -72,7 +72,7 @@ export type RequiredNames<F> = {
 }[keyof F];
 
 /**
- * What `update` takes: a new value or operators for some fields. If `Basis` is a read, it also takes whole sets, counters,
+ * The argument of `update`: a new value or operators for some fields. If `Basis` is a read, it also takes whole sets, counters,
  * texts and maps.
  */
 export type EntityUpdate<E, Basis = undefined> = {
@@ -81,7 +81,7 @@ export type EntityUpdate<E, Basis = undefined> = {
     | undefined;
 };
 
-/** What `create` takes: whole values or operators, including all required fields. */
+/** The argument of `create`: whole values or operators, including all required fields. */
 export type NewEntity<E> = AsOneObject<
   Omit<EntityUpdate<E, object>, RequiredNames<FieldsOf<E>>> & {
     readonly [K in RequiredNames<FieldsOf<E>>]: ForField<K, AnyWrite<FieldsOf<E>[K]>>;

@@ -59,9 +59,13 @@ export function connectRegions<S, Region extends string>(
   deploymentName?: string,
 ): {
   readonly atoll: ConnectedAtoll<S, Region>;
-  /** Of the admin addresses. */
+  /** The clients for the admin addresses of the regions. */
   readonly regionClients: readonly RegionClient[];
-  /** One of them. @throws Error if there is no such region */
+  /**
+   * Returns the client for the admin address of one region.
+   *
+   * @throws Error if there is no such region
+   */
   readonly clientOf: (region: Region) => RegionClient;
   /** @throws RequestRejected `wrong_region` if an address leads to another region or deployment */
   readonly checkAddresses: () => Promise<unknown>;

@@ -14,7 +14,7 @@ export interface LocalSettings {
   readonly config: string | undefined;
   readonly deployment?: string;
   readonly servers: boolean;
-  /** With `servers`: the result of `externalEnvironment`. Absent: the regions get servers of their own. */
+  /** The result of `externalEnvironment`, if the regions share servers. Without it, `servers` gives them their own. */
   readonly sharedServers?: Readonly<Record<string, string>> | undefined;
   readonly regions: readonly string[];
   /** The value of `ATOLL_TOKENS`. Empty if the regions require no token. */

@@ -7,7 +7,11 @@ export interface Program {
   readonly env: NodeJS.ProcessEnv;
 }
 
-/** How to start a program of a package, without the Node options of the tests. @param path relative to the package */
+/**
+ * How to start a program of a package, without the Node options of the tests.
+ *
+ * @param path relative to the package
+ */
 export function programOf(packageName: string, path: string, args: readonly string[]): Program {
   const directory = dirname(createRequire(import.meta.url).resolve(`${packageName}/package.json`));
   const { NODE_OPTIONS: _ofTheTests, ...env } = process.env;

@@ -104,7 +104,7 @@ interface Place {
   readonly region: string;
   readonly host: string;
   readonly ports: Readonly<Record<'http' | Server, number>>;
-  /** Of Postgres. */
+  /** The password of Postgres. */
   readonly password: string;
 }
 
@@ -206,7 +206,7 @@ interface Pair {
 
 /** The networks between regions. */
 class RegionLinks {
-  /** By region: the containers that others reach, with their names. */
+  /** The containers of each region that other regions connect to, with their names. */
   private readonly byRegion = new Map<string, readonly (readonly [string, StartedTestContainer])[]>();
   private readonly cutPairs = new Set<Pair>();
 
@@ -279,8 +279,8 @@ alter role postgres password null;
 `;
 
 /**
- * What a server logs at the end of its first start. Running a command in each container every 100 ms would slow the start down.
- * Postgres also starts once to create its databases, but listens on no address then.
+ * The line that a server logs at the end of its first start. Running a command in each container every 100 ms would slow the
+ * start down. Postgres also starts once to create its databases, but listens on no address then.
  */
 const startedLines: Readonly<Record<Server, string>> = {
   postgres: 'listening on IPv4 address',
@@ -335,7 +335,7 @@ async function startRegion(place: Place, shared: Shared): Promise<StartedRegion>
   return { region, service, servers: { postgres, kafka }, url };
 }
 
-/** For the image apache/kafka. */
+/** Returns the environment variables for the image apache/kafka. */
 function kafkaEnvironment(region: string, broker: string): Readonly<Record<string, string>> {
   return {
     KAFKA_NODE_ID: '1',

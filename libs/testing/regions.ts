@@ -29,7 +29,10 @@ export interface Regions<Region extends string = string> {
   failOver(region: Region): Promise<void>;
   /** Kills the asynchronous standby of a region. After `failOver`, the region is missing everything that was written since. */
   loseStandby(region: Region): Promise<void>;
-  /** After `failOver`: kills the promoted Postgres, and starts the earlier server in its place. `failOver` undoes that. */
+  /**
+   * Kills the Postgres that `failOver` has promoted, and starts the earlier server in its place. Another `failOver` undoes
+   * that.
+   */
   returnToOldServer(region: Region): Promise<void>;
   /** Takes a snapshot of the volume of a region's Postgres. It replaces the one before. */
   takeSnapshot(region: Region): Promise<void>;

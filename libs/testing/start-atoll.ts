@@ -21,12 +21,13 @@ const healthyMillisMax = 120_000;
 /** An entry of the setting `tokens` (`docs/operating/access.md`). */
 export interface TokenEntry {
   readonly name: string;
-  /** At least 22 characters. */
+  /** The access token, of at least 22 characters. */
   readonly token: string;
   readonly role: Role;
   readonly types?: Readonly<Record<string, Permission>>;
 }
 
+/** The options of `startAtoll`. */
 export interface StartOptions<Region extends string = DefaultRegion> {
   /**
    * The module whose default export is `defineAtoll(…)`: `new URL('../atoll.config.ts', import.meta.url)`, or a path. Default:
@@ -38,7 +39,7 @@ export interface StartOptions<Region extends string = DefaultRegion> {
    * true with `ATOLL_TEST_SERVERS=true` in the environment; otherwise the regions run in memory.
    */
   readonly servers?: boolean;
-  /** Default: us, eu and ap. */
+  /** The names of the regions. Default: us, eu and ap. */
   readonly regions?: readonly Region[];
   /** The access tokens of your services. The regions then require a token, and `token` of the result has the role `admin`. */
   readonly tokens?: readonly TokenEntry[];
@@ -62,8 +63,8 @@ export interface StartOptions<Region extends string = DefaultRegion> {
    */
   readonly image?: string | undefined;
   /**
-   * With `image`: the images of the servers. Default: `ATOLL_POSTGRES_IMAGE` and `ATOLL_KAFKA_IMAGE` of the environment, or
-   * `postgres:18` and `apache/kafka:4.4.0`.
+   * The images of the servers, if `image` is set. Default: `ATOLL_POSTGRES_IMAGE` and `ATOLL_KAFKA_IMAGE` of the environment,
+   * or `postgres:18` and `apache/kafka:4.4.0`.
    */
   readonly serverImages?: { readonly postgres?: string; readonly kafka?: string };
   /** Called with each step of the start. The first start with servers on a machine downloads Kafka, which can take minutes. */
@@ -99,6 +100,19 @@ export interface TestAtoll<S = unknown, Region extends string = DefaultRegion>
  * They end with this process, however it ends.
  *
  * @throws StartFailed with what to install or to change
+ *
+ * @example
+ * ```ts
+ * import { startAtoll } from '@atoll/testing';
+ * import type schema from './atoll.config.js';
+ *
+ * await using atoll = await startAtoll<typeof schema>();
+ * await atoll.cut('eu');
+ * await atoll.in.eu.cart.update('42', { coupon: 'SPRING' });
+ * await atoll.heal();
+ * await atoll.converged();
+ * const { value } = await atoll.in.us.cart.read('42'); // has the coupon
+ * ```
  */
 export async function startAtoll<S = unknown, Region extends string = DefaultRegion>({
   config,
@@ -146,7 +160,11 @@ export function accessOf(
   return { token, entries: JSON.stringify([...tokens, { name: 'tests', token, role: 'admin' }]) };
 }
 
-/** Connects to started regions, and waits until they are in contact with each other. @throws StartFailed after it has stopped them */
+/**
+ * Connects to started regions, and waits until they are in contact with each other.
+ *
+ * @throws StartFailed after it has stopped them
+ */
 export async function connectStarted<S, Region extends string>(
   started: StartedRegions,
   token: string | undefined,

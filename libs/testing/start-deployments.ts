@@ -21,11 +21,12 @@ import {
   type TestAtoll,
 } from './start-atoll.js';
 
+/** The options of `startDeployments`. */
 export interface DeploymentsOptions<
   Name extends string = string,
   Region extends string = DefaultRegion,
 > extends Pick<StartOptions, 'servers' | 'latency' | 'onProgress'> {
-  /** By name. Regions with the same name are at one site, and share its Postgres server and Kafka cluster. */
+  /** The deployments, by name. Regions with the same name are at one site, and share its Postgres server and Kafka cluster. */
   readonly deployments: Readonly<Record<Name, Pick<StartOptions<Region>, 'config' | 'regions' | 'tokens'>>>;
 }
 
@@ -51,6 +52,18 @@ type Running = TestAtoll<unknown, string>;
  * Starts several deployments, in memory or on shared servers. Each has its own name, keys, database and topics.
  *
  * @throws StartFailed with what to install or to change
+ *
+ * @example
+ * ```ts
+ * import { startDeployments } from '@atoll/testing';
+ * import type schema from './atoll.config.js';
+ *
+ * await using atoll = await startDeployments<{ europe: typeof schema; america: typeof schema }>({
+ *   deployments: { europe: { regions: ['eu'] }, america: { regions: ['us'] } },
+ * });
+ * await atoll.of.europe.in.eu.cart.update('42', { coupon: 'SPRING' });
+ * const { value } = await atoll.of.america.in.us.cart.read('42'); // null
+ * ```
  */
 export async function startDeployments<
   Schemas = Record<string, unknown>,

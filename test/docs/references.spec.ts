@@ -1,10 +1,12 @@
-import { join } from 'node:path';
-import ts from 'typescript';
+import { join, posix } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { readText, repositoryRoot } from '../conventions/repository.js';
+import { exportsOf } from './package-exports.js';
 import { namesOn, renderReference, type Reference } from './render-reference.js';
 
 const wordsOf = (text: string): readonly string[] => text.trim().split(/\s+/);
+
+const policies = readText('libs/schema/policies.ts').match(/(?<=^export function )\w+/gm) ?? [];
 
 const schema: Reference = {
   title: 'The schema',
@@ -24,8 +26,7 @@ const schema: Reference = {
       introduction:
         'Each function declares a field. [Writing](../guides/writing.md) shows how to change each kind of field.',
       names: {
-        'libs/schema/policies.ts':
-          readText('libs/schema/policies.ts').match(/(?<=^export function )\w+/gm) ?? [],
+        'libs/schema/policies.ts': policies,
       },
     },
     {
@@ -161,18 +162,36 @@ const client: Reference = {
   `),
 };
 
-/** The names that the modules export. */
-function exportsOf(files: readonly string[]): readonly string[] {
-  const paths = files.map((file) => join(repositoryRoot, file));
-  // Without the condition `atoll-source`, no source of another package is read.
-  const program = ts.createProgram(paths, { module: ts.ModuleKind.NodeNext, noLib: true, types: [] });
-  const checker = program.getTypeChecker();
-  return paths.flatMap((path) =>
-    checker
-      .getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(path)!)!)
-      .map(({ name }) => name),
+/** The source file of each entry point in the `package.json` of a package. */
+function entryPointsOf(folder: string): readonly string[] {
+  const { exports } = JSON.parse(readText(`${folder}/package.json`)) as {
+    exports: Record<string, string | { 'atoll-source': string }>;
+  };
+  return Object.values(exports).flatMap((entry) =>
+    typeof entry === 'string' ? [] : posix.join(folder, entry['atoll-source']),
   );
 }
+
+const exported = exportsOf(
+  ['libs/schema', 'libs/client', 'libs/nestjs', 'libs/testing'].flatMap(entryPointsOf),
+);
+
+it('every export of the packages for services has a docstring', () => {
+  const bare = exported.filter(({ description }) => description === '');
+  expect(bare.map(({ file, name }) => `${file}: ${name}`)).toEqual([]);
+});
+
+// snippets.spec.ts compiles the examples.
+it('the main exports and all merge policies have an example', () => {
+  const main = wordsOf(`
+    defineAtoll entity
+    connectAtoll Session AtollError callHttp connectLive liveText
+    AtollModule AtollSession AtollSessions InjectAtoll OnChange LiveController
+    startAtoll startDeployments drill drillDeployed
+  `);
+  const withExample = exported.filter(({ hasExample }) => hasExample).map(({ name }) => name);
+  expect([...main, ...policies].filter((name) => !withExample.includes(name))).toEqual([]);
+});
 
 describe.each([
   { path: 'docs/reference/schema.md', reference: schema, modules: ['libs/schema/index.ts'] },
@@ -195,7 +214,10 @@ describe.each([
   });
 
   it('has everything that the package exports', () => {
-    const missing = exportsOf(modules).filter((name) => !namesOn(reference).includes(name));
+    const missing = exported
+      .filter(({ file }) => modules.includes(file))
+      .map(({ name }) => name)
+      .filter((name) => !namesOn(reference).includes(name));
     expect(missing.toSorted()).toEqual(reference.leftOut.toSorted());
   });
 });

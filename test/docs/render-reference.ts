@@ -176,11 +176,12 @@ const codeOf = (node: ts.Node): string =>
     .replace(/\/\*\*[^]*?\*\//g, '')
     .replace(/\s+/g, ' ');
 
-/** As paragraphs. A tag becomes a sentence, and the path of a document a link. */
+/** The docstring as paragraphs, without examples. A tag becomes a sentence, and the path of a document a link. */
 function docstringOf(node: ts.Node): string {
   const comment = ts.getJSDocCommentsAndTags(node).findLast(ts.isJSDoc)?.getText() ?? '';
   return comment
     .replace(/^\/\*\*|\*\/$|^ *\* ?(?!\/)/gm, '')
+    .replace(/@example\n```ts\n[^]*?```/g, '')
     .split(/\n\s*\n|\n(?=- )|(?=@(?:param|returns|throws) )/)
     .map((paragraph) => paragraph.replace(/\s+/g, ' ').trim())
     .filter(Boolean)

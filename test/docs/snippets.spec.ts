@@ -6,6 +6,7 @@ import { codeBlocksOf, type CodeBlock } from './code-blocks.js';
 
 /*
  * Each document is compiled like a small project. A snippet whose first line names a file is that file, and others can import it.
+ * A source file with `@example` in its docstrings counts as a document.
  */
 
 /** These show signatures, or parts of packages that no service uses. */
@@ -93,6 +94,21 @@ function errorsIn(snippets: readonly Snippet[]): readonly string[] {
 
 const documents = trackedFiles().filter((path) => path.endsWith('.md') && !notCompiled.test(path));
 
+const exampleTag = /(?<=[\s*])@example\b/g;
+const sourcesWithExamples = trackedFiles().filter(
+  (path) => /^libs\/.*\.ts$/.test(path) && readText(path).match(exampleTag) !== null,
+);
+
+/** A docstring is Markdown once the star at the start of each line is removed. */
+const examplesOf = (source: string): readonly Snippet[] =>
+  snippetsOf(source, readText(source).replace(/^ *\* ?/gm, ''));
+
+it('each example of a docstring is one block of TypeScript, so the compiler skips none', () => {
+  expect(sourcesWithExamples).not.toEqual([]);
+  for (const source of sourcesWithExamples)
+    expect(examplesOf(source), source).toHaveLength(readText(source).match(exampleTag)!.length);
+});
+
 it('no snippet is marked in a way that the compiler would skip', () => {
   const isSkipped = ({ language }: CodeBlock): boolean =>
     /^([cm]?jsx?|javascript|typescript)$/.test(language);
@@ -106,7 +122,7 @@ it('the code of the README is that of the tutorial, which a test runs', () => {
   expect(readme).toEqual(tutorial!.slice(0, 3));
 });
 
-it('every snippet of TypeScript in the documents compiles, and the error of a wrong one names its field', () => {
+it('every snippet of TypeScript in documents and docstrings compiles, and the error of a wrong one names its field', () => {
   const snippets = documents.flatMap((document) => snippetsOf(document));
   expect(snippets.length).toBeGreaterThan(40);
   const mistakes = [
@@ -123,7 +139,8 @@ it('every snippet of TypeScript in the documents compiles, and the error of a wr
     ['status', 'order.list({ include: { status: true } })'],
   ];
   const wrong = ['```ts', ...mistakes.map(([, call]) => `await shopper.${call};`), '```'].join('\n');
-  expect(errorsIn([...snippets, ...snippetsOf('wrong.md', wrong)])).toEqual(
+  const examples = sourcesWithExamples.flatMap((source) => examplesOf(source));
+  expect(errorsIn([...snippets, ...examples, ...snippetsOf('wrong.md', wrong)])).toEqual(
     mistakes.map(([field], at) => expect.stringMatching(`^wrong\\.md:${at + 2}: .{0,150}['"]${field}['"]`)),
   );
 });

@@ -311,7 +311,7 @@ const erasure = z
   })
   .meta({ id: 'Erasure' });
 
-/** How the regions work together. All changes are audited, and dry runs by default. */
+/** The operations that control how the regions work together. All changes are audited, and dry runs by default. */
 export const clusterOperations = {
   GetVoters: {
     route: 'GET /v1/admin/voters',

@@ -40,7 +40,7 @@ export const sentNote = text(noteLengthMax)
   .refine(isWellFormed, badText)
   .meta({ description: 'Why the change is made. The history shows it', example: 'customer called' });
 
-/** In a path or query, numbers arrive as strings. */
+/** The schema of a whole number. It also accepts digits, because numbers in a path or query arrive as strings. */
 export function wholeNumber(min: number, max: number) {
   const digits = z
     .string()

@@ -8,14 +8,17 @@ export type Role = (typeof roles)[number];
 /** Role that a caller needs; `none` for public operations. */
 export type RequiredRole = Role | 'none';
 
-/** What a token may do with an entity type. Each includes those before it: the error of a write can quote values. */
+/**
+ * The permissions that a token can have for an entity type. Each includes those before it, because the error of a write can
+ * quote values.
+ */
 export const permissions = ['read', 'write', 'erase'] as const;
 export type Permission = (typeof permissions)[number];
 
 /** Where a request names its types: in `type` of its path, query or body, or in each of the `changes` of its body. */
 export type TypeSource = 'path' | 'query' | 'body' | 'changes';
 
-/** What an operation requires of a token that has `types`. */
+/** The permission that an operation requires of a token that has `types`. */
 export type PermissionRule =
   /** Checked before the handler runs. A request that names no type is rejected. */
   | { readonly needs: Permission; readonly on: TypeSource }
@@ -30,7 +33,7 @@ export type HttpMethod = 'GET' | 'POST' | 'PATCH' | 'DELETE';
 
 /** One entry of the table of operations. In a request, an unknown key is an error, so use `z.strictObject`. */
 export interface OperationDefinition {
-  /** For example `GET /v1/entities/:type/:id`. */
+  /** The HTTP method and path, for example `GET /v1/entities/:type/:id`. */
   readonly route: `${HttpMethod} /${string}`;
   /** The group in OpenAPI. */
   readonly tag: string;
@@ -39,14 +42,14 @@ export interface OperationDefinition {
   readonly permission: PermissionRule;
   /** The parameters that the route names. */
   readonly path?: z.ZodObject;
-  /** Absent: query parameters are rejected. */
+  /** The schema of the query parameters. Without it, they are rejected. */
   readonly query?: z.ZodObject;
   readonly body?: z.ZodType;
   /** Default: `bodyBytesMax` of the limits. */
   readonly bodyBytesMax?: number;
   /** The body of the response, or one event of a stream. */
   readonly response: z.ZodType;
-  /** Of the response. Default: JSON. */
+  /** The media type of the response. Default: JSON. */
   readonly mediaType?: 'text/plain' | 'text/event-stream';
   /** Supported request headers. They also decide which consistency levels and acknowledgements are accepted. */
   readonly headers?: readonly RequestHeaderName[];
@@ -56,7 +59,7 @@ export interface OperationDefinition {
   readonly isHttpOnly?: true;
 }
 
-/** By the name in gRPC and OpenAPI. */
+/** Operations by their name in gRPC and OpenAPI. */
 export type OperationTable = Readonly<Record<string, OperationDefinition>>;
 
 export function splitRoute(route: OperationDefinition['route']): {

@@ -74,7 +74,7 @@ const entityTypes = z
   })
   .meta({ id: 'EntityTypes' });
 
-/** What a client can learn about its token, the schema and the processes. */
+/** The operations that describe the caller's token, the schema and the processes. */
 export const discoveryOperations = {
   GetCaller: {
     route: 'GET /v1/caller',

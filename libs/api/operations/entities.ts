@@ -32,7 +32,7 @@ import {
 import type { OperationTable } from './definition.js';
 import type { RequestHeaderName } from './request-headers.js';
 
-/** As many as a type can declare. */
+/** A read can select as many fields as a type can declare. */
 const selectedFieldsMax = 256;
 
 export const fieldNames = z.array(text(fieldNameLengthMax)).max(selectedFieldsMax);

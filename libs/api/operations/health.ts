@@ -10,7 +10,7 @@ const ready = z.strictObject({ status: z.literal('ready'), region: z.string() })
 /** Probes and scrapers may add parameters. */
 const anyQuery = z.object({});
 
-/** For probes, load balancers and Prometheus. */
+/** The operations for probes, load balancers and Prometheus. */
 export const healthOperations = {
   IsLive: {
     route: 'GET /livez',

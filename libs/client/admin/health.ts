@@ -12,6 +12,7 @@ import { NoResponse } from '../errors.js';
 /** A region that has sent no heartbeat for this time is out of contact. Heartbeats are sent every 250 ms. */
 const silenceMillisMax = 3_000;
 
+/** True if no recent heartbeat has arrived from the other region. */
 export function isSilent({ lastHeartbeatMillisAgo }: LinkInfo): boolean {
   return lastHeartbeatMillisAgo === null || lastHeartbeatMillisAgo > silenceMillisMax;
 }
@@ -53,6 +54,7 @@ export function isReplicating({ state, step }: Topology): boolean {
   return state === 'serving' || (state === 'joining' && step !== 'bootstrap');
 }
 
+/** True if the region replicates, but a process has just started and still connects to the local Kafka cluster. */
 export function isConnecting(topology: Topology): boolean {
   return topology.isolated === null && isReplicating(topology);
 }
@@ -72,7 +74,7 @@ export function describeProcesses(processes: Topology['processes']): string | un
   return running === processes?.length ? running?.toString() : `${running} of ${processes?.length}`;
 }
 
-/** What is wrong with the regions, a sentence per problem. */
+/** The problems of the regions, with one sentence for each. */
 export interface HealthProblems {
   /** Regions that do not respond, or exchange no heartbeats. */
   readonly contact: readonly string[];
@@ -80,6 +82,7 @@ export interface HealthProblems {
   readonly state: readonly string[];
 }
 
+/** Reads the health of all given regions, and collects their problems. */
 export async function findProblems(regions: readonly AdminClient[]): Promise<HealthProblems> {
   const found = await Promise.all(regions.map(readHealth));
   return {
@@ -112,6 +115,7 @@ export interface HealthProblem {
   readonly isContact: boolean;
 }
 
+/** Creates the problem for a region that does not respond. */
 export const noResponseOf = (region: string, cause: string): HealthProblem => ({
   text: `${region} does not respond`,
   detail: cause,
@@ -119,7 +123,7 @@ export const noResponseOf = (region: string, cause: string): HealthProblem => ({
   isContact: true,
 });
 
-/** What is wrong with a region and its links, by its own answers. */
+/** Lists the problems of a region and its links, as that region reports them. */
 export function problemsOf(topology: Topology, links: readonly LinkInfo[]): readonly HealthProblem[] {
   const { region, problem, isolated, servedShards, forks, stoppedStreams, operations } = topology;
   // A region without shards receives no heartbeats.
@@ -155,7 +159,7 @@ export function problemsOf(topology: Topology, links: readonly LinkInfo[]): read
   ];
 }
 
-/** What keeps other processes of a region from serving, although the one that responds is ready. */
+/** Lists the problems that keep other processes of a region from serving, although the responding process is ready. */
 export function processProblemsOf(topology: Topology): readonly HealthProblem[] {
   const { region, problem, processes, servedShards, shards, clock } = topology;
   if (problem !== null) return [];
@@ -173,7 +177,7 @@ export function processProblemsOf(topology: Topology): readonly HealthProblem[] 
   ];
 }
 
-/** What needs an operator, although the region works. */
+/** Lists the problems that need an operator, although the region works. */
 export function warningsOf({ region, processes, problems, quarantined }: Topology): readonly HealthProblem[] {
   const lost = (processes ?? []).filter(({ state }) => state === 'lost');
   return [
@@ -203,7 +207,7 @@ export function deploymentProblemOf(
   return stateOf(`${region} reports for ${subject}: ${problem}`, runbook, remedy);
 }
 
-/** What keeps a region from applying the events of another region: its version of Atoll. */
+/** Returns a problem if the region cannot apply the events of this link, because the versions of Atoll are incompatible. */
 export function incompatibilitiesOf({ incompatibleVersion }: LinkInfo): readonly HealthProblem[] {
   return incompatibleVersion ? [stateOf(incompatibleVersion, 'network-partition')] : [];
 }

@@ -7,16 +7,19 @@ import { retryCall } from '../retry.js';
 
 /** The operators' API under /v1/admin. Changes are dry runs if `dryRun` is true. */
 
-/** What these functions need of a `RegionClient`. */
+/** The part of a `RegionClient` that the functions for operators need. */
 export type AdminClient = Pick<RegionCalls, 'region' | 'request'>;
 
 /** The body of a change. The caller must say whether it is a dry run. */
 type Decided<Request extends { readonly body: object }> = Request['body'] & { readonly dryRun: boolean };
 
+/** The state of a region, and of the process that responded. */
 export type Topology = ResponseOf<'GetTopology'>;
+/** The backlog and the last heartbeat of one other region. */
 export type LinkInfo = ResponseOf<'GetLinks'>['links'][number];
 /** How long the events of a link took. */
 export type RecentLag = ResponseOf<'GetSlo'>['recentLagMillis'][number];
+/** The owner, the leader and the replication progress of one shard. */
 export type ShardInfo = ResponseOf<'GetShards'>['shards'][number];
 /** An event that is stored and not applied. */
 export type UnappliedEvent = ResponseOf<'GetQuarantine'>['events'][number];
@@ -26,35 +29,48 @@ export type DiscardedEvent = ResponseOf<'GetDiscarded'>['events'][number];
 export type HandoverResult = ResponseOf<'HandOver'>;
 /** Voters of strong shards. `number` counts the changes of the membership. */
 export type Membership = ResponseOf<'ChangeVoters'>['after'];
+/** The voters for strong types, and the leader of each shard. */
 export type VoterStatus = ResponseOf<'GetVoters'>;
+/** The response to a change of the voters. */
 export type MembershipChangeResult = ResponseOf<'ChangeVoters'>;
+/** The response to a request that a region joins the deployment. */
 export type RegionJoin = ResponseOf<'JoinRegion'>;
+/** The response to a request that removes a region from the deployment. */
 export type RegionRemoval = ResponseOf<'RemoveRegion'>;
+/** The replication mode of each entity type: eventual, strong, or moving. */
 export type TypeModes = ResponseOf<'GetTypes'>;
+/** The response to a request that makes an entity type strong or eventual. */
 export type TypeMoveResult = ResponseOf<'MoveType'>;
 /** How a type is replicated in one shard. */
 export type ShardMode = ResponseOf<'MoveType'>['shards'][number];
+/** The replication mode to which an entity type can be moved. */
 export type Consistency = ResponseOf<'MoveType'>['goal'];
 /** The audit entry of an erasure, and its progress in one region. */
 export type Erasure = ResponseOf<'GetErasures'>['erasures'][number];
+/** The response to an operator's request about the escrow of a region, which is its share of the bounded counters. */
 export type EscrowOperationResult = ResponseOf<'DrainEscrow'>;
 
+/** Reads the state of a region, and of the process that responds. */
 export function readTopology(region: AdminClient): Promise<Topology> {
   return region.request('GET /v1/admin/topology', {});
 }
 
+/** Reads the backlog and the last heartbeat of every other region, as this region sees them. */
 export async function readLinks(region: AdminClient): Promise<readonly LinkInfo[]> {
   return (await region.request('GET /v1/admin/links', {})).links;
 }
 
+/** Reads the owner, the leader and the replication progress of each shard. */
 export async function readShards(region: AdminClient): Promise<readonly ShardInfo[]> {
   return (await region.request('GET /v1/admin/shards', {})).shards;
 }
 
+/** Reads the first page of the events that are stored, but cannot be applied until an operator acts. */
 export async function readQuarantine(region: AdminClient): Promise<readonly UnappliedEvent[]> {
   return (await region.request('GET /v1/admin/quarantine', { query: { limit: pageSizeMax } })).events;
 }
 
+/** Reads the first page of the strong events that a new leader has excluded. */
 export async function readDiscarded(region: AdminClient): Promise<readonly DiscardedEvent[]> {
   return (await region.request('GET /v1/admin/discarded', { query: { limit: pageSizeMax } })).events;
 }
@@ -74,6 +90,7 @@ export function handOver(
   });
 }
 
+/** Reads the voters for strong types, and the leader of each shard. */
 export function readVoters(region: AdminClient): Promise<VoterStatus> {
   return region.request('GET /v1/admin/voters', {});
 }
@@ -126,6 +143,7 @@ export function removeRegion(
   return region.request('POST /v1/admin/region/remove', { body: request }, { maxWaitMillis: 20_000 });
 }
 
+/** Reads whether each entity type is eventual, strong, or moving between the two. */
 export function readTypes(region: AdminClient): Promise<TypeModes> {
   return region.request('GET /v1/admin/types', {});
 }

@@ -8,15 +8,18 @@ import type { AdminClient } from './operations.js';
 export type VerificationFinding = Omit<ResponseOf<'Verify'>['findings'][number], 'event'> & {
   readonly events: readonly string[];
 };
+/** The response of a region to a repair, or to its dry run. */
 export type RepairOutcome = ResponseOf<'Repair'>;
+/** The last verification of all types that a region has made. */
 export type LastVerification = ResponseOf<'GetVerification'>;
 
+/** The result of `verify`: the differences that it found, and the parts that it could not compare. */
 export interface VerificationResult {
   /** `incomplete`: nothing differs, but something was not compared. */
   readonly outcome: 'equal' | 'different' | 'incomplete';
   readonly entities: number;
   readonly findings: readonly VerificationFinding[];
-  /** What was not compared, and why. */
+  /** The parts that were not compared, each with the reason. */
   readonly skipped: readonly string[];
 }
 

@@ -12,14 +12,18 @@ const reconnectMillis = 100;
 const stopped = new Error('the feed was stopped');
 
 interface FollowRules<T> {
-  /** The query of each connection. @param position how far the earlier connections have come; absent for the first */
+  /**
+   * The query of each connection.
+   *
+   * @param position how far the earlier connections have come; absent for the first
+   */
   readonly queryAfter: (position: string | undefined) => FeedQuery;
   /** Other notifications are left out. */
   readonly isNew?: (notification: ChangeNotification) => boolean;
-  /** What to deliver before the first connection. It returns the first position. */
+  /** Yields the items to deliver before the first connection, and returns the first position. */
   readonly begin?: (() => AsyncGenerator<T, string>) | undefined;
   readonly convert: (notification: ChangeNotification) => T;
-  /** What to deliver when a position has expired. It returns the next position. Absent: nothing. */
+  /** Yields the items to deliver when a position has expired, and returns the next position. Default: no items. */
   readonly recover?: (expired: string | undefined) => AsyncGenerator<T, string>;
   /** Called before the first notification of each connection. */
   readonly onOpen?: (region: RegionClient) => void;

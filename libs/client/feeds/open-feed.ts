@@ -16,7 +16,11 @@ export interface Feed extends AsyncIterable<ChangeNotification> {
   stop(): void;
 }
 
-/** Resolves when the feed has started. @throws RequestRejected, NoResponse; so does reading the feed */
+/**
+ * Resolves when the feed has started.
+ *
+ * @throws RequestRejected, NoResponse; so does reading the feed
+ */
 export async function openFeed(
   connection: HttpConnection,
   query: FeedQuery,
@@ -68,7 +72,11 @@ interface StreamEvent {
   readonly data?: string | undefined;
 }
 
-/** The events of a stream, without comments. @throws RequestRejected for an event `problem` */
+/**
+ * The events of a stream, without comments.
+ *
+ * @throws RequestRejected for an event `problem`
+ */
 async function* eventsOf(stream: IncomingMessage): AsyncGenerator<StreamEvent> {
   let rest = '';
   for await (const chunk of chunksOf(stream)) {

@@ -26,7 +26,7 @@ interface Relisting {
 }
 
 /**
- * What a feed delivers in place of changes that it cannot deliver: the present values.
+ * Yields the present values, which a feed delivers in place of changes that it cannot deliver.
  *
  * @returns the position from which the feed continues
  */

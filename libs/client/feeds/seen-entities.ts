@@ -15,29 +15,29 @@ export interface FollowStart {
   readonly after: string | undefined;
   /** Entities that may have changed before `after`, and since the session has seen them. */
   readonly uncovered: readonly string[];
-  /** By id. A change with this version has nothing new. */
+  /** The version that the session has seen, by entity id. A change with this version has nothing new. */
   readonly versions: Map<string, string>;
 }
 
-/** Per type. A session may live as long as its process. */
+/** Maximum number of remembered entities per type. A limit is needed because a session may live as long as its process. */
 const entitiesMax = 1_000;
 
 /**
- * What a session has seen of one type, and so where `follow` starts. Its token cannot say that: it omits stable events, and covers
- * events of entities that were not read (ADR 0028).
+ * The entities of one type that a session has seen. They decide where `follow` starts. The session token is not enough for
+ * that: it omits stable events, and covers events of entities that were not read (ADR 0028).
  */
 export class SeenEntities {
-  /** By id, the oldest first. */
+  /** The seen version of each entity, by id. The oldest entry is first. */
   private readonly entities = new Map<
     string,
     { readonly version: string; readonly by: 'read' | 'page' | 'write' }
   >();
-  /** Before all pages that were read. `unknown`: no position is known to lie before all reads. */
+  /** A feed position before all pages that were read. It is `unknown` if no position is known to lie before all reads. */
   private start: PagePosition | 'unknown' | undefined;
   /** The list whose pages are being read. */
   private listing: (PagePosition & Pick<EntityPage, 'next'>) | undefined;
 
-  /** @param firstToken with which the session began. It may be a position */
+  /** @param firstToken the token with which the session began. It may be a position */
   constructor(private readonly firstToken: string | undefined) {}
 
   noteRead(entity: Versioned, select: Select): void {
@@ -69,7 +69,7 @@ export class SeenEntities {
     if (next === null) this.start = this.listing;
   }
 
-  /** @param token of the session. A region rejects it as expired, so the feed then begins with the present values */
+  /** @param token the token of the session. A region rejects it as expired, so the feed then begins with the present values */
   startOf(id: string | undefined, token: string | undefined): FollowStart {
     const { entities, start, firstToken } = this;
     const versions = new Map([...entities].map(([key, { version }]) => [key, version]));

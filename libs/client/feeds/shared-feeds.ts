@@ -4,16 +4,20 @@ import type { Failover } from '../failover.js';
 import type { RegionClient } from '../region-client.js';
 import { followChanges } from './follow-changes.js';
 
-/** Its methods must not wait or throw: all listeners of a type share one connection. */
+/** A receiver of change notifications. Its methods must not wait or throw: all listeners of a type share one connection. */
 export interface FeedListener {
-  /** While no listener of the type has needed them, the `value` of each notification is `null`. */
+  /** True if the listener uses values. Until a listener of the type does, the `value` of each notification is `null`. */
   readonly needsValues: boolean;
   /** Notifications now come from this region, for all that it applies from now on. Earlier changes may have had no notification. */
   onOpen(region: RegionClient): void;
   onChangeNotification(notification: ChangeNotification): void;
   /** The connection has failed. No notifications come until the next `onOpen`. */
   onClose?(): void;
-  /** No further call follows. @param error absent if the client was closed */
+  /**
+   * No further call follows.
+   *
+   * @param error absent if the client was closed
+   */
   onEnd(error?: unknown): void;
 }
 
@@ -21,7 +25,7 @@ interface SharedFeed {
   notifications?: AsyncIterableIterator<ChangeNotification>;
   hasValues: boolean;
   readonly listeners: Set<FeedListener>;
-  /** Absent while there is no connection. */
+  /** The region that serves the feed. Absent while there is no connection. */
   region?: RegionClient | undefined;
 }
 

@@ -1,4 +1,4 @@
-/** Enough for a new TLS connection at a round trip of 600 ms. */
+/** Maximum wait for a health request to a distant region. It allows a new TLS connection at a round trip of 600 ms. */
 export const distantHealthMillisMax = 2_000;
 
 /** TCP, TLS and the request take up to four round trips. One more is the margin. */

@@ -18,14 +18,18 @@ import { HealthTimeout } from './health-timeout.js';
 import { sendWithToken, type TokenSource } from './token-source.js';
 import { withoutHttpSpan } from '../tracing.js';
 
+/** One request over an `HttpConnection`. */
 export interface HttpCall {
   readonly method: 'GET' | 'POST' | 'PATCH' | 'DELETE';
-  /** Including the query. */
+  /** The path, including the query. */
   readonly path: string;
   readonly headers?: Readonly<Record<string, string>>;
-  /** Sent as JSON. */
+  /** The body, which is sent as JSON. */
   readonly body?: unknown;
-  /** Until the response begins, and between two of its parts. A large body gets further time when the process begins to read it. */
+  /**
+   * Maximum wait for the start of the response, and between two of its parts. A large body gets further time when the process
+   * begins to read it.
+   */
   readonly timeoutMillis: number;
   /** The call fails if its connection carries nothing for this time. The wait for a free connection does not count. */
   readonly silenceMillis?: number;
@@ -44,11 +48,15 @@ export interface HttpResponse {
 
 /** Keep-alive connections to one process of a region. */
 export interface HttpConnection {
-  /** For error messages. */
+  /** The name of the connection in error messages. */
   readonly name: string;
   /** @throws NoResponse; RequestRejected if the body or a header value cannot be sent, or another region has responded */
   call(call: HttpCall): Promise<HttpResponse>;
-  /** Resolves when the headers have arrived. The body has no timeout; the caller reads it. @throws as `call` */
+  /**
+   * Resolves when the headers have arrived. The body has no timeout; the caller reads it.
+   *
+   * @throws as `call`
+   */
   open(call: HttpCall): Promise<IncomingMessage>;
   /** See `HangDetector`. */
   hangs(): number;
@@ -87,8 +95,10 @@ const socketsMax = 64;
 const uploadMillisMin = 1_000;
 
 /**
- * @param url for example `http://127.0.0.1:7410`; a path in it is a prefix of all requests
- * @param name of the connection in error messages
+ * Creates the HTTP connection to one address of a region.
+ *
+ * @param url the base URL, for example `http://127.0.0.1:7410`; a path in it is a prefix of all requests
+ * @param name the name of the connection in error messages
  * @param target gets the calls in place of the URL
  */
 export function connectHttp(

@@ -9,6 +9,7 @@ type HeaderValues = Readonly<Record<string, string>>;
 /** IndexedDB can hang: some versions of Safari never open it, and a frozen tab can hold a transaction. */
 const storeMillisMax = 5_000;
 
+/** The options of `connectLive`. */
 export interface LiveOptions {
   /** The path or URL of the service's `LiveController`, for example `/live`. */
   readonly url: string;
@@ -16,7 +17,7 @@ export interface LiveOptions {
   readonly user: string | number;
   /** Called for each request, for example to add `Authorization`. */
   readonly headers?: () => HeaderValues | Promise<HeaderValues>;
-  /** As for `fetch`. Default: `same-origin`. Cookies for another origin need `include`. */
+  /** The option `credentials` of `fetch`. Default: `same-origin`. Cookies for another origin need `include`. */
   readonly credentials?: 'omit' | 'same-origin' | 'include';
 }
 

@@ -11,10 +11,14 @@ import { createLiveTab, type LiveTab } from './live-tab.js';
 import type { Live, LiveApi } from './types.js';
 import type { ListQuery } from './wire.js';
 
-/** Where a live object belongs. Live texts need it. */
+/** The tab and the entity of each live object. Live texts need them. */
 export const origins = new WeakMap<object, { readonly tab: LiveTab; readonly entity: EntityRef }>();
 
-/** `connectLive` in any environment. @throws AtollError `invalid_request` without a user */
+/**
+ * `connectLive` in any environment.
+ *
+ * @throws AtollError `invalid_request` without a user
+ */
 export function createLive<S = unknown>(environment: Environment, user: string | number): Live<S> {
   const tab = createLiveTab(environment, checkedId('user', user));
   // They look their entity or list up for each call, because the tab forgets idle ones.
@@ -105,7 +109,7 @@ function checkedOperations(given: unknown): readonly FieldOperation[] {
   throw invalidRequest(`expected operations { field, op, … }, got ${JSON.stringify(given)}`);
 }
 
-/** What the service will receive. */
+/** Copies a value through JSON, so the copy equals the value that the service will receive. */
 function copyOfJson<T>(value: T): T {
   try {
     return parseTrustedJson(exactJson(value)) as T;

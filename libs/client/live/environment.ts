@@ -47,7 +47,7 @@ export interface Environment {
    * @param stealAfterMillis a holder that shows no activity for so long loses the lock, and is not told
    */
   lock(name: string, stealAfterMillis: number): Promise<() => void>;
-  /** To all other tabs. */
+  /** Sends a message to all other tabs. */
   broadcast(message: TabMessage): void;
   /**
    * @param onWake called when the tab is shown or hidden, and when the network comes or goes
@@ -59,7 +59,7 @@ export interface Environment {
   wallMillis(): number;
   /** Starts a timer, and returns the function that cancels it. */
   after(millis: number, callback: () => void): () => void;
-  /** From 0 to below 1, with 32 random bits. */
+  /** Returns a number from 0 to below 1, with 32 random bits. */
   random(): number;
   /** Receives errors that no caller can get: those of listeners and of the store. */
   report(error: unknown): void;

@@ -14,6 +14,17 @@ export type * from './types.js';
  * schema: `connectLive<typeof schema>(…)`. Call it once for each user. In server-side rendering it sends nothing.
  *
  * @throws AtollError `invalid_request` without a user
+ *
+ * @example
+ * ```ts
+ * import { connectLive } from '@atoll/client/live';
+ * import type schema from './atoll.config.js';
+ *
+ * const live = connectLive<typeof schema>({ url: '/live', user: 'ada' });
+ * const cart = live.cart('42');
+ * cart.subscribe(() => console.log(cart.current().value));
+ * cart.update({ coupon: 'SPRING' }); // also works offline
+ * ```
  */
 export function connectLive<S = unknown>(options: LiveOptions): Live<S> {
   return createLive(createBrowserEnvironment(options), options.user);

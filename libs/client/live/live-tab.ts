@@ -48,11 +48,11 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
     onChange: update,
   });
   let state = initialTabState;
-  /** By key. An entity moves to the end when it sends a request, so all entities get their turn. */
+  /** The entities of this tab, by key. An entity moves to the end when it sends a request, so all entities get their turn. */
   const entities = new Map<string, Entity>();
   const lists = new Map<string, List>();
   const descriptions = new Map<string, FieldDescriptions>();
-  /** For each stored record, when it was written; `Infinity` if it must not be deleted. */
+  /** The time at which each stored record was written, or `Infinity` if it must not be deleted. */
   const usedMillis = new Map<string, number>();
   let hasStoreFailed = false;
   let isScheduled = false;
@@ -254,7 +254,10 @@ export function createLiveTab(environment: Environment, user: string): LiveTab {
     }
   }
 
-  /** Sorted by key. Requests reorder `entities`, and another order would open a new connection. */
+  /**
+   * Returns the observed entities and lists, sorted by key. Requests reorder `entities`, and another order would open a new
+   * connection.
+   */
   function findWatchers(): readonly (Entity | List)[] {
     return [...entities, ...lists]
       .filter(([, { isObserved }]) => isObserved)

@@ -4,16 +4,16 @@ import type { Environment } from './environment.js';
 import type { StreamProblem } from './stream/stream-state.js';
 import type { Stream } from './stream/stream.js';
 
-/** What the entities and lists of one tab share. `LiveTab` implements it. */
+/** The context that the entities and lists of one tab share. `LiveTab` implements it. */
 export interface Tab {
   readonly environment: Environment;
   readonly user: string;
   readonly stream: Stream;
-  /** If present, all entities and lists show it as their state. */
+  /** The problem of the whole tab, if any. All entities and lists show it as their state. */
   readonly problem: StreamProblem | undefined;
   /** Rises with each `clear` or `close`. Work that began in an earlier generation must have no effect. */
   readonly generation: number;
-  /** Absent until the tab has a live text. */
+  /** The functions that merge texts. Absent until the tab has a live text. */
   readonly textSync: TextSync | undefined;
   /**
    * The description of the type, and the row of the entity in a live list, as far as the tab has them.

@@ -11,6 +11,7 @@ import { createObservable, type Subscribable } from './observable.js';
 import type { LiveTab } from './live-tab.js';
 import type { LiveObject, SaveStatus } from './types.js';
 
+/** The state of a live text at one moment. */
 export interface TextSnapshot extends SaveStatus {
   /**
    * The `Y.Text` for your editor. A rejection replaces it with a new object, so bind the editor again. Plain text only: a
@@ -21,6 +22,7 @@ export interface TextSnapshot extends SaveStatus {
   readonly isLoaded: boolean;
 }
 
+/** A text field that an editor can bind to, as `liveText` returns it. */
 export type LiveText = Subscribable<TextSnapshot>;
 
 /** The names of the text fields. */
@@ -34,6 +36,25 @@ const texts = new WeakMap<object, Map<string, LiveText>>();
  * A text field of a live object; the same object for the same field. It follows the field while it has a subscription.
  *
  * @throws AtollError `invalid_request` if `object` is not a live object
+ *
+ * @example
+ * ```ts
+ * import { connectLive } from '@atoll/client/live';
+ * import { liveText } from '@atoll/client/live-text';
+ * import type schema from './notes.config.js';
+ *
+ * const live = connectLive<typeof schema>({ url: '/live', user: 'ada' });
+ * const body = liveText(live.note('7'), 'body');
+ * body.subscribe(() => console.log(body.current().text.toString()));
+ * ```
+ *
+ * @example
+ * ```ts
+ * // notes.config.ts
+ * import { defineAtoll, entity, text } from '@atoll/schema';
+ *
+ * export default defineAtoll({ entities: { note: entity({ fields: { body: text() } }) } });
+ * ```
  */
 export function liveText<E>(object: LiveObject<E>, field: TextField<EntityOperation<E>> & string): LiveText {
   const origin = origins.get(object);

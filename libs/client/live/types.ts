@@ -21,6 +21,7 @@ export interface ChangeRejection extends StoredRejection {
   readonly dismiss: () => void;
 }
 
+/** The progress of saving the user's changes. */
 export interface SaveStatus {
   readonly state: LiveState;
   /** The number of changes that are not saved yet. */
@@ -28,8 +29,9 @@ export interface SaveStatus {
   readonly rejections: readonly ChangeRejection[];
 }
 
+/** The state of a live object at one moment. */
 export interface ObjectSnapshot<Value> extends SaveStatus {
-  /** With the pending changes. `null` if the entity does not exist; `undefined` if that is not known. */
+  /** The value, including pending changes. `null` if the entity does not exist; `undefined` if that is not known. */
   readonly value: Value | null | undefined;
   /** The fields and paths with an open conflict that a user must decide; at most 100. */
   readonly conflicts: readonly ConflictPlace[];
@@ -37,10 +39,11 @@ export interface ObjectSnapshot<Value> extends SaveStatus {
   readonly reason: string | undefined;
 }
 
+/** The result of `saved()` of a live object. */
 export interface Saved {
   /** Send it as `Atoll-Session`: the request then sees the changes. `undefined` if the entity was never read. */
   readonly session: string | undefined;
-  /** Those of the entity that are not dismissed. */
+  /** The rejections of the entity that are not dismissed. */
   readonly rejections: readonly ChangeRejection[];
 }
 
@@ -64,12 +67,14 @@ export interface LiveObject<E> extends Subscribable<ObjectSnapshot<EntityValue<E
   readonly saved: () => Promise<Saved>;
 }
 
+/** One entity in a live list. */
 export interface Row<Value> extends Pick<ObjectSnapshot<Value>, 'pending' | 'conflicts'> {
   readonly id: string;
-  /** With the pending changes. */
+  /** The value, including pending changes. */
   readonly value: Value;
 }
 
+/** The state of a live list at one moment. */
 export interface RowsSnapshot<Value> {
   /** The service decides which entities are in the list, and their order. Those with a pending delete are left out. */
   readonly rows: readonly Row<Value>[];
@@ -85,6 +90,7 @@ export interface LiveRows<Value> extends Subscribable<RowsSnapshot<Value>> {
   readonly loadMore: () => void;
 }
 
+/** The live objects and lists of one entity type, such as `live.cart`. */
 export interface LiveType<E> {
   /** Returns the live object of an entity, always the same object for the same id. */
   (id: string): LiveObject<E>;
@@ -99,6 +105,7 @@ export interface LiveType<E> {
   ): LiveRows<EntityValue<Selected<E, Names>>>;
 }
 
+/** The save status of all entities together. */
 export interface TabSnapshot extends SaveStatus {
   /** False if pending changes are lost when the tab closes: the browser has no IndexedDB or Web Locks, or its storage fails. */
   readonly isDurable: boolean;
@@ -106,14 +113,15 @@ export interface TabSnapshot extends SaveStatus {
 
 type EntitiesOf<S> = S extends Atoll<infer E> ? E : Atoll['entities'];
 
+/** The members of a browser client besides its entity types. */
 export interface LiveApi<S> extends Subscribable<TabSnapshot> {
   /** Returns a type by its name, even if one of these methods has that name. */
   readonly entities: <T extends keyof EntitiesOf<S> & string>(type: T) => LiveType<EntitiesOf<S>[T]>;
   /** Like `saved` of a live object, for all entities. */
   readonly saved: () => Promise<void>;
   /**
-   * For signing out: deletes the user's values, pending changes and rejections in all tabs. The tabs are then `denied` and
-   * send nothing, until their next `subscribe`, change or `saved`.
+   * Deletes the user's values, pending changes and rejections in all tabs. Call it when the user signs out. The tabs are then
+   * `denied` and send nothing, until their next `subscribe`, change or `saved`.
    */
   readonly clear: () => Promise<void>;
   /** Ends all requests of this tab. Pending changes stay in the browser. Later calls throw `invalid_request`. */

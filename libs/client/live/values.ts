@@ -27,6 +27,7 @@ export function covers(a: Seen, b: Seen): boolean {
   return Object.entries(b).every(([actor, seq]) => (a[actor] ?? 0) >= seq);
 }
 
+/** Returns the smallest version that covers both versions. */
 export function union(a: Seen, b: Seen): Seen {
   return { ...a, ...Object.fromEntries(Object.entries(b).filter(([actor, seq]) => seq > (a[actor] ?? 0))) };
 }

@@ -1,5 +1,5 @@
 /**
- * What a browser and its service send each other: `POST <url>/sync` and `POST <url>/watch`, both with a JSON body. Binary data is base64.
+ * The messages between a browser and its service: `POST <url>/sync` and `POST <url>/watch`, both with a JSON body. Binary data is base64.
  *
  * Any status may come from a proxy, so none is a verdict on a change. entity/request-size.ts says what the browser does then.
  * A mistake that concerns one entity, list or change has no status of its own: it is `denied` or `rejected` in the response.
@@ -20,11 +20,13 @@ export const syncChangesMax = 100;
 export const watchedMax = 100;
 /** Characters of `known` in one `watch`, of all lists together. Firewalls reject large requests. */
 export const knownLengthMax = 2_000;
+/** The time between two heartbeats of a `watch` stream. */
 export const heartbeatMillis = 2_000;
 
 /** The fields of a type. The browser does not need the `schema` of a policy. */
 export type FieldDescriptions = EntityTypeDescription['fields'];
 
+/** The body of `POST <url>/sync`, which saves the pending changes of one entity and then reads it. */
 export interface SyncRequest extends EntityRef {
   readonly user: string;
   /** A region whose version of the entity does not cover this version executes nothing. */
@@ -32,15 +34,16 @@ export interface SyncRequest extends EntityRef {
   readonly changes: readonly SyncChange[];
   /** The browser's stored changes that a `version` is missing. By actor: their seqs, each as its difference to the one before. */
   readonly own?: Readonly<Record<string, readonly number[]>>;
-  /** By the name of a text field: the Yjs state vector of the browser. */
+  /** The browser's Yjs state vector for each text field, by field name. */
   readonly texts?: Readonly<Record<string, string>>;
 }
 
+/** One pending change in a `SyncRequest`. */
 export interface SyncChange {
   /** `<region>.<uuid version 7>`. The mutation id follows from it, the user, the entity, `kind`, `operations` and `observed`. */
   readonly key: string;
   readonly kind: 'update' | 'delete';
-  /** Empty for a delete. */
+  /** The operations of an update. A delete has none. */
   readonly operations: readonly FieldOperation[];
   /** The version that a write of a multi-value field, or a `splice`, is based on. */
   readonly observed?: Seen;
@@ -52,8 +55,9 @@ export interface SyncChange {
   readonly isBlind?: boolean | undefined;
 }
 
+/** The result of one `SyncChange`. */
 export type SyncOutcome =
-  /** Stored, now or by an earlier attempt. `seen` of the response includes the dot. */
+  /** The change was stored, now or by an earlier attempt. `seen` of the response includes the dot. */
   | { readonly dot: { readonly actor: string; readonly seq: number } }
   | {
       /** The reason that the user sees. */
@@ -66,8 +70,9 @@ export type SyncOutcome =
   /** The code of an error that can pass. The change may be stored. */
   | { readonly failed: string }
   /**
-   * Not executed, because the region does not have what the change is based on: its version does not cover `observed`, or a text's `update`
-   * got `precondition_failed`. After an attempt of the service without a response, the outcome is `failed` instead.
+   * The change was not executed, because the region is missing the events that it is based on: the region's version does not
+   * cover `observed`, or a text's `update` got `precondition_failed`. After an attempt of the service without a response, the
+   * outcome is `failed` instead.
    */
   | { readonly missingDependency: true };
 
@@ -83,28 +88,29 @@ export interface EntityVersion {
 /** Everything but `outcomes` and `isBehind` is from one read, after the changes. `value` may omit the fields in `texts`. */
 export interface SyncResult extends EntityVersion {
   /**
-   * In the order of the changes. A change without an outcome was not executed. The service stops at the first change that is not
-   * stored; later ones are `failed` if an attempt in another region may have stored them.
+   * The outcomes, in the order of the changes. A change without an outcome was not executed. The service stops at the first
+   * change that is not stored; later ones are `failed` if an attempt in another region may have stored them.
    */
   readonly outcomes: readonly SyncOutcome[];
   /** True if the region does not cover `after`. It has executed nothing then. */
   readonly isBehind: boolean;
-  /** Of the read. The browser learns from it that a version which the region is missing was lost with a database. */
+  /** The staleness of the read. The browser learns from it that a version which the region is missing was lost with a database. */
   readonly stalenessMs: number | null;
   readonly session: string;
-  /** Of value, conflicts and fields. A release or a repair can change them without a new version. */
+  /** A hash of value, conflicts and fields. A release or a repair can change them without a new version. */
   readonly digest: string;
   /** The version of the erasures, if the entity had any. */
   readonly erasures?: Seen;
-  /** Those of the request that are text fields, also if the entity does not exist. */
+  /** The difference for each text field in `texts` of the request, also if the entity does not exist. */
   readonly texts?: Readonly<Record<string, TextDifference>>;
   readonly fields: FieldDescriptions;
 }
 
+/** The edits of a text field that a browser is missing, and the data to check the merged text. */
 export interface TextDifference {
   /** The Yjs update with what the state vector of the request is missing. */
   readonly update: string;
-  /** Of the region. */
+  /** The Yjs state vector of the region. */
   readonly stateVector: string;
   /** `hashOfText` of the whole text; of `''` if the entity does not exist. */
   readonly hash: string;
@@ -138,8 +144,10 @@ export interface Erasure {
   };
 }
 
+/** The body of the response to a `SyncRequest`. */
 export type SyncResponse = SyncResult | Denial | Erasure;
 
+/** The query of a live list. */
 export interface ListQuery extends Pick<
   EntityQuery,
   'index' | 'where' | 'in' | 'range' | 'order' | 'limit' | 'select'
@@ -156,23 +164,24 @@ export interface WatchRequest {
   readonly isPoll?: boolean;
 }
 
-/** Sent at once, and then every `heartbeatMillis`. A browser gives up a stream that is silent for 10 s. */
+/** A heartbeat is sent at once, and then every `heartbeatMillis`. A browser gives up a stream that is silent for 10 s. */
 export interface Heartbeat {
   /** The region that the service uses. The browser makes keys from it and `now`. */
   readonly region: string;
   /** The time of the service, in milliseconds since 1970. */
   readonly now: number;
-  /** Of the region; `null` if it is unknown. */
+  /** The staleness of the region, or `null` if it is unknown. */
   readonly stalenessMs: number | null;
 }
 
-/** Sent for each entity at the start, also if it does not exist, and then at each change. */
+/** The version of a watched entity. It is sent at the start, also if it does not exist, and then at each change. */
 export interface VersionNotification extends EntityRef {
   readonly seen: Seen;
-  /** Only at the start: as in `SyncResult`. */
+  /** The same hash as in `SyncResult`. Only the notification at the start has it. */
   readonly digest?: string;
 }
 
+/** One entity in the result of a `ListQuery`. */
 export interface ListRow extends EntityVersion {
   readonly id: string;
   readonly value: JsonObject;
@@ -180,18 +189,22 @@ export interface ListRow extends EntityVersion {
   readonly erased?: Seen;
 }
 
+/** The result of a `ListQuery` for one user. */
 export interface ListResult {
-  /** Those that the rule `read` allows. */
+  /** The rows that the rule `read` allows. */
   readonly rows: readonly ListRow[];
   readonly hasMore: boolean;
   readonly fields: FieldDescriptions;
 }
 
-/** Sent for each query at the start, and then whenever it differs. `rows` has only those that the browser does not have. */
+/**
+ * The result of a watched query. It is sent at the start, and then whenever it differs. `rows` has only those that the browser
+ * does not have.
+ */
 export interface ListUpdate extends ListResult {
   /** The position of the query in the request. */
   readonly query: number;
-  /** Of all rows, in their order. Absent if they are those of the last update of this stream. */
+  /** The ids of all rows, in their order. Absent if they are those of the last update of this stream. */
   readonly ids?: readonly string[];
   /** Rows of earlier updates of this stream that were erased since the last one. */
   readonly erasedRows?: readonly Pick<ListRow, 'id' | 'erased'>[];
@@ -206,6 +219,7 @@ export interface WatchFailure {
   readonly hasFailed: true;
 }
 
+/** An event of a `watch` stream about one list: an update, a denial or a failure. */
 export type ListEvent = ListUpdate | (Pick<ListUpdate, 'query'> & (Denial | WatchFailure));
 
 /**

@@ -6,7 +6,7 @@ import { comparedValue } from '@atoll/core/policies/compared-value.js';
 
 export type FieldPolicies = Readonly<Record<string, Pick<EntityTypeDescription['fields'][string], 'policy'>>>;
 
-/** What the condition `unchanged` hashes. See `unchangedFields`. */
+/** Returns the field values that the condition `unchanged` hashes. See `unchangedFields`. */
 export function comparedFields(
   value: JsonObject | null,
   fields: readonly string[],

@@ -28,10 +28,10 @@ interface Plan {
 
 interface Write extends Plan {
   readonly kind: 'update' | 'delete';
-  /** If present, use it instead of a new id. The same restore by the same caller is then a retry. */
+  /** The mutation id to use instead of a new one. The same restore by the same caller is then a retry. */
   readonly mutationId?: string;
   /**
-   * If present, send the write only to this region. It writes a counter or a text, which a concurrent restore could replace or
+   * The only region that may receive the write. It is set for a counter or a text, which a concurrent restore could replace or
    * double. `If-Match` prevents that only within one region.
    */
   readonly region?: string;
@@ -66,7 +66,7 @@ const notDeclared = 'the release in this region does not declare it';
  * The write for another region than the one that it was planned in. That region may run an older release, and would reject the whole
  * write for one field that it does not declare.
  *
- * @param type as that region describes it
+ * @param type the entity type, as that region describes it
  */
 export function fitToRelease(
   write: Write,
@@ -108,7 +108,7 @@ function restoreDeclared(
   return updateOf(type, conflict, writeAgain(type, side, present.value === null));
 }
 
-/** Of a path as JSON. A header must carry it, with up to six bytes per character. */
+/** Maximum length of a path as JSON. A header must carry it, with up to six bytes per character. */
 const pathLengthMax = 1_000;
 
 /**
@@ -175,7 +175,7 @@ function canCountTwice(definition: PolicyDefinition, operation: Operation): bool
   return operationIn(definition, operation)?.onlyRemoves?.(operation) !== true;
 }
 
-/** For an edit in an open conflict with a delete. */
+/** Plans the restore of an edit that is in an open conflict with a delete. */
 function restoreEntity(
   type: EntityTypeDescription,
   conflict: Conflict,

@@ -43,7 +43,7 @@ export class DirectProcess {
   private readonly probes: HttpConnection;
   private state: 'unverified' | 'verified' | 'retired' = 'unverified';
   private isProbing = false;
-  /** Since the last call that was served. */
+  /** The number of failures since the last call that was served. */
   private failures = 0;
   private nextProbeMillis = -Infinity;
   private pendingCalls = 0;

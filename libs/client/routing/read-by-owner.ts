@@ -10,7 +10,10 @@ interface ReadOptions {
 
 type ReadMany = (type: string, ids: readonly string[], options?: ReadOptions) => Promise<EntitiesById>;
 
-/** With fewer, the further requests cost more than a process that reads the shards of others from Postgres. */
+/**
+ * Minimum number of ids per request when a read is split by owner. With fewer, the further requests cost more than a process
+ * that reads the shards of others from Postgres.
+ */
 const idsPerRequestMin = 8;
 /** Each request adds a session token. */
 const requestsMax = 16;

@@ -4,7 +4,7 @@ import { AtollError, NoResponse } from '../errors.js';
 import type { HttpResponse } from '../http/http-connection.js';
 import { DirectProcess, type DirectProcessOptions } from './direct-process.js';
 
-/** While shards move, the processes report different versions of the routes. */
+/** The pause between two fetches of the routes. It is needed while shards move, when the processes report different versions. */
 const fetchPauseMillis = 200;
 /** Routes in use are fetched again after this time, so that a client cannot go on without the configured address. */
 const refreshMillis = 10_000;
@@ -21,7 +21,7 @@ export interface ShardRouterOptions extends Pick<DirectProcessOptions, 'connectM
 interface RouteTable {
   readonly version: string;
   readonly layout: Layout;
-  /** By shard. */
+  /** The process that owns each shard. */
   readonly owners: ReadonlyMap<number, DirectProcess>;
   readonly fetchedMillis: number;
 }
@@ -32,7 +32,7 @@ interface RouteTable {
  */
 export class ShardRouter {
   private table: RouteTable | undefined;
-  /** By id and address. */
+  /** The known processes, by id and address. */
   private readonly processes = new Map<string, DirectProcess>();
   /** `Infinity` during a fetch. */
   private nextFetchMillis = -Infinity;

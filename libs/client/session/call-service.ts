@@ -10,6 +10,7 @@ import { sessionContextOf, type Session } from './session.js';
 /** A session of any schema. */
 export type CallingSession = Pick<Session<unknown>, 'headersFor' | 'addToken'>;
 
+/** The options of `callHttp`, which include those of `fetch`. */
 export interface HttpCallOptions extends RequestInit {
   /** The statuses with which the service says that no attempt of this call has taken effect, for example `[412]`. Default: none. */
   readonly rejections?: readonly number[];
@@ -23,13 +24,17 @@ interface ServiceCall<T> {
   readonly send: (headers: CallHeaders) => Promise<T>;
 }
 
+/** The session token and the failure in the response of another service, over HTTP or gRPC. */
 export interface ServiceResponse {
   readonly token: string | null | undefined;
   /** `code` is the code of the callee's `AtollError`, if the response has one. */
   readonly failure?: { readonly status: number; readonly code: unknown; readonly cause: unknown };
 }
 
-/** Longer than the 15 seconds for which the callee retries its own calls. */
+/**
+ * The default timeout of a call to another service. It is longer than the 15 seconds for which the callee retries its own
+ * calls.
+ */
 export const callTimeoutMillis = 30_000;
 
 /** These errors share their statuses with ordinary rejections, but can follow an attempt that has taken effect. */
@@ -49,6 +54,14 @@ const inconclusiveCodes: ReadonlySet<unknown> = new Set([
  *
  * @returns the complete response, if its status is 2xx or one of `rejections`
  * @throws OutcomeUnknown after any other status, or without a response
+ *
+ * @example
+ * ```ts
+ * import { callHttp } from '@atoll/client';
+ *
+ * await callHttp(session, 'add gift', 'http://carts/42/gifts', { method: 'POST' });
+ * const { value } = await session.cart.read('42', { consistency: 'session' }); // has the gift
+ * ```
  */
 export async function callHttp(
   session: CallingSession,
@@ -86,7 +99,11 @@ async function readResponse(streamed: Response): Promise<ServiceResponse & { rea
   return { response, token, failure: { status, code: problem?.code, cause } };
 }
 
-/** One call over any transport. @throws OutcomeUnknown unless the call has succeeded, or was rejected */
+/**
+ * One call over any transport.
+ *
+ * @throws OutcomeUnknown unless the call has succeeded, or was rejected
+ */
 export async function callService<T extends ServiceResponse>(
   session: CallingSession,
   { purpose, content, rejections, send }: ServiceCall<T>,

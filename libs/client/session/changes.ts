@@ -20,7 +20,7 @@ export interface Basis {
   readonly value?: unknown;
 }
 
-/** What must hold for the change of one entity. A condition that is `undefined` fails with `invalid_request`. */
+/** The conditions for the change of one entity. A condition that is `undefined` fails with `invalid_request`. */
 export interface Conditions<B = Basis> extends Partial<Inputs> {
   /** Fails with `precondition_failed` unless the entity has the `version` of this read. */
   readonly ifUnchanged?: B;
@@ -60,9 +60,9 @@ export interface Restoring {
 
 /** The history, the feed and the public topic show both properties. An erasure removes them. */
 export interface Annotated<Event> {
-  /** What the change means: one of the `events` of the type, with its data. A retry must send the same. */
+  /** The meaning of the change: one of the `events` of the type, with its data. A retry must send the same. */
   readonly event?: Event;
-  /** At most 16 strings of 256 characters, such as a correlation id. A retry can send others. */
+  /** Your own data about the change, such as a correlation id: at most 16 strings of 256 characters. A retry can send others. */
   readonly metadata?: Readonly<Record<string, string | undefined>>;
 }
 
@@ -88,6 +88,7 @@ export interface AnyChange
   readonly delete?: boolean;
 }
 
+/** The result of a successful write to one entity. */
 export interface Written {
   readonly type: string;
   readonly id: string;
@@ -141,7 +142,11 @@ const changeNames = [
   ...(['ifUnchanged', 'ifExists', 'basedOn', 'inputs', 'note', 'restoring', 'event', 'metadata'] as const),
 ] satisfies (keyof AnyChange)[];
 
-/** The change as the API takes it, without its note. @throws AtollError `unvalidated_input`, `invalid_request`, `precondition_failed` */
+/**
+ * The change as the API takes it, without its note.
+ *
+ * @throws AtollError `unvalidated_input`, `invalid_request`, `precondition_failed`
+ */
 export function encodeChange(change: AnyChange): EncodedChange {
   const { type, id, create, update, basedOn, ifUnchanged, ifExists, inputs = [] } = change;
   checkedOptions(change, changeNames);
@@ -274,8 +279,8 @@ export async function checkWholeValues(
 }
 
 /**
- * What a change is about, as the name of a step of a request. Changes of several fields and keys can run at the same time, and in
- * another order when the request is retried.
+ * Names a step of a request by the entity, fields and keys that it changes. A position would not do: changes can run at the
+ * same time, and in another order when the request is retried.
  */
 export function subjectOf({ type, id, kind, operations }: EncodedChange): readonly Json[] {
   return [

@@ -88,6 +88,7 @@ interface RestoreOptions<E> extends WaitOptions, Note, Annotated<EventInput<E>> 
   readonly region?: string;
 }
 
+/** The result of a write that brought back earlier values. */
 export interface Restored extends Written {
   /** Fields that were not brought back, or only in part, such as bounded counters. */
   readonly left: readonly { readonly field: string; readonly reason: string }[];
@@ -113,7 +114,7 @@ export interface Changed<E> {
   /** The named event of the write. An erasure removes it, and `metadata` too. */
   readonly event?: EntityEvent<E>;
   readonly metadata?: Readonly<Record<string, string>>;
-  /** To resume after this change, pass it to `follow` as `after`, or to a session as `token`. */
+  /** The position in the feed. To resume after this change, pass it to `follow` as `after`, or to a session as `token`. */
   readonly position: string;
 }
 
@@ -287,7 +288,11 @@ export interface GuardedEntityApi<E, All = unknown> extends Omit<
 const conflictFilterNames = ['id', 'state', 'field', 'decision'] satisfies (keyof ConflictFilter<unknown>)[];
 const readNames = [...readOptionNames, 'select'];
 
-/** The entities of all pages. @throws AtollError `invalid_request` for an option of a single page */
+/**
+ * The entities of all pages.
+ *
+ * @throws AtollError `invalid_request` for an option of a single page
+ */
 async function* allEntities<Entity>(
   given: unknown,
   readPage: (options: object) => Promise<Pick<Page, 'next'> & { readonly entities: readonly Entity[] }>,

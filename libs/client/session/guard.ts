@@ -68,7 +68,11 @@ export function checkedOptions<T extends object>(given: T, known?: readonly stri
   throw invalidRequest(`there is no option "${unknown}" here; ${advice}`);
 }
 
-/** For an id or a position. In a URL, any other value would be a valid text. @throws AtollError `invalid_request` */
+/**
+ * Checks an id or a position. The region cannot do that, because any value becomes a valid string in a URL.
+ *
+ * @throws AtollError `invalid_request`
+ */
 export function checkText(name: string, given: unknown): void {
   if ((typeof given === 'string' && given !== '') || Number.isInteger(given)) return;
   throw invalidRequest(`${name}: expected a non-empty string, got ${JSON.stringify(given)}`);

@@ -13,7 +13,7 @@ import type { ClientContext, SessionContext } from './session-context.js';
 /** The type that a field of `E` refers to. `All` has the types of the schema by name. */
 type Target<E, All, Field> = All[EntityReferences<E>[Field & keyof EntityReferences<E>] & keyof All];
 
-/** What `include` can be for the type `E`. */
+/** The valid values of the option `include` for the type `E`. */
 export type Includes<E, All> = {
   readonly [Field in keyof EntityReferences<E>]?: true | Select<FieldList<Target<E, All, Field>>>;
 };
@@ -35,11 +35,11 @@ export interface Include<E, Given> {
   };
 }
 
-/** What `include` adds to a read. */
+/** The property that `include` adds to a read. */
 export type Included<E, All, Given> = [keyof Given] extends [never]
   ? unknown
   : {
-      /** By field: the entity that it refers to. `null` if that does not exist, or the field has no value. */
+      /** The entity that each field refers to. `null` if it does not exist, or the field has no value. */
       readonly included: {
         readonly [Field in keyof Given]: Found<
           Selected<
@@ -133,7 +133,11 @@ function picked(value: Readonly<Record<string, Json>>, select: Names): object {
     : value;
 }
 
-/** `undefined` for a value that no entity can have as its id. @throws AtollError `invalid_request` for an array or an object */
+/**
+ * `undefined` for a value that no entity can have as its id.
+ *
+ * @throws AtollError `invalid_request` for an array or an object
+ */
 function referencedId(type: string, field: string, value: Json | undefined): string | undefined {
   if (typeof value === 'object' && value !== null)
     throw invalidRequest(`include: the field ${field} must hold one id, not an array or an object`);

@@ -82,7 +82,7 @@ export function propertiesOf<T extends object>(object: T): T {
   return { ...object, ...Object.fromEntries(hidden) } as T;
 }
 
-/** Also for the instance of a class. Not for an array, a date, a `Map` or a promise. */
+/** True for an object literal or the instance of a class. False for an array, a date, a `Map` or a promise. */
 export function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return Object.prototype.toString.call(value).slice(8, -1) === 'Object';
 }

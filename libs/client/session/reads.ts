@@ -30,6 +30,7 @@ export interface Source {
   readonly region: string;
 }
 
+/** The result of reading one entity. */
 export interface Read<E> extends Source {
   readonly type: string;
   readonly id: string;
@@ -38,7 +39,10 @@ export interface Read<E> extends Source {
   readonly version: string;
   /** The fields and paths with an open conflict that a user must decide; at most 100. */
   readonly conflicts: readonly api.ConflictPlace[];
-  /** Set if the entity was erased, except in strong reads. Delete any copy whose version does not include this version. */
+  /**
+   * The version of the erasure, if the entity was erased. Strong reads do not have it. Delete any copy whose version does not
+   * include this version.
+   */
   readonly erasureVersion?: string;
 }
 
@@ -61,7 +65,10 @@ export interface PageOptions extends LocalReadOptions {
   readonly limit?: number;
 }
 
-/** @param more the further options of the call. @throws AtollError `invalid_request` */
+/**
+ * @param more the further options of the call.
+ * @throws AtollError `invalid_request`
+ */
 export function checkedPageOptions<T extends Pick<PageOptions, 'after'>>(
   given: T,
   more: readonly string[] = [],
@@ -86,29 +93,36 @@ export interface EntityPage<E, More = unknown> extends Page {
 
 type FieldOf<E> = E extends EntitySchema<infer F> ? keyof F & string : never;
 
+/** One event in the history of an entity, with the fields that it changed. */
 export interface HistoryEntry<E> extends Omit<api.HistoryEntry, 'changes' | 'event'> {
   readonly event?: EntityEvent<E>;
   readonly changes: readonly (api.HistoryEntry['changes'][number] & { readonly field: FieldOf<E> })[];
 }
 
+/** One page of the history of an entity, newest first. */
 export interface HistoryPage<E> extends Page {
   readonly entries: readonly HistoryEntry<E>[];
   /** Events up to this time may be missing, because they were compacted or erased. `null` if none were. */
   readonly compactedUntil: string | null;
 }
 
+/** A conflict between concurrent writes to an entity of the type `E`. */
 export interface Conflict<E> extends Omit<api.Conflict, 'field' | 'removed' | 'withoutDelete'> {
   /** `*` for a delete of the whole entity. */
   readonly field: FieldOf<E> | '*';
   /**
-   * Only for an open conflict at `*`, if the query has an `id`: the value that the delete removed. `null` if that is unknown, or if
-   * the entity was written again after the delete.
+   * The value that the delete removed. `null` if that is unknown, or if the entity was written again after the delete. It is
+   * present only for an open conflict at `*`, if the query has an `id`.
    */
   readonly removed?: EntityValue<E> | null;
-  /** Only beside `removed`: the value that the kept edits give without the delete. `restore` of a kept edit writes it. */
+  /**
+   * The value that the kept edits give without the delete. `restore` of a kept edit writes it. It is present only beside
+   * `removed`.
+   */
   readonly withoutDelete?: EntityValue<E> | null;
 }
 
+/** One page of the conflicts of an entity type. */
 export interface ConflictPage<E> extends Page, Pick<api.ConflictPage, 'skipped'> {
   readonly conflicts: readonly Conflict<E>[];
 }
@@ -116,7 +130,7 @@ export interface ConflictPage<E> extends Page, Pick<api.ConflictPage, 'skipped'>
 export interface ConflictFilter<E> {
   /** `past`: conflicts whose field was written again since. Default: `open`. */
   readonly state?: 'open' | 'past';
-  /** Only conflicts of this entity. */
+  /** Limits the result to the conflicts of this entity. */
   readonly id?: string;
   readonly field?: FieldOf<E> | '*';
   /**

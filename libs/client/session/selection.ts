@@ -35,7 +35,7 @@ export type Selection<E, I> = ([IndexFields<E, I>] extends [never]
       }) & {
   /** Bounds for the field `orderBy` of the index, or a `prefix` if it is a string. */
   readonly range?: IndexRange<E, I> | undefined;
-  /** By the field `orderBy`, and then by id. Default: `asc`. */
+  /** The direction in which entities are sorted by the field `orderBy`, and then by id. Default: `asc`. */
   readonly order?: 'asc' | 'desc' | undefined;
   /** 1 to 1,000, or 0 with `count`; default 100. A page also ends at 4 MiB. */
   readonly limit?: number;

@@ -16,7 +16,7 @@ import { SessionTokens } from './session-tokens.js';
 import type { SharedFeeds } from '../feeds/shared-feeds.js';
 import { traceparentOfCall, traceRetry } from '../tracing.js';
 
-/** What all sessions of one client share. */
+/** The connections and state that all sessions of one client share. */
 export interface ClientContext {
   readonly failover: Failover;
   readonly feeds: SharedFeeds;
@@ -24,6 +24,7 @@ export interface ClientContext {
   readonly refreshMillis: number;
 }
 
+/** The options of `atoll.session()`. */
 export interface SessionOptions {
   /** `token` of a session that this session continues, for example from an HTTP header. */
   readonly token?: string | undefined;
@@ -38,8 +39,9 @@ export interface SessionOptions {
   readonly user?: string | number | undefined;
 }
 
+/** The options of a session, including those that only other packages of Atoll use. */
 export interface InternalSessionOptions extends SessionOptions {
-  /** Only for `@atoll/nestjs`, whose guards read before the user is known. It replaces `request` and `user`. */
+  /** Replaces `request` and `user` for `@atoll/nestjs`, whose guards read before the user is known. */
   readonly lateSender?: StepOwner & { readonly hasKey: boolean; readonly identify: () => Sender };
 }
 
@@ -72,7 +74,7 @@ const catchUpMillis = 500;
 /** A region keeps its tokens below this length where it can. Services pass them on in headers. */
 const shortTokenLength = 2_048;
 
-/** What the calls of one session share. */
+/** The state that the calls of one session share. */
 export class SessionContext {
   readonly failover: Failover;
   readonly tokens: SessionTokens;
@@ -120,7 +122,10 @@ export class SessionContext {
     return getOrPut(this.seen, type, () => new SeenEntities(this.firstToken));
   }
 
-  /** With `lateSender`, the first use sets the user of the session. Later uses throw if the user has changed. */
+  /**
+   * The source of the request's ids. With `lateSender`, the first use sets the user of the session. Later uses throw if the
+   * user has changed.
+   */
   private get ids(): RequestIds | undefined {
     if (this.identify) this.sender = this.identify();
     return this.sender?.ids;
@@ -249,13 +254,16 @@ export class SessionContext {
     }
   }
 
-  /** After `session_lost_writes`, the session continues without them. */
+  /** Lets the session continue without the lost writes, if the error is `session_lost_writes`. */
   private forgetLostWrites(sent: string | undefined, error: unknown): void {
     if (error instanceof RequestRejected && error.code === 'session_lost_writes')
       this.tokens.received(sent, error.problem.session);
   }
 
-  /** After many requests at the same time: lets a region join their tokens, as many per request as its headers can carry. */
+  /**
+   * Concurrent requests leave the session with many tokens. This asks a region to join them, as many per request as its headers
+   * can carry.
+   */
   private combineTokens(type: string): Promise<unknown> {
     // One after the other: the tokens can come from a header, and the first invented one must end the calls.
     const combine = async (): Promise<void> => {
@@ -308,6 +316,7 @@ export class WriteAttempts {
   }
 }
 
+/** Returns the id of a user as a string. It rejects a plain object, which would give all users the same id. */
 export function userIdOf(user: string | number | null | undefined): string | undefined {
   const id = user?.toString();
   if (id === '[object Object]') throw invalidRequest('user: expected the id of the user, got an object');

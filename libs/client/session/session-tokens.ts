@@ -8,8 +8,8 @@ const asideMillis = 10_000;
 const tokensMax = 16;
 
 /**
- * What a session has seen, as tokens of regions. The response to a request covers the tokens that were sent with it. Several are
- * needed only while requests run at the same time.
+ * The writes that a session has seen, as tokens of regions. The response to a request covers the tokens that were sent with it.
+ * Several are needed only while requests run at the same time.
  */
 export class SessionTokens {
   private tokens: Set<string>;

@@ -67,7 +67,7 @@ type ReservedUnitsOf<S> = unknown extends S
         [T in NamesOf<S>]: { readonly type: T; readonly field: BoundedCountersOf<EntitiesOf<S>[T]> };
       }[NamesOf<S>];
 
-/** What a session has besides its entity types. If a type has one of these names, use `entities(type)` for it. */
+/** The members of a session besides its entity types. If a type has one of these names, use `entities(type)` for it. */
 interface SessionApi<S, Guarded> {
   /** The session token. Return it with your response, and pass it to the session of the next request. */
   readonly token: string | undefined;
@@ -83,7 +83,7 @@ interface SessionApi<S, Guarded> {
    * call: a second `headersFor` returns the next key. Each attempt of a request with a key gets the same keys. `callHttp` and
    * `callGrpc` do this for you.
    *
-   * @param purpose for example `order 17`. Calls are counted per purpose, so concurrent calls need different purposes
+   * @param purpose names the call, for example `order 17`. Calls are counted per purpose, so concurrent calls need different purposes
    */
   headersFor(purpose: string): CallHeaders;
   /**
@@ -146,7 +146,7 @@ interface SessionApi<S, Guarded> {
    * After a `retryable` AtollError of the work, the reservation waits for that retry. Without an idempotency key, it is
    * confirmed instead.
    *
-   * @param purpose as for `take`
+   * @param purpose names the call, as for `take`
    * @param units `ReservedUnits` of a bounded counter that the schema has
    * @throws AtollError `insufficient_escrow`, `mutation_reused`, `earlier_attempt_failed`; a `retryable` error, without
    *   compensating, if it is unknown whether the reservation was confirmed; also what `work` and `compensate` throw
@@ -160,7 +160,7 @@ interface SessionApi<S, Guarded> {
    * Runs the work, and runs it again if it throws a `retryable` AtollError. Each run gets the same ids and keys, so its writes
    * take effect once. If the request has no idempotency key, the work runs only once.
    *
-   * @param purpose as for `take`
+   * @param purpose names the call, as for `take`
    * @param options `attempts` is the maximum number of runs. Default 3
    * @throws the error of the last run
    */
@@ -168,8 +168,17 @@ interface SessionApi<S, Guarded> {
 }
 
 /**
- * What one user or process does, in order: each read contains the writes and reads before it, in every region. It has one
+ * The calls of one user or process, in order: each read contains the writes and reads before it, in every region. It has one
  * property per entity type of the schema.
+ *
+ * @example
+ * ```ts
+ * const session = atoll.session();
+ * await session.cart.update('42', { lines: { at: { tea: { increment: 1 } } } });
+ *
+ * // The token continues the session, also in another process or region.
+ * const { value } = await atoll.session({ token: session.token }).cart.read('42');
+ * ```
  */
 export type Session<S, Guarded = never> = SessionApi<S, Guarded> & {
   readonly [T in Exclude<NamesOf<S>, keyof SessionApi<S, Guarded>>]: ApiOf<S, T, Guarded>;
@@ -186,6 +195,7 @@ export function guard<S>(session: Session<S>): GuardedSession<S> {
 /** The same symbol in the ES module and in the CommonJS bundle: a service can load both. */
 const contextKey = Symbol.for('atoll.session-context');
 
+/** Returns the internal state of a session. */
 export function sessionContextOf(session: object): SessionContext {
   const { [contextKey]: context } = session as { readonly [contextKey]?: SessionContext };
   if (context === undefined) throw new TypeError('expected a session of Atoll; await it if it is a promise');

@@ -45,7 +45,11 @@ type UniqueWriteOptions<E> = Pick<WaitOptions, 'acks' | 'maxWaitMillis'> & Note 
 export interface UniqueApi<E, Field> {
   /** @throws ValueTaken; AtollError `precondition_failed` if the entity exists */
   create(id: string, fields: NewEntity<E>, options?: UniqueWriteOptions<E>): Promise<void>;
-  /** Claims the new values, and releases the old ones. @throws ValueTaken; AtollError `precondition_failed` if the entity does not exist, or has changed since `basedOn` */
+  /**
+   * Claims the new values, and releases the old ones.
+   *
+   * @throws ValueTaken; AtollError `precondition_failed` if the entity does not exist, or has changed since `basedOn`
+   */
   update(
     id: string,
     fields: EntityUpdate<E>,
@@ -216,7 +220,11 @@ export class UniqueValues {
     return [ofOwner, ...changes.map(encodeChange)];
   }
 
-  /** The unique fields that the change writes, with their new values. @throws AtollError `invalid_request` */
+  /**
+   * The unique fields that the change writes, with their new values.
+   *
+   * @throws AtollError `invalid_request`
+   */
   private valuesOf(change: AnyChange): readonly (readonly [field: string, value: string | null])[] {
     const { operations } = encodeChange(change);
     return this.options.fields.flatMap((field) => {

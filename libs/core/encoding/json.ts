@@ -3,6 +3,7 @@
  * enters.
  */
 export type Json = null | boolean | number | string | readonly Json[] | JsonObject;
+/** A JSON value that is an object, and not an array or `null`. */
 export interface JsonObject {
   readonly [key: string]: Json;
 }

@@ -14,7 +14,11 @@ const builtIn: Record<PolicyName, Define> = { ...registers, ...counters, ...coll
 /** Definitions are cached, because each request looks up those of its fields. */
 const cached = new WeakMap<JsonObject, PolicyDefinition>();
 
-/** @param description of a policy, as the API and `MergePolicy.description` have it */
+/**
+ * Returns the definition of the merge policy that a schema describes as JSON.
+ *
+ * @param description of a policy, as the API and `MergePolicy.description` have it
+ */
 export function definitionOf(description: Json | undefined): PolicyDefinition {
   if (!isObject(description)) return definitionOf({});
   let definition = cached.get(description);

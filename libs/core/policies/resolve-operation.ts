@@ -140,6 +140,7 @@ export function atKeys(keys: readonly string[], operation: Operation): Operation
   return keys.reduceRight((then, key) => ({ op: 'at', key, then }), operation);
 }
 
+/** Unwraps the `at` operations of nested maps. Returns the operation inside them, with the keys that lead to it. */
 export function innermost(
   definition: PolicyDefinition,
   operation: Operation,

@@ -39,7 +39,7 @@ const workMillisMax = 7_000;
 const maxWaitMillis = 2_000;
 /** Further reads for the rules of one request. The browser sends the remaining changes again. */
 const rereadsMax = 8;
-/** What an operation costs in the budget, beside its size. Each takes a call of a rule, and work in every region. */
+/** The cost of an operation in the budget, beside its size. Each takes a call of a rule, and work in every region. */
 const operationBytes = 1_000;
 /** No value has this digest. A write with it stores nothing, but still returns the result of an earlier attempt. */
 const neverUnchanged = { fields: [], digest: '' };
@@ -54,7 +54,7 @@ interface Attempt {
   session?: string;
   /** The version of the entity after the last step. */
   seen: Seen;
-  /** From before the changes. */
+  /** The entity as it was read before the changes. */
   firstRead?: ListedEntity;
   /** Rules get its value. It may be older than `seen`: the region checks the fields that they read. */
   lastRead: Pick<ListedEntity, 'value' | 'seen'>;
@@ -260,7 +260,11 @@ export class EntitySync {
     return undefined;
   }
 
-  /** `undefined` if a newer read is needed, as when `unchanged` does not hold. @throws AtollError if another attempt may succeed */
+  /**
+   * `undefined` if a newer read is needed, as when `unchanged` does not hold.
+   *
+   * @throws AtollError if another attempt may succeed
+   */
   private async execute(
     change: SyncChange,
     index: number,
@@ -350,7 +354,10 @@ export class EntitySync {
   }
 }
 
-/** Of all that a browser stores, and that can differ at an equal version: after a release or a repair, or in another region. */
+/**
+ * Hashes the parts of a read that a browser stores. They can differ at an equal version: after a release or a repair, or in
+ * another region.
+ */
 export function digestOfRead({ value, conflicts }: ListedEntity, fields: FieldDescriptions = {}): string {
   return digestOf([value, conflicts, fields] as Json);
 }
@@ -378,7 +385,10 @@ function findErasure(
   };
 }
 
-/** With the description of an earlier release, a browser does not know that a new field needs `observed`. */
+/**
+ * Returns the version that a change is based on. A browser with the field descriptions of an earlier release does not know that
+ * a new field needs `observed`, so `version` takes its place.
+ */
 function observedBy(
   { observed, version, operations }: SyncChange,
   fields: FieldDescriptions,

@@ -1,7 +1,7 @@
 import type { ClientContext, Clock, Failover } from '@atoll/client/internal';
 import type { RegionFacts } from './region-facts.js';
 
-/** What all requests of browsers to one process share. */
+/** The context that all requests of browsers to one process share. */
 export interface LiveContext {
   readonly client: ClientContext;
   readonly failover: Failover;

@@ -12,7 +12,7 @@ import type { Caller } from './live-rules.js';
 import { LiveService } from './live-service.js';
 import type { WatchStream } from './watch-stream.js';
 
-/** Of Express or Fastify. */
+/** The part of an Express or Fastify request that the routes use. */
 export interface LiveRequest {
   readonly headers: IncomingHttpHeaders;
   readonly body?: unknown;
@@ -25,7 +25,7 @@ export interface LiveResponse {
   hijack?(): unknown;
 }
 
-/** What a `LiveController` declares. */
+/** The properties that a `LiveController` declares. */
 interface Route {
   readonly rules: object;
   readonly deployment?: string | undefined;
@@ -100,7 +100,10 @@ export class LiveRoutes implements BeforeApplicationShutdown {
     cancel();
   }
 
-  /** Created on demand: the tests of an application without live objects may replace the client with any object. */
+  /**
+   * Returns the service for the request's deployment. It is created on demand, because the tests of an application without live
+   * objects may replace the client with any object.
+   */
   private async serviceOf(route: Route, request: LiveRequest) {
     try {
       const deployment = route.deployment ?? (await this.options.deploymentOf?.(request, this.deployments));

@@ -4,12 +4,12 @@ import type { Atoll, EntityOperation, EntityValue, IndexName, IndexWhere } from 
 import { LiveError } from './live-error.js';
 import type { TrackedValue } from './tracked-value.js';
 
-/** Only `true` allows. A string is the reason that the user sees. */
+/** The result of a rule. Only `true` allows the request. A string is the reason that the user sees. */
 type Verdict = boolean | string | undefined;
 type Rule<Input> = (input: Sender & Input) => Verdict | Promise<Verdict>;
 
 interface Sender {
-  /** What the option `user` of `AtollModule` returns, as a string. */
+  /** The result of the option `user` of `AtollModule`, as a string. */
   readonly user: string;
   /** The HTTP request, with what the guards have added to it. */
   // Only the application knows the type of its requests.
@@ -43,7 +43,10 @@ type QueryOf<E> = {
 
 type AnyTypeRules = TypeRules<JsonObject, FieldOperation, Required<Pick<ListQuery, 'index' | 'where'>>>;
 
-/** What browsers may do, by entity type. Without a type or rule, the request is rejected. `S` is the type of the schema. */
+/**
+ * The access rules for browsers, by entity type. Without a type or rule, the request is rejected. `S` is the type of the
+ * schema.
+ */
 export type LiveRules<S = unknown> =
   S extends Atoll<infer E>
     ? { readonly [T in keyof E]?: TypeRules<EntityValue<E[T]>, EntityOperation<E[T]>, QueryOf<E[T]>> }
@@ -104,7 +107,7 @@ export class Access {
     );
   }
 
-  /** For a list with `in` and no values, which has no `where` to ask about. */
+  /** Checks only that the type has a rule `query`. A list whose `in` has no values has no `where` to pass to that rule. */
   whyNoQueries(type: string): Promise<string | undefined> {
     return this.ask(type, noReadAccess, (rules) => rules.query !== undefined);
   }

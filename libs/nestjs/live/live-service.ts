@@ -40,7 +40,10 @@ export class LiveService {
     this.budgets = new UserBudgets(clock, (user) => this.streams.has(user));
   }
 
-  /** @param body a `SyncRequest`, not checked yet @throws LiveError */
+  /**
+   * @param body a `SyncRequest`, not checked yet
+   * @throws LiveError
+   */
   async sync(caller: Caller, body: unknown): Promise<SyncResponse> {
     const { context } = this;
     const request = readSyncRequest(body, caller.user);
@@ -58,7 +61,10 @@ export class LiveService {
     return budget.run(() => sync.run(), waiting.signal).finally(cancel);
   }
 
-  /** @param body a `WatchRequest`, not checked yet @throws LiveError */
+  /**
+   * @param body a `WatchRequest`, not checked yet
+   * @throws LiveError
+   */
   async watch(caller: Caller, body: unknown): Promise<WatchStream> {
     const { user } = caller;
     const request = readWatchRequest(body, user);

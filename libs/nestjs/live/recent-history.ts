@@ -23,10 +23,10 @@ interface Dot {
 }
 
 interface RecentEvent extends Dot {
-  /** Equal for the attempts of one command. */
+  /** Identifies the command. All attempts of one command have the same value. */
   readonly command: string;
   readonly context: Seen;
-  /** By the kind of effect: its places. A write also counts for the maps and the entity around it. */
+  /** The places that the event affects, by kind of effect. A write also counts for the maps and the entity around it. */
   readonly places: Readonly<Record<Effect['kind'], ReadonlySet<string>>>;
   /** The places that it both writes and removes. A browser may do that without having seen them, so this undoes nothing of others. */
   readonly toggled: ReadonlySet<string>;
@@ -189,7 +189,7 @@ function partOf(outer: Json | undefined, name: string): Json | undefined {
   return propertyOf(outer as JsonObject | undefined, name);
 }
 
-/** From its form in the API, `actor:shard:seq`. */
+/** Parses the id of an event from its form in the API, `actor:shard:seq`. */
 export function dotOf(text: string): Dot {
   const [actor = '', , seq] = text.split(':');
   return { actor, seq: Number(seq) };

@@ -19,7 +19,7 @@ interface Types {
 }
 
 interface Probe {
-  /** When it ended. Absent while it runs. */
+  /** The time at which the probe ended. Absent while it runs. */
   endedMillis?: number;
   /** The region had all changes up to this time; `null` if that is unknown. */
   readonly completeMillis: Promise<number | null>;
@@ -90,7 +90,7 @@ export class RegionFacts {
   }
 }
 
-/** Without the names of regions, and without value schemas, which each response would repeat. */
+/** Describes the fields without the names of regions, and without value schemas, which each response would repeat. */
 function fieldsForBrowsers({ fields }: EntityTypeDescription): FieldDescriptions {
   const withoutValueSchema = (policy: Json): Json => {
     const { schema: _schema, of, ...rest } = policy as JsonObject;

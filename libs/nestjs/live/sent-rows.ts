@@ -14,7 +14,7 @@ const bucketDigestLength = 10;
 /** The streams of a shared list get the same objects. */
 const rowDigests = new WeakMap<ListRow, string>();
 
-/** Of the content: a release can change a value without a new version. */
+/** Hashes the content of a row. Its version is not enough, because a release can change a value without a new version. */
 function digestOfRow(row: ListRow): string {
   const digest = rowDigests.get(row) ?? digestOf(row as unknown as Json);
   rowDigests.set(row, digest);
@@ -28,9 +28,12 @@ function digestOfRow(row: ListRow): string {
 export class SentRows {
   private sent:
     { readonly rows: ReadonlySet<string>; readonly ids: string; readonly rest: string } | undefined;
-  /** Also of rows that have left: a query can be faster than the notification of an erasure. */
+  /**
+   * The ids of the rows that were sent. Rows that left the list stay here, because a query can be faster than the notification
+   * of an erasure.
+   */
   private readonly shownIds = new Set<string>();
-  /** By id, for the next update. */
+  /** The erasures to send with the next update, by entity id. */
   private readonly erasures = new Map<string, Seen>();
   private readonly bucketCount: number;
 

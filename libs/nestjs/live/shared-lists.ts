@@ -19,7 +19,10 @@ export type Turn = (budget: WorkBudget) => unknown;
 export interface ListReader {
   /** Asks the reader to run the next query. All readers are asked, and the first one pays for it. */
   offerQuery(turn: Turn): void;
-  /** Of a query that began after the reader had joined. An earlier one could be older than what its browser has shown. */
+  /**
+   * Receives the result of a query that began after the reader had joined. An earlier result could be older than the rows that
+   * its browser has shown.
+   */
   onResult(result: ListResult): void;
   /** @returns true if the reader needs a result, to send the erasure with it */
   onErasure(id: string, erased: Seen): boolean;

@@ -5,7 +5,7 @@ import { unchangedFields, type FieldDescriptions } from '@atoll/client/internal'
 export class TrackedValue {
   /** The fields that were read. Rules get copies: one that sorts an array must not change the digest. */
   private readonly copies = new Map<string, Json>();
-  /** Absent until a rule asks for the value. */
+  /** The value as rules see it. Absent until a rule asks for it. */
   private view: JsonObject | null | undefined;
 
   constructor(private readonly value: JsonObject | null) {}

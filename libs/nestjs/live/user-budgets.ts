@@ -8,7 +8,7 @@ const burstMillis = 4_000;
 export class WorkBudget {
   private runningCount = 0;
   private readonly waiting = new Set<() => void>();
-  /** When the bucket is full again. */
+  /** The time at which the bucket is full again. */
   private refilledMillis = -Infinity;
   private cancelTimer: (() => void) | undefined;
 

@@ -62,7 +62,10 @@ export class WatchStream implements AsyncIterable<WatchEvent>, StreamOfLists {
   private readonly regions = new Set<RegionClient>();
   private readonly ending = new AbortController();
   private readonly cleanups: (() => unknown)[] = [];
-  /** Only of a poll: the heartbeats that were read, and the positions of the lists without an event. */
+  /**
+   * The progress of a poll: the heartbeats that were read, and the positions of the lists without an event. Other streams have
+   * none.
+   */
   private poll: { heartbeats: number; readonly lists: Set<number> } | undefined;
   private hasReader = false;
   private hasReported = false;
@@ -152,7 +155,7 @@ export class WatchStream implements AsyncIterable<WatchEvent>, StreamOfLists {
     this.wakeLists();
   }
 
-  /** Only the first error of a stream: a rule can fail for each of 1,000 rows. */
+  /** Reports only the first error of a stream, because a rule can fail for each of 1,000 rows. */
   report(error: unknown): void {
     if (this.isEnded || this.hasReported || (error instanceof AtollError && error.retryable)) return;
     this.hasReported = true;

@@ -9,10 +9,10 @@ import type { SentRows } from './sent-rows.js';
 import type { ListReader, SharedLists, Turn } from './shared-lists.js';
 import { streamRulesMax } from './user-budgets.js';
 
-/** What a row of a shared page costs in the budget. Only one list pays for the query, but each filters and compares its rows. */
+/** The cost of a row of a shared page in the budget. Only one list pays for the query, but each filters and compares its rows. */
 const sharedRowBytes = 200;
 
-/** What the lists of one stream share. */
+/** The part of a stream that its lists use. */
 export interface StreamOfLists extends Pick<ListReader, 'offerQuery'> {
   readonly isEnded: boolean;
   /** The answers of the rule `read`, by type and id. */
@@ -31,7 +31,7 @@ interface WatchedListOptions {
   readonly stream: StreamOfLists;
   readonly lists: SharedLists;
   readonly query: ListQuery;
-  /** In the request. */
+  /** The position of the list's query in the request. */
   readonly position: number;
   readonly sent: SentRows;
 }
@@ -146,7 +146,10 @@ export class WatchedList implements ListReader {
     this.follow();
   }
 
-  /** In small groups, so that a long list does not delay the other rules of its user. */
+  /**
+   * Returns the rows that the user may read. It checks them in small groups, so a long list does not delay the other rules of
+   * its user.
+   */
   private async visibleOf<Row extends { readonly id: string }>(
     rows: readonly Row[],
     countMin: number,

@@ -6,7 +6,11 @@ export interface TypeWatcher {
   /** Each change that this region applies from now on has a notification. Called again, with the same region, after a gap. */
   onOpen(region: RegionClient): void;
   onChangeNotification(notification: ChangeNotification): void;
-  /** No further notification comes. The watcher must leave. @param error why a region has rejected the feed */
+  /**
+   * No further notification comes. The watcher must leave.
+   *
+   * @param error why a region has rejected the feed
+   */
   onEnd(error?: unknown): void;
 }
 

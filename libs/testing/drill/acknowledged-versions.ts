@@ -9,7 +9,7 @@ interface Versioned {
 
 /** The versions that clients have been told of, by entity. */
 export class AcknowledgedVersions {
-  /** For each acknowledgement: everything that was acknowledged until then. */
+  /** The acknowledgements of each entity. Each entry has a version that covers all writes acknowledged until then. */
   private readonly byEntity = new Map<
     string,
     { readonly atMillis: number; readonly seen: VersionVector }[]
@@ -32,7 +32,7 @@ export class AcknowledgedVersions {
   }
 }
 
-/** Longer than a request lasts. */
+/** The time for which acknowledgements are kept. It is longer than a request lasts. */
 const keptMillis = 60_000;
 
 const keyOf = ({ type, id }: Versioned): string => `${type}/${id}`;

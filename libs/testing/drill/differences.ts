@@ -6,7 +6,7 @@ import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 
 const perPage = 500;
-/** On a busy machine, a region can respond too late for one verification. */
+/** Maximum number of verifications. On a busy machine, a region can respond too late for one of them. */
 const verificationsMax = 3;
 const verificationPauseMillis = 500;
 

@@ -19,6 +19,7 @@ import type { DrillReport } from './report.js';
 type DeployedStep<S, Region extends string> =
   Fault | ((atoll: ConnectedAtoll<S, Region>) => Promise<unknown>);
 
+/** The plan of `drillDeployed`: the addresses of running regions, the load, the steps and the expected results. */
 export interface DeployedDrillPlan<S, Region extends string> extends Omit<
   Rehearsal<S, ConnectedAtoll<S, Region>>,
   'steps'
@@ -32,7 +33,7 @@ export interface DeployedDrillPlan<S, Region extends string> extends Omit<
   /** An access token with the role `admin`. */
   readonly token?: string | undefined;
   /**
-   * What happens, in this order: planned operations of Atoll, and faults, which are your own commands. After the last step each
+   * The steps by name, in order: planned operations of Atoll, and faults, which are your own commands. After the last step each
    * fault is ended in a step of its own, the latest first.
    */
   readonly steps: Readonly<Record<string, DeployedStep<S, Region>>>;
@@ -43,6 +44,23 @@ export interface DeployedDrillPlan<S, Region extends string> extends Omit<
  *
  * The commands that end its faults also run if a step fails, if the drill is interrupted, and when it starts again after it was
  * killed.
+ *
+ * @example
+ * ```ts
+ * import { drillDeployed } from '@atoll/testing';
+ * import type schema from './atoll.config.js';
+ *
+ * export default drillDeployed<typeof schema>('staging loses region eu', {
+ *   regions: { us: 'https://us.staging.example.org', eu: 'https://eu.staging.example.org' },
+ *   adminRegions: { us: 'https://admin.us.staging.example.org', eu: 'https://admin.eu.staging.example.org' },
+ *   deployment: 'staging',
+ *   token: process.env.ATOLL_TOKEN,
+ *   perSecond: 50,
+ *   load: (atoll, turn) => atoll.session().cart.update(`drill-${turn % 100}`, { coupon: `${turn}` }),
+ *   steps: { 'eu fails': { run: './stop-eu.sh', revert: './start-eu.sh' } },
+ *   expect: { failedRequests: 0, lostWrites: 0 },
+ * });
+ * ```
  */
 export function drillDeployed<S = unknown, Region extends string = string>(
   name: string,
@@ -71,7 +89,11 @@ function isFault(step: unknown): boolean {
   return typeof run === 'string' && typeof revert === 'string';
 }
 
-/** A second run of the same drill would end the faults of the first. @throws DrillRejected */
+/**
+ * A second run of the same drill would end the faults of the first.
+ *
+ * @throws DrillRejected
+ */
 function lockDrill(name: string, run: DrillRun): () => void {
   mkdirSync(run.reports, { recursive: true });
   const holder = identify(process.pid);

@@ -35,7 +35,7 @@ export interface Rehearsal<S, Atoll> {
   readonly load: Operation<S> | Readonly<Record<string, Operation<S>>>;
   /** Runs before the load, for example to put the goods into stock that it sells. The load begins when every region has the data. */
   readonly prepare?: (atoll: Atoll) => Promise<unknown>;
-  /** What happens, in this order. The last step must leave all regions running and connected. */
+  /** The steps by name, in order. The last step must leave all regions running and connected. */
   readonly steps: Readonly<Record<string, (atoll: Atoll) => Promise<unknown>>>;
   /** How long the load continues before the first step and after each step. Default 5. */
   readonly stepSeconds?: number;
@@ -43,9 +43,11 @@ export interface Rehearsal<S, Atoll> {
   readonly expect: Expectations;
 }
 
+/** The plan of a `drill`: the regions to start, the load, the steps and the expected results. */
 export interface DrillPlan<S, Region extends string = DefaultRegion>
   extends Rehearsal<S, TestAtoll<S, Region>>, Omit<StartOptions<Region>, 'onProgress' | 'servers'> {}
 
+/** The destinations of the report and the progress of one run of a drill. */
 export interface DrillRun {
   /** Directory for the report, as JSON and as HTML. */
   readonly reports: string;
@@ -57,14 +59,18 @@ export interface DrillRun {
 export interface Drill<S = unknown, Region extends string = DefaultRegion> {
   readonly name: string;
   readonly plan: DrillPlan<S, Region>;
-  /** Starts regions, runs the drill, and stops them. @throws DrillRejected, StartFailed */
+  /**
+   * Starts regions, runs the drill, and stops them.
+   *
+   * @throws DrillRejected, StartFailed
+   */
   run(run: DrillRun): Promise<DrillReport>;
 }
 
 /** The drill has not begun, because the deployment does not work without any fault. */
 export class DrillRejected extends Error {
   override readonly name = 'DrillRejected';
-  /** Of the command line: a precondition does not hold. */
+  /** The exit code of the CLI when a precondition does not hold. */
   readonly exitCode = 4;
 
   constructor(reasons: readonly string[]) {
@@ -74,7 +80,22 @@ export class DrillRejected extends Error {
 
 const perSecondMax = 500;
 
-/** Rehearses a fault: default export of a file for `atoll drill run`. */
+/**
+ * Rehearses a fault: default export of a file for `atoll drill run`.
+ *
+ * @example
+ * ```ts
+ * import { drill } from '@atoll/testing';
+ * import type schema from './atoll.config.js';
+ *
+ * export default drill<typeof schema>('we lose region eu', {
+ *   perSecond: 50,
+ *   load: (atoll, turn) => atoll.session().cart.update(`c${turn % 100}`, { coupon: `${turn}` }),
+ *   steps: { 'eu fails': (atoll) => atoll.kill('eu'), 'eu returns': (atoll) => atoll.start('eu') },
+ *   expect: { failedRequests: 0, lostWrites: 0 },
+ * });
+ * ```
+ */
 export function drill<S = unknown, Region extends string = DefaultRegion>(
   name: string,
   plan: DrillPlan<S, Region>,
@@ -103,7 +124,11 @@ export function drill<S = unknown, Region extends string = DefaultRegion>(
   };
 }
 
-/** Finds mistakes that the types would show, before anything is started. @throws TypeError */
+/**
+ * Finds mistakes that the types would show, before anything is started.
+ *
+ * @throws TypeError
+ */
 export function checkPlan<S>(
   {
     perSecond,
@@ -151,7 +176,11 @@ const convergedMillisMax = 60_000;
 /** The memory for measurements grows until the last step has ended. */
 const stepMillisMax = 600_000;
 
-/** Runs a drill on regions that are running, for example in a test. @throws DrillRejected */
+/**
+ * Runs a drill on regions that are running, for example in a test.
+ *
+ * @throws DrillRejected
+ */
 export async function rehearse<
   S,
   Atoll extends Pick<ConnectedAtoll, 'regions' | 'adminRegions' | 'token' | 'converged'>,
@@ -299,7 +328,7 @@ function reportOf(
 
 interface StepMark {
   readonly name: string;
-  /** By `performance.now()`. */
+  /** The start of the step, as a time of `performance.now()`. */
   readonly fromMillis: number;
   readonly tookMillis: number;
   readonly writesAtRisk: WriteAtRisk[];

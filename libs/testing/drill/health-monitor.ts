@@ -27,7 +27,7 @@ const responseMillisMax = 1_500;
 export function monitorHealth(regions: readonly RegionClient[]): HealthMonitor {
   const lags: LagSample[] = [];
   const detections: Detection[] = [];
-  /** By region and the region that reported it. */
+  /** The number of events that each region has not confirmed, by the region that reported it. */
   const unconfirmed = new Map<string, Map<string, number>>(regions.map(({ region }) => [region, new Map()]));
   let isRunning = true;
   const watch = async (source: RegionClient): Promise<void> => {

@@ -1,7 +1,7 @@
 import { decodeVersion } from '@atoll/api/etag.js';
 import { causalSize, covers, emptyVector, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 
-/** What a response said about one entity. Times are those of `performance.now()`. */
+/** The state of one entity, as a response showed it. Times are those of `performance.now()`. */
 export interface Observation {
   readonly operation: string;
   /** Type and id. */

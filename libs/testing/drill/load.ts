@@ -4,7 +4,7 @@ import { messageOf } from '@atoll/core/errors.js';
 import { AcknowledgedVersions } from './acknowledged-versions.js';
 import type { Observation } from './linearizability.js';
 
-/** What a read contains, whatever its type. */
+/** The properties that a read of any entity type has. */
 export type AnyRead = Pick<Read<never>, 'type' | 'id' | 'version' | 'region'>;
 
 /** Sends one request, and returns what it wrote or read. `turn` counts its requests from 0. */
@@ -18,10 +18,10 @@ export interface Sample {
   readonly operation: string;
   /** The region nearest to the client. Another region may have responded. */
   readonly region: string;
-  /** When the request was due. A late start counts as latency. */
+  /** The time at which the request was due. A late start counts as latency. */
   readonly dueMillis: number;
   readonly endMillis: number;
-  /** Why it failed. */
+  /** The error, if the request failed. */
   readonly error?: string;
   /** True if it returned an entity without a write that had been acknowledged before the request was sent. */
   readonly isStale?: boolean;
@@ -32,16 +32,16 @@ export interface AcknowledgedWrite extends Written {
 }
 
 export interface LoadOptions<S> {
-  /** By nearest region. They take turns. */
+  /** The clients, by their nearest region. They take turns. */
   readonly clients: ReadonlyMap<string, AtollClient<S>>;
   readonly perSecond: number;
-  /** By name. They take turns. */
+  /** The operations of the load, by name. They take turns. */
   readonly operations: Readonly<Record<string, Operation<S>>>;
 }
 
 export class Load<S> {
   readonly samples: Sample[] = [];
-  /** In the order of their acknowledgements. */
+  /** The acknowledged writes, in the order of their acknowledgements. */
   readonly writes: AcknowledgedWrite[] = [];
   readonly observations: Observation[] = [];
   private readonly versions = new AcknowledgedVersions();

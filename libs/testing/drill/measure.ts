@@ -1,10 +1,10 @@
 import type { Sample } from './load.js';
 
-/** What the clients saw in a period. */
+/** The measurements of the clients' requests in one period. */
 export interface Measured {
   readonly requests: number;
   readonly failedRequests: number;
-  /** Of the requests that succeeded. */
+  /** The median latency of the requests that succeeded. */
   readonly p50Millis: number;
   readonly p99Millis: number;
   /**
@@ -90,7 +90,7 @@ function longestPause(samples: readonly Sample[], { fromMillis, untilMillis }: P
 
 interface OpenPause {
   readonly beganMillis: number;
-  /** When the last request failed. */
+  /** The time of the last failed request. */
   readonly lastMillis: number;
 }
 
@@ -109,7 +109,7 @@ export interface RegionTimeline {
   readonly behind: readonly (number | null)[];
 }
 
-/** By region. Requests count for the region nearest to the client, in the second of the response. */
+/** Builds the timeline of each region. Requests count for the region nearest to the client, in the second of the response. */
 export function timelineOf(
   regions: readonly string[],
   { samples, lags }: { readonly samples: readonly Sample[]; readonly lags: readonly LagSample[] },

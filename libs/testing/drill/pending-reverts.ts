@@ -13,7 +13,7 @@ export interface Fault {
   readonly revert: string;
 }
 
-/** What the next start needs to end a fault. */
+/** The stored data with which the next run of a drill can end a fault. */
 interface Pending {
   readonly revert: string;
   /** The command of the fault. It still runs if only the drill was killed. */
@@ -39,7 +39,7 @@ export class PendingReverts {
   private constructor(
     private readonly file: string,
     private readonly say: (line: string) => void,
-    /** In the order of their faults. */
+    /** The pending reverts, in the order of their faults. */
     private readonly pending: Pending[],
   ) {}
 
@@ -56,7 +56,11 @@ export class PendingReverts {
     return this.pending.length;
   }
 
-  /** Runs the command of a fault. @throws Error if it fails */
+  /**
+   * Runs the command of a fault.
+   *
+   * @throws Error if it fails
+   */
   begin({ run, revert }: Fault): Promise<void> {
     return this.inTurn(async () => {
       const entry: Pending = { revert };
@@ -75,19 +79,31 @@ export class PendingReverts {
     });
   }
 
-  /** Ends the latest fault. @throws RevertFailed */
+  /**
+   * Ends the latest fault.
+   *
+   * @throws RevertFailed
+   */
   endLatest(): Promise<void> {
     return this.inTurn(() => this.revertLatest());
   }
 
-  /** Ends all faults, the latest first. @throws RevertFailed */
+  /**
+   * Ends all faults, the latest first.
+   *
+   * @throws RevertFailed
+   */
   endAll(): Promise<void> {
     return this.inTurn(async () => {
       while (this.pending.length > 0) await this.revertLatest();
     });
   }
 
-  /** Interrupts the command of a fault that is running, ends all faults, and begins no other. @throws RevertFailed */
+  /**
+   * Interrupts the command of a fault that is running, ends all faults, and begins no other.
+   *
+   * @throws RevertFailed
+   */
   stop(): Promise<void> {
     this.isStopping = true;
     try {
@@ -133,7 +149,11 @@ export class PendingReverts {
 
 const outputMax = 2_000;
 
-/** Waits for the end of a command. @returns what went wrong */
+/**
+ * Waits for the end of a command.
+ *
+ * @returns what went wrong
+ */
 async function problemOf(
   command: string,
   child: ChildProcessByStdio<null, Readable, Readable>,

@@ -99,7 +99,7 @@ ${numbers(step, operations)}</section>
 `;
 }
 
-/** Of all requests together, and of each operation. */
+/** Renders the table of measurements, for each operation and for all requests together. */
 function numbers(all: Measured, operations: Readonly<Record<string, Measured>>): string {
   const rows = Object.entries(operations);
   return table(
@@ -146,7 +146,7 @@ const repeat =
 
 const reportBug = 'Report this as a bug of Atoll, with the JSON file beside this report.';
 
-/** What to do if a number is higher than expected. */
+/** The advice for each number that is higher than expected. */
 const advice = {
   failedRequests: 'The messages of the failed requests are under "Errors", at the end of this report.',
   p99Millis: repeat,

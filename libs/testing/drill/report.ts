@@ -28,6 +28,7 @@ export interface Expectations {
   readonly convergedMillis?: number;
 }
 
+/** The comparison of one measured value with its limit in `expect`. */
 export interface Check {
   readonly name: keyof Expectations;
   /** The operation that it applies to; without it, all. */
@@ -40,13 +41,17 @@ export interface Check {
   readonly exceededIn?: readonly string[];
 }
 
+/** The measurements during one step of a drill. */
 export interface StepReport extends Measured {
   readonly name: string;
-  /** Since the start of the measurement. */
+  /** The time from the start of the measurement to the start of the step. */
   readonly atMillis: number;
   /** How long the function of the step took. */
   readonly tookMillis: number;
-  /** When a region first reported a new problem, or did not respond, since the start of the step; `null` for never. */
+  /**
+   * The first new problem that a region reported, or its first missing response, with the time since the start of the step.
+   * `null` if there was none.
+   */
   readonly detected: { readonly afterMillis: number; readonly problem: string } | null;
   readonly operations: Readonly<Record<string, Measured>>;
   /** Acknowledged writes that only one region had at the end of the step. */
@@ -66,7 +71,7 @@ export interface DrillReport {
   readonly steps: readonly StepReport[];
   /** Number of failed requests by message. */
   readonly errors: Readonly<Record<string, number>>;
-  /** What was found after the last step; `null` if the regions did not converge. */
+  /** The findings after the last step; `null` if the regions did not converge. */
   readonly end: {
     readonly convergedMillis: number;
     readonly conflicts: number;
@@ -75,11 +80,11 @@ export interface DrillReport {
     readonly differences?: readonly string[];
     readonly forks?: number;
   } | null;
-  /** By region, one value per second. */
+  /** The timeline of each region, with one value per second. */
   readonly timeline: Readonly<Record<string, RegionTimeline>>;
 }
 
-/** What was measured for all requests, or for one operation. */
+/** The measured values for all requests, or for one operation. */
 type Values = Readonly<Partial<Record<keyof Expectations, number | undefined>>>;
 
 /** How the numbers are called in reports. */
@@ -105,7 +110,11 @@ const measuredAtEnd: ReadonlySet<string> = new Set([
   'convergedMillis',
 ]);
 
-/** @throws TypeError for a number or an operation that does not exist */
+/**
+ * Validates `expect` of a plan before the drill starts.
+ *
+ * @throws TypeError for a number or an operation that does not exist
+ */
 export function checkExpectations(expected: Expectations | undefined, operations: readonly string[]): void {
   if (expected === undefined) throw new TypeError('expect is missing: write the largest values that pass');
   for (const [name, atMost] of Object.entries(expected) as [string, unknown][]) {
@@ -127,6 +136,7 @@ function requireOneOf(where: string, name: string, known: readonly string[]): vo
     throw new TypeError(`${where}: "${name}" does not exist; use ${known.join(', ')}`);
 }
 
+/** Compares the measured values with the expected limits, and returns one check for each limit. */
 export function compare(
   expected: Expectations,
   measured: Values,
@@ -149,6 +159,7 @@ export function compare(
   });
 }
 
+/** Describes a failed check, with its limit and its measured value. */
 export function describeFailure(check: Check): string {
   const { name, expectedAtMost, measured, exceededIn = [] } = check;
   const result = measured === null ? 'not measured' : `measured ${valueText(name, measured)}`;
@@ -157,11 +168,12 @@ export function describeFailure(check: Check): string {
   return `${labelOf(check)}: expected at most ${valueText(name, expectedAtMost)}, ${result}${where}`;
 }
 
+/** Returns the name of a check in a report. */
 export function labelOf({ name, operation }: Pick<Check, 'name' | 'operation'>): string {
   return operation === undefined ? numberNames[name] : `${numberNames[name]}, ${operation}`;
 }
 
-/** Not rounded: a value just above a limit must differ from it. */
+/** Formats a value with its unit. It does not round, because a value just above a limit must differ from the limit. */
 export function valueText(name: keyof Expectations, value: number): string {
   if (!name.endsWith('Millis')) return String(value);
   return value < 1000 ? `${value} ms` : `${value / 1000} s`;

@@ -77,7 +77,7 @@ export function createLocalRecord({ tab, entity, onReplaced, onLoaded }: LocalRe
   let view: RecordView = { record: emptyRecord(entity), value: undefined, pending: 0, rejections: [] };
   let isLoaded = false;
   let additions: readonly Addition[] = [];
-  /** What the store had when the tab last used it. */
+  /** The record that the store had when the tab last used it. */
   let stored: EntityRecord | undefined;
   /** The result of the last transaction, if it is only in memory. */
   let unstored: EntityRecord | undefined;

@@ -1,6 +1,6 @@
 /**
- * What all tabs of a user store about one entity, and how a new change enters it. round.ts takes the changes from there, and draws
- * the states of a record. All functions are pure.
+ * The record that all tabs of a user store about one entity, and how a new change enters it. round.ts takes the changes from
+ * there, and draws the states of a record. All functions are pure.
  */
 import type { ConflictPlace, EntityRef, FieldOperation, Json, JsonObject, Seen } from '@atoll/api/types.js';
 import { operationIn, type PolicyPreview } from '@atoll/core/policies/policy-definition.js';
@@ -11,7 +11,7 @@ import { isPending, textUpdateOf, type Change, type Dot, type Edit } from './cha
 import { fullSize, type RequestSize } from './request-size.js';
 
 export interface StoredRejection extends Edit {
-  /** For the user. */
+  /** The reason to show to the user. */
   readonly reason: string;
   /**
    * `permission_denied` for a rule of the service; `unseen_delete`, `unseen_removal` or `unseen_write` if a change of others wins;
@@ -20,7 +20,7 @@ export interface StoredRejection extends Edit {
   readonly code: string;
   /** True if an earlier attempt may have stored the change. The value shows whether it did. */
   readonly isUndecided: boolean;
-  /** For edits of a live text: the whole text as the user had it. */
+  /** The whole text as the user had it, if edits of a live text were rejected. */
   readonly text?: string | undefined;
 }
 
@@ -41,6 +41,7 @@ export type RecordStatus =
   /** The service rejects reads of the entity. */
   | { readonly name: 'denied'; readonly reason: string };
 
+/** The data that a browser stores for one entity: the last value from the service, and the user's changes. */
 export interface EntityRecord extends EntityRef {
   /** `undefined` before the first response; `null` if the entity does not exist. */
   readonly value: JsonObject | null | undefined;
@@ -48,22 +49,22 @@ export interface EntityRecord extends EntityRef {
   readonly conflicts: readonly ConflictPlace[];
   readonly fields?: FieldDescriptions | undefined;
   readonly session?: string | undefined;
-  /** Of the response that had the value. */
+  /** The `digest` of the response that had the value. */
   readonly digest?: string | undefined;
   /** The version of the known erasures. A region that is missing one still has the erased values. */
   readonly erasures: Seen;
-  /** What a region must have to execute changes. It covers `seen` and all dots, unless the browser continues behind. */
+  /** The version that a region must have to execute changes. It covers `seen` and all dots, unless the browser continues behind. */
   readonly after: Seen;
   readonly status: RecordStatus;
   /** Names the latest request. */
   readonly round?: string | undefined;
   readonly size: RequestSize;
   readonly changes: readonly Change[];
-  /** Of the stored changes that the `version` of some change is missing. */
+  /** The dots (event ids) of the browser's stored changes that the `version` of some change is missing. */
   readonly ownDots: readonly Dot[];
   readonly rejections: readonly StoredRejection[];
   readonly texts: Readonly<Record<string, ConfirmedText>>;
-  /** By text field: how often its `Y.Doc` had to be replaced. */
+  /** The number of times that the `Y.Doc` of each text field had to be replaced. */
   readonly resets: Readonly<Record<string, number>>;
   /** The time of the last write. The oldest records are deleted. */
   readonly usedMillis: number;
@@ -73,7 +74,7 @@ export interface EntityRecord extends EntityRef {
 export interface TextSync {
   /** One `update` with the effect of two; `undefined` if both must be sent. */
   combine(first: JsonObject, second: JsonObject): JsonObject | undefined;
-  /** For a request: those of the observed fields, and of the fields with pending edits. */
+  /** Returns the Yjs state vectors for a request. They cover the observed fields, and the fields with pending edits. */
   stateVectors(record: EntityRecord, observedFields: readonly string[]): SyncRequest['texts'];
   /** Merges the texts of the response. Also returns the string of each, because the value of the response may omit it. */
   withTexts(
@@ -96,7 +97,7 @@ export interface Addition {
   readonly fields?: FieldDescriptions | undefined;
   /** The entity as a live list showed it. */
   readonly row?: Omit<ListRow, 'id'> | undefined;
-  /** For an edit of a live text: its document, and `resets` of the record when that was made. */
+  /** The document in which a live text was edited, and `resets` of the record when that document was created. */
   readonly origin?:
     { readonly resets: number | undefined; readonly text: { toString(): string } } | undefined;
 }

@@ -31,7 +31,7 @@ export function nextRefreshState(state: RefreshState, fact: RefreshFact): Refres
   }
 }
 
-/** What one tab knows about an entity, beside the record that all tabs share. */
+/** The state of an entity in one tab, beside the record that all tabs share. */
 export interface EntityInTab {
   readonly refresh: RefreshState;
   readonly watch: WatchState;

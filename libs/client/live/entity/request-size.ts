@@ -21,7 +21,10 @@ export interface RequestSize {
 
 export const fullSize: RequestSize = { changesMax: syncChangesMax, evidence: 0 };
 
-/** With a single one, a load balancer that alternates between a broken and a sound service would look like a firewall. */
+/**
+ * Failed attempts before each probe. With only one, a load balancer that alternates between a broken and a healthy service
+ * would look like a firewall.
+ */
 const attemptsPerProbe = 2;
 const stepsPerProbe = attemptsPerProbe + 1;
 

@@ -1,5 +1,5 @@
 /**
- * When a tab may send the next request for an entity. refresh-state.ts says whether it needs one.
+ * This state decides when a tab may send the next request for an entity. refresh-state.ts says whether it needs one.
  *
  *              a request                response
  *              is needed            ┌─────────────► resting ──────┐
@@ -57,7 +57,7 @@ export interface RequestTransition {
   readonly timerMillis?: number;
 }
 
-/** At most five requests a second, because each response for a text has all its deletions. */
+/** The pause after a response. It allows five requests a second, because each response for a text has all its deletions. */
 const restMillis = 200;
 const behindRestMillis = 1_000;
 /** A hidden tab waits this long before it sends the changes of another tab. */

@@ -68,10 +68,10 @@ export interface Round {
 }
 
 export interface RoundStart {
-  /** Unique among all tabs. */
+  /** The name of the round, unique among all tabs. */
   readonly name: string;
   readonly newKey: () => string;
-  /** Of the text fields that this tab can merge. */
+  /** The Yjs state vectors of the text fields that this tab can merge. */
   readonly texts?: SyncRequest['texts'];
 }
 

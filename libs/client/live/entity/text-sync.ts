@@ -12,7 +12,7 @@ export const root = 'text';
 export const regionClientMin = 2 ** 32;
 /** The Yjs state vector of an empty document. */
 const noStateVector = 'AA==';
-/** In base64 characters. A merged update has to pass firewalls, of which some accept only 8 KB. */
+/** Maximum length of a merged update, in base64 characters. It has to pass firewalls, of which some accept only 8 KB. */
 const mergedUpdateLengthMax = 4_096;
 
 export const textSync: TextSync = {

@@ -1,5 +1,5 @@
 /**
- * What the stream has reported about an entity.
+ * The state of an entity, as the stream has reported it.
  *
  *                                         at a heartbeat, the record has a
  *                 notification            version that was not reported

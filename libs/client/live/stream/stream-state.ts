@@ -1,5 +1,5 @@
 /**
- * What the stream of a tab has shown about the service.
+ * The state of the service, as the stream of a tab has shown it.
  *
  *                heartbeat               failure or silence
  *     unknown ─────────────► online ─────────────────────────► offline, or denied (401, 403)
@@ -22,7 +22,7 @@ export type StreamState =
       readonly name: 'online';
       readonly failures: number;
       readonly heartbeat: Heartbeat;
-      /** Of the last bytes that have followed the heartbeat without a silence, on the clock of the device. */
+      /** The arrival time of the last bytes that followed the heartbeat without a silence, on the clock of the device. */
       readonly receivedMillis: number;
     };
 

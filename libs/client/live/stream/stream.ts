@@ -15,7 +15,7 @@ export interface StreamOptions {
 
 interface OpenConnection {
   readonly connection: WatchConnection;
-  /** What all watchers watched when the connection was opened. */
+  /** The entities and lists that were watched when the connection was opened. */
   readonly watched: readonly Watcher['watched'][];
 }
 
@@ -23,7 +23,7 @@ interface OpenConnection {
 const openIntervalMillis = 200;
 /** Polls in a row whose events must arrive one by one. A large list pushes the first heartbeat through a buffer too. */
 const unbufferedPollsMin = 5;
-/** After so many smaller turns, the tab tries the full size again. A short outage can look like a firewall. */
+/** The number of smaller turns after which the tab tries the full size again. A short outage can look like a firewall. */
 const smallTurnsMax = 100;
 
 /** The events of the service for one tab, over at most one connection at a time. stream-state.ts draws its states. */
@@ -56,7 +56,7 @@ export function createStream({ environment, user, onHeartbeat, onChange }: Strea
   let turnsSinceBlocked = 0;
   /** The next connection has no watchers. Its status tells a guard from a firewall, and its heartbeats let the tab save. */
   let needsProbe = false;
-  /** While it is above 0, the connections are polls, which also pass a proxy that buffers responses. */
+  /** The number of further connections that are polls. A poll also passes a proxy that buffers responses. */
   let pollsLeft = 0;
   /** No connection is opened while it runs. */
   const reopenTimer = createTimer(environment, onChange);

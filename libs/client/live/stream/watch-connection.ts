@@ -19,7 +19,7 @@ export type WatcherEvent = Exclude<WatchEvent, Heartbeat | WatchFailure>;
 export interface Watcher<Watched = EntityRef | ListQuery> {
   /** Each watcher has its own object. If the watcher replaces it, the stream opens a new connection. */
   readonly watched: Watched;
-  /** Of a list: the summary of the rows that it has. */
+  /** The summary of the rows that the watcher has, if it is a list. */
   readonly known?: string | undefined;
   /** @param isFirst true for the first event of a connection for this watcher */
   receive(event: WatcherEvent, isFirst: boolean): void;

@@ -56,7 +56,7 @@ interface FoundRows {
   readonly shownCount: number;
 }
 
-/** From the start of one query of a list to the next: five a second. */
+/** Minimum time between the starts of two queries of one list: five a second. */
 const queryIntervalMillis = 200;
 /** A list with a `ListControl` retries a failed query in a new turn, after this further pause. */
 const retryPauseMillis = 800;
@@ -98,12 +98,12 @@ export class FollowedQuery<E> implements LiveList<E> {
   private orderBy: string | undefined;
   /** The keys of the query as they are stored, if a value schema changes them. */
   private normalized: AnySelection | undefined;
-  /** Of the feed. */
+  /** The region that serves the feed. */
   private region: RegionClient | undefined;
   private isOutdated = true;
   private startedMillis = -Infinity;
   private running: RunningQuery | undefined;
-  /** Of the last result, including the entity behind the limit: without it, `hasMore` may change. */
+  /** The ids of the last result. They include the first entity beyond the limit, because `hasMore` may change if it leaves. */
   private ids: ReadonlySet<string> = new Set();
   private shown: ListSnapshot<E> | undefined;
   private ended: { readonly error: unknown } | undefined;
@@ -219,7 +219,11 @@ export class FollowedQuery<E> implements LiveList<E> {
     return this.shown?.syncing === true ? Math.min(syncingRefreshMillis, refreshMillis) : refreshMillis;
   }
 
-  /** `undefined` if the query has to be retried. @throws AtollError that is not retryable */
+  /**
+   * `undefined` if the query has to be retried.
+   *
+   * @throws AtollError that is not retryable
+   */
   private async read(region: RegionClient): Promise<ListSnapshot<E> | undefined> {
     const { context, control } = this;
     const running: RunningQuery = { cancel: new AbortController(), noticedIds: new Set() };
@@ -327,7 +331,10 @@ export class FollowedQuery<E> implements LiveList<E> {
   }
 }
 
-/** After `session_lost_writes`, the list continues without them. The session that it came from still gets that error. */
+/**
+ * True if the list can go on after the error. After `session_lost_writes`, it continues without the lost writes. The session
+ * that it came from still gets that error.
+ */
 function canContinueAfter(error: unknown): boolean {
   if (error === cancelled) return true;
   return error instanceof AtollError && (error.retryable || error.code === 'session_lost_writes');

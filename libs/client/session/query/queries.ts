@@ -29,7 +29,7 @@ export interface QueryOptions<E, Counts extends boolean = boolean>
   readonly filter?: EntityFilter<E> | undefined;
   /** Skips this many entities. It fails with `too_large` if that needs more than 10,000 reads: use `after` then. */
   readonly offset?: number | undefined;
-  /** Also count the entities of all pages, and of each value of `in`. With a `filter`, it fails as `offset` does. */
+  /** Counts the entities of all pages, and of each value of `in`. With a `filter`, it fails as `offset` does. */
   readonly count?: Counts;
 }
 
@@ -45,6 +45,7 @@ export const selectionNames = [
   'select',
 ] satisfies (keyof AnySelection)[];
 
+/** The number of entities that match one value of a query's `in`. */
 export interface ValueCount {
   readonly value: api.Json;
   readonly count: number;
@@ -52,26 +53,30 @@ export interface ValueCount {
   readonly isCapped: boolean;
 }
 
+/** One page of the entities that match a query. */
 export interface QueryPage<
   E,
   Counts extends boolean = boolean,
   More = unknown,
   Lists = undefined,
 > extends EntityPage<E, More> {
-  /** With `count: true`: the entities of all pages. 10,000 means at least that many. `undefined` if `in` has more than 100 values. */
+  /**
+   * The number of entities on all pages, with `count: true`. 10,000 means at least that many. `undefined` if `in` has more than
+   * 100 values.
+   */
   readonly count: Counts extends true
     ? [Lists] extends [undefined]
       ? number
       : number | undefined
     : undefined;
-  /** With `count: true`: the entities of each value of `in`, in that order. */
+  /** The number of entities for each value of `in`, in that order, with `count: true`. */
   readonly counts: Counts extends true ? readonly ValueCount[] : undefined;
 }
 
 /** The options of `EntityApi.query` for any index, without `include`. */
 export type AnyQuery = AnySelection & Omit<QueryOptions<never>, 'filter'> & Pick<api.EntityQuery, 'filter'>;
 
-/** What a loop over all entities keeps from one page to the next. */
+/** The state that a loop over all entities keeps from one page to the next. */
 export interface QueryLoop {
   pages?: MergedPages;
   readonly scan?: Scan;
@@ -147,7 +152,11 @@ async function queryInSteps<E>(
   return { entities, next, ...counted, ...source };
 }
 
-/** The `after` that skips `offset` entities; `null` if no entity follows them. @throws AtollError `too_large` */
+/**
+ * The `after` that skips `offset` entities; `null` if no entity follows them.
+ *
+ * @throws AtollError `too_large`
+ */
 async function positionAfter(send: Send, query: api.EntityQuery, offset: number): Promise<string | null> {
   const { rows, next } = await new MergedPages({ ...query, select: [] }).read(send, offset, true);
   if (rows.length < offset && next !== null) throw overBudget('offset', 'use `after`');

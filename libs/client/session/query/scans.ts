@@ -1,7 +1,7 @@
 import type { EntityRef } from '@atoll/api/types.js';
 import { AtollError } from '../../errors.js';
 
-/** Of the visited entities of one scan, and of the written ones. So many UUIDs take about 10 MB. */
+/** Maximum number of visited ids, and of written ids, that one scan remembers. So many UUIDs take about 10 MB. */
 const rememberedIdsMax = 100_000;
 
 /**
@@ -11,7 +11,10 @@ const rememberedIdsMax = 100_000;
  */
 export class Scan {
   private readonly visited = new Set<string>();
-  /** Created when the first id is forgotten. A new iterator would have to pass all deleted entries. */
+  /**
+   * An iterator at the oldest id, created when the first id is forgotten. A new iterator would have to pass all deleted
+   * entries.
+   */
   private oldest: Iterator<string> | undefined;
   private written: Set<string> | 'too many' = new Set();
 

@@ -12,7 +12,7 @@ const firstAttemptAgeMillisMax = 23 * 3_600_000;
  * Users choose their keys. With one that expires after the units are taken, the work would fail, and the units could never be
  * given back.
  *
- * @param mutationId of the first write that takes units
+ * @param mutationId the id of the first write that takes units
  * @throws AtollError `mutation_expired` if the id expires soon, and no earlier attempt has used it
  */
 export async function checkKeyAge(failover: Failover, mutationId: string): Promise<void> {

@@ -30,7 +30,7 @@ type Step = 'spend' | 'announce' | 'decide' | 'return';
 /** All units of one counter, with the mutation ids that a retried request derives again. */
 interface Part extends Units {
   readonly ids: Readonly<Record<Step, string>>;
-  /** Of the writes that take the units. */
+  /** The note of the writes that take the units. */
   readonly note: string;
 }
 
@@ -252,7 +252,10 @@ function rejectionAmong(spent: readonly Spent[]): AtollError | undefined {
   );
 }
 
-/** In an order that does not depend on that of the list, which can differ when the request is retried. */
+/**
+ * Groups the units by counter. The result has a fixed order, because the order of the list can differ when the request is
+ * retried.
+ */
 function unitsByCounter(units: readonly Units[]): readonly (readonly [string, Units])[] {
   const counters = new Map<string, Units>();
   for (const given of units) {

@@ -28,6 +28,7 @@ export interface ReservationSteps<T> {
   compensate(result: T, reason: AtollError): Promise<void>;
 }
 
+/** The result of `withReservation`: either the reservation was confirmed, or the work was undone. */
 export type ReservationOutcome<T> =
   | { readonly kind: 'confirmed'; readonly result: T }
   /** The reservation had ended, and the work was undone. */
@@ -154,7 +155,7 @@ class Reservation {
     return effective === undefined || effective === dot ? reason : this.confirmAttempt(effective);
   }
 
-  /** If this fails, the reservation expires. */
+  /** Cancels the reservation. An `AtollError` is ignored, because the reservation then expires by itself. */
   async cancel(dot: string, failure: unknown): Promise<void> {
     try {
       await this.settle('cancel', dot, noteOf(failure));
