@@ -14,6 +14,7 @@
  * - A job reads the entity again before it acts, so an outdated job is harmless.
  * - An attempt does not end a job. The job is retried until the state shows no work, or the shard is lost.
  */
+import { assert } from '@atoll/core/encoding/assert.js';
 import type { EntityState } from '@atoll/core/entity/entity-state.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
@@ -145,6 +146,7 @@ export class Bookkeeping {
       jobs.delete(oldest);
       this.scanWithin(retryMillisMax + retryMillisPerJob * jobs.size);
     }
+    assert(jobs.size <= limits.bookkeepingEntitiesMax, 'INV-15: the jobs of a task stay within their limit');
     if (dueMillis >= this.nextJobMillis) return;
     this.nextJobMillis = dueMillis;
     this.signal.notify();

@@ -21,6 +21,7 @@
  */
 import { regionOf, type Actor, type Dot } from '@atoll/core/clocks/dot.js';
 import { includes, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { assert } from '@atoll/core/encoding/assert.js';
 import { declaredName } from '@atoll/core/entity/declared-fields.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { isReplaced } from '@atoll/core/lifecycle/shard-actors.js';
@@ -456,6 +457,7 @@ export class EscrowTransfers {
         if (!isTransient(error)) throw error;
       })
       .finally(() => {
+        assert(shortage.round === round, 'a shortage runs one round of requests at a time');
         shortage.round = undefined;
         shortage.nextPrefetchMillis = this.context.clock.monotonicMillis() + prefetchPauseMillis;
         this.rounds.delete(round);

@@ -13,6 +13,7 @@
  * - A repair waits for `saving`, the only write that can be in progress.
  */
 import { covers, type VersionVector } from '@atoll/core/clocks/version-vector.js';
+import { assert } from '@atoll/core/encoding/assert.js';
 import { canonicalText } from '@atoll/core/encoding/canonical-json.js';
 import { encodeEntity, type EntityState } from '@atoll/core/entity/entity-state.js';
 import { entityKey, type EntityRef } from '@atoll/core/events/event.js';
@@ -134,6 +135,7 @@ export class EntityCheckpoints implements Checkpoints {
     const result = await orFailed(telemetry, entity, replayed);
     if (result.kind !== 'replayed') return;
     if (repairs !== this.repairs) return this.grown(shard, entity, present);
+    assert(this.runningRepairs === 0, 'no checkpoint is saved during a repair');
     const { events } = result.state;
     this.saving = log.entities.saveCheckpoint({
       entity,

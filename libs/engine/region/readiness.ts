@@ -78,11 +78,11 @@ export class Readiness {
     try {
       const askedMillis = this.context.clock.monotonicMillis();
       const owners = await this.ownersQuery.run();
-      const without = owners.filter((owner) => !this.isServed(owner, askedMillis)).length;
-      if (without > 0)
+      const unserved = owners.filter((owner) => !this.isServed(owner, askedMillis)).length;
+      if (unserved > 0)
         return new OperatingError(
           'unavailable',
-          `${without} of ${owners.length} shards of this region have no owner`,
+          `${unserved} of ${owners.length} shards of this region have no owner`,
         );
       if (!this.wasReady && !this.parts.owners.isServerChecked)
         return new OperatingError('unavailable', 'this region checks its database after a start of Postgres');
@@ -103,7 +103,8 @@ export class Readiness {
       return (
         this.wasReady && !this.parts.owners.isVacantSince(shard, askedMillis - vacantLeasesMax * leaseMillis)
       );
+    const renewedMillis = askedMillis - (leaseMillis - leaseRemainingMillis);
     // A lease from before the start may be that of a killed process, such as the one that this process replaces.
-    return this.wasReady || askedMillis - (leaseMillis - leaseRemainingMillis) >= this.startedMillis;
+    return this.wasReady || renewedMillis >= this.startedMillis;
   }
 }

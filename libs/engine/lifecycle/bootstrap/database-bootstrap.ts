@@ -143,7 +143,7 @@ export class DatabaseBootstrap {
         return await this.copyEvents(region, progress, stage);
       const { id, rows } = await this.request(
         region,
-        { kind: 'open-snapshot', ...this.of(progress) },
+        { kind: 'open-snapshot', ...this.sourceFields(progress) },
         'snapshot',
       );
       const next = { name: 'last-events', snapshot: { id, rows }, shard: 0 } as const;
@@ -171,7 +171,7 @@ export class DatabaseBootstrap {
   ): Promise<BootstrapStep> {
     const request = {
       kind: 'bootstrap-events',
-      ...this.of(progress),
+      ...this.sourceFields(progress),
       snapshot: stage.name === 'last-events' ? stage.snapshot.id : undefined,
       heads: progress.heads,
       fromShard: stage.shard,
@@ -194,7 +194,7 @@ export class DatabaseBootstrap {
     const { snapshot, after } = stage;
     const request = {
       kind: 'bootstrap-tables',
-      ...this.of(progress),
+      ...this.sourceFields(progress),
       snapshot: snapshot.id,
       after,
     } as const;
@@ -215,7 +215,7 @@ export class DatabaseBootstrap {
   private async finish(steps: number, progress: BootstrapProgress): Promise<false> {
     const { identity, target, telemetry } = this.parts;
     const { source = '', replaces, events } = progress;
-    const close = { kind: 'close-snapshot', ...this.of(progress) } as const;
+    const close = { kind: 'close-snapshot', ...this.sourceFields(progress) } as const;
     const [responses] = await Promise.all([
       this.askAll(),
       // Otherwise the snapshot ends by itself.
@@ -274,7 +274,7 @@ export class DatabaseBootstrap {
   }
 
   /** The fields of every request, with which the source checks that it fits the pages copied so far. */
-  private of({ source }: BootstrapProgress) {
+  private sourceFields({ source }: BootstrapProgress) {
     return { format: this.parts.format, source };
   }
 
