@@ -2,7 +2,7 @@ import { fieldKeyOf, isDeclarableName } from '@atoll/core/crdt/field-key.js';
 import { isObject } from '@atoll/core/encoding/json.js';
 import type { IndexDefinition, IndexedField } from '@atoll/core/entity/index-definition.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
-import { timesOf } from '@atoll/core/policies/times-of.js';
+import { timesOf } from '@atoll/core/crdt/times-of.js';
 import { SchemaError } from './schema-error.js';
 import type { Fields, KeysOf, ValueOf } from './field.js';
 

@@ -5,7 +5,7 @@ import type { EntityType, Field } from '@atoll/core/entity/entity-type.js';
 import type { IndexDefinition } from '@atoll/core/entity/index-definition.js';
 import { scalarTypeOf } from '@atoll/core/policies/scalar-type.js';
 import { sqlTypeOf, type SqlType } from '@atoll/core/policies/sql-type.js';
-import { timesOf } from '@atoll/core/policies/times-of.js';
+import { timesOf } from '@atoll/core/crdt/times-of.js';
 
 export type ByName<T> = Readonly<Record<string, T>>;
 

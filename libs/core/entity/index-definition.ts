@@ -3,7 +3,7 @@ import { toIsoTime, zonelessToIsoTime } from '../encoding/instants.js';
 import { isObject, type Json, type JsonObject } from '../encoding/json.js';
 import type { FieldKey } from '../events/event.js';
 import type { KeyShape } from '../policies/policy-definition.js';
-import type { Times } from '../policies/times-of.js';
+import type { Times } from '../crdt/times-of.js';
 
 export type IndexedField = {
   readonly name: string;

@@ -5,7 +5,7 @@ import { unknownField } from '@atoll/core/entity/declared-fields.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { isInRange, keysOf, type Bound, type KeyRange } from '@atoll/core/entity/index-definition.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
-import { timesOf } from '@atoll/core/policies/times-of.js';
+import { timesOf } from '@atoll/core/crdt/times-of.js';
 import {
   checkBound,
   checkKey,

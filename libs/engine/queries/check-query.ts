@@ -17,7 +17,7 @@ import {
 } from '@atoll/core/entity/index-definition.js';
 import { OperatingError, type ErrorCode } from '@atoll/core/errors.js';
 import { definitionOf } from '@atoll/core/policies/definition-of.js';
-import { hasPartsOfTimes, timesOf } from '@atoll/core/policies/times-of.js';
+import { hasPartsOfTimes, timesOf } from '@atoll/core/crdt/times-of.js';
 import type { Hashing } from '../ports/record-auth.js';
 import type { IndexQuery } from '../ports/stores/index-store.js';
 

@@ -1,7 +1,7 @@
 /** `toIsoTime` and `comparedKey` of libs/core as SQL. No expression fails, or depends on `DateStyle` or `TimeZone`. */
 
 import { instantPattern, optionalZonePattern, timeOfDayPattern } from '@atoll/core/encoding/instants.js';
-import type { Times } from '@atoll/core/policies/times-of.js';
+import type { Times } from '@atoll/core/crdt/times-of.js';
 import { literal } from '../sql-text.js';
 
 /** Postgres does not read the year 0000. The calendar repeats every 400 years. */

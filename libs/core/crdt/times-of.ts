@@ -1,6 +1,6 @@
-import { outputOf } from '../crdt/check-value.js';
-import type { AnyPolicy } from '../crdt/policy.js';
-import { formatsOf } from './scalar-type.js';
+import { outputOf } from './check-value.js';
+import type { AnyPolicy } from './policy.js';
+import { formatsOf } from '../policies/scalar-type.js';
 
 /** `only`: the value schema declares that each value is an instant. `some`: other values may be valid too, such as `'never'`. */
 export type Times = 'only' | 'some';
