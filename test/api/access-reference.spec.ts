@@ -172,7 +172,7 @@ describe('each operation between processes', () => {
       'a region that claims to be this region': peer.asRegion('us', regionSecret('us')),
     };
     const methods = Object.entries(peerMethods()) as [string, MethodDefinition<object, object>][];
-    expect(methods.length).toBeGreaterThan(8);
+    expect(methods).toHaveLength(8);
     for (const [name, method] of methods) {
       const isPublic = name === 'GetChallenge';
       for (const [caller, headers] of callers)

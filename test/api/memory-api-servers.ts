@@ -286,9 +286,6 @@ export class MemoryApiServers {
       region,
       calls: new CallAuthenticator(region, () => memoryCallSecrets),
       handlers: process.handlers,
-      onHeartbeat: () => undefined,
-      onAck: () => undefined,
-      onNotification: () => undefined,
     });
     return {
       module: MemoryEngineModule,

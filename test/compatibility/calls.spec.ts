@@ -6,18 +6,11 @@ import { Metadata, type MetadataValue } from '@grpc/grpc-js';
 import protobuf from 'protobufjs';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { CallAuthenticator, signCall, type CallKey } from '@atoll/adapters/grpc/peer-authentication.js';
-import {
-  encodePayload,
-  escrowRequest,
-  escrowResponse,
-  shardCursors,
-} from '@atoll/adapters/grpc/peer-codec.js';
 import { errorCodeKey, errorMacKey, nonceKey } from '@atoll/adapters/grpc/peer-definition.js';
 import { methodOf } from '@atoll/adapters/grpc/peer-endpoint.js';
 import { nodeHashing as hashing } from '@atoll/adapters/system/hashing.js';
 import { keyFingerprints } from '@atoll/adapters/system/key-fingerprints.js';
 import { sharedSecrets } from '@atoll/adapters/system/shared-secrets.js';
-import type { Codec } from '@atoll/core/encoding/codec.js';
 import { errorCodes } from '@atoll/core/errors.js';
 import type { Hashing } from '@atoll/engine/ports/record-auth.js';
 import * as protocol from '@atoll/engine/protocol/messages.js';
@@ -76,23 +69,15 @@ function family<T>(
   };
 }
 
-function payloads<T>(messages: readonly NoInfer<T>[], codec: Codec<T>) {
-  return family<T>(
-    messages,
-    (one) => encodePayload(codec, one).payload,
-    (bytes) => codec.decode(JSON.parse(bytes.toString())),
-  );
-}
-
 const families: Readonly<Record<string, ReturnType<typeof family>>> = {
   requests: family(Object.values(examples.requests), protocol.encodeRequest, protocol.decodeRequest),
   responses: family(
-    [...Object.values(examples.responses), examples.report],
+    [...Object.values(examples.responses), examples.report, examples.rejectedTransfer],
     protocol.encodeResponse,
     protocol.decodeResponse,
   ),
   notifications: family(
-    Object.values(examples.notifications),
+    [...Object.values(examples.notifications), examples.fullHeartbeat],
     protocol.encodeNotification,
     protocol.decodeNotification,
   ),
@@ -101,9 +86,6 @@ const families: Readonly<Record<string, ReturnType<typeof family>>> = {
     protocol.encodeLocalMessage,
     protocol.decodeLocalMessage,
   ),
-  escrowRequests: payloads([examples.requestForEscrow], escrowRequest),
-  escrowResponses: payloads(examples.escrowResponses, escrowResponse),
-  cursors: payloads([examples.cursors], shardCursors),
 };
 
 const messages = new Fixture('messages.json', () => ({

@@ -1,7 +1,6 @@
 /** One message of each kind. The types demand an example of a new kind, and the fixtures record them. */
 import { OperatingError } from '@atoll/core/errors.js';
 import type { Event } from '@atoll/core/events/event.js';
-import type { EscrowRequest, EscrowResponse, ShardCursors } from '@atoll/engine/ports/peers.js';
 import type { LocalMessage, Notification, Request, Response } from '@atoll/engine/protocol/messages.js';
 import type { PreparedCommand } from '@atoll/engine/shard/prepared-command.js';
 
@@ -39,6 +38,17 @@ const heads = [{ shard: 0, ...dot, hash: 'h' }];
 
 /** Every request, with every field. */
 export const requests: { readonly [Kind in Request['kind']]: Extract<Request, { readonly kind: Kind }> } = {
+  cursors: { kind: 'cursors', ofShard: 0 },
+  escrow: {
+    kind: 'escrow',
+    entity: { type: 'likes', id: 'e0' },
+    fieldKey: 'count:bounded(0,)',
+    side: 'spend',
+    to: 'eu~1',
+    need: 1,
+    want: 2,
+    mutationId: 'us.1',
+  },
   promise: { kind: 'promise', shard: 0, epoch },
   prevote: { kind: 'prevote', shard: 0, epoch, candidate: 'eu' },
   confirm: { kind: 'confirm', shard: 0, actor: 'eu~1' },
@@ -126,8 +136,39 @@ const position = { epoch, seq: 1 };
 export const notifications: {
   readonly [Kind in Notification['kind']]: Extract<Notification, { readonly kind: Kind }>;
 } = {
-  heartbeat: { kind: 'heartbeat', shards: [[0, position]] },
-  ack: { kind: 'ack', shards: [[0, { promised: epoch, position }]] },
+  heartbeat: {
+    kind: 'heartbeat',
+    heartbeat: {
+      region: 'eu',
+      actor: 'eu~1',
+      process: 'eu-1',
+      number: 1,
+      echoes: [{ region: 'us', process: 'us-1', number: 1, delayMillis: 1 }],
+      shards: [{ shard: 0, lastSeq: 1, stored: vector, applied: vector }],
+    },
+  },
+  ack: { kind: 'ack', shard: 0, actor: 'us~1', stored: 1 },
+  'leader-heartbeat': { kind: 'leader-heartbeat', shards: [[0, position]] },
+  'voter-ack': { kind: 'voter-ack', actor: 'eu~1', shards: [[0, { promised: epoch, position }]] },
+};
+
+export const fullHeartbeat: Notification = {
+  kind: 'heartbeat',
+  heartbeat: {
+    ...notifications.heartbeat.heartbeat,
+    shards: [
+      { shard: 0, lastSeq: 1, stored: vector, applied: vector, isJoining: true, mayHaveLostEvents: true },
+    ],
+    wallMillis: 1_000.5,
+    renewals: { actor: 'eu~1', count: 1, signature: 's' },
+    protocol: { version: 3, oldest: 2 },
+    publishFailure: 'f',
+  },
+};
+
+export const rejectedTransfer: Response = {
+  kind: 'transfer',
+  result: { kind: 'rejected', reason: 'unavailable' },
 };
 
 export const rejection = new OperatingError('too_large', 'x', {
@@ -138,6 +179,15 @@ const partOutcome = { dot, seen: vector, changed: true };
 export const responses: {
   readonly [Kind in Exclude<Response['kind'], 'report'>]: Extract<Response, { readonly kind: Kind }>;
 } = {
+  cursors: {
+    kind: 'cursors',
+    actor: 'eu~1',
+    lastSeq: 1,
+    stored: vector,
+    applied: vector,
+    stalenessMillis: 1,
+  },
+  transfer: { kind: 'transfer', result: { kind: 'granted', dot } },
   promised: { kind: 'promised', granted: false, promised: epoch, position, stored: vector, actor: 'eu~1' },
   prevoted: { kind: 'prevoted', granted: false, promised: epoch },
   confirmed: { kind: 'confirmed', promised: epoch, actor: 'eu~1' },
@@ -249,7 +299,6 @@ export const localMessages: {
   readonly [Kind in LocalMessage['kind']]: Extract<LocalMessage, { readonly kind: Kind }>;
 } = {
   notification: { kind: 'notification', region: 'eu', notification: notifications.ack },
-  ack: { kind: 'ack', region: 'eu', shard: 0, actor: 'us~1', stored: 1 },
   moved: { kind: 'moved' },
   request: { kind: 'request', request: requests.status },
   command: {
@@ -273,29 +322,6 @@ export const localMessages: {
     failsFast: true,
   },
   report: { kind: 'report' },
-};
-
-export const requestForEscrow: EscrowRequest = {
-  entity: { type: 'likes', id: 'e0' },
-  fieldKey: 'count:bounded(0,)',
-  side: 'spend',
-  to: 'eu~1',
-  need: 1,
-  want: 2,
-  mutationId: 'us.1',
-};
-
-export const escrowResponses: readonly EscrowResponse[] = [
-  { kind: 'granted', dot },
-  { kind: 'rejected', reason: 'unavailable' },
-];
-
-export const cursors: ShardCursors = {
-  actor: 'eu~1',
-  lastSeq: 1,
-  stored: vector,
-  applied: vector,
-  stalenessMillis: 1,
 };
 
 /** Has the keys that the example data does not produce. The Kafka records have `erasure`. */

@@ -10,7 +10,7 @@ export interface PeersHarness {
   join(region: string, index: 0 | 1, handlers: PeerHandlers): Promise<JoinedProcess>;
   /** The address of that process, whether or not it runs. */
   address(region: string, index: 0 | 1): string;
-  /** For a harness on the real clock: processes that start from now on wait only briefly for events and for escrow. */
+  /** For a harness on the real clock: processes that start from now on wait only briefly for events. */
   shortenTimeLimits?(): void;
   /** Awaits the work while time passes. */
   run<T>(work: Promise<T>): Promise<T>;
@@ -63,9 +63,7 @@ export class PeersTest {
 
 const unexpectedCalls: PeerHandlers = {
   fetch: () => Promise.reject(new Error('unexpected call')),
-  cursors: () => Promise.reject(new Error('unexpected call')),
-  grantEscrow: () => Promise.reject(new Error('unexpected call')),
   forward: () => Promise.reject(new Error('unexpected call')),
   request: () => Promise.reject(new Error('unexpected call')),
-  relayHeartbeat: () => undefined,
+  notify: () => undefined,
 };

@@ -1,13 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { OperatingError } from '@atoll/core/errors.js';
-import {
-  PeerUnavailable,
-  type Ack,
-  type EscrowRequest,
-  type Heartbeat,
-  type ProvenEvents,
-  type ShardCursors,
-} from '@atoll/engine/ports/peers.js';
+import { PeerUnavailable, type NotificationBuffer, type ProvenEvents } from '@atoll/engine/ports/peers.js';
 import type { EventRange } from '@atoll/engine/ports/stores/event-store.js';
 import { sized } from '../scenario-size.js';
 import { PeersTest, type PeersHarness } from './peers-harness.js';
@@ -19,10 +12,8 @@ export function peersContract(name: string, open: () => Promise<PeersHarness>): 
     beforeEach(() => test.start());
     afterEach(() => test.end());
     fetchesEvents(test);
-    transfersEscrow(test);
-    sendsHeartbeats(test);
-    returnsCursors(test);
-    sendsAcks(test);
+    sendsRequests(test);
+    for (const buffer of buffers) describe(`the buffer of ${buffer}`, () => sendsNotifications(test, buffer));
     forwardsCommands(test);
     knowsConfiguredRegionsOnly(test);
   });
@@ -33,34 +24,7 @@ const request: EventRange = { shard: 3, actor: 'ap~1', from: 7, limit: 10, bytes
 const bytes = (...values: readonly number[]): Uint8Array => Uint8Array.from(values);
 const provenEvents = (...events: readonly Uint8Array[]): ProvenEvents => ({ events, proof: bytes(7) });
 
-/** A heartbeat that uses every field. */
-function heartbeatOf(region: string, number: number): Heartbeat {
-  return {
-    region,
-    actor: `${region}~2`,
-    process: `${region}-process`,
-    number,
-    echoes: [
-      { region: 'ap', process: 'ap-process', number: 12, delayMillis: 0 },
-      { region: 'ap', process: 'ap-other', number: 1, delayMillis: 17.25 },
-    ],
-    shards: [
-      { shard: 0, stored: new Map(), applied: new Map(), lastSeq: 0 },
-      {
-        shard: 15,
-        stored: new Map([
-          [`${region}~2`, Number.MAX_SAFE_INTEGER],
-          ['ap~1', 40],
-        ]),
-        applied: new Map([['ap~1', 39]]),
-        lastSeq: Number.MAX_SAFE_INTEGER,
-      },
-    ],
-    protocol: { version: 3, oldest: 2 },
-    publishFailure: 'the login has failed',
-    wallMillis: 1_700_000_000_000.5,
-  };
-}
+const buffers: readonly NotificationBuffer[] = ['heartbeats', 'acks', 'consensus'];
 
 function fetchesEvents(test: PeersTest): void {
   it('fetches events as bytes and in order from the given region', async () => {
@@ -121,208 +85,99 @@ function fetchesEvents(test: PeersTest): void {
   });
 }
 
-function transfersEscrow(test: PeersTest): void {
-  const escrowRequest: EscrowRequest = {
-    entity: { type: 'stock', id: 'a/b' },
-    fieldKey: 'units:bounded(0,)',
-    side: 'increment',
-    to: 'eu~1',
-    need: 3,
-    want: Number.MAX_SAFE_INTEGER,
-    mutationId: 'us.01900000-0000-7000-8000-000000000001',
-  };
+function sendsRequests(test: PeersTest): void {
+  const echo = (from: string, payload: Uint8Array) =>
+    Promise.resolve(bytes(...Buffer.from(from), ...payload));
+  const echoed = bytes(...Buffer.from('eu'), 7);
+  const failovers = [undefined, 'in-turn', 'at-once'] as const;
 
-  it('sends an escrow request and returns the event of the transfer', async () => {
-    const requests: EscrowRequest[] = [];
+  it.for(failovers)(
+    'returns the response of the process that does not fail, with failover %s',
+    async (failover) => {
+      const eu = await test.join('eu', 0);
+      await test.join('us', 0, {
+        request: () => Promise.reject(new OperatingError('unavailable', 'stopped')),
+      });
+      await test.join('us', 1, { request: echo });
+      const millisMax = sized({ short: 50_000, full: 1000 });
+      expect(await test.harness.run(eu.peers.request('us', bytes(7), millisMax, failover))).toEqual(echoed);
+    },
+  );
+
+  it('does not wait for a process that hangs, if all are asked at once', async () => {
     const eu = await test.join('eu', 0);
-    await test.join('us', 0, {
-      grantEscrow(request) {
-        requests.push(request);
-        return Promise.resolve({ kind: 'granted', dot: { actor: 'us~1', seq: 7 } });
-      },
-    });
-    const response = await test.harness.run(eu.peers.requestEscrow('us', escrowRequest));
-    expect(response).toEqual({ kind: 'granted', dot: { actor: 'us~1', seq: 7 } });
-    expect(requests).toEqual([escrowRequest]);
+    await test.join('us', 0, { request: () => never });
+    await test.join('us', 1, { request: echo });
+    let response: Uint8Array | undefined;
+    void eu.peers.request('us', bytes(7), 600_000, 'at-once').then((payload) => (response = payload));
+    await test.harness.until(() => response !== undefined, 'the other process responds');
+    expect(response).toEqual(echoed);
   });
 
-  it('returns the reason for a rejected escrow request', async () => {
-    const eu = await test.join('eu', 0);
-    const response = { kind: 'rejected', reason: 'insufficient_escrow' } as const;
-    await test.join('us', 0, { grantEscrow: () => Promise.resolve(response) });
-    expect(await test.harness.run(eu.peers.requestEscrow('us', escrowRequest))).toEqual(response);
-  });
-
-  it('fails if an escrow request gets no response, with unknown outcome', async () => {
-    test.harness.shortenTimeLimits?.();
-    const eu = await test.join('eu', 0);
-    expect(await test.failureOf(eu.peers.requestEscrow('us', escrowRequest))).toBeInstanceOf(PeerUnavailable);
-    await test.join('us', 0, { grantEscrow: () => never });
-    expect(await test.failureOf(eu.peers.requestEscrow('us', escrowRequest))).toBeInstanceOf(PeerUnavailable);
-  });
+  it.for(failovers)(
+    'fails after the given time if no process responds, with failover %s',
+    async (failover) => {
+      await test.join('us', 0);
+      const us = await test.join('us', 1, { request: () => never });
+      const eu = await test.join('eu', 0);
+      const ask = (region: string, millisMax: number) =>
+        eu.peers.request(region, bytes(7), millisMax, failover);
+      expect(await test.failureOf(ask('ap', 300))).toBeInstanceOf(PeerUnavailable);
+      let hasPatientCallEnded = false;
+      const patient = ask('us', 50_000)
+        .catch((error: unknown) => error)
+        .finally(() => (hasPatientCallEnded = true));
+      const from = test.harness.elapsedMillis();
+      expect(await test.failureOf(ask('us', 300))).toBeInstanceOf(PeerUnavailable);
+      expect(test.harness.elapsedMillis() - from).toBeGreaterThanOrEqual(295);
+      expect(hasPatientCallEnded).toBe(false);
+      await test.harness.run(us.crash());
+      expect(await test.harness.run(patient)).toBeInstanceOf(PeerUnavailable);
+      expect(await test.failureOf(ask('us', 300))).toBeInstanceOf(PeerUnavailable);
+    },
+  );
 }
 
-function sendsHeartbeats(test: PeersTest): void {
-  it('sends a heartbeat to every process of the given region and to no other', async () => {
-    const eu = await test.join('eu', 0);
-    const received = new Map<string, Heartbeat[]>();
-    for (const [region, place] of [
-      ['us', 0],
-      ['us', 1],
-      ['ap', 0],
-      ['eu', 1],
-    ] as const) {
-      const joined = await test.join(region, place);
-      const list: Heartbeat[] = [];
-      received.set(`${region}/${place}`, list);
-      joined.peers.onHeartbeat((one) => list.push(one));
-    }
-    const heartbeat = heartbeatOf('eu', 5);
-    const both = (): boolean => received.get('us/0')?.length !== 0 && received.get('us/1')?.length !== 0;
-    await test.harness.until(both, 'both processes have a heartbeat', () =>
-      eu.peers.sendHeartbeat('us', heartbeat),
-    );
-    expect(received.get('us/0')?.[0]).toEqual(heartbeat);
-    expect(received.get('us/1')?.[0]).toEqual(heartbeat);
-    expect(received.get('ap/0')).toEqual([]);
-    expect(received.get('eu/1')).toEqual([]);
-  });
+function sendsNotifications(test: PeersTest, buffer: NotificationBuffer): void {
+  async function listen(region: string, place: 0 | 1) {
+    const numbers: number[] = [];
+    const senders = new Set<string>();
+    const { crash } = await test.join(region, place, {
+      notify(from, payload) {
+        senders.add(from);
+        numbers.push(Number(Buffer.from(payload).toString()));
+      },
+    });
+    return { numbers, senders, crash };
+  }
 
-  it('delivers heartbeats in the order of sending', async () => {
+  it('notifies every process of the given region in order, and no other', async () => {
     const eu = await test.join('eu', 0);
-    const us = await test.join('us', 0);
-    const received: number[] = [];
-    us.peers.onHeartbeat((heartbeat) => received.push(heartbeat.number));
+    const us = [await listen('us', 0), await listen('us', 1)];
+    const others = [await listen('ap', 0), await listen('eu', 1)];
     let number = 0;
-    const send = (): void => eu.peers.sendHeartbeat('us', heartbeatOf('eu', ++number));
-    await test.harness.until(() => received.length >= 10, 'ten heartbeats have arrived', send);
-    expect(received).toEqual([...received].sort((a, b) => a - b));
+    const send = (): void => eu.peers.notify('us', Buffer.from(String(++number)), buffer);
+    await test.harness.until(() => us.every(({ numbers }) => numbers.length >= 10), 'both have ten', send);
+    for (const { numbers, senders } of us) {
+      expect(numbers).toEqual(numbers.toSorted((a, b) => a - b));
+      expect([...senders]).toEqual(['eu']);
+    }
+    expect(others.flatMap(({ numbers }) => numbers)).toEqual([]);
   });
 
-  it('drops heartbeats to a process that is down and reaches it after each restart', async () => {
+  it('drops notifications to a process that is down and reaches it after each restart', async () => {
     const eu = await test.join('eu', 0);
-    for (let number = 1; number <= 100; number += 1) eu.peers.sendHeartbeat('us', heartbeatOf('eu', number));
-    for (let restart = 1; restart <= 3; restart += 1) {
-      const us = await test.join('us', 0);
-      const received: number[] = [];
-      us.peers.onHeartbeat((heartbeat) => received.push(heartbeat.number));
-      const send = (): void => eu.peers.sendHeartbeat('us', heartbeatOf('eu', 100 + restart));
+    const send = (number: number): void => eu.peers.notify('us', Buffer.from(String(number)), buffer);
+    for (let number = 1; number <= 100; number += 1) send(number);
+    for (let number = 101; number <= 103; number += 1) {
+      const us = await listen('us', 0);
       await test.harness.until(
-        () => received.includes(100 + restart),
-        'the restarted process has the heartbeat',
-        send,
+        () => us.numbers.includes(number),
+        'it arrives',
+        () => send(number),
       );
       await test.harness.run(us.crash());
     }
-  });
-
-  it('relays a heartbeat to one process of the same region', async () => {
-    const one = await test.join('eu', 0);
-    const relayed: Heartbeat[] = [];
-    const received: Heartbeat[] = [];
-    const other = await test.join('eu', 1, { relayHeartbeat: (heartbeat) => relayed.push(heartbeat) });
-    other.peers.onHeartbeat((heartbeat) => received.push(heartbeat));
-    const heartbeat = heartbeatOf('us', 9);
-    const send = (): void => one.peers.relayHeartbeat(test.harness.address('eu', 1), heartbeat);
-    await test.harness.until(() => relayed.length > 0, 'the heartbeat is relayed', send);
-    expect(relayed[0]).toEqual(heartbeat);
-    expect(received).toEqual([]);
-    one.peers.relayHeartbeat('127.0.0.1:1', heartbeat); // no process there: no error
-  });
-}
-
-function returnsCursors(test: PeersTest): void {
-  const usCursors: ShardCursors = {
-    actor: 'us~2',
-    lastSeq: 9,
-    stored: new Map([
-      ['us~2', 9],
-      ['ap~1', Number.MAX_SAFE_INTEGER],
-    ]),
-    applied: new Map([['us~2', 8]]),
-    stalenessMillis: 12.5,
-  };
-
-  it('returns the cursors of a shard from any process of the region', async () => {
-    const requestedShards: number[] = [];
-    const cursors = (shard: number): Promise<ShardCursors> => {
-      requestedShards.push(shard);
-      return Promise.resolve(usCursors);
-    };
-    const eu = await test.join('eu', 0);
-    const first = await test.join('us', 0, { cursors });
-    const millisMax = sized({ short: 50_000, full: 1000 });
-    expect(await test.harness.run(eu.peers.cursors('us', 15, millisMax))).toEqual(usCursors);
-    await test.harness.run(first.crash());
-    const empty = { ...usCursors, lastSeq: 0, stored: new Map(), applied: new Map(), stalenessMillis: null };
-    await test.join('us', 1, { cursors: () => Promise.resolve(empty) });
-    // After a failed call, the client reconnects with a delay.
-    let response: ShardCursors | undefined;
-    const requestCursors = (): void =>
-      void eu.peers.cursors('us', 0, 1000).then(
-        (cursors) => (response = cursors),
-        () => undefined,
-      );
-    await test.harness.until(() => response !== undefined, 'the other process responds', requestCursors);
-    expect(response).toEqual(empty);
-    expect(requestedShards).toEqual([15]);
-  });
-
-  it('fails after the given time if no process returns cursors', async () => {
-    await test.join('us', 0);
-    const us = await test.join('us', 1, { cursors: () => never });
-    const eu = await test.join('eu', 0);
-    expect(await test.failureOf(eu.peers.cursors('ap', 0, 300))).toBeInstanceOf(PeerUnavailable);
-    let hasPatientCallEnded = false;
-    const patient = test
-      .failureOf(eu.peers.cursors('us', 0, 50_000))
-      .finally(() => (hasPatientCallEnded = true));
-    const from = test.harness.elapsedMillis();
-    expect(await test.failureOf(eu.peers.cursors('us', 0, 300))).toBeInstanceOf(PeerUnavailable);
-    expect(test.harness.elapsedMillis() - from).toBeGreaterThanOrEqual(295);
-    expect(hasPatientCallEnded).toBe(false);
-    await test.harness.run(us.crash());
-    expect(await patient).toBeInstanceOf(PeerUnavailable);
-    expect(await test.failureOf(eu.peers.cursors('us', 0, 300))).toBeInstanceOf(PeerUnavailable);
-  });
-}
-
-function sendsAcks(test: PeersTest): void {
-  it('sends acks to every process of the origin in order, with the sending region', async () => {
-    const eu = await test.join('eu', 0);
-    const received = new Map<string, [string, Ack][]>();
-    for (const [region, place] of [
-      ['us', 0],
-      ['us', 1],
-      ['ap', 0],
-    ] as const) {
-      const joined = await test.join(region, place);
-      const list: [string, Ack][] = [];
-      received.set(`${region}/${place}`, list);
-      joined.peers.onAck((from, ack) => list.push([from, ack]));
-    }
-    let stored = 0;
-    const send = (): void => eu.peers.sendAck('us', { shard: 3, actor: 'us~2', stored: ++stored });
-    const both = (): boolean => ['us/0', 'us/1'].every((place) => (received.get(place)?.length ?? 0) >= 10);
-    await test.harness.until(both, 'both processes have ten acks', send);
-    for (const place of ['us/0', 'us/1']) {
-      const list = received.get(place) ?? [];
-      expect(list[0]?.[0]).toBe('eu');
-      expect(list[0]?.[1]).toMatchObject({ shard: 3, actor: 'us~2' });
-      const seqs = list.map(([, ack]) => ack.stored);
-      expect(seqs).toEqual([...seqs].sort((a, b) => a - b));
-    }
-    expect(received.get('ap/0')).toEqual([]);
-  });
-
-  it('drops acks to a process that is down and reaches it after its start', async () => {
-    const eu = await test.join('eu', 0);
-    eu.peers.sendAck('us', { shard: 0, actor: 'us~1', stored: 1 });
-    const us = await test.join('us', 0);
-    const received: number[] = [];
-    us.peers.onAck((_from, ack) => received.push(ack.stored));
-    const send = (): void => eu.peers.sendAck('us', { shard: 0, actor: 'us~1', stored: 2 });
-    await test.harness.until(() => received.includes(2), 'the ack arrives', send);
   });
 }
 
@@ -411,22 +266,10 @@ function knowsConfiguredRegionsOnly(test: PeersTest): void {
     const { peers } = await test.join('eu', 0);
     const calls = [
       () => peers.fetch('former', request),
-      () => peers.cursors('former', 0, 1_000),
+      () => peers.request('former', bytes(1), 1_000, 'at-once'),
       () => peers.request('former', bytes(1), 1_000),
-      () =>
-        peers.requestEscrow('former', {
-          entity: { type: 'stock', id: 'a' },
-          fieldKey: 'units:bounded(0,)',
-          side: 'spend',
-          to: 'eu~1',
-          need: 1,
-          want: 1,
-          mutationId: 'former.01900000-0000-7000-8000-000000000001',
-        }),
     ];
     for (const call of calls) expect(await test.failureOf(call())).toBeInstanceOf(PeerUnavailable);
-    peers.sendHeartbeat('former', heartbeatOf('eu', 1));
-    peers.sendAck('former', { shard: 0, actor: 'former~1', stored: 1 });
-    peers.notify('former', bytes(1));
+    for (const buffer of buffers) peers.notify('former', bytes(1), buffer);
   });
 }

@@ -1522,7 +1522,7 @@ export const mutants = [
     rule: '§9',
     name: 'a closed region gets data',
     file: 'libs/engine/protocol/peer-access.ts',
-    find: '!this.context.allRegions.includes(region)',
+    find: '!this.isKnown(region, callRules[call])',
     replace: 'false',
     spec: 'libs/engine/protocol/peer-access.spec.ts',
     test: 'gives no data to a region that has only a key',

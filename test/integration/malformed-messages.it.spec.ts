@@ -39,13 +39,9 @@ function secretsOfEu(): CallSecrets {
 /** Stops eu, and puts another server with its key in its place. */
 async function impersonateEu(handlers: PeerHandlers): ReturnType<typeof startPeerServer> {
   await regions.shutDown('eu');
-  const ignore = (): void => undefined;
   return startPeerServer(regions.service('eu').grpcAddress, {
     region: 'eu',
     handlers,
-    onHeartbeat: ignore,
-    onAck: ignore,
-    onNotification: ignore,
     calls: new CallAuthenticator('eu', secretsOfEu),
   });
 }
@@ -123,9 +119,9 @@ describe('with the key of another region', () => {
           error: { code: 'invalid_request' },
         });
       }
-      eu.notify(to, Buffer.from('{"kind":"heartbeat","shards":[null]}'));
+      eu.notify(to, Buffer.from('{"kind":"leader-heartbeat","shards":[null]}'), 'consensus');
       // The same connection answers this, so the notification has arrived.
-      await eu.cursors(to, 0, 10_000);
+      await eu.request(to, Buffer.from('{"kind":"cursors","ofShard":0}'), 10_000);
       eu.close();
     }
     await expectWorking('us', 'eu');
@@ -137,11 +133,9 @@ describe('with the key of another region', () => {
     let requests = 0;
     const impostor = await impersonateEu({
       fetch: malformed,
-      cursors: malformed,
-      grantEscrow: malformed,
       forward: malformed,
       request: () => ((requests += 1), malformed()),
-      relayHeartbeat: () => undefined,
+      notify: () => undefined,
     });
     await expectWorking('us', 'ap');
     await expect.poll(() => requests).toBeGreaterThan(0);

@@ -6,17 +6,6 @@ import { parseJson } from '@atoll/core/encoding/parse-json.js';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { encodeEvent } from '@atoll/core/events/event-codec.js';
 import {
-  decodeAck,
-  decodeEscrowRequest,
-  decodeHeartbeat,
-  encodeHeartbeat,
-  encodePayload,
-  escrowRequest,
-  type HeartbeatMessage,
-} from '@atoll/adapters/grpc/peer-codec.js';
-import { peerMethods } from '@atoll/adapters/grpc/peer-definition.js';
-import type { Ack, Heartbeat } from '@atoll/engine/ports/peers.js';
-import {
   encodeNotification,
   encodeRejection,
   encodeRequest,
@@ -32,11 +21,9 @@ import {
   notifications,
   plainCommand,
   rejection,
-  requestForEscrow,
   requests,
   responses,
   shards,
-  vector,
 } from '../compatibility/example-messages.js';
 import { malformed } from './world/malformed.js';
 
@@ -117,39 +104,13 @@ it('requests and commands', async () => {
 it('notifications, heartbeats and acks', async () => {
   const world = await started();
   const eu = world.network.of('eu')[0]!;
-  const sent = Object.values(notifications).flatMap((one) => faulty(encodeNotification(one, testHashing)));
+  const heartbeat = { ...notifications.heartbeat.heartbeat, wallMillis: world.clock.wallMillis() };
+  const sent = [...Object.values(notifications), { kind: 'heartbeat', heartbeat } as const].flatMap((one) =>
+    faulty(encodeNotification(one, testHashing)),
+  );
   for (const payload of sent) eu.notify('us', payload);
-  const heartbeat: Heartbeat = {
-    region: 'eu',
-    actor: 'eu~1',
-    process: 'eu-1',
-    number: 1,
-    wallMillis: world.clock.wallMillis(),
-    echoes: [{ region: 'us', process: 'us-1', number: 1, delayMillis: 1 }],
-    shards: [{ shard: 0, lastSeq: 1, stored: vector, applied: vector }],
-  };
-  const heartbeats = asReceived<HeartbeatMessage>('StreamHeartbeats', encodeHeartbeat(heartbeat));
-  for (const one of heartbeats) {
-    const received = decodeHeartbeat(one);
-    if (received?.region === 'eu') eu.sendHeartbeat('us', received);
-  }
-  const acks = asReceived<Ack>('StreamAcks', { shard: 0, actor: 'us~1', stored: 1 });
-  for (const one of acks) {
-    const received = decodeAck(one, 'us');
-    if (received) eu.sendAck('us', received);
-  }
-  expect(Math.min(sent.length, heartbeats.length, acks.length)).toBeGreaterThan(5);
+  expect(sent.length).toBeGreaterThan(100);
   await world.clock.advance(2_000);
-  await expectWorking(world);
-});
-
-it('requests for escrow', async () => {
-  const world = await started();
-  const eu = world.network.of('eu')[0]!;
-  for (const payload of faulty(encodePayload(escrowRequest, requestForEscrow).payload)) {
-    const received = decodeEscrowRequest({ payload: Buffer.from(payload) }, 'eu');
-    if (received) await world.run(eu.requestEscrow('us', received).catch(() => undefined));
-  }
   await expectWorking(world);
 });
 
@@ -242,15 +203,3 @@ it('conflicts that events name', async () => {
   expect(world.count('events_quarantined_total')).toBeGreaterThan(20);
   expect(world.count('unexpected_errors_total')).toBe(0);
 });
-
-/** Messages with one fault, as the receiver decodes them. What cannot be encoded cannot be sent. */
-function asReceived<Message>(method: string, message: object): readonly Message[] {
-  const { requestSerialize, requestDeserialize } = peerMethods()[method]!;
-  return [...malformed(message as Json)].flatMap((one) => {
-    try {
-      return [requestDeserialize(requestSerialize(one.message as object)) as Message];
-    } catch {
-      return [];
-    }
-  });
-}

@@ -18,7 +18,7 @@ import {
   decodeNotification,
   decodeRequest,
   decodeResponse,
-  type Notification,
+  type NotificationOf,
   type Request,
   type Response,
 } from '@atoll/engine/protocol/messages.js';
@@ -135,17 +135,18 @@ function observePeers(peers: Peers, say: (what: string) => void, isServing: () =
     said.set(subject, what);
   };
   return override(peers, {
-    request: async (to, payload, millisMax) => {
+    request: async (to, payload, millisMax, failover) => {
       const request = decodeRequest(payload, testHashing);
+      if (request.kind === 'cursors') return peers.request(to, payload, millisMax, failover);
       // A region that serves asks every few seconds whether it was replaced.
-      if (request.kind === 'database' && isServing()) return peers.request(to, payload, millisMax);
+      if (request.kind === 'database' && isServing()) return peers.request(to, payload, millisMax, failover);
       const sayAbout = (part: 'request' | 'response', what: string): void =>
         polledKinds.includes(request.kind)
           ? sayUnlessRepeated(`${to} ${request.kind} ${part}`, what)
           : say(what);
       sayAbout('request', `request to ${to}: ${requestText(request)}`);
       try {
-        const response = await peers.request(to, payload, millisMax);
+        const response = await peers.request(to, payload, millisMax, failover);
         sayAbout('response', `response of ${to}: ${responseText(decodeResponse(response, testHashing))}`);
         return response;
       } catch (error) {
@@ -154,10 +155,11 @@ function observePeers(peers: Peers, say: (what: string) => void, isServing: () =
         throw error;
       }
     },
-    notify: (to, payload) => {
+    notify: (to, payload, buffer) => {
       const notification = decodeNotification(payload, testHashing)!;
-      sayUnlessRepeated(`${to} ${notification.kind}`, `to ${to}: ${notificationText(notification)}`);
-      peers.notify(to, payload);
+      if (notification.kind === 'leader-heartbeat' || notification.kind === 'voter-ack')
+        sayUnlessRepeated(`${to} ${notification.kind}`, `to ${to}: ${notificationText(notification)}`);
+      peers.notify(to, payload, buffer);
     },
     fetch: (to, range) => {
       // Its own events it only compares with its database (PROTOCOL §9).
@@ -165,19 +167,15 @@ function observePeers(peers: Peers, say: (what: string) => void, isServing: () =
         say(`request to ${to}: send ${name({ actor: range.actor, seq: range.from })} and later events`);
       return peers.fetch(to, range);
     },
-    requestEscrow: async (to, request) => {
-      const amount = request.need === 0 ? `a share of ${request.want}` : `at least ${request.need}`;
-      say(`request to ${to}: give ${amount} units of ${request.entity.type}/${request.entity.id}`);
-      const response = await peers.requestEscrow(to, request);
-      const answer = response.kind === 'granted' ? `given by ${name(response.dot)}` : response.reason;
-      say(`response of ${to}: ${answer}`);
-      return response;
-    },
   });
 }
 
 function requestText(request: Request): string {
   switch (request.kind) {
+    case 'escrow': {
+      const amount = request.need === 0 ? `a share of ${request.want}` : `at least ${request.need}`;
+      return `give ${amount} units of ${request.entity.type}/${request.entity.id}`;
+    }
     case 'prevote':
       return `would you accept ${request.candidate} as the leader of ${epochName(request.epoch)}?`;
     case 'promise':
@@ -211,6 +209,10 @@ function requestText(request: Request): string {
 
 function responseText(response: Response): string {
   switch (response.kind) {
+    case 'transfer':
+      return response.result.kind === 'granted'
+        ? `given by ${name(response.result.dot)}`
+        : response.result.reason;
     case 'prevoted':
     case 'promised':
       return response.granted ? 'yes' : `no, ${epochName(response.promised)} is promised`;
@@ -237,8 +239,8 @@ function responseText(response: Response): string {
 }
 
 /** Heartbeats of a leader, and what the voters respond. Every shard of a transcript has the same content. */
-function notificationText(notification: Notification): string {
-  if (notification.kind === 'heartbeat') {
+function notificationText(notification: NotificationOf<'leader-heartbeat' | 'voter-ack'>): string {
+  if (notification.kind === 'leader-heartbeat') {
     const [, decided] = notification.shards[0] ?? [];
     return `heartbeat of the leader: decided up to ${decided ? positionName(decided) : 'nothing'}`;
   }

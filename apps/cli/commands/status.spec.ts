@@ -3,6 +3,8 @@ import { addWinsSet, counter, defineAtoll, entity } from '@atoll/schema';
 import { sendRequest } from '@atoll/test/api/http-client.js';
 import { apiServerStartMillisMax, MemoryApiServers } from '@atoll/test/api/memory-api-servers.js';
 import { buildCli } from '../cli.js';
+import { encodeNotification } from '@atoll/engine/protocol/messages.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 
 let servers: MemoryApiServers;
 let endpoint: string;
@@ -36,7 +38,7 @@ it('warns of a field that another release has written with another policy', asyn
 
 it('names the versions of two regions that do not work together', async () => {
   const afterHeartbeat = (): Promise<string> => {
-    servers.at('us').process.handlers.relayHeartbeat({
+    const heartbeat = {
       region: 'eu',
       actor: 'eu~1',
       process: 'eu-2',
@@ -44,7 +46,10 @@ it('names the versions of two regions that do not work together', async () => {
       echoes: [],
       shards: [],
       protocol: { version: 101, oldest: 100 },
-    });
+    };
+    servers
+      .at('us')
+      .process.handlers.notify('eu', encodeNotification({ kind: 'heartbeat', heartbeat }, testHashing));
     return status();
   };
   await expect.poll(afterHeartbeat).toMatch(/us has protocol version \d+ .* eu has protocol version 101/);

@@ -48,7 +48,7 @@ import { engineConfigOf } from './engine-config.js';
     { provide: Engine, inject: [EnginePorts, EngineConfig], useFactory: buildRegion },
     {
       provide: PeerService,
-      inject: [StartSettings, Engine, GrpcPeers, CallAuthenticator, PeerKeys],
+      inject: [StartSettings, Engine, CallAuthenticator, PeerKeys],
       useFactory: peerServiceOf,
     },
   ],
@@ -92,7 +92,6 @@ function portsOf(
 function peerServiceOf(
   { region }: Settings,
   { process }: Region,
-  peers: GrpcPeers,
   calls: CallAuthenticator,
   { fingerprints }: PeerKeys,
 ): PeerServiceOptions {
@@ -101,8 +100,5 @@ function peerServiceOf(
     calls,
     fingerprints,
     handlers: process.handlers,
-    onHeartbeat: peers.receiveHeartbeat,
-    onAck: peers.receiveAck,
-    onNotification: peers.receiveNotification,
   };
 }

@@ -27,26 +27,15 @@ class Application {}
 
 it("serves peers on the gRPC server that Nest makes for the region's own services", async () => {
   const url = `127.0.0.1:${await freePort()}`;
-  const us = new GrpcPeers({
-    region: 'us',
-    secrets: () => secrets,
-    endpoints: new Map([['eu', ['127.0.0.1:1']]]),
-  });
   const numbers: number[] = [];
-  us.onHeartbeat(({ number }) => numbers.push(number));
   const peers: PeerServiceOptions = {
     region: 'us',
     calls: new CallAuthenticator('us', () => secrets),
-    onHeartbeat: us.receiveHeartbeat,
-    onAck: us.receiveAck,
-    onNotification: us.receiveNotification,
     handlers: {
       fetch: () => Promise.resolve({ events: [Uint8Array.of(7)], proof: Uint8Array.of(8) }),
-      cursors: () => Promise.reject(new Error('unexpected request')),
-      grantEscrow: () => Promise.resolve({ kind: 'rejected', reason: 'insufficient_escrow' }),
       forward: (payload) => Promise.resolve(payload),
       request: (_region, payload) => Promise.resolve(payload),
-      relayHeartbeat: () => undefined,
+      notify: (_region, payload) => numbers.push(...payload),
     },
   };
   const interceptors = [createCallGuard(new Map([[peerServiceName, peerRules(peers)]]))];
@@ -68,17 +57,9 @@ it("serves peers on the gRPC server that Nest makes for the region's own service
   const eu = new GrpcPeers({ region: 'eu', secrets: () => secrets, endpoints: new Map([['us', [url]]]) });
   const request = { shard: 0, actor: 'us~1', from: 1, limit: 1, bytesMax: 1 };
   expect(await eu.fetch('us', request)).toEqual({ events: [Buffer.of(7)], proof: Buffer.of(8) });
-  const heartbeat = {
-    region: 'eu',
-    actor: 'eu~1',
-    process: 'p',
-    echoes: [],
-    shards: [],
-  };
-  eu.sendHeartbeat('us', { ...heartbeat, number: 5 });
+  eu.notify('us', Buffer.of(5), 'heartbeats');
   await expect.poll(() => numbers).toEqual([5]);
 
   eu.close();
-  us.close();
   await app.close();
 });

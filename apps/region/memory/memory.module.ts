@@ -48,8 +48,5 @@ function closedPeerService({ region }: Settings, { process }: Region): PeerServi
     region,
     calls: new CallAuthenticator(region, () => ({ regions: new Map(), processes: [] })),
     handlers: process.handlers,
-    onHeartbeat: () => undefined,
-    onAck: () => undefined,
-    onNotification: () => undefined,
   };
 }

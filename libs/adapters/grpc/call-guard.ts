@@ -28,7 +28,11 @@ export interface CallHeaders {
 
 /** Counts what a call holds in memory. */
 export interface CallTicket {
-  /** More bytes of a message have arrived. @throws OperatingError, which ends the call */
+  /**
+   * More bytes of a message have arrived.
+   *
+   * @throws OperatingError, which ends the call
+   */
   addBytes(bytes: number): void;
   /** A message is complete. */
   bodyReceived(): void;
@@ -48,7 +52,11 @@ export interface AcceptedCall {
 
 /** Who may call a gRPC service, and how much a call may hold. */
 export interface ServiceRules {
-  /** Decides on a call before any of its messages is read. @throws OperatingError, which ends the call */
+  /**
+   * Decides on a call before any of its messages is read.
+   *
+   * @throws OperatingError, which ends the call
+   */
   accept(headers: CallHeaders): AcceptedCall | Promise<AcceptedCall>;
   statusOf(error: OperatingError): Parameters<ServerInterceptingCallInterface['sendStatus']>[0];
 }

@@ -51,9 +51,6 @@ async function serve({ region, secrets, fingerprints, certificates }: Caller): P
     calls: new CallAuthenticator(region, () => secrets),
     fingerprints: () => fingerprints,
     handlers: {} as PeerHandlers,
-    onHeartbeat: () => undefined,
-    onAck: () => undefined,
-    onNotification: () => undefined,
   });
   onTestFinished(() => server.close());
   return server.address;

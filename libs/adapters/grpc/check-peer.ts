@@ -34,7 +34,7 @@ export interface PeerDescription {
   readonly acceptedPeerKeys: readonly string[];
 }
 
-/** What the region with these fingerprints responds to `Describe`. */
+/** Builds the response of a region with these fingerprints to `Describe`. */
 export function describeTo(caller: string, fingerprints: readonly KeyFingerprints[]): PeerDescription {
   const peerKeys = fingerprints.filter(({ setting }) => setting === 'ATOLL_PEER_KEYS');
   return {
@@ -44,7 +44,7 @@ export function describeTo(caller: string, fingerprints: readonly KeyFingerprint
   };
 }
 
-/** For each of the two calls, and for the connection that explains their failure. */
+/** The time limit of each of the two calls, and of the connection that explains their failure. */
 const stepMillisMax = 5_000;
 
 /** Calls one address of another region over a new connection, as replication does. It changes nothing, and never rejects. */

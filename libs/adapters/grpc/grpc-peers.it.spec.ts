@@ -14,7 +14,7 @@ import {
 } from '@grpc/grpc-js';
 import { afterEach, beforeEach, describe, expect, it, vi, type TestContext } from 'vitest';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
-import { PeerUnavailable, type Heartbeat } from '@atoll/engine/ports/peers.js';
+import { PeerUnavailable } from '@atoll/engine/ports/peers.js';
 import { startNginx } from '@atoll/test/api/nginx.js';
 import { freePort } from '@atoll/test/api/free-port.js';
 import type { JoinedProcess, PeersHarness } from '@atoll/test/contracts/peers-harness.js';
@@ -25,7 +25,6 @@ import { startPeerServer, type PeerServer } from '@atoll/test/contracts/start-pe
 import { createRegionKeys } from '@atoll/devstack/regions/region-keys.js';
 import { startRegionLink, type RegionLink } from '@atoll/devstack/faults/region-link.js';
 import { sharedSecrets } from '../system/shared-secrets.js';
-import { encodeHeartbeat } from './peer-codec.js';
 import { GrpcPeers } from './grpc-peers.js';
 import { CallAuthenticator, signCall, type CallSecrets } from './peer-authentication.js';
 import { peerMessageBytesMax, peerMethods, peerServiceDefinition } from './peer-definition.js';
@@ -82,16 +81,12 @@ async function openHarness(): Promise<GrpcHarness> {
       endpoints,
       secrets,
       fetchMillisMax: callMillisMax,
-      escrowMillisMax: callMillisMax,
       forwardMillisMax,
     });
     const server = await startPeerServer(address(region, place), {
       region,
       calls: new CallAuthenticator(region, secrets),
       handlers,
-      onHeartbeat: peers.receiveHeartbeat,
-      onAck: peers.receiveAck,
-      onNotification: peers.receiveNotification,
       onUnauthenticated: (peer) => rejections.push(peer),
       onRejected: (reason) => rejections.push(reason),
       onFailed: (_call, error) => failures.push(error),
@@ -126,18 +121,11 @@ peersContract('over gRPC', openHarness);
 
 const handlers: PeerHandlers = {
   fetch: () => Promise.resolve({ events: [Uint8Array.of(1)], proof: Uint8Array.of(2) }),
-  cursors: () => Promise.reject(new Error('unexpected call')),
-  grantEscrow: () => Promise.resolve({ kind: 'granted', dot: { actor: 'us~1', seq: 1 } }),
   forward: (payload) => Promise.resolve(payload),
   request: (_region, payload) => Promise.resolve(payload),
-  relayHeartbeat: () => undefined,
+  notify: () => undefined,
 };
 const request = { shard: 0, actor: 'us~1', from: 1, limit: 1, bytesMax: 1 };
-
-function heartbeatOf(region: string, number: number): Heartbeat {
-  const shards = [{ shard: 0, stored: new Map(), applied: new Map(), lastSeq: 0 }];
-  return { region, actor: `${region}~1`, process: 'p', number, echoes: [], shards };
-}
 
 /** Sends any bytes with any metadata, like a stranger with access to the port. Returns the response or the error. */
 function sendRaw(address: string, method: string, bytes: Buffer, metadata: Metadata): Promise<unknown> {
@@ -274,7 +262,7 @@ describe('peers over gRPC', () => {
     const misuses = [
       await sendRaw(address, 'Request', command, call!.metadata),
       await sendRaw(address, 'Request', Buffer.concat([command, call!.message]), call!.metadata),
-      await sendRaw(address, 'TransferEscrow', call!.message, call!.metadata),
+      await sendRaw(address, 'FetchEvents', call!.message, call!.metadata),
     ];
     wrong.close();
     expect(misuses).toMatchObject([{ code: 7 }, { code: 7 }, { code: 16 }]);
@@ -368,33 +356,22 @@ describe('peers over gRPC', () => {
     await expect(eu.peers.request('us', Buffer.of(1), 5000)).rejects.toThrow(PeerUnavailable);
   });
 
-  it('rejects heartbeats in the name of another region and malformed ones', async () => {
-    const us = await harness.join('us', 0, handlers);
-    const received: Heartbeat[] = [];
-    us.peers.onHeartbeat((heartbeat) => received.push(heartbeat));
-    const good = encodeHeartbeat(heartbeatOf('eu', 1));
-    const bad: object[] = [
-      encodeHeartbeat(heartbeatOf('ap', 1)),
-      { ...good, actor: 'ap~1' },
-      { ...good, number: -1 },
-      { ...good, shards: [{ shard: 0, lastSeq: 1, cursors: [{ actor: 5, stored: 1, applied: 1 }] }] },
-      { ...good, shards: [{ shard: 0, lastSeq: 2 ** 60, cursors: [] }] },
-      { ...good, actors: Array.from({ length: 1_000_001 }, () => '') },
-      {},
-    ];
-    for (const message of bad) {
-      const response = await callAs(harness.address('us', 0), 'StreamHeartbeats', message, region('eu'));
-      expect(response).toMatchObject({ code: 3 });
-    }
-    expect(received).toEqual([]);
+  it('rejects a message with too many fields', async () => {
+    await harness.join('us', 0, handlers);
+    const message = { items: Array.from({ length: 1_000_001 }, () => ({})) };
+    expect(await callAs(harness.address('us', 0), 'Forward', message, localProcess)).toMatchObject({
+      code: 3,
+    });
   });
 
   it('ends a stream of messages when its handler fails, and goes on with the others', async () => {
-    const us = await harness.join('us', 0, handlers);
     const received: string[] = [];
-    us.peers.onNotification((region, payload) => {
-      if (payload.length === 0) throw new TypeError('a bug');
-      received.push(region);
+    await harness.join('us', 0, {
+      ...handlers,
+      notify(region, payload) {
+        if (payload.length === 0) throw new TypeError('a bug');
+        received.push(region);
+      },
     });
     const send = (payload: Uint8Array): Promise<unknown> =>
       callAs(harness.address('us', 0), 'StreamNotifications', { payload }, region('eu'));
@@ -419,17 +396,19 @@ describe('peers over gRPC', () => {
 
   it('relays heartbeats while many forwarded commands wait', async () => {
     const relayed: number[] = [];
-    const forward = (): Promise<Uint8Array> => new Promise(() => undefined);
+    const forward = ([first]: Uint8Array): Promise<Uint8Array> => {
+      if (first === 7) relayed.push(first);
+      return new Promise(() => undefined);
+    };
     await harness.join('us', 1, {
       ...handlers,
       forward,
-      relayHeartbeat: ({ number }) => relayed.push(number),
     });
     const { peers } = await harness.joinAs('us', 0, handlers, {});
     const peerProcess = harness.address('us', 1);
     for (let count = 0; count < 100; count += 1)
       peers.forward(peerProcess, Buffer.of(1)).catch(() => undefined);
-    peers.relayHeartbeat(peerProcess, heartbeatOf('eu', 7));
+    peers.relay(peerProcess, Buffer.of(7));
     await expect.poll(() => relayed).toEqual([7]);
   });
 
@@ -493,16 +472,15 @@ describe('two processes behind nginx, which balances each call', () => {
   });
 
   it('receive heartbeats again after the stream has gone to one that hangs', async (context) => {
-    const us = await harness.join('us', 0, handlers);
+    let received = 0;
+    await harness.join('us', 0, { ...handlers, notify: () => (received += 1) });
     let hangingCalls = 0;
     const hanging = createServer((socket) => void ((hangingCalls += 1), socket.on('error', () => undefined)));
     await once(hanging.listen(Number(harness.address('us', 1).split(':')[1]), '127.0.0.1'), 'listening');
     context.onTestFinished(() => void hanging.close());
     // The request for the challenge goes to the first process, and the stream to the second.
     const eu = await joinThroughNginx(context);
-    let received = 0;
-    us.peers.onHeartbeat(() => (received += 1));
-    const send = (): void => eu.sendHeartbeat('us', heartbeatOf('eu', 1));
+    const send = (): void => eu.notify('us', Buffer.of(1), 'heartbeats');
     await harness.until(() => received > 0, 'a heartbeat arrives', send);
     expect(hangingCalls).toBeGreaterThan(0);
     inFullSize(() => expect(hangingCalls).toBe(1));
@@ -543,11 +521,13 @@ describe('peers behind a slow link', () => {
 
   it('detects a link that drops all packets and recovers after it heals', async () => {
     const eu = await harness.joinAs('eu', 0, handlers, { endpoints });
-    const us = await harness.join('us', 0, handlers);
     let lastReceived = 0;
-    us.peers.onHeartbeat(({ number }) => (lastReceived = number));
+    await harness.join('us', 0, {
+      ...handlers,
+      notify: (_region, payload) => (lastReceived = Number(Buffer.from(payload).toString())),
+    });
     let number = 0;
-    const send = (): void => eu.peers.sendHeartbeat('us', heartbeatOf('eu', ++number));
+    const send = (): void => eu.peers.notify('us', Buffer.from(String(++number)), 'heartbeats');
     await harness.until(() => lastReceived > 0, 'the first heartbeat arrives', send);
 
     await link.cut();

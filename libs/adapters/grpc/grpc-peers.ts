@@ -1,69 +1,59 @@
 import { status, type ServiceError } from '@grpc/grpc-js';
-import { regionOf } from '@atoll/core/clocks/dot.js';
 import { assert } from '@atoll/core/encoding/assert.js';
 import { limitsDefault } from '@atoll/engine/ports/limits.js';
 import {
   PeerUnavailable,
-  type Ack,
-  type EscrowRequest,
-  type EscrowResponse,
+  type Failover,
+  type NotificationBuffer,
   type FetchedRange,
-  type Heartbeat,
   type Peers,
   type ProvenEvents,
-  type ShardCursors,
   type LocalProcesses,
 } from '@atoll/engine/ports/peers.js';
 import { MessageSize } from '../system/message-size.js';
 import { MessageStream } from './message-stream.js';
-import {
-  decodePayload,
-  encodeHeartbeat,
-  encodePayload,
-  escrowRequest,
-  escrowResponse,
-  shardCursors,
-  type PayloadMessage,
-} from './peer-codec.js';
+import type { WithPayload } from './outbox.js';
 import type { CallSecrets } from './peer-authentication.js';
 import { errorCodeKey } from './peer-definition.js';
-import { methodOf, PeerEndpoint, unavailable, type EndpointUse, type Method } from './peer-endpoint.js';
+import {
+  PeerEndpoint,
+  unavailable,
+  type EndpointUse,
+  type Method,
+  type StreamMethod,
+} from './peer-endpoint.js';
 import { ProcessStream } from './process-stream.js';
 import type { TlsCertificates } from './tls-certificates.js';
 
 export interface GrpcPeersOptions {
   /** The region of this process. */
   readonly region: string;
-  /** Called for each call, because the secrets can change. */
+  /** Returns the current secrets. Each call asks again, because they can change. */
   readonly secrets: () => CallSecrets;
-  /** Absent: connections without TLS. */
+  /** Without certificates, connections do not use TLS. */
   readonly certificates?: TlsCertificates | undefined;
-  /** Per other region: `host:port` of its processes or of a load balancer before them, as this process reaches them. */
+  /** The `host:port` of the processes of each other region, or of a load balancer before them, as this process reaches them. */
   readonly endpoints: ReadonlyMap<string, readonly string[]>;
   readonly fetchMillisMax?: number;
-  readonly escrowMillisMax?: number;
   readonly forwardMillisMax?: number;
 }
 
 interface Peer {
-  /** One per address. The one that responded last comes first. */
+  /** Each address has one endpoint. The one that responded last comes first. */
   readonly endpoints: PeerEndpoint[];
   /** The same addresses, over connections that only fetch events. */
   readonly fetchEndpoints: PeerEndpoint[];
   readonly fetchSize: MessageSize;
-  readonly heartbeats: readonly MessageStream[];
-  readonly acks: readonly MessageStream[];
-  readonly notifications: readonly MessageStream[];
+  /** Each buffer has one stream to each address. */
+  readonly streams: Readonly<Record<NotificationBuffer, readonly MessageStream[]>>;
 }
 
 const fetchMillisMax = 5000;
-/** A transfer takes one commit and one round trip. Short, so that a lost link does not delay the request to another region. */
-const escrowMillisMax = 1500;
-/** Longer than the deadline of any command, because the error of the command says more than this timeout. */
+/** This limit is longer than the deadline of any command, because the error of the command says more than this timeout. */
 const forwardMillisMax = 65_000;
-/** Few, because each heartbeat supersedes the one before. */
+/** The buffer is small, because each heartbeat supersedes the one before. */
 const bufferedHeartbeatsMax = 2;
-/** About 100 KB. A write that waits for a dropped ack requests the cursors of the region instead. */
+/** These acks take about 200 KB. A write that waits for a dropped ack requests the cursors of the region instead. */
 const bufferedAcksMax = 2000;
 /** Lost notifications are repeated with the next heartbeat. */
 const bufferedNotificationsMax = 2000;
@@ -79,14 +69,9 @@ export class GrpcPeers implements Peers, LocalProcesses {
   private readonly options: GrpcPeersOptions;
   private readonly peers = new Map<string, Peer>();
   private readonly failures = new Map<string, string>();
-  /** By address. */
+  /** The streams to peer processes, by address. */
   private readonly processStreams = new Map<string, ProcessStream>();
-  /** A heartbeat is encoded once for all peer processes. */
-  private lastRelayed: { readonly heartbeat: Heartbeat; readonly payload: Uint8Array } | undefined;
   private isClosed = false;
-  private readonly heartbeatHandlers: ((heartbeat: Heartbeat) => void)[] = [];
-  private readonly ackHandlers: ((region: string, ack: Ack) => void)[] = [];
-  private readonly notificationHandlers: ((region: string, payload: Uint8Array) => void)[] = [];
 
   constructor(options: GrpcPeersOptions) {
     assert(!options.endpoints.has(options.region), `${options.region} is not a peer of itself`);
@@ -96,23 +81,15 @@ export class GrpcPeers implements Peers, LocalProcesses {
       assert(addresses.length > 0, `the peer region ${region} has an endpoint`);
       const endpoints = addresses.map((address) => this.endpoint(region, address, 'peer'));
       const fetchEndpoints = addresses.map((address) => this.endpoint(region, address, 'fetch'));
-      const heartbeats = endpoints.map(
-        (endpoint) =>
-          new MessageStream({ endpoint, method: 'StreamHeartbeats', bufferedMax: bufferedHeartbeatsMax }),
-      );
-      const acks = endpoints.map(
-        (endpoint) => new MessageStream({ endpoint, method: 'StreamAcks', bufferedMax: bufferedAcksMax }),
-      );
-      const notifications = endpoints.map(
-        (endpoint) =>
-          new MessageStream({
-            endpoint,
-            method: 'StreamNotifications',
-            bufferedMax: bufferedNotificationsMax,
-          }),
-      );
+      const open = (method: StreamMethod, bufferedMax: number) =>
+        endpoints.map((endpoint) => new MessageStream({ endpoint, method, bufferedMax }));
+      const streams = {
+        heartbeats: open('StreamHeartbeats', bufferedHeartbeatsMax),
+        acks: open('StreamAcks', bufferedAcksMax),
+        consensus: open('StreamNotifications', bufferedNotificationsMax),
+      };
       const fetchSize = new MessageSize(limitsDefault.fetchBytesMax);
-      this.peers.set(region, { endpoints, fetchEndpoints, fetchSize, heartbeats, acks, notifications });
+      this.peers.set(region, { endpoints, fetchEndpoints, fetchSize, streams });
     }
   }
 
@@ -129,132 +106,68 @@ export class GrpcPeers implements Peers, LocalProcesses {
     return { events: events.map((event) => Buffer.from(event)), proof: Buffer.from(proof) };
   }
 
-  async requestEscrow(region: string, request: EscrowRequest): Promise<EscrowResponse> {
-    const message = await callAny<PayloadMessage>(this.peer(region).endpoints, {
-      region,
-      method: 'TransferEscrow',
-      request: encodePayload(escrowRequest, request),
-      millisMaxEach: this.options.escrowMillisMax ?? escrowMillisMax,
-    });
-    const response = decodePayload(escrowResponse, message);
-    if (response === undefined) throw new PeerUnavailable(`${region}: invalid response to TransferEscrow`);
-    return response;
-  }
-
-  sendHeartbeat(region: string, heartbeat: Heartbeat): void {
-    const message = encodeHeartbeat(heartbeat);
-    for (const stream of this.peers.get(region)?.heartbeats ?? []) stream.send(message);
-  }
-
-  onHeartbeat(handler: (heartbeat: Heartbeat) => void): void {
-    this.heartbeatHandlers.push(handler);
-  }
-
-  /** Passes a heartbeat from the peer service to the handlers. */
-  readonly receiveHeartbeat = (heartbeat: Heartbeat): void => {
-    for (const handle of this.heartbeatHandlers) handle(heartbeat);
-  };
-
-  /** Calls all processes of the region at once, so that one that is down does not delay the result. */
-  async cursors(region: string, shard: number, millisMax: number): Promise<ShardCursors> {
-    const responses = this.peer(region).endpoints.map(async (endpoint) => {
-      const message = await callAny<PayloadMessage>([endpoint], {
-        region,
-        method: 'GetCursors',
-        request: { shard },
-        millisMaxEach: millisMax,
-        millisMax,
-      });
-      const cursors = decodePayload(shardCursors, message);
-      if (cursors === undefined || regionOf(cursors.actor) !== region)
-        throw new PeerUnavailable(`${region}: invalid response to GetCursors`);
-      return cursors;
-    });
-    try {
-      return await Promise.any(responses);
-    } catch (error) {
-      throw (error as AggregateError).errors[0];
-    }
-  }
-
-  sendAck(region: string, ack: Ack): void {
-    for (const stream of this.peers.get(region)?.acks ?? []) stream.send(ack);
-  }
-
-  onAck(handler: (region: string, ack: Ack) => void): void {
-    this.ackHandlers.push(handler);
-  }
-
-  /** Passes an ack from the peer service to the handlers. */
-  readonly receiveAck = (region: string, ack: Ack): void => {
-    for (const handle of this.ackHandlers) handle(region, ack);
-  };
-
-  async request(region: string, payload: Uint8Array, millisMax: number): Promise<Uint8Array> {
-    const response = await callAny<PayloadMessage>(this.peer(region).endpoints, {
-      region,
-      method: 'Request',
-      request: { payload },
-      millisMaxEach: millisMax,
-      millisMax,
-    }).catch((error: PeerUnavailable) => {
+  async request(
+    region: string,
+    payload: Uint8Array,
+    millisMax: number,
+    failover?: Failover,
+  ): Promise<Uint8Array> {
+    const { endpoints } = this.peer(region);
+    const call = { region, method: 'Request', request: { payload }, millisMaxEach: millisMax } as const;
+    const send = async (to: PeerEndpoint[], totalMillisMax: number): Promise<Uint8Array> =>
+      Uint8Array.from((await callAny<WithPayload>(to, { ...call, millisMax: totalMillisMax })).payload);
+    if (failover === 'in-turn') return send(endpoints, Infinity);
+    if (failover === 'at-once')
+      return Promise.any(endpoints.map((endpoint) => send([endpoint], millisMax))).catch(
+        (error: AggregateError) => {
+          throw error.errors[0];
+        },
+      );
+    const response = await send(endpoints, millisMax).catch((error: PeerUnavailable) => {
       this.failures.set(region, error.message.slice(0, failureLengthMax));
       throw error;
     });
     this.failures.delete(region);
-    return Uint8Array.from(response.payload);
+    return response;
   }
 
   failureOf(region: string): string | undefined {
     return this.failures.get(region);
   }
 
-  notify(region: string, payload: Uint8Array): void {
-    for (const stream of this.peers.get(region)?.notifications ?? []) stream.send({ payload });
+  notify(region: string, payload: Uint8Array, buffer: NotificationBuffer): void {
+    for (const stream of this.peers.get(region)?.streams[buffer] ?? []) stream.send({ payload });
   }
-
-  onNotification(handler: (region: string, payload: Uint8Array) => void): void {
-    this.notificationHandlers.push(handler);
-  }
-
-  /** Passes a notification from the peer service to the handlers. */
-  readonly receiveNotification = (region: string, payload: Uint8Array): void => {
-    for (const handle of this.notificationHandlers) handle(region, payload);
-  };
 
   forward(address: string, payload: Uint8Array): Promise<Uint8Array> {
     return this.processStream(address)?.request(payload) ?? Promise.reject(unavailable(address, closed));
   }
 
   relay(address: string, payload: Uint8Array): void {
-    this.processStream(address)?.relay({ payload });
-  }
-
-  relayHeartbeat(address: string, heartbeat: Heartbeat): void {
-    if (this.lastRelayed?.heartbeat !== heartbeat) {
-      const payload = methodOf('StreamHeartbeats').requestSerialize(encodeHeartbeat(heartbeat));
-      this.lastRelayed = { heartbeat, payload };
-    }
-    this.processStream(address)?.relay({ payload: this.lastRelayed.payload, isHeartbeat: true });
+    this.processStream(address)?.relay(payload);
   }
 
   close(): void {
     this.isClosed = true;
-    for (const { endpoints, fetchEndpoints, heartbeats, acks, notifications } of this.peers.values()) {
-      for (const stream of [...heartbeats, ...acks, ...notifications]) stream.close();
+    for (const { endpoints, fetchEndpoints, streams } of this.peers.values()) {
+      for (const stream of Object.values(streams).flat()) stream.close();
       for (const endpoint of [...endpoints, ...fetchEndpoints]) endpoint.close();
     }
     for (const stream of this.processStreams.values()) stream.end(closed);
   }
 
-  /** Stored events can name a region that has been taken out of the settings. @throws PeerUnavailable */
+  /**
+   * Stored events can name a region that has been taken out of the settings.
+   *
+   * @throws PeerUnavailable
+   */
   private peer(region: string): Peer {
     const peer = this.peers.get(region);
     if (peer === undefined) throw new PeerUnavailable(`${region} is not in the settings of this region`);
     return peer;
   }
 
-  /** `undefined` after `close`. */
+  /** Returns `undefined` after `close`. */
   private processStream(address: string): ProcessStream | undefined {
     if (this.isClosed) return undefined;
     const stream =

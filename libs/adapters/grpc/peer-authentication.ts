@@ -19,9 +19,9 @@ import { authorizationKey, challengeKey, nonceKey, regionKey } from './peer-defi
 
 /** Secrets of calls. Each list has one secret, or more during a rotation: all are accepted. */
 export interface CallSecrets {
-  /** By other region: for calls in both directions. No third region knows them (`sharedSecrets`). */
+  /** The secrets shared with each other region, for calls in both directions. No third region knows them (`sharedSecrets`). */
   readonly regions: ReadonlyMap<string, readonly Uint8Array[]>;
-  /** For calls between the processes of this region, and for its challenges. Never known to another region. */
+  /** The secrets for calls between the processes of this region, and for its challenges. Never known to another region. */
   readonly processes: readonly Uint8Array[];
 }
 
@@ -50,9 +50,9 @@ const nonceBytes = 16;
  */
 const macField = Buffer.of((15 << 3) | 2, macBytes);
 
-/** What both ends of one call share. */
+/** The key that both ends of one call share, and sign their messages with. */
 export class CallKey {
-  /** As an object, because Node takes several times as long to sign with the bytes of a key. */
+  /** The key is kept as an object, because Node takes several times as long to sign with the bytes of a key. */
   private readonly key: KeyObject;
 
   constructor(bytes: Uint8Array) {
@@ -81,7 +81,7 @@ export class CallKey {
   }
 }
 
-/** What a secret gives for one call: the proof, and a pad that encrypts the key of the call. */
+/** Derives two values for one call from a secret: the proof, and a pad that encrypts the key of the call. */
 function derive(secret: Uint8Array, { caller, callee, path, challenge, nonce }: CallDescription) {
   const text = ['atoll peer call 1', caller, callee, path, challenge, nonce].join('\n');
   const derived = createHmac('sha512', secret).update(text).digest();

@@ -5,7 +5,7 @@ import { limitRequestFields } from './field-limit.js';
 import { protoRoot } from './proto-path.js';
 import { connectionWindowBytes, narrowWindowBytes } from './receive-windows.js';
 
-/** int64 becomes a number. The codecs reject values that are not safe integers. */
+/** int64 becomes a number. The service rejects values that are not safe integers. */
 const peerLoaderOptions: Options = {
   keepCase: false,
   longs: Number,
@@ -20,7 +20,7 @@ export function peerProtoPath(): string {
 
 export const peerServiceName = 'atoll.peer.v1.Peer';
 
-/** Fields of one request. The largest are heartbeats, with four for each shard and actor. */
+/** Fields of one request. The largest are those of `Forward`, with three for each item. */
 const peerFieldsMax = 1_000_000;
 
 let loaded: ServiceDefinition | undefined;
@@ -33,7 +33,7 @@ export function peerMethods(): ServiceDefinition {
   return loaded;
 }
 
-/** For `server.addService` and clients. Messages are bytes, because `peer-authentication.ts` signs them as such. */
+/** The service definition for `server.addService` and clients. Messages are bytes, because `peer-authentication.ts` signs them as such. */
 export function peerServiceDefinition(): ServiceDefinition {
   const asBytes = {
     requestSerialize: sameBytes,
@@ -83,7 +83,6 @@ export const forwardStreamAgeMillisMax = 2 * forwardStreamUseMillis;
 export interface Forwarded {
   readonly id: number;
   readonly payload: Uint8Array;
-  readonly isHeartbeat?: boolean;
 }
 
 export interface ForwardedResponse {
@@ -97,7 +96,7 @@ const messageLimits: ChannelOptions = {
   'grpc.max_send_message_length': peerMessageBytesMax,
 };
 
-/** For each server with the peer service. */
+/** Options of each server with the peer service. */
 export const peerServerOptions: ChannelOptions = {
   ...messageLimits,
   'grpc.keepalive_time_ms': keepaliveMillis,
@@ -106,7 +105,7 @@ export const peerServerOptions: ChannelOptions = {
 };
 
 /**
- * For the stream to a process of the same region: large traffic in both directions (see `connectionWindowBytes`). It needs no
+ * Options of the stream to a process of the same region, which has large traffic in both directions (see `connectionWindowBytes`). It needs no
  * pings, because the connection ends with the stream, which has pulses.
  */
 export const processChannelOptions: ChannelOptions = {
@@ -121,7 +120,7 @@ export const processChannelOptions: ChannelOptions = {
   'grpc.use_local_subchannel_pool': 1,
 };
 
-/** For calls to another region: large traffic in both directions over a slow link. */
+/** Options of the connection for calls to another region, which has large traffic in both directions over a slow link. */
 export const peerChannelOptions: ChannelOptions = {
   ...processChannelOptions,
   'grpc.keepalive_time_ms': keepaliveMillis,
@@ -130,7 +129,7 @@ export const peerChannelOptions: ChannelOptions = {
 };
 
 /**
- * For fetching events from another region: large traffic in one direction. The connection is separate, so that votes and
+ * Options of the connection that fetches events from another region, which has large traffic in one direction. The connection is separate, so that votes and
  * strong commands do not queue behind events.
  */
 export const fetchChannelOptions: ChannelOptions = {

@@ -31,7 +31,7 @@ export interface EndpointOptions {
   readonly caller: string;
   readonly callee: string;
   readonly secrets: () => CallSecrets;
-  /** Absent: connections without TLS. */
+  /** Without certificates, connections do not use TLS. */
   readonly certificates?: TlsCertificates | undefined;
   readonly use: EndpointUse;
   /**
@@ -42,7 +42,7 @@ export interface EndpointOptions {
 }
 
 /**
- * What an endpoint is used for: calls to a process of the same region, calls to another region, or only fetching events
+ * The purpose of an endpoint: calls to a process of the same region, calls to another region, or only fetching events
  * from another region. Each use has its own connection, because their traffic differs.
  */
 export type EndpointUse = 'process' | 'peer' | 'fetch';
@@ -53,7 +53,7 @@ const channelOptions = {
   fetch: fetchChannelOptions,
 };
 
-export type Method = 'Describe' | 'FetchEvents' | 'GetCursors' | 'TransferEscrow' | 'Request';
+export type Method = 'Describe' | 'FetchEvents' | 'Request';
 export type StreamMethod = 'StreamHeartbeats' | 'StreamAcks' | 'StreamNotifications' | 'Forward';
 
 export interface StreamListener<Response> {
@@ -82,7 +82,7 @@ export interface MessageWriter {
  */
 export class PeerEndpoint {
   readonly address: string;
-  /** What the address has stated with its last challenge. It is not authenticated. */
+  /** The protocol versions that the address stated with its last challenge. They are not authenticated. */
   statedProtocol: ProtocolRange | undefined;
   private readonly options: EndpointOptions;
   private client: Client;
@@ -316,9 +316,9 @@ export class PeerEndpoint {
 
 /** Includes the time to connect. */
 const challengeMillisMax = 5000;
-/** Enough for TCP, TLS and HTTP/2 on the slowest link whose pings are answered in time. */
+/** This time is enough for TCP, TLS and HTTP/2 on the slowest link whose pings are answered in time. */
 const handshakeMillisMax = 8000;
-/** Enough for a round trip of 250 ms, and shorter than a consensus request and an election timeout. */
+/** The first handshake gets time for a round trip of 250 ms, but less than a consensus request and an election timeout. */
 const firstHandshakeMillisMax = 1000;
 /** Details of the status that grpc-js gives to the waiting calls of a closed client. */
 const notStarted = 'Channel closed before call started';

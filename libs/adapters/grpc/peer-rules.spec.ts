@@ -3,12 +3,10 @@ import { Metadata } from '@grpc/grpc-js';
 import { grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
 import { requestReceiveMillisMax } from '@atoll/api/limits.js';
 import { OperatingError } from '@atoll/core/errors.js';
-import type { Heartbeat } from '@atoll/engine/ports/peers.js';
 import { messageStart, RawGrpcClient, type RawCall } from '@atoll/test/api/raw-grpc-client.js';
 import { startPeerServer, type PeerServer } from '@atoll/test/contracts/start-peer-server.js';
 import { GrpcPeers } from './grpc-peers.js';
 import { CallAuthenticator, signCall, type CallKey } from './peer-authentication.js';
-import { encodeHeartbeat } from './peer-codec.js';
 import { peerMessageBytesMax, peerMethods } from './peer-definition.js';
 
 const secrets = {
@@ -37,16 +35,13 @@ beforeAll(async () => {
     calls: callsToUs,
     handlers: {
       fetch: () => Promise.resolve({ events: [Uint8Array.of(1)], proof: Uint8Array.of(2) }),
-      cursors: () => Promise.reject(new Error('unexpected call')),
-      grantEscrow: () => Promise.resolve({ kind: 'rejected', reason: 'insufficient_escrow' }),
       forward: (payload) => Promise.resolve(payload),
       request: (_region, payload) => Promise.resolve(payload),
-      relayHeartbeat: () => undefined,
-    },
-    onHeartbeat: ({ number }) => heartbeats.push(number),
-    onAck: () => undefined,
-    onNotification: () => {
-      throw new OperatingError('invalid_request', 'the notification cannot be read');
+      notify(_region, payload) {
+        if (payload.length !== 1)
+          throw new OperatingError('invalid_request', 'the notification cannot be read');
+        heartbeats.push(...payload);
+      },
     },
   });
   ap = new GrpcPeers({
@@ -153,15 +148,7 @@ describe('the peer service', () => {
     const { requestSerialize } = peerMethods()['StreamHeartbeats']!;
     const idleCall = callOfEu('StreamHeartbeats');
     const send = ({ stream }: RawCall, number: number): void => {
-      const sent: Heartbeat = {
-        region: 'eu',
-        actor: 'eu~1',
-        process: 'p',
-        number,
-        echoes: [],
-        shards: [],
-      };
-      const message = idleCall.key.sign(number - 1, requestSerialize(encodeHeartbeat(sent)));
+      const message = idleCall.key.sign(number - 1, requestSerialize({ payload: Buffer.of(number) }));
       stream.write(Buffer.concat([messageStart(message.length, 0), message]));
     };
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });

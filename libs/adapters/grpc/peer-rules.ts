@@ -24,8 +24,6 @@ export interface PeerRulesOptions {
 const allowedRegions: Readonly<Record<Method | StreamMethod, 'all' | 'own' | 'others'>> = {
   Describe: 'all',
   FetchEvents: 'all',
-  GetCursors: 'all',
-  TransferEscrow: 'all',
   Request: 'all',
   StreamHeartbeats: 'others',
   StreamAcks: 'others',
@@ -85,7 +83,7 @@ export function peerRules(options: PeerRulesOptions): ServiceRules {
   };
 }
 
-/** What calls hold in memory, by calling region. */
+/** Counts the bytes that calls hold in memory, by calling region. */
 class HeldBytes {
   private readonly bytesOf = new Map<string, number>();
 

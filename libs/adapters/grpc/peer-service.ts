@@ -10,23 +10,13 @@ import {
 import { OperatingError } from '@atoll/core/errors.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { CommitUnknown, LogUnavailable } from '@atoll/engine/ports/event-log.js';
-import { PeerUnavailable, type Ack, type FetchedRange, type Heartbeat } from '@atoll/engine/ports/peers.js';
+import { PeerUnavailable, type FetchedRange } from '@atoll/engine/ports/peers.js';
 import { ownProtocol } from '@atoll/engine/ports/protocol-version.js';
 import { errorCatalogue, grpcStatusNumbers } from '@atoll/api/error-catalogue.js';
 import type { KeyFingerprints } from '../system/key-fingerprints.js';
 import { describeTo } from './check-peer.js';
-import { Outbox, payloadBytesMax } from './outbox.js';
+import { Outbox, payloadBytesMax, type WithPayload } from './outbox.js';
 import type { CallKey } from './peer-authentication.js';
-import {
-  decodeAck,
-  decodeEscrowRequest,
-  decodeHeartbeat,
-  encodePayload,
-  escrowResponse,
-  shardCursors,
-  type HeartbeatMessage,
-  type PayloadMessage,
-} from './peer-codec.js';
 import {
   errorCodeKey,
   errorMacKey,
@@ -41,13 +31,8 @@ import { authenticatedCall, type PeerRulesOptions } from './peer-rules.js';
 
 export interface PeerServiceOptions extends PeerRulesOptions {
   readonly handlers: PeerHandlers;
-  /** Of the current keys, which `checkPeer` of another region compares with its own. */
+  /** Returns the fingerprints of the current keys, which `checkPeer` of another region compares with its own. */
   readonly fingerprints?: () => readonly KeyFingerprints[];
-  readonly onHeartbeat: (heartbeat: Heartbeat) => void;
-  /** `region` is the authenticated sender. */
-  readonly onAck: (region: string, ack: Ack) => void;
-  /** `region` is the authenticated sender. */
-  readonly onNotification: (region: string, payload: Uint8Array) => void;
   /** Called for each message with requests of another process of this region. */
   readonly onForwarded?: () => void;
   /** Called for an unexpected error of a handler, which is a bug. The call or the forwarded request fails. */
@@ -62,7 +47,9 @@ export interface PeerServiceOptions extends PeerRulesOptions {
  * service is added. So the streams have the backpressure of grpc-js, and no Nest interceptor handles each heartbeat.
  */
 export function peerService(options: PeerServiceOptions): UntypedServiceImplementation {
-  const { handlers, region } = options;
+  const { handlers } = options;
+  const receiveNotifications = (caller: string) => (message: WithPayload) =>
+    handlers.notify(caller, message.payload);
   return {
     getChallenge: (_call: ServerUnaryCall<Buffer, Buffer>, callback: sendUnaryData<Buffer>) =>
       callback(
@@ -84,38 +71,13 @@ export function peerService(options: PeerServiceOptions): UntypedServiceImplemen
         );
       return handlers.fetch({ ...range, caller, ...(isComparison === true && { isComparison }) });
     }),
-    getCursors: unary(options, 'GetCursors', async ({ shard }: { readonly shard: number }) =>
-      encodePayload(shardCursors, await handlers.cursors(shard)),
-    ),
-    transferEscrow: unary(options, 'TransferEscrow', async (message: PayloadMessage, caller) => {
-      const request = decodeEscrowRequest(message, caller);
-      if (request === undefined)
-        throw new OperatingError(
-          'invalid_request',
-          'invalid escrow request, or not for an actor of the calling region',
-        );
-      return encodePayload(escrowResponse, await handlers.grantEscrow(request));
-    }),
-    request: unary(options, 'Request', async ({ payload }: PayloadMessage, caller) => ({
+    request: unary(options, 'Request', async ({ payload }: WithPayload, caller) => ({
       payload: await handlers.request(caller, payload),
     })),
     forward: stream(options, 'Forward', (_caller, respond) => receiveForwarded(options, respond)),
-    streamHeartbeats: stream(options, 'StreamHeartbeats', (caller) => (message: HeartbeatMessage) => {
-      const heartbeat = decodeHeartbeat(message);
-      if (heartbeat?.region !== caller) return false;
-      options.onHeartbeat(heartbeat);
-      return true;
-    }),
-    streamAcks: stream(options, 'StreamAcks', (caller) => (message: Ack) => {
-      const ack = decodeAck(message, region);
-      if (ack === undefined) return false;
-      options.onAck(caller, ack);
-      return true;
-    }),
-    streamNotifications: stream(options, 'StreamNotifications', (caller) => ({ payload }: PayloadMessage) => {
-      options.onNotification(caller, Uint8Array.from(payload));
-      return true;
-    }),
+    streamHeartbeats: stream(options, 'StreamHeartbeats', receiveNotifications),
+    streamAcks: stream(options, 'StreamAcks', receiveNotifications),
+    streamNotifications: stream(options, 'StreamNotifications', receiveNotifications),
   };
 }
 
@@ -150,9 +112,8 @@ type Respond = (response: object, onWritten: () => void) => void;
 function receiveForwarded({ handlers, onFailed, onForwarded }: PeerServiceOptions, respond: Respond) {
   const endMillis = performance.now() + forwardStreamAgeMillisMax;
   const outbox = new Outbox<ForwardedResponse>((responses, onWritten) => respond({ responses }, onWritten));
-  const execute = async ({ id, payload, isHeartbeat }: Forwarded): Promise<void> => {
+  const execute = async ({ id, payload }: Forwarded): Promise<void> => {
     try {
-      if (isHeartbeat) return handlers.relayHeartbeat(readRelayed(payload));
       const response = await handlers.forward(payload);
       if (response.byteLength > payloadBytesMax) throw new PeerUnavailable('the response is too large');
       if (id > 0) outbox.add({ id, payload: response });
@@ -165,33 +126,24 @@ function receiveForwarded({ handlers, onFailed, onForwarded }: PeerServiceOption
       if (id > 0) outbox.add({ id, payload: new Uint8Array(), failure });
     }
   };
-  return ({ items }: { readonly items: readonly Forwarded[] }): boolean => {
+  return ({ items }: { readonly items: readonly Forwarded[] }): void => {
     if (performance.now() > endMillis) throw new OperatingError('invalid_request', 'the stream is too old');
     if (items.some(({ id }) => id > 0)) onForwarded?.();
     for (const item of items) void execute(item);
-    return true;
   };
 }
 
 /** `Outbox` counts only payloads, so the rest of a response must be small. */
 const detailLengthMax = 200;
 
-/** @throws OperatingError invalid_request */
-function readRelayed(payload: Uint8Array): Heartbeat {
-  const read = readMessage<HeartbeatMessage>('StreamHeartbeats', payload);
-  const heartbeat = 'code' in read ? undefined : decodeHeartbeat(read.message);
-  if (heartbeat === undefined) throw new OperatingError('invalid_request', 'invalid heartbeat');
-  return heartbeat;
-}
-
 /**
- * Handles a stream of messages. `open` returns their receiver. That returns false or throws an `OperatingError` for an invalid message,
+ * Handles a stream of messages. `open` returns their receiver. That throws an `OperatingError` for an invalid message,
  * which ends the stream with an error. So does any other error: a message of one region must not end this process.
  */
 function stream<Message>(
   { onFailed, onRejected }: PeerServiceOptions,
   method: StreamMethod,
-  open: (caller: string, respond: Respond) => (message: Message) => boolean,
+  open: (caller: string, respond: Respond) => (message: Message) => void,
 ) {
   const { responseSerialize } = methodOf(method);
   return (call: ServerDuplexStream<Buffer, Buffer>): void => {
@@ -220,7 +172,7 @@ function stream<Message>(
       const read = readMessage<Message>(method, key.verify(index++, signed));
       if ('code' in read) return end(read);
       try {
-        if (!receive(read.message)) end(invalidMessage(method));
+        receive(read.message);
       } catch (error) {
         if (error instanceof OperatingError) return end(invalidMessage(method, error.message));
         onFailed?.(`${call.getPath()} from ${caller}`, error);
@@ -247,7 +199,7 @@ function readMessage<Message>(
 
 function invalidMessage(
   method: string,
-  reason = 'the message is invalid, or names a region that is not the caller',
+  reason = 'the message is invalid',
 ): Partial<ServiceError> & { readonly code: status } {
   return { code: status.INVALID_ARGUMENT, details: `${method}: ${reason}` };
 }

@@ -36,9 +36,6 @@ async function startPeerProcesses(forward: PeerHandlers['forward'], forwardMilli
     region: 'us',
     calls: new CallAuthenticator('us', secrets),
     handlers: { forward } as PeerHandlers,
-    onHeartbeat: () => undefined,
-    onAck: () => undefined,
-    onNotification: () => undefined,
     onForwarded: () => (counts.messages += 1),
     onFailed: () => (counts.bugs += 1),
   });

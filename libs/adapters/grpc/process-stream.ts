@@ -46,7 +46,7 @@ export class ProcessStream {
   private readonly options: ProcessStreamOptions;
   private readonly stream: MessageWriter;
   private readonly outbox: Outbox<Forwarded>;
-  /** By id, the oldest first. */
+  /** The requests without a response, by id and the oldest first. */
   private readonly waiting = new Map<number, WaitingRequest>();
   private readonly openedAtMillis = performance.now();
   private readonly retirement = setTimeout(() => this.drain(), forwardStreamUseMillis).unref();
@@ -80,10 +80,10 @@ export class ProcessStream {
   }
 
   /** Sends an item without a response, ahead of unsent requests. */
-  relay(item: Omit<Forwarded, 'id'>): void {
-    const fits = item.payload.byteLength <= payloadBytesMax;
+  relay(payload: Uint8Array): void {
+    const fits = payload.byteLength <= payloadBytesMax;
     if (this.state.kind !== 'ended' && fits && this.outbox.bytes < unsentBytesMax + relayBytesMax)
-      this.outbox.add({ ...item, id: 0 }, true);
+      this.outbox.add({ id: 0, payload }, true);
   }
 
   /** Requests without a response fail. Their outcome is unknown. */
@@ -108,7 +108,7 @@ export class ProcessStream {
     this.options.onRetired();
   }
 
-  /** Also called for each pulse, so requests need no timers. */
+  /** Settles answered and expired requests. It also runs for each pulse, so requests need no timers. */
   private receive(responses: readonly ForwardedResponse[]): void {
     const { endpoint, responseMillisMax } = this.options;
     for (const { id, payload, failure } of responses) {

@@ -15,7 +15,7 @@ import type { Http2Session, ServerHttp2Session } from 'node:http2';
 export const connectionWindowBytes = 8 * 1024 * 1024;
 export const streamWindowBytes = 1024 * 1024;
 
-/** For clients with large traffic in both directions: below the socket buffers, and 3 MB/s at a round trip of 80 ms. */
+/** The window of clients with large traffic in both directions. It fits the socket buffers, and allows 3 MB/s at a round trip of 80 ms. */
 export const narrowWindowBytes = 256 * 1024;
 
 const widened = new WeakSet<Http2Session>();

@@ -23,15 +23,10 @@ it('fetches smaller pages over a link that is too slow for large ones', async ()
         bytesMax > 512 * kibibyte
           ? new Promise(() => undefined)
           : Promise.resolve({ events: [Uint8Array.of(1)], proof: Uint8Array.of(2) }),
-      cursors: unexpected,
-      grantEscrow: unexpected,
       forward: unexpected,
       request: unexpected,
-      relayHeartbeat: () => undefined,
+      notify: () => undefined,
     },
-    onHeartbeat: () => undefined,
-    onAck: () => undefined,
-    onNotification: () => undefined,
   });
   const endpoints = new Map([['us', [server.address]]]);
   const eu = new GrpcPeers({ region: 'eu', secrets: () => secrets, endpoints, fetchMillisMax: 300 });

@@ -37,9 +37,6 @@ async function startUs(certificates: TlsCertificates | undefined) {
     certificates,
     calls: new CallAuthenticator('us', () => secrets),
     handlers: handlers as unknown as PeerHandlers,
-    onHeartbeat: () => undefined,
-    onAck: () => undefined,
-    onNotification: () => undefined,
     onRejected: (reason) => rejected!.push(reason),
   });
   closers.push(() => server.close());

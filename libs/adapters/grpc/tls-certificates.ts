@@ -97,7 +97,7 @@ export function serverCredentialsOf(certificates: TlsCertificates | undefined): 
   return experimental.createCertificateProviderServerCredentials(certificates, certificates, false);
 }
 
-/** For calls to a process of the region, whose certificate is verified. */
+/** Returns the credentials and options for calls to a process of the region, whose certificate is verified. */
 export function channelSecurityOf(
   certificates: TlsCertificates | undefined,
   region: string,

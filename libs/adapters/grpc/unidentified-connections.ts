@@ -11,7 +11,7 @@ const channel = 'net.server.socket';
  * many, so strangers can neither use up the memory nor keep others from connecting.
  */
 export class UnidentifiedConnections {
-  /** By the address and port of the client, oldest first. */
+  /** The connections, by the address and port of the client, oldest first. */
   private readonly sockets = new Map<string, Socket>();
 
   private readonly onSocket = (message: unknown): void => {
@@ -29,7 +29,11 @@ export class UnidentifiedConnections {
     unsubscribe(channel, this.onSocket);
   }
 
-  /** A call on this connection had a valid token. @param peer `getPeer()` of the call */
+  /**
+   * A call on this connection had a valid token.
+   *
+   * @param peer `getPeer()` of the call
+   */
   identified(peer: string): void {
     this.sockets.delete(peer);
   }

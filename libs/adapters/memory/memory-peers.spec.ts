@@ -41,11 +41,9 @@ peersContract('in memory', () => Promise.resolve(openHarness()));
 describe('a network in memory', () => {
   const silent = {
     fetch: () => Promise.resolve({ events: [], proof: new Uint8Array() }),
-    cursors: () => Promise.reject(new Error('unexpected call')),
-    grantEscrow: () => Promise.resolve({ kind: 'rejected' as const, reason: 'insufficient_escrow' as const }),
     forward: () => Promise.resolve(new Uint8Array()),
     request: () => Promise.resolve(new Uint8Array()),
-    relayHeartbeat: () => undefined,
+    notify: () => undefined,
   };
   const request = { shard: 0, actor: 'us~1', from: 1, limit: 1, bytesMax: 1 };
 

@@ -4,14 +4,10 @@ import type { Clock } from '@atoll/engine/ports/clock.js';
 import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import {
   PeerUnavailable,
-  type Ack,
+  type Failover,
   type FetchedRange,
-  type Heartbeat,
   type Peers,
   type ProvenEvents,
-  type ShardCursors,
-  type EscrowResponse,
-  type EscrowRequest,
   type LocalProcesses,
 } from '@atoll/engine/ports/peers.js';
 import { bytesOf, onArrival, type Links } from './links.js';
@@ -29,19 +25,21 @@ export function receiveMessage(handle: () => void): void {
   try {
     handle();
   } catch (error) {
-    if (!(error instanceof OperatingError)) throw error;
+    throwIfUnexpected(error);
   }
+}
+
+function throwIfUnexpected(error: unknown): void {
+  if (!(error instanceof OperatingError)) throw error;
 }
 
 /** Handlers of a process that is built after its place in the network. */
 export function lateHandlers(handlers: () => PeerHandlers): PeerHandlers {
   return {
     fetch: (request) => handlers().fetch(request),
-    cursors: (shard) => handlers().cursors(shard),
-    grantEscrow: (request) => handlers().grantEscrow(request),
     forward: (payload) => handlers().forward(payload),
     request: (from, payload) => handlers().request(from, payload),
-    relayHeartbeat: (heartbeat) => handlers().relayHeartbeat(heartbeat),
+    notify: (from, payload) => handlers().notify(from, payload),
   };
 }
 
@@ -104,9 +102,6 @@ export class MemoryNetwork {
 /** One process in the network, both as client (`Peers`, `LocalProcesses`) and as server. */
 export class MemoryPeers implements Peers, LocalProcesses {
   readonly region: string;
-  private readonly listeners: ((heartbeat: Heartbeat) => void)[] = [];
-  private readonly ackListeners: ((region: string, ack: Ack) => void)[] = [];
-  private readonly notificationListeners: ((region: string, payload: Uint8Array) => void)[] = [];
   private readonly openCalls = new Set<() => void>();
   private alive = true;
 
@@ -133,18 +128,17 @@ export class MemoryPeers implements Peers, LocalProcesses {
     });
   }
 
-  requestEscrow(region: string, request: EscrowRequest): Promise<EscrowResponse> {
-    return this.callAny(region, { handle: (handlers) => handlers.grantEscrow(request) });
-  }
-
   private async callAny<T>(region: string, call: Call<T>): Promise<T> {
     let failure: PeerUnavailable | undefined;
     for (const target of this.network.of(region)) {
       try {
         return await this.call(target, call);
       } catch (error) {
-        if (!(error instanceof PeerUnavailable)) throw error;
-        failure = error;
+        // As over gRPC, the error of a handler is the failure of one process.
+        failure =
+          error instanceof PeerUnavailable
+            ? error
+            : new PeerUnavailable(`${region}: ${String(error)}`, { cause: error });
       }
     }
     throw failure ?? new PeerUnavailable(`no process of ${region} can be reached`);
@@ -157,66 +151,28 @@ export class MemoryPeers implements Peers, LocalProcesses {
   }
 
   relay(address: string, payload: Uint8Array): void {
-    this.forward(address, payload).catch(() => undefined);
+    const target = this.network.at(address);
+    if (target)
+      this.send(target, () => void target.process.handlers.forward(payload).catch(throwIfUnexpected));
   }
 
-  request(region: string, payload: Uint8Array, millisMax: number): Promise<Uint8Array> {
-    return this.callAny(region, {
+  request(region: string, payload: Uint8Array, millisMax: number, failover?: Failover): Promise<Uint8Array> {
+    const call: Call<Uint8Array> = {
       handle: (handlers) => handlers.request(this.region, payload),
       millisMax,
       requestBytes: payload.byteLength,
       responseBytes: ({ byteLength }) => byteLength,
+    };
+    if (failover !== 'at-once') return this.callAny(region, call);
+    return Promise.any(this.network.of(region).map((target) => this.call(target, call))).catch(() => {
+      throw new PeerUnavailable(`no process of ${region} responded`);
     });
   }
 
+  /** Nothing waits for the network in memory, so there are no buffers. */
   notify(region: string, payload: Uint8Array): void {
-    for (const target of this.network.of(region)) {
-      this.send(target, () =>
-        target.notificationListeners.forEach((listener) => listener(this.region, payload)),
-      );
-    }
-  }
-
-  onNotification(handler: (region: string, payload: Uint8Array) => void): void {
-    this.notificationListeners.push(handler);
-  }
-
-  sendHeartbeat(region: string, heartbeat: Heartbeat): void {
-    for (const target of this.network.of(region)) {
-      this.send(target, () => target.listeners.forEach((listener) => listener(heartbeat)));
-    }
-  }
-
-  onHeartbeat(handler: (heartbeat: Heartbeat) => void): void {
-    this.listeners.push(handler);
-  }
-
-  async cursors(region: string, shard: number, millisMax: number): Promise<ShardCursors> {
-    const calls = this.network
-      .of(region)
-      .map((target) => this.call(target, { handle: (handlers) => handlers.cursors(shard), millisMax }));
-    try {
-      return await Promise.any(calls);
-    } catch {
-      throw new PeerUnavailable(`no process of ${region} responded`);
-    }
-  }
-
-  sendAck(region: string, ack: Ack): void {
-    for (const target of this.network.of(region)) {
-      this.send(target, () => target.ackListeners.forEach((listener) => listener(this.region, ack)));
-    }
-  }
-
-  onAck(handler: (region: string, ack: Ack) => void): void {
-    this.ackListeners.push(handler);
-  }
-
-  relayHeartbeat(address: string, heartbeat: Heartbeat): void {
-    // The gRPC service rejects such a heartbeat.
-    assert(heartbeat.process !== '', 'a heartbeat names its process');
-    const target = this.network.at(address);
-    if (target !== undefined) this.send(target, () => target.process.handlers.relayHeartbeat(heartbeat));
+    for (const target of this.network.of(region))
+      this.send(target, () => target.process.handlers.notify(this.region, payload));
   }
 
   /** The process dies: it no longer responds or receives, and its own calls never settle. */

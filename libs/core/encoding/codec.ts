@@ -1,3 +1,4 @@
+import { assert } from './assert.js';
 import { isObject, type Json, type JsonObject } from './json.js';
 import { isWellFormed } from './text-limits.js';
 
@@ -189,12 +190,12 @@ export function mapped<Inner, Outer>(
   return { encode: (value) => codec.encode(write(value)), decode: (json) => read(codec.decode(json)) };
 }
 
-type Fields = Readonly<Record<string, Codec<unknown>>>;
+export type Fields = Readonly<Record<string, Codec<unknown>>>;
 type OptionalKeys<F> = {
   [Key in keyof F]: F[Key] extends OptionalCodec<unknown> ? Key : never;
 }[keyof F];
 type Flat<T> = { [Key in keyof T]: T[Key] };
-type ObjectOf<F> = Flat<
+export type ObjectOf<F> = Flat<
   { readonly [Key in Exclude<keyof F, OptionalKeys<F>>]: TypeOf<F[Key]> } & {
     readonly [Key in OptionalKeys<F>]?: TypeOf<F[Key]>;
   }
@@ -255,4 +256,26 @@ export function variants<const Cases extends Readonly<Record<string, Fields>>>(
       throw isName ? new UnknownKind(kind, expected) : new Malformed(expected);
     },
   };
+}
+
+/** The `variants` of a table whose keys are the kinds, and whose rows have the `fields`. */
+export function variantsOfRows<Rows extends Readonly<Record<string, { readonly fields: Fields }>>>(
+  rows: Rows,
+) {
+  const cases = Object.fromEntries(Object.entries(rows).map(([kind, { fields }]) => [kind, fields]));
+  return variants(cases as { [Kind in keyof Rows]: Rows[Kind]['fields'] });
+}
+
+type AnyVariant<Cases> = Cases extends unknown ? Variant<Cases> : never;
+
+/** The `variants` of several groups of cases together. Groups that have the same kind must share its declaration. */
+export function mergedVariants<const Groups extends readonly Readonly<Record<string, Fields>>[]>(
+  groups: Groups,
+): Codec<AnyVariant<Groups[number]>> {
+  const cases: Record<string, Fields> = {};
+  for (const [kind, fields] of groups.flatMap((group) => Object.entries(group))) {
+    cases[kind] ??= fields;
+    assert(cases[kind] === fields, `the kind '${kind}' is declared once`);
+  }
+  return variants(cases) as Codec<unknown> as Codec<AnyVariant<Groups[number]>>;
 }

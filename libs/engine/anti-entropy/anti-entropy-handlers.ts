@@ -1,14 +1,13 @@
 import { seqOf } from '@atoll/core/clocks/version-vector.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import type { PeerHandlers } from '../ports/peer-handlers.js';
+import type { ShardCursors } from '../protocol/messages.js';
 import type { OriginProofs } from '../replication/origin-proofs.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { AntiEntropy } from './anti-entropy.js';
 import { vectorOf, type RegionCursors } from './region-cursors.js';
 import type { Staleness } from './staleness.js';
 
 export interface AntiEntropyHandlersParts {
-  readonly antiEntropy: Pick<AntiEntropy, 'receiveRelayed'>;
   readonly proofs: Pick<OriginProofs, 'withProof'>;
   readonly cursors: Pick<RegionCursors, 'readCommitted'>;
   readonly staleness: Pick<Staleness, 'age' | 'since'>;
@@ -21,11 +20,11 @@ export interface AntiEntropyHandlersParts {
  */
 const distantProofFactor = 4;
 
-/** The calls for events and cursors. They are methods of the port `Peers`, and so are not in the table of requests. */
+/** Reads the events and cursors that other regions ask for. */
 export function antiEntropyHandlers(
   { log, limits, identity: { actor } }: RegionContext,
-  { antiEntropy, proofs, cursors, staleness }: AntiEntropyHandlersParts,
-): Pick<PeerHandlers, 'fetch' | 'cursors' | 'relayHeartbeat'> {
+  { proofs, cursors, staleness }: AntiEntropyHandlersParts,
+): Pick<PeerHandlers, 'fetch'> & { cursors(shard: number): Promise<ShardCursors> } {
   return {
     async fetch({ caller: _caller, isComparison: _isComparison, ...range }) {
       const limit = Math.min(range.limit, limits.fetchEventsMax);
@@ -49,6 +48,7 @@ export function antiEntropyHandlers(
       const stored = vectorOf(rows, 'stored');
       const stalenessMillis = staleness.age(staleness.since(shard, 'stored'));
       return {
+        kind: 'cursors',
         actor,
         lastSeq: seqOf(stored, actor),
         stored,
@@ -56,6 +56,5 @@ export function antiEntropyHandlers(
         stalenessMillis,
       };
     },
-    relayHeartbeat: (heartbeat) => antiEntropy.receiveRelayed(heartbeat),
   };
 }

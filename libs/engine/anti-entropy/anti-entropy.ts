@@ -8,14 +8,11 @@ import type { ShardOwners } from '../executor/shard-owners.js';
 import { eventsBesideWritesMax } from '../executor/take-batch.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
+import type { ShardCursors } from '../protocol/messages.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
+import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { ShardState } from '../shard/shard-state.js';
-import {
-  PeerUnavailable,
-  type Heartbeat,
-  type ProvenEvents,
-  type ShardCursors,
-  type ShardHeartbeat,
-} from '../ports/peers.js';
+import { PeerUnavailable, type Heartbeat, type ProvenEvents, type ShardHeartbeat } from '../ports/peers.js';
 import type { LinkStatus } from '../protocol/process-report.js';
 import type { Staleness } from './staleness.js';
 import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
@@ -53,6 +50,8 @@ export interface OwnStreamCheck {
 
 export interface AntiEntropyParts {
   readonly ownedShards: OwnedShards;
+  readonly requests: Pick<PeerRequests, 'send'>;
+  readonly processRequests: Pick<ProcessRequests, 'notify'>;
   readonly workQueue: WorkQueue;
   readonly receiver: Receiver;
   readonly protocolVersions: ProtocolVersions;
@@ -110,9 +109,7 @@ export class AntiEntropy {
   constructor(
     private readonly context: RegionContext,
     private readonly parts: AntiEntropyParts,
-  ) {
-    context.peers.onHeartbeat((heartbeat) => this.receiveHeartbeat(heartbeat));
-  }
+  ) {}
 
   start(): void {
     this.parts.heartbeatSender.start();
@@ -161,7 +158,7 @@ export class AntiEntropy {
     this.waitsForOthers.set(shard, { beganMillis: isOverdue ? now : beganMillis, lastMillis: now });
     if (!isOverdue) return;
     for (const region of peers.regions) {
-      peers.cursors(region, shard, cursorRequestMillisMax).then(
+      this.parts.requests.send(region, { kind: 'cursors', ofShard: shard }, cursorRequestMillisMax).then(
         (cursors) => this.receiveCursors(region, shard, cursors),
         () => undefined, // repeated while the request waits
       );
@@ -197,10 +194,10 @@ export class AntiEntropy {
       this.processShard(state, heartbeat, report);
       return this.parts.missing.request(shard);
     }
-    const { localProcesses, processId } = this.context;
+    const { processId } = this.context;
     const owner = this.parts.owners.ownerOf(shard);
     if (owner && owner.address !== '' && owner.owner !== processId)
-      localProcesses.relayHeartbeat(owner.address, { ...heartbeat, shards: [report] });
+      this.relay([owner.address], { ...heartbeat, shards: [report] });
   }
 
   /** Fetches everything of a shard that `region` stores and this region is missing. */
@@ -239,12 +236,9 @@ export class AntiEntropy {
     };
   }
 
-  private receiveHeartbeat(heartbeat: Heartbeat): void {
-    if (
-      !this.context.peers.regions.includes(heartbeat.region) ||
-      regionOf(heartbeat.actor) !== heartbeat.region
-    )
-      return;
+  /** Handles a heartbeat that came directly from another region. */
+  receiveHeartbeat(heartbeat: Heartbeat): void {
+    if (!this.context.peers.regions.includes(heartbeat.region)) return;
     if (this.isFromEarlierDatabase(heartbeat)) return;
     if (!this.isPlausible(heartbeat.shards)) {
       this.context.telemetry.count('heartbeats_rejected_total', { from: heartbeat.region });
@@ -252,8 +246,16 @@ export class AntiEntropy {
     }
     this.accept(heartbeat);
     // A load balancer brings it to one process. Each needs all of it: for staleness, for its echo, and to know that the region runs.
-    for (const address of this.parts.owners.peerProcesses)
-      this.context.localProcesses.relayHeartbeat(address, heartbeat);
+    this.relay(this.parts.owners.peerProcesses, heartbeat);
+  }
+
+  private relay(addresses: Iterable<string>, heartbeat: Heartbeat): void {
+    const notification = { kind: 'heartbeat', heartbeat } as const;
+    this.parts.processRequests.notify(addresses, {
+      kind: 'notification',
+      region: heartbeat.region,
+      notification,
+    });
   }
 
   /** Uses a heartbeat, unless its region runs an incompatible version. */

@@ -1,3 +1,5 @@
+import type { PeerRequests } from '../protocol/peer-requests.js';
+import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import type { OwnershipParts } from '../executor/build-executor.js';
 import type { Replication } from '../replication/build-replication.js';
@@ -23,12 +25,16 @@ export function buildAntiEntropy(
     protocolVersions,
     lostCommits,
     links,
+    requests,
+    processRequests,
   }: {
     readonly owned: OwnershipParts;
     readonly replication: Replication;
     readonly protocolVersions: ProtocolVersions;
     readonly lostCommits: OwnStreamCheck;
     readonly links: LinkDelays;
+    readonly requests: PeerRequests;
+    readonly processRequests: ProcessRequests;
   },
 ) {
   const known = new KnownCursors(ownedShards);
@@ -57,6 +63,8 @@ export function buildAntiEntropy(
     owners,
     fallbackWatch,
     links,
+    requests,
+    processRequests,
   });
   const dependencies = new DependencyWatch(context, { ownedShards, workQueue, cursors, antiEntropy });
   const runnable: Runnable = {
@@ -66,6 +74,6 @@ export function buildAntiEntropy(
       await dependencies.stop();
     },
   };
-  const peerHandlers = antiEntropyHandlers(context, { antiEntropy, proofs, cursors, staleness });
+  const peerHandlers = antiEntropyHandlers(context, { proofs, cursors, staleness });
   return { cursors, staleness, antiEntropy, dependencies, peerHandlers, runnable };
 }

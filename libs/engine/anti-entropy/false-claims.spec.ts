@@ -6,6 +6,7 @@ import type { ShardTable } from '@atoll/adapters/memory/memory-database.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { injectRecord } from '@atoll/test/simulation/harness/cluster-faults.js';
 import type { PeerHandlers } from '../ports/peer-handlers.js';
+import { encodeNotification } from '../protocol/messages.js';
 import { OriginProofs } from '../replication/origin-proofs.js';
 
 const wait = { maxWaitMillis: 5_000 };
@@ -25,7 +26,8 @@ async function claim(
   for (let number = 1; number <= millis / 250; number += 1) {
     const shards = [{ shard: world.shardOf('likes', 'a'), stored, applied: stored, lastSeq: 0 }];
     const sender = { region: 'eu', actor: 'eu~1', process: 'eu-2', number };
-    eu?.sendHeartbeat('ap', { ...sender, echoes: [], shards });
+    const heartbeat = { ...sender, echoes: [], shards };
+    eu?.notify('ap', encodeNotification({ kind: 'heartbeat', heartbeat }, testHashing));
     await world.clock.advance(250);
   }
 }

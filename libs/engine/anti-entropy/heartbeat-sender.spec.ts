@@ -11,6 +11,7 @@ import { MemoryEventLog } from '@atoll/adapters/memory/memory-event-log.js';
 import { regionContext } from '@atoll/test/simulation/harness/region-context.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { RegionCursorRow } from '../ports/stores/shard-store.js';
+import { decodeNotification } from '../protocol/messages.js';
 import { HeartbeatSender, readHeartbeatRecord } from './heartbeat-sender.js';
 import { ownProtocol } from '../ports/protocol-version.js';
 
@@ -37,7 +38,10 @@ function slowHeartbeatSender(readingMillis: number) {
     clock,
     peers: {
       regions: ['us'],
-      sendHeartbeat: (_to: string, heartbeat: Heartbeat) => void sent.push(heartbeat),
+      notify(_to: string, payload: Uint8Array) {
+        const message = decodeNotification(payload, testHashing);
+        if (message?.kind === 'heartbeat') sent.push(message.heartbeat);
+      },
     } as never,
     transport: {
       writeControlRecord: (key: string) => {

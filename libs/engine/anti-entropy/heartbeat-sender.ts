@@ -6,6 +6,7 @@ import { serves } from '@atoll/core/lifecycle/join-state.js';
 import type { ClockGuard } from '../executor/clock-guard.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
+import { sendNotification } from '../protocol/send-notification.js';
 import { Interval } from '../runtime/interval.js';
 import {
   publishFailureLengthMax,
@@ -93,7 +94,10 @@ export class HeartbeatSender {
     staleness.heartbeatSent(heartbeat.number);
     for (const peer of peers.regions) {
       const publishFailure = publisher.failureOf(peer)?.slice(0, publishFailureLengthMax);
-      peers.sendHeartbeat(peer, publishFailure ? { ...heartbeat, publishFailure } : heartbeat);
+      sendNotification(this.context, [peer], {
+        kind: 'heartbeat',
+        heartbeat: publishFailure ? { ...heartbeat, publishFailure } : heartbeat,
+      });
     }
     staleness.updateMetrics(heartbeat.shards.map(({ shard }) => shard));
     this.writeRecord(heartbeat);

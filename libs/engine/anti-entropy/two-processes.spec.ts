@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import type { EntityType } from '@atoll/core/entity/entity-type.js';
 import { boundedCounter } from '@atoll/core/crdt/policies.js';
 import { likes, MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
@@ -123,12 +123,12 @@ describe('a process that the other regions do not reach', () => {
 
   it('receives the acks for its writes, without a request for cursors', async () => {
     const { world, hidden, idsOf } = await harness(2);
-    const cursors = vi.spyOn(world.region('eu').handlers, 'cursors');
+    world.requests.length = 0;
     for (const id of idsOf('likes'))
       await world.run(
         hidden.commands.handle(world.incrementCommand('likes', id, 1), { ...wait, acks: 'all' }),
       );
-    expect(cursors).not.toHaveBeenCalled();
+    expect(world.requests.filter(({ request }) => request.kind === 'cursors')).toEqual([]);
   });
 
   it('removes no region that runs, also if it owns no shard', async () => {

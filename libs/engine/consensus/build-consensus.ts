@@ -1,6 +1,5 @@
 import type { EntityLog } from '../entity-log/entity-log.js';
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
-import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import type { Escrow } from '../escrow/build-escrow.js';
 import type { OwnershipParts } from '../executor/build-executor.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
@@ -30,7 +29,6 @@ export function buildConsensus(
   {
     owned: { clockGuard, commitHealth, owners, ownedShards, workQueue },
     memory: { entities },
-    protocolVersions,
     replication: { peerTracker },
     antiEntropy: { antiEntropy, cursors },
     escrow: { decider },
@@ -41,7 +39,6 @@ export function buildConsensus(
   }: {
     readonly owned: OwnershipParts;
     readonly memory: ShardMemory;
-    readonly protocolVersions: ProtocolVersions;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly escrow: Escrow;
@@ -59,7 +56,6 @@ export function buildConsensus(
     memberships,
     owners,
     processRequests,
-    protocolVersions,
   });
   const majority = new MajorityContact(context, { ownedShards, leaders, memberships, peerTracker });
   const elections = new Elections(context, {

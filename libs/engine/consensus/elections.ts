@@ -223,9 +223,8 @@ export class Elections {
     if (preVote(state.strong.consensus, epoch, false)) supporters.add(log.identity.region);
     const hasMajority = (): boolean => isMajority(voters, (region) => supporters.has(region));
     const request = { kind: 'prevote', shard: state.shard, epoch, candidate: log.identity.region } as const;
-    const expected = { kind: 'prevoted', millisMax: timing.consensusRequestMillisMax } as const;
     if (!hasMajority())
-      await requests.all(request, expected, (region, vote) => {
+      await requests.sendToAll(request, timing.consensusRequestMillisMax, (region, vote) => {
         memberships.observe(state, vote.promised);
         if (vote.granted) supporters.add(region);
         return hasMajority();
@@ -309,15 +308,19 @@ export class Elections {
     const isDecided = (): boolean => this.resultOf(state, epoch, promises).kind !== 'waiting';
     if (isDecided()) return promises;
     const request = { kind: 'promise', shard, epoch } as const;
-    const expected = { kind: 'promised', millisMax: timing.consensusRequestMillisMax } as const;
-    await requests.all(request, expected, (region, { promised, granted, position, stored, actor }) => {
-      memberships.observe(state, promised);
-      // An earlier database of a region does not know what the present one has promised and stored.
-      if (!granted || isReplaced(state.actors, actor)) return false;
-      promises.set(region, position);
-      if (!reaches(this.positionOf(state), position)) this.parts.antiEntropy.fetchUpTo(region, shard, stored);
-      return isDecided();
-    });
+    await requests.sendToAll(
+      request,
+      timing.consensusRequestMillisMax,
+      (region, { promised, granted, position, stored, actor }) => {
+        memberships.observe(state, promised);
+        // An earlier database of a region does not know what the present one has promised and stored.
+        if (!granted || isReplaced(state.actors, actor)) return false;
+        promises.set(region, position);
+        if (!reaches(this.positionOf(state), position))
+          this.parts.antiEntropy.fetchUpTo(region, shard, stored);
+        return isDecided();
+      },
+    );
     return promises;
   }
 
@@ -446,7 +449,7 @@ export class Elections {
     if (force || leader === undefined) return this.campaignIn(state, to);
     if (leader !== here) {
       const request = { kind: 'handover', shard, to, force } as const;
-      return this.parts.requests.one(leader, request, { kind: 'leader', millisMax: handoverMillisMax });
+      return this.parts.requests.send(leader, request, handoverMillisMax);
     }
     await this.drain(state);
     try {
@@ -461,8 +464,7 @@ export class Elections {
     const { requests } = this.parts;
     const { shard } = state;
     if (to === log.identity.region) return { region: to, epoch: await this.campaign(state) };
-    const expected = { kind: 'leader', millisMax: handoverMillisMax } as const;
-    return requests.one(to, { kind: 'campaign', shard }, expected);
+    return requests.send(to, { kind: 'campaign', shard }, handoverMillisMax);
   }
 
   /**

@@ -37,13 +37,15 @@ import type { CommitHealth } from '../executor/commit-health.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
 import type { WorkQueue } from '../executor/work-queue.js';
+import { sendNotification } from '../protocol/send-notification.js';
 import type { ShardState } from '../shard/shard-state.js';
 import type { KnownMemberships } from './known-memberships.js';
-import { decodeNotification, encodeNotification, type Notification } from '../protocol/messages.js';
+import type { NotificationOf } from '../protocol/messages.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
 import type { UndecidedEvent } from '../shard/strong-shard.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { ProtocolVersions } from '../schemas/protocol-versions.js';
+
+type ConsensusNotification = NotificationOf<'leader-heartbeat' | 'voter-ack'>;
 
 export interface LeaderTrackerParts {
   readonly processRequests: ProcessRequests;
@@ -52,7 +54,6 @@ export interface LeaderTrackerParts {
   readonly commitHealth: Pick<CommitHealth, 'problem'>;
   readonly memberships: KnownMemberships;
   readonly owners: ShardOwners;
-  readonly protocolVersions: Pick<ProtocolVersions, 'rejectionOf'>;
 }
 
 /** Heartbeats that may be late or lost before another region counts as unreachable. */
@@ -90,13 +91,7 @@ export class LeaderTracker {
   constructor(
     private readonly context: RegionContext,
     private readonly parts: LeaderTrackerParts,
-  ) {
-    context.peers.onNotification((region, payload) => {
-      if (parts.protocolVersions.rejectionOf(region) !== undefined) return;
-      const notification = decodeNotification(payload, context.hashing);
-      if (notification) this.receive(region, notification, true);
-    });
-  }
+  ) {}
 
   acquired(state: ShardState): void {
     this.tracked.set(state.shard, {
@@ -133,7 +128,7 @@ export class LeaderTracker {
     if (leaderEpoch(strong.consensus, this.ownActor)) this.countAcks(state);
     else if (votes(state.joinState))
       this.send(regionOf(termStart.leader), {
-        kind: 'ack',
+        kind: 'voter-ack',
         shards: [[state.shard, this.ackOf(state)]],
         actor: this.ownActor,
       });
@@ -163,7 +158,11 @@ export class LeaderTracker {
     const hasLostMajority = shards.every(
       ([shard]) => this.parts.ownedShards.stateOf(shard)?.strong.hasLostMajority,
     );
-    this.broadcast({ kind: 'heartbeat', shards, ...(hasLostMajority && { hasLostMajority }) });
+    sendNotification(this.context, this.context.peers.regions, {
+      kind: 'leader-heartbeat',
+      shards,
+      ...(hasLostMajority && { hasLostMajority }),
+    });
   }
 
   /** Whether a majority, this leader included, has sent an ack since a time; by default, within an election timeout. */
@@ -253,11 +252,11 @@ export class LeaderTracker {
   }
 
   /** @param mayRelay false if another process of this region has relayed the notification */
-  receive(region: string, notification: Notification, mayRelay: boolean): void {
+  receive(region: string, notification: ConsensusNotification, mayRelay: boolean): void {
     if (!this.context.allRegions.includes(region)) return;
     const acks: (readonly [number, Ack])[] = [];
     let hasOtherShards = false;
-    if (notification.kind === 'ack') {
+    if (notification.kind === 'voter-ack') {
       for (const [shard, ack] of notification.shards) {
         const state = this.parts.ownedShards.stateOf(shard);
         // What an earlier database stores does not count any more.
@@ -273,7 +272,7 @@ export class LeaderTracker {
           if (votes(state.joinState)) acks.push([shard, this.ackOf(state)]);
         }
       }
-      if (acks.length > 0) this.send(region, { kind: 'ack', shards: acks, actor: this.ownActor });
+      if (acks.length > 0) this.send(region, { kind: 'voter-ack', shards: acks, actor: this.ownActor });
     }
     if (hasOtherShards && mayRelay) this.relayToOwners(region, notification);
   }
@@ -345,7 +344,10 @@ export class LeaderTracker {
     if (!decided || !strong.advanceDecided(decided)) return false;
     this.context.progress.notify();
     this.context.clock.after(0, () =>
-      this.broadcast({ kind: 'heartbeat', shards: [[state.shard, decided]] }),
+      sendNotification(this.context, this.context.peers.regions, {
+        kind: 'leader-heartbeat',
+        shards: [[state.shard, decided]],
+      }),
     );
     return true;
   }
@@ -386,25 +388,19 @@ export class LeaderTracker {
     return sameEpoch(strong.decided.epoch, promised) ? strong.decided : { epoch: promised, seq: 0 };
   }
 
-  private broadcast(notification: Notification): void {
-    const payload = encodeNotification(notification, this.context.hashing);
-    for (const region of this.context.peers.regions) this.context.peers.notify(region, payload);
-  }
-
-  private send(region: string, notification: Notification): void {
+  private send(region: string, notification: ConsensusNotification): void {
     if (!this.context.peers.regions.includes(region)) return;
-    this.context.peers.notify(region, encodeNotification(notification, this.context.hashing));
+    sendNotification(this.context, [region], notification);
   }
 
   /** Passes a notification to the peer processes that own its other shards. They may have no connection to the sender. */
-  private relayToOwners(region: string, notification: Notification): void {
+  private relayToOwners(region: string, notification: ConsensusNotification): void {
     const { ownedShards, processRequests, owners } = this.parts;
     const shards = notification.shards.map(([shard]) => shard).filter((shard) => !ownedShards.stateOf(shard));
     const addresses = new Set(shards.map((shard) => owners.ownerOf(shard)?.address ?? ''));
-    for (const address of addresses) {
-      if (address === '' || address === this.context.address) continue;
-      processRequests.notify(address, { kind: 'notification', region, notification });
-    }
+    addresses.delete('');
+    addresses.delete(this.context.address);
+    processRequests.notify(addresses, { kind: 'notification', region, notification });
   }
 
   private get ownActor(): string {

@@ -93,9 +93,8 @@ export class StrongCommands {
     if (leader === this.ownRegion) return this.decide(this.stateOf(shard), command, deadlineMillis);
     const waitMillis = this.requestMillis(deadlineMillis, leader);
     const request = { kind: 'command', shard, command, waitMillis } as const;
-    const expected = { kind: 'outcome', millisMax: waitMillis + answerMillis } as const;
     try {
-      return (await requests.one(leader, request, expected)).outcome;
+      return (await requests.send(leader, request, waitMillis + answerMillis)).outcome;
     } catch (error) {
       if (!isUnanswered(error)) throw error;
       throw command.isDryRun ? unreachableLeader(leader, error) : unknownOutcome(error);
@@ -352,13 +351,12 @@ export class StrongCommands {
     telemetry.count('leadership_checks_total');
     const { region: here } = log.identity;
     const own = this.confirm(state).then((promised) => promises.set(here, promised));
-    const expected = { kind: 'confirmed', millisMax: timing.consensusRequestMillisMax } as const;
     // This region's own row has to be part of the majority.
     const isEnough = (): boolean => isConfirmedByMajority(epoch, new Map(promises).set(here, epoch), voters);
     const askOthers = (): Promise<void> =>
-      requests.all(
+      requests.sendToAll(
         { kind: 'confirm', shard, actor: this.ownActor },
-        expected,
+        timing.consensusRequestMillisMax,
         (region, { promised, actor }) => {
           if (isReplaced(state.actors, actor)) return false;
           memberships.observe(state, promised);

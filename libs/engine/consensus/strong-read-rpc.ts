@@ -16,7 +16,7 @@ import type { OwnedShards } from '../executor/owned-shards.js';
 import { PeerUnavailable } from '../ports/peers.js';
 import type {
   FoundValues,
-  Response,
+  ResponseTo,
   ShardRead,
   ShardValues,
   StrongReadRequest,
@@ -129,7 +129,10 @@ export class StrongReadRpc {
   }
 
   /** Serves a request of another region, or, if `mayRelay` is false, of another process of this region. */
-  async serve({ reads, mayForward, waitMillis }: StrongReadRequest, mayRelay: boolean): Promise<Response> {
+  async serve(
+    { reads, mayForward, waitMillis }: StrongReadRequest,
+    mayRelay: boolean,
+  ): Promise<ResponseTo<'read'>> {
     const deadlineMillis = this.context.clock.monotonicMillis() + waitMillis;
     const options = {
       deadlineMillis,
@@ -260,11 +263,11 @@ export class StrongReadRpc {
     };
     if (millisMax <= 0) return failed(reads, late());
     const waitMillis = Math.floor(millisMax * receiverShare);
-    const response = requests.one(
+    const response = requests.send(
       region,
       { kind: 'read', reads, waitMillis, mayForward: false },
       // The timeout below comes first, so an earlier failure means that the region cannot be reached.
-      { kind: 'values', millisMax: millisMax + answerMillis },
+      millisMax + answerMillis,
     );
     try {
       return (await withTimeout(clock, response, { deadlineMillis: nowMillis + millisMax, late })).shards;
@@ -284,7 +287,7 @@ export class StrongReadRpc {
     const late = (cause?: unknown): OperatingError =>
       new OperatingError('owner_moved', 'the process that owns the shard does not respond', { cause });
     try {
-      const relayed = processRequests.one(address, {
+      const relayed = processRequests.send(address, {
         kind: 'request',
         request: { kind: 'read', reads, waitMillis, mayForward },
       });

@@ -233,10 +233,10 @@ describe('a change of the leader', () => {
       observe(region, ports) {
         const { peers, hashing, clock } = ports;
         const request = peers.request.bind(peers);
-        peers.request = (to, payload, millisMax) => {
+        peers.request = (to, payload, millisMax, failover) => {
           if (region === 'eu' && to === 'ap' && decodeRequest(payload, hashing).kind === 'prevote')
             attempts.push(clock.monotonicMillis());
-          return request(to, payload, millisMax);
+          return request(to, payload, millisMax, failover);
         };
         return ports;
       },

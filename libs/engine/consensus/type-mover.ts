@@ -113,7 +113,7 @@ export class TypeMover {
       if (!request.mayForward)
         throw new OperatingError('not_leader', `the leader of shard ${shard} is ${leader}`);
       const forwarded = { ...request, mayForward: false };
-      return requests.one(leader, forwarded, { kind: 'mode', millisMax: timing.consensusRequestMillisMax });
+      return requests.send(leader, forwarded, timing.consensusRequestMillisMax);
     }
     const result = await workQueue.task(shard, (batch) => batch.moves.begin(type, request), noSubjects);
     if (result.kind === 'rejected') throw result.error;
@@ -196,7 +196,13 @@ export class TypeMover {
     const others = await Promise.all(
       peers.regions.map(async (region) => {
         try {
-          return (await peers.cursors(region, state.shard, timing.consensusRequestMillisMax)).stored;
+          return (
+            await this.parts.requests.send(
+              region,
+              { kind: 'cursors', ofShard: state.shard },
+              timing.consensusRequestMillisMax,
+            )
+          ).stored;
         } catch (error) {
           if (!(error instanceof PeerUnavailable) && !(error instanceof OperatingError)) throw error;
           return undefined;

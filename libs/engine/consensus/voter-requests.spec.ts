@@ -50,8 +50,8 @@ describe('an epoch that no election reached, from a region', () => {
       const response = await sendAsEu(world, to, { kind: 'promise', shard: 0, epoch });
       expect(response).toMatchObject({ kind: 'promised', granted: false });
       await sendAsEu(world, to, { kind: 'prevote', shard: 0, epoch, candidate: 'eu' });
-      const ack = { kind: 'ack', shards: [[0, { promised: epoch, position: at }]] } as const;
-      const heartbeat = { kind: 'heartbeat', shards: [[0, at]] } as const;
+      const ack = { kind: 'voter-ack', shards: [[0, { promised: epoch, position: at }]] } as const;
+      const heartbeat = { kind: 'leader-heartbeat', shards: [[0, at]] } as const;
       for (const notification of [ack, heartbeat])
         world.network.of('eu')[0]?.notify(to, encodeNotification(notification, testHashing));
     }

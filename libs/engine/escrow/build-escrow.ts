@@ -1,6 +1,6 @@
 import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.js';
-import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import type { OwnershipParts } from '../executor/build-executor.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -23,14 +23,14 @@ export function buildEscrow(
   {
     owned: { ownedShards, workQueue },
     memory: { cache, entities },
-    protocolVersions,
+    requests,
     replication: { peerTracker, stable },
     antiEntropy: { antiEntropy },
     ownCommands,
   }: {
     readonly owned: OwnershipParts;
     readonly memory: ShardMemory;
-    readonly protocolVersions: ProtocolVersions;
+    readonly requests: PeerRequests;
     readonly replication: Replication;
     readonly antiEntropy: AntiEntropyComponents;
     readonly ownCommands: OwnCommands;
@@ -44,7 +44,7 @@ export function buildEscrow(
     antiEntropy,
     peerTracker,
     ownCommands,
-    protocolVersions,
+    requests,
   });
   const expiry = new ReservationExpiry(context, { ownedShards, stable, ownCommands });
   const tasks = [expiry, transfers.shares];

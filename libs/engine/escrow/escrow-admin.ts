@@ -51,7 +51,7 @@ export interface EscrowOperationResult {
 
 export interface EscrowAdminParts {
   readonly router: Pick<RequestRouter, 'sendToOwner'>;
-  readonly requests: Pick<PeerRequests, 'one'>;
+  readonly requests: Pick<PeerRequests, 'send'>;
   readonly peerTracker: Pick<PeerTracker, 'isAlive'>;
 }
 
@@ -172,9 +172,12 @@ export class EscrowAdmin {
 
   /** Whether another region has completed a removal. It then rejects lost events, also if this region loses its database. */
   private async hasEndedStreams(other: string, shard: number, region: string): Promise<boolean> {
-    const expected = { kind: 'joined', millisMax: requestMillisMax } as const;
     try {
-      const report = await this.parts.requests.one(other, { kind: 'removal', shard, region }, expected);
+      const report = await this.parts.requests.send(
+        other,
+        { kind: 'removal', shard, region },
+        requestMillisMax,
+      );
       const ended = new Map(report.removed).get(region);
       return ended?.every((actor) => reportedEnd(report, actor) !== undefined) === true;
     } catch (error) {

@@ -7,22 +7,26 @@ import { OperatingError } from '@atoll/core/errors.js';
 import type { RequestHandlers } from '../protocol/request-router.js';
 import type { EscrowTransfers } from './escrow-transfers.js';
 
-/** The requests that revoke and drain escrow. A transfer that a region asks for has a call of its own: `PeerHandlers.grantEscrow`. */
-export function escrowHandlers(transfers: Pick<EscrowTransfers, 'drain' | 'revoke'>) {
+/** The requests that transfer, revoke and drain escrow. */
+export function escrowHandlers(transfers: Pick<EscrowTransfers, 'grant' | 'drain' | 'revoke'>) {
   return {
+    escrow: {
+      async serve(request) {
+        if (request.want < request.need)
+          throw new OperatingError(
+            'invalid_request',
+            'a request for escrow must want at least what it needs',
+          );
+        return { kind: 'transfer', result: await transfers.grant(request) };
+      },
+    },
     revoke: {
       action: ({ shard, holder }) => ({ action: 'RevokeEscrow', target: { shard, from: holder } }),
-      authorize() {
-        throw new OperatingError('permission_denied', 'only an operator of this region can revoke escrow');
-      },
       async execute({ type, id, holder }) {
         return { kind: 'revoked', isRevoked: await transfers.revoke({ type, id }, holder) };
       },
     },
     drain: {
-      authorize() {
-        throw new OperatingError('permission_denied', 'only an operator of this region can drain its escrow');
-      },
       async execute({ type, id, shard, to }) {
         return { kind: 'drained', isDrained: await transfers.drain(shard, { type, id }, to) };
       },

@@ -78,7 +78,7 @@ describe('new units of a bounded counter', () => {
 
   it('are requested by a later sale, however many requests for shares had no response', async () => {
     const world = await MemoryWorld.started({ regions, types, limits: { escrowShortagesMax: 2 } });
-    const requests = vi.spyOn(MemoryPeers.prototype, 'requestEscrow');
+    const requests = vi.spyOn(MemoryPeers.prototype, 'request');
     onTestFinished(() => requests.mockRestore());
     requests.mockRejectedValue(new PeerUnavailable('no response'));
     const operations = [{ field: 'units', op: 'increment', by: 9 }];

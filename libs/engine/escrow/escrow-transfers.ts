@@ -38,11 +38,13 @@ import {
   usableBalanceOf,
   type UsableBalanceQuery,
 } from '@atoll/core/crdt/escrow/escrow.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
+import type { RequestOf, TransferResult } from '../protocol/messages.js';
 import type { CommittedEntities } from '../shard/committed-entities.js';
 import type { EntityCache } from '../shard/entity-cache.js';
 import type { OwnedShards } from '../executor/owned-shards.js';
 import { storedVector } from '../shard/shard-state.js';
-import { PeerUnavailable, type EscrowRequest, type EscrowResponse } from '../ports/peers.js';
+import { PeerUnavailable } from '../ports/peers.js';
 import { boundedFields, boundedPolicyOf, isAmong, escrowFields } from '../shard/escrow-fields.js';
 import { isTransient } from '../runtime/errors.js';
 import type { OwnCommands } from '../runtime/own-commands.js';
@@ -50,11 +52,11 @@ import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { Command, FieldOperation } from '../ports/commands.js';
 import { silenceMillisMax, type PeerTracker } from '../replication/peer-tracker.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { ProtocolVersions } from '../schemas/protocol-versions.js';
 import { SingleFlight } from '../runtime/single-flight.js';
 import type { BookkeepingTask, CounterEntity } from './bookkeeping.js';
 
 export interface EscrowTransfersParts {
+  readonly requests: Pick<PeerRequests, 'send'>;
   readonly cache: EntityCache;
   readonly ownedShards: OwnedShards;
   readonly entities: Pick<CommittedEntities, 'stateOf'>;
@@ -62,7 +64,6 @@ export interface EscrowTransfersParts {
   readonly antiEntropy: Pick<AntiEntropy, 'fetchEvent'>;
   readonly peerTracker: Pick<PeerTracker, 'silentMillis'>;
   readonly ownCommands: Pick<OwnCommands, 'submit'>;
-  readonly protocolVersions: Pick<ProtocolVersions, 'checkCompatible'>;
 }
 
 /** One counter of which this region needs more escrow. */
@@ -76,7 +77,7 @@ interface Shortage {
    * The request to each region that has had no response. It is sent again with the same mutation id, so that it
    * transfers nothing twice.
    */
-  readonly unanswered: Map<string, EscrowRequest>;
+  readonly unanswered: Map<string, RequestOf<'escrow'>>;
   /** The result of the last request to each region, for the error message. */
   readonly results: Map<string, string>;
   nextPrefetchMillis: number;
@@ -97,6 +98,8 @@ const arrivalMillisMax = 1_500;
 const ownCommandMillisMax = 2_000;
 /** Time to grant a request. After that the requesting region asks the next one. */
 const grantMillisMax = 1_000;
+/** A transfer takes one commit and one round trip. The limit is short, so that a lost link does not delay the request to another region. */
+const requestMillisMax = 1_500;
 /** Time for another region to spend the units that its commands have requested, before this region requests a share of them. */
 const grantedPauseMillis = 2_000;
 /** A region prefetches escrow when it has less than 1/4 of its fair share, or none. */
@@ -328,8 +331,7 @@ export class EscrowTransfers {
     need,
     want,
     mutationId,
-  }: EscrowRequest): Promise<EscrowResponse> {
-    this.parts.protocolVersions.checkCompatible(regionOf(to));
+  }: RequestOf<'escrow'>): Promise<TransferResult> {
     const command: Command = {
       entity,
       kind: 'update',
@@ -506,9 +508,10 @@ export class EscrowTransfers {
     region: string,
     amounts: { readonly need: number; readonly want: number },
   ): Promise<void> {
-    const { identity, random, clock, peers, telemetry } = this.context;
+    const { identity, random, clock, telemetry } = this.context;
     const { entity, fieldKey, side, shard } = shortage.wanted;
-    const request = shortage.unanswered.get(region) ?? {
+    const request: RequestOf<'escrow'> = shortage.unanswered.get(region) ?? {
+      kind: 'escrow',
       entity,
       fieldKey,
       side,
@@ -518,7 +521,7 @@ export class EscrowTransfers {
     };
     shortage.unanswered.set(region, request);
     try {
-      const response = await peers.requestEscrow(region, request);
+      const { result: response } = await this.parts.requests.send(region, request, requestMillisMax);
       shortage.unanswered.delete(region);
       shortage.results.set(region, response.kind);
       telemetry.count('escrow_requests_total', { from: region, result: response.kind });
@@ -526,9 +529,8 @@ export class EscrowTransfers {
       this.parts.antiEntropy.fetchEvent(shard, response.dot);
       await this.waitUntilStored(shard, response.dot);
     } catch (error) {
-      if (error instanceof OperatingError) shortage.unanswered.delete(region);
-      else if (!(error instanceof PeerUnavailable)) throw error;
-      shortage.results.set(region, error instanceof OperatingError ? error.code : 'no response');
+      if (!(error instanceof PeerUnavailable)) throw error;
+      shortage.results.set(region, 'no response');
       telemetry.count('escrow_requests_total', { from: region, result: 'none' });
     }
   }

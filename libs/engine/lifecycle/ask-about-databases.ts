@@ -19,17 +19,14 @@ export type DatabaseResponses = ReadonlyMap<string, DatabaseResponse>;
  * a region that does not respond within `millisMax`, or rejects the request, as an earlier release does.
  */
 export async function askAboutDatabases(
-  requests: Pick<PeerRequests, 'one'>,
+  requests: Pick<PeerRequests, 'send'>,
   regions: readonly string[],
   millisMax: number,
 ): Promise<DatabaseResponses> {
   const responses = new Map<string, DatabaseResponse>();
   const ask = async (region: string): Promise<void> => {
     try {
-      responses.set(
-        region,
-        await requests.one(region, { kind: 'database' }, { kind: 'database', millisMax }),
-      );
+      responses.set(region, await requests.send(region, { kind: 'database' }, millisMax));
     } catch (error) {
       if (!isTransient(error)) throw error;
     }

@@ -103,7 +103,7 @@ function guarded(answers: Record<string, Answer>, given: Partial<DatabaseState> 
       },
     },
     requests: {
-      one: async (region: string) => {
+      send: async (region: string) => {
         if (world.responseMillis > 0) await sleep(clock, world.responseMillis);
         const answer = world.answers[region];
         if (answer === 'silent') throw new PeerUnavailable(region);

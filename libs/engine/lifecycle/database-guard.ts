@@ -80,7 +80,7 @@ export interface DatabaseGuardParts {
   readonly forks: Pick<Forks, 'check'>;
   /** All other regions. */
   readonly regions: readonly string[];
-  readonly requests: Pick<PeerRequests, 'one'>;
+  readonly requests: Pick<PeerRequests, 'send'>;
   readonly transport: Pick<Transport, 'lastOwnRecords' | 'lastControlRecord'>;
   /** The last renewal of this process; 0 before its first one. */
   readonly renewals: () => number;

@@ -37,7 +37,7 @@ import type { LostCommits } from './lost-commits.js';
 export interface ForksParts {
   readonly entityLog: Pick<EntityLog, 'records' | 'has'>;
   readonly ownedShards: OwnedShards;
-  readonly requests: Pick<PeerRequests, 'one'>;
+  readonly requests: Pick<PeerRequests, 'send'>;
   readonly peerTracker: Pick<PeerTracker, 'isAlive'>;
   readonly lostCommits: Pick<LostCommits, 'hashHere' | 'isSameEvent'>;
 }

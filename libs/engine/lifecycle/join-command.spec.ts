@@ -47,7 +47,7 @@ function commanded(answers: Record<string, Answer>, stored: Record<string, numbe
     },
     log: { shards: { cursors: async () => new Map([[0, rows]]) } },
     requests: {
-      one: async (region: string) => {
+      send: async (region: string) => {
         const answer = world.answers[region];
         if (answer === 'silent') throw new PeerUnavailable(region);
         return { kind: 'database', streams: [], removed: [], ...answer } as never;

@@ -68,7 +68,7 @@ export interface JoinCommandParts {
   readonly bootstrap: Pick<DatabaseBootstrap, 'begin' | 'resume'>;
   readonly log: { readonly shards: Pick<ShardStore, 'cursors'> };
   readonly regions: readonly string[];
-  readonly requests: Pick<PeerRequests, 'one'>;
+  readonly requests: Pick<PeerRequests, 'send'>;
   readonly transport: OwnTopicsParts['transport'];
   readonly lostCommits: Pick<LostCommits, 'isSameEvent' | 'hashIn'>;
   readonly auth: RecordAuth;

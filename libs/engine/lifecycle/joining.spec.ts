@@ -427,5 +427,5 @@ it('no region can speak for the new database of another region', async () => {
   const { request } = world.requests.find((one) => one.request.kind === 'join')!;
   const response = world.region('us').handlers.request('ap', encodeRequest(request, testHashing));
   const payload = await world.run(response);
-  expect(() => decodeResponse(payload, testHashing)).toThrow(/only region 'eu'/);
+  expect(() => decodeResponse(payload, testHashing)).toThrow(/'ap' cannot send 'join' in the name of 'eu~/);
 });

@@ -14,7 +14,7 @@
  * `libs/core/lifecycle/join-state.ts` lists the exact steps and chooses the next one. This file does their I/O
  * (PROTOCOL §9).
  */
-import { formatDot, regionOf } from '@atoll/core/clocks/dot.js';
+import { formatDot } from '@atoll/core/clocks/dot.js';
 import { covers, seqOf, type VersionVector } from '@atoll/core/clocks/version-vector.js';
 import { isAbove } from '@atoll/core/consensus/epoch.js';
 import {
@@ -253,11 +253,11 @@ export class Joining {
     const { shard, joinState } = state;
     const request = { kind: 'join', shard, replacementRecord: claim, lastSeqs: joinState.ends } as const;
     const reports = new Map<string, ShardReport>();
-    await requests.all(request, { kind: 'joined', millisMax: requestMillisMax }, (from, response) => {
+    await requests.sendToAll(request, requestMillisMax, (from, response) => {
       const replacementRecords = response.replacementRecords.filter((one) =>
         isValidReplacementRecord(one, this.context),
       );
-      if (regionOf(response.actor) === from) reports.set(from, { ...response, replacementRecords });
+      reports.set(from, { ...response, replacementRecords });
       return false;
     });
     this.parts.acceptedActors.reported(state, reports);

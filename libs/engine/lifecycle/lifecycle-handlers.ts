@@ -10,7 +10,6 @@
  */
 import { regionOf, type Actor } from '@atoll/core/clocks/dot.js';
 import { getOrPut } from '@atoll/core/encoding/collections.js';
-import { OperatingError } from '@atoll/core/errors.js';
 import type { EventLog } from '../ports/event-log.js';
 import type { LastCompacted } from '../ports/stores/compaction-store.js';
 import { actorsMax, type DatabaseResponse } from '../protocol/messages.js';
@@ -46,32 +45,15 @@ export function lifecycleHandlers(
       },
     },
     join: {
-      authorize({ replacementRecord }, region) {
-        const owner = regionOf(replacementRecord.actor);
-        if (owner !== region)
-          throw new OperatingError('permission_denied', `only region '${owner}' can ask for its database`);
-      },
       execute: ({ replacementRecord, lastSeqs }, state) =>
         replacementRecords.handle(state, replacementRecord, lastSeqs),
     },
     remove: {
       action: ({ shard, region }) => ({ action: 'RemoveRegion', target: { shard, removed: region } }),
-      authorize() {
-        throw new OperatingError(
-          'permission_denied',
-          'only an operator of this region can remove another region',
-        );
-      },
       execute: ({ region, actors }, state) => shardRemovals.remove(state, region, actors),
     },
     removal: { execute: ({ region }, state) => shardRemovals.removal(state, region) },
     'give-up': {
-      authorize() {
-        throw new OperatingError(
-          'permission_denied',
-          'only this region can give up events that it waits for',
-        );
-      },
       execute: async ({ actor }, state) =>
         joinResponse(state, log.identity.actor, await lostStreams.giveUp(state, actor)),
     },

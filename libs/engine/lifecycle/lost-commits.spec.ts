@@ -2,6 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import type { WriteOutcome } from '../ports/commands.js';
 import type { PeerHandlers } from '../ports/peer-handlers.js';
+import { encodeNotification } from '../protocol/messages.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 
 const regions = ['us', 'eu', 'ap'];
 
@@ -96,7 +98,8 @@ describe('a region that claims to have more events of another region', () => {
     for (let number = 1; number <= 100; number += 1) {
       const shards = [{ shard: 0, stored: new Map([['us~1', 9]]), applied: new Map(), lastSeq: 0 }];
       const sender = { region: 'eu', actor: 'eu~1', process: 'eu-2', number };
-      eu?.sendHeartbeat('us', { ...sender, echoes: [], shards });
+      const heartbeat = { ...sender, echoes: [], shards };
+      eu?.notify('us', encodeNotification({ kind: 'heartbeat', heartbeat }, testHashing));
       await world.clock.advance(250);
     }
     expect(claims).toBeGreaterThan(3);

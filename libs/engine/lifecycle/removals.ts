@@ -109,9 +109,8 @@ export class Removals {
     const skipped = peers.regions.filter((other) => actors.removed.has(other));
     const stored = new Map<string, VersionVector>();
     const request = { kind: 'removal', shard, region } as const;
-    const expected = { kind: 'joined', millisMax: requestMillisMax } as const;
     for (const other of others) {
-      const response = await requests.one(other, request, expected).catch((error: unknown) => {
+      const response = await requests.send(other, request, requestMillisMax).catch((error: unknown) => {
         if (!isTransient(error)) throw error;
       });
       if (!response) return silenceOf(other);

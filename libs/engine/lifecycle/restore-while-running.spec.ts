@@ -4,6 +4,8 @@ import { MemoryPeers } from '@atoll/adapters/memory/memory-peers.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { like, snapshotOf } from '@atoll/test/simulation/harness/world-steps.js';
 import { ServerUnchecked } from '../ports/event-log.js';
+import { decodeNotification } from '../protocol/messages.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 
 const { entityTypes: types } = defineAtoll({
   entities: {
@@ -66,12 +68,17 @@ describe('a process that keeps running while its database is restored', () => {
     const { world, restore } = await started();
     const { dot } = await like(world, 'eu');
     await world.converged();
-    const sent = vi.spyOn(MemoryPeers.prototype, 'sendHeartbeat');
+    const sent = vi.spyOn(MemoryPeers.prototype, 'notify');
     onTestFinished(() => sent.mockRestore());
     await world.clock.advance(500);
     await restore();
     await world.clock.advance(2_000);
-    const reports = sent.mock.calls.flatMap(([, { region, shards }]) => (region === 'eu' ? shards : []));
+    const reports = sent.mock.calls.flatMap(([, payload]) => {
+      const message = decodeNotification(payload, testHashing);
+      return message?.kind === 'heartbeat' && message.heartbeat.region === 'eu'
+        ? message.heartbeat.shards
+        : [];
+    });
     expect(new Set(reports.map(({ lastSeq }) => lastSeq))).toEqual(new Set([dot.seq]));
   });
 

@@ -1,4 +1,3 @@
-import { OperatingError } from '@atoll/core/errors.js';
 import type { OwnershipParts } from '../executor/build-executor.js';
 import type { RequestHandlers } from '../protocol/request-router.js';
 import type { RegionContext } from '../runtime/region-context.js';
@@ -9,12 +8,6 @@ import { publishInShard } from './snapshots.js';
 export function buildOutbox(context: RegionContext, { ownedShards, workQueue }: OwnershipParts) {
   const handlers = {
     publish: {
-      authorize() {
-        throw new OperatingError(
-          'permission_denied',
-          'only an operator of this region can publish its entities',
-        );
-      },
       execute: async (request) => ({
         kind: 'published',
         damaged: await publishInShard(context, workQueue, request),

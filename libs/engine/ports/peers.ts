@@ -1,8 +1,5 @@
-import type { Actor, Dot } from '@atoll/core/clocks/dot.js';
+import type { Actor } from '@atoll/core/clocks/dot.js';
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
-import type { ErrorCode } from '@atoll/core/errors.js';
-import type { EntityRef, FieldKey } from '@atoll/core/events/event.js';
-import type { EscrowSide } from '@atoll/core/crdt/escrow/counter-change.js';
 import type { EventRange } from './stores/event-store.js';
 
 /** Committed state of one shard, as its owner reports it (PROTOCOL §6). */
@@ -27,7 +24,7 @@ export interface FetchedRange extends EventRange {
 export interface SignedRenewals {
   readonly actor: Actor;
   readonly count: number;
-  /** As base64url. */
+  /** The signature, as base64url. */
   readonly signature: string;
 }
 
@@ -73,17 +70,6 @@ export interface Heartbeat {
 
 export const publishFailureLengthMax = 500;
 
-/** What a region stores of a shard, read after the request arrived (PROTOCOL §1). */
-export interface ShardCursors {
-  /** The region's own actor, and the sequence number of the last event that it created in the shard. */
-  readonly actor: Actor;
-  readonly lastSeq: number;
-  readonly stored: VersionVector;
-  readonly applied: VersionVector;
-  /** Upper bound on the age of a read of the shard in that region, in whole milliseconds; `null` if unknown. */
-  readonly stalenessMillis: number | null;
-}
-
 /**
  * Confirms to an event's origin that this region has committed all events of `actor` up to `stored`. Sent
  * directly after the commit.
@@ -94,24 +80,6 @@ export interface Ack {
   readonly actor: Actor;
   readonly stored: number;
 }
-/** A region requests escrow for a bounded counter from another region. A retried request transfers nothing twice. */
-export interface EscrowRequest {
-  readonly entity: EntityRef;
-  readonly fieldKey: FieldKey;
-  readonly side: EscrowSide;
-  /** Actor of the requesting region. */
-  readonly to: Actor;
-  /** Units that the requester needs for waiting commands; 0 in a request for a share. */
-  readonly need: number;
-  /** Units that the requester would like to have. Beyond `need`, the other region keeps half of its escrow. */
-  readonly want: number;
-  /** Identifies the transfer. Its prefix names the region that receives the request. */
-  readonly mutationId: string;
-}
-
-/** The event that made the transfer, or the reason for a rejection. */
-export type EscrowResponse =
-  { readonly kind: 'granted'; readonly dot: Dot } | { readonly kind: 'rejected'; readonly reason: ErrorCode };
 
 /** The region or process cannot be reached at the moment. */
 export class PeerUnavailable extends Error {
@@ -127,15 +95,27 @@ export interface ProvenEvents {
 }
 
 /**
+ * How a request reaches the processes of a region if any of them can answer it. The first successful response wins.
+ *
+ * - `in-turn`: the next process is called when one fails. Each has the whole time limit.
+ * - `at-once`: all are called together, so one that hangs causes no delay.
+ */
+export type Failover = 'in-turn' | 'at-once';
+
+/** Notifications wait for the network in separate buffers, so a burst of acks cannot displace a heartbeat. */
+export type NotificationBuffer = 'heartbeats' | 'acks' | 'consensus';
+
+/**
  * Other regions, over authenticated gRPC. Stored events can name a region that is not configured any more: calls to it fail
  * with `PeerUnavailable`, and what is sent to it is dropped.
  *
  * An address may be a load balancer: each call can reach another process, and what is sent reaches only one of them.
+ * The adapters do not read payloads: `protocol/messages.ts` declares and encodes them.
  */
-export interface Peers extends ConsensusPeers {
+export interface Peers {
   /** All other regions. */
   readonly regions: readonly string[];
-  /** Why the last `request` to a region failed, for operators; `undefined` if it succeeded. */
+  /** Why the last `request` without `failover` to a region failed, for operators; `undefined` if it succeeded. */
   failureOf?(region: string): string | undefined;
   /**
    * Events from any process of that region; empty if it stores none of them, or cannot prove their origin.
@@ -144,46 +124,16 @@ export interface Peers extends ConsensusPeers {
    */
   fetch(region: string, range: FetchedRange): Promise<ProvenEvents>;
   /**
-   * Sends the request to any process of that region. After an error it is unknown whether the transfer was
-   * made; retry the same request.
+   * Sends a request to a region. Without `failover`, its processes are called one after the other, and share `millisMax`.
    *
-   * @throws PeerUnavailable
+   * @throws PeerUnavailable if no handler returns a response in time. The outcome is unknown
    */
-  requestEscrow(region: string, request: EscrowRequest): Promise<EscrowResponse>;
-  /** Sends without confirmation. Dropped if the peer cannot be reached or its buffer is full. */
-  sendHeartbeat(region: string, heartbeat: Heartbeat): void;
-  /** Registers the handler of heartbeats that arrive at this process from other regions. */
-  onHeartbeat(handler: (heartbeat: Heartbeat) => void): void;
+  request(region: string, payload: Uint8Array, millisMax: number, failover?: Failover): Promise<Uint8Array>;
   /**
-   * Cursors of a shard, read after the request arrived. The first process of that region to respond wins.
-   *
-   * @throws PeerUnavailable, at the latest after `millisMax`
+   * Sends a message without a response to every address of a region. Each buffer keeps its order. The message is dropped if
+   * the region cannot be reached or the buffer is full.
    */
-  cursors(region: string, shard: number, millisMax: number): Promise<ShardCursors>;
-  /**
-   * Sends to every address of a region, without confirmation. Dropped if it cannot be reached or its buffer
-   * is full.
-   */
-  sendAck(region: string, ack: Ack): void;
-  /** Registers the handler of acks. `region` is the authenticated sender. */
-  onAck(handler: (region: string, ack: Ack) => void): void;
-}
-
-/** Messages of the consensus protocol of strong shards. Payloads are encoded by `protocol/messages.ts`. */
-interface ConsensusPeers {
-  /**
-   * Sends a request to the processes of a region, one after the other until one responds.
-   *
-   * @throws PeerUnavailable, at the latest after `millisMax`
-   */
-  request(region: string, payload: Uint8Array, millisMax: number): Promise<Uint8Array>;
-  /**
-   * Sends a notification to every address of a region, in order. Dropped if it cannot be reached or its
-   * buffer is full.
-   */
-  notify(region: string, payload: Uint8Array): void;
-  /** Registers the handler of notifications. `region` is the authenticated sender. */
-  onNotification(handler: (region: string, payload: Uint8Array) => void): void;
+  notify(region: string, payload: Uint8Array, buffer: NotificationBuffer): void;
 }
 
 /** Other processes of the same region. */
@@ -198,6 +148,4 @@ export interface LocalProcesses {
   forward(address: string, payload: Uint8Array): Promise<Uint8Array>;
   /** The same without a response. Dropped if the process cannot be reached or its buffer is full. */
   relay(address: string, payload: Uint8Array): void;
-  /** Passes on a heartbeat of another region, without confirmation. */
-  relayHeartbeat(address: string, heartbeat: Heartbeat): void;
 }

@@ -75,7 +75,7 @@ function isOperation(json: JsonObject): json is FieldOperation {
   return typeof field === 'string' && field.length <= fieldNameLengthMax && typeof op === 'string';
 }
 
-/** As many as a header If-Match can hold. */
+/** A precondition may have as many versions as a header If-Match can hold. */
 const versionsMax = 1_000;
 const versions = list(vector, versionsMax);
 const precondition = custom<Precondition>('a precondition', {
@@ -149,20 +149,20 @@ function prepared(sent: TypeOf<typeof sentCommand>): PreparedCommand {
   };
 }
 
-/** As `PartOutcome`. */
+/** The fields of `PartOutcome`. */
 const partOutcome = { dot, seen: vector, changed: flag };
 
 export const decidedCommand = object({
   ...partOutcome,
   /** Whether the command was executed before, under the same mutation id. */
   replayed: flag,
-  /** As in `WriteOutcome`. */
+  /** This field has the same meaning as in `WriteOutcome`. */
   hasUnread: optional(flag),
   /** Outcomes of the further parts of an atomic change. */
   also: optional(list(object(partOutcome), groupSizeMax - 1)),
-  /** Only of a strong command: the epoch of the leader that decided it. */
+  /** The epoch of the leader that decided a strong command. */
   epoch: optional(epoch),
-  /** Only of a causal command. */
+  /** The dependencies of a causal command. Other commands have none. */
   dependencies: optional(dependencies),
 });
 

@@ -14,9 +14,9 @@ it.each([
   'null',
   '"x"',
   '{',
-  '{"kind":"heartbeat","shards":[[0]]}',
-  '{"kind":"heartbeat","shards":[[0,["1.us","x"]]]}',
-  '{"kind":"ack","shards":[[0,"1.us",["1.us",-1]]]}',
+  '{"kind":"leader-heartbeat","shards":[[0]]}',
+  '{"kind":"leader-heartbeat","shards":[[0,["1.us","x"]]]}',
+  '{"kind":"voter-ack","shards":[[0,"1.us",["1.us",-1]]]}',
 ])('rejects the notification %j of a faulty region', (text) => {
   expect(() => decodeNotification(Buffer.from(text), testHashing)).toThrow(
     expect.objectContaining({ code: 'invalid_request' }),

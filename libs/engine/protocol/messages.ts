@@ -1,10 +1,12 @@
 import {
   anyObject,
   count,
+  custom,
   flag,
   list,
   Malformed,
   mapped,
+  mergedVariants,
   millis,
   object,
   oneOf,
@@ -14,14 +16,16 @@ import {
   text,
   UnknownKind,
   variants,
+  variantsOfRows,
   type Codec,
   type TypeOf,
 } from '@atoll/core/encoding/codec.js';
 import type { Json } from '@atoll/core/encoding/json.js';
 import { parseJson } from '@atoll/core/encoding/parse-json.js';
-import { OperatingError } from '@atoll/core/errors.js';
-import { eventDepthMax } from '@atoll/core/events/event-codec.js';
-import { fieldKeyLengthMax } from '@atoll/core/events/event.js';
+import { errorCodes, OperatingError } from '@atoll/core/errors.js';
+import { entityIdLengthMax, eventDepthMax, isFieldKey } from '@atoll/core/events/event-codec.js';
+import { fieldKeyLengthMax, type FieldKey } from '@atoll/core/events/event.js';
+import { mutationIdLengthMax } from '@atoll/core/events/mutation-id.js';
 import { shardsMax } from '@atoll/core/events/sharding.js';
 import type { Ack } from '@atoll/core/consensus/promises.js';
 import type { Position } from '@atoll/core/consensus/strong-log.js';
@@ -39,12 +43,16 @@ import {
   rejection,
   vector,
 } from './command-codec.js';
+import { heartbeat } from './heartbeat-codec.js';
+import { notification, request } from './message-rows.js';
 import { processReport } from './process-report.js';
-import { storedText, verificationRequests, verificationResponses } from './verification-messages.js';
+import { storedText, verificationRequests } from './verification-messages.js';
 
 /*
- * Messages between regions about strong shards, escrow, joins and removals. A process sends them to the other
- * regions, or passes them on to the process of its own region that owns the shard. A request needs a handler, see `RequestTable`.
+ * The table of messages between regions: `requestRows` and `notificationRows`. A row has the fields of a message, its permitted
+ * senders and its response; `message-rows.ts` explains the columns. Only fetched events are not here, because they travel as bytes.
+ *
+ *   PeerRequests.send, sendNotification ──► port `Peers` ──► RequestRouter, which asks PeerAccess ──► handler
  *
  * Each message is declared once. Its type and its checked decoder follow from the schema, so a handler receives only
  * what has the declared form, also from a faulty region. Fields that a later release has added are ignored. So are
@@ -54,7 +62,7 @@ import { storedText, verificationRequests, verificationResponses } from './verif
 const shard = count(shardsMax - 1);
 const region = text(32, 1);
 const consistency = oneOf('eventual', 'strong');
-/** Longer than any client waits. */
+/** The limit is longer than any client waits. */
 const waitMillis = millis(600_000);
 
 const position = mapped(pair(epoch, count()), {
@@ -66,107 +74,29 @@ const ack = mapped(pair(epoch, position), {
   read: ([promised, at]) => ({ promised, position: at }),
 });
 
-/** A message without a response. It may be about several shards. */
-const notification = variants({
-  /** From the leader: its epoch, and how far its log is decided. `hasLostMajority` holds for all of these shards. */
-  heartbeat: { shards: list(pair(shard, position), shardsMax), hasLostMajority: optional(flag) },
-  /** From any voter: the epoch that it has promised, and what its database, `actor`, stores. */
-  ack: { shards: list(pair(shard, ack), shardsMax), actor: optional(actor) },
-});
-
-export type Notification = TypeOf<typeof notification>;
-
 /** A region gets a new actor only with a new database. */
 export const actorsMax = 1_000;
 const regionsMax = 100;
 const replacementRecord = object({ actor, replaces: list(actor, actorsMax), signature: text(100) });
-/** By replaced or removed actor: the number of its last event. */
+/** The number of the last event of each replaced or removed actor. */
 const lastSeqs = list(pair(actor, count()), actorsMax * regionsMax);
-/** By region that an operator has removed: its databases. */
+/** The databases of each region that an operator has removed. */
 const removed = list(pair(region, list(actor, actorsMax)), regionsMax);
 const renewals = object({ actor, count: count(), signature: text(100) });
 
 const streamHeads = list(object({ shard, actor, seq: count(), hash: text(64) }), actorsMax * shardsMax);
-/** Only the adapter of the database reads it. The size of a message limits it. */
+/** A string that only the adapter of the database reads. The size of a message limits it. */
 const opaque = text(Number.MAX_SAFE_INTEGER);
 /** `format`: see `BootstrapSource`. `source`: the database of which the asking region has pages. */
 const bootstrap = { format: text(100), source: orNull(actor) };
 
-/** A formatted dot. */
-
-/** A request about one shard. The process that owns the shard in the receiving region responds. */
-const shardRequest = {
-  promise: { shard, epoch },
-  /** `candidate` is the region that campaigns. */
-  prevote: { shard, epoch, candidate: region },
-  /** `actor`: the database of the leader. */
-  confirm: { shard, actor: optional(actor) },
-  /** `stopped`, only inside a region: a voter that an operator declared as lost. It does not count for the majority. */
-  campaign: { shard, stopped: optional(region) },
-  /** Asks for a `ShardStatus`. */
-  status: { shard },
-  handover: { shard, to: region, force: flag },
-  /** Only inside a region, from an operator who states that the holder's database is destroyed. */
-  revoke: { shard, ...entityFields, holder: actor },
-  /** Only inside a region, from an operator: transfers the usable escrow of one entity. */
-  drain: { shard, ...entityFields, to: region },
-  /**
-   * `phase`: the phase of the type that the request was decided for. `mayForward`: the receiver may forward the request to the
-   * leader's region.
-   */
-  move: {
-    shard,
-    type: entityFields.type,
-    to: consistency,
-    phase: count(),
-    isAbort: flag,
-    mayForward: flag,
-  },
-  /** Asks for the response `mode`. */
-  mode: { shard, type: entityFields.type },
-  /** A strong command, for the leader. */
-  command: { shard, command: preparedCommand, waitMillis },
-  /** Asks a region to accept a database in place of earlier ones of the asking region. `lastSeqs`: where these end, once that is certain. */
-  join: { shard, replacementRecord, lastSeqs },
-  /** Only inside a region, from an operator who removes another region. `actors`: its databases. */
-  remove: { shard, region, actors: list(actor, actorsMax) },
-  /** Asks whether the receiver has removed a region too. */
-  removal: { shard, region },
-  /** Only inside a region: pending events have waited for long for events of `actor` in this shard. */
-  'give-up': { shard, actor },
-  /** Only inside a region, from an operator who repairs an entity. `baseSnapshotBefore` is the hash of the base snapshot that was examined. */
-  rebuild: { shard, ...entityFields, baseSnapshotBefore: text(64), baseSnapshot: optional(storedText) },
-  /** Only inside a region, from an operator: adds the states of entities to the outbox. */
-  publish: { shard, type: entityFields.type, ids: list(entityFields.id, 1_000) },
-};
-
 /** Entities of one shard to read from its leader. As many as a page of a list may have. */
 const shardRead = object({ shard, entities: list(object(entityFields), 1_000) });
-
-const request = variants({
-  ...shardRequest,
-  ...verificationRequests,
-  /** Asks what the region knows about the databases of the asking region. */
-  database: {},
-  /** The steps of a region that bootstraps its database, see `BootstrapStage`. `heads`: how far it has the streams. */
-  'bootstrap-events': { ...bootstrap, snapshot: orNull(text(200)), heads: streamHeads, fromShard: shard },
-  'open-snapshot': bootstrap,
-  /** `offset`: the characters of this page that it has. */
-  'bootstrap-tables': { ...bootstrap, snapshot: text(200), after: orNull(opaque), offset: count() },
-  'close-snapshot': bootstrap,
-  /** Strong reads from all shards that one region leads, or that one process of this region owns. */
-  read: { reads: list(shardRead, shardsMax), mayForward: flag, waitMillis },
-});
-
-export type Request = TypeOf<typeof request>;
-export type ShardRead = TypeOf<typeof shardRead>;
-export type StrongReadRequest = Extract<Request, { readonly kind: 'read' }>;
-export type ShardRequest = Extract<Request, { readonly shard: number }>;
 
 /** The size of the entity bounds the keys in a path. */
 const place = object({ fieldKey: text(fieldKeyLengthMax), path: list(text(Infinity), eventDepthMax) });
 
-/** By field keys: the two processes may run different releases. */
+/** The value has field keys in place of names, because the two processes may run different releases. */
 const foundValue = object({
   value: orNull(anyObject(eventDepthMax)),
   seen: vector,
@@ -193,27 +123,36 @@ const shardValues = variants({
 export type ShardValues = TypeOf<typeof shardValues>;
 export type FoundValues = Extract<ShardValues, { readonly kind: 'found' }>;
 
-const response = variants({
-  /** `position` and `stored` say what the database `actor` stores of the shard. The candidate fetches from it what it is missing. */
-  promised: { granted: flag, promised: epoch, position, stored: vector, actor: optional(actor) },
-  prevoted: { granted: flag, promised: epoch },
-  confirmed: { promised: epoch, actor: optional(actor) },
-  leader: { region, epoch },
-  status: { promised: epoch, decided: epoch, leader: orNull(region) },
-  /**
-   * Whether a type is written as strong or eventual in a shard, as far as the responding region knows. `closing`: it is being
-   * moved to strong, and the regions in `closed` create no more eventual events of it. `phase` counts the moves that have
-   * ended or were aborted.
-   */
+const positive = count(Number.MAX_SAFE_INTEGER, 1);
+const stalenessMillis = mapped(orNull(millis(Number.MAX_SAFE_INTEGER)), {
+  write: (age: number | null) => age ?? undefined,
+  read: (age) => age ?? null,
+});
+const fieldKey = custom('a field key', {
+  write: (key: FieldKey) => key,
+  read: (json) => (isFieldKey(json) ? json : undefined),
+});
+/** The event that transferred escrow, or the reason for a final rejection. */
+const transferResult = variants({
+  granted: { dot: object({ actor, seq: positive }) },
+  rejected: { reason: oneOf(...errorCodes) },
+});
+
+// Several requests share each of these responses.
+const leader = { leader: { region, epoch } };
+/**
+ * Whether a type is written as strong or eventual in a shard, as far as the responding region knows. `closing`: it is being
+ * moved to strong, and the regions in `closed` create no more eventual events of it. `phase` counts the moves that have
+ * ended or were aborted.
+ */
+const mode = {
   mode: { mode: oneOf('eventual', 'strong', 'closing'), phase: count(), closed: list(region, 1_000) },
-  revoked: { isRevoked: flag },
-  drained: { isDrained: flag },
-  published: { damaged: list(entityFields.id, 1_000) },
-  outcome: { outcome: decidedCommand },
-  /**
-   * What the database `actor` knows of a shard. `replacementRecords`: the databases that the regions use in place of earlier ones, its own
-   * included.
-   */
+};
+/**
+ * The state of a shard in the database `actor`. `replacementRecords`: the databases that the regions use in place of earlier ones, its own
+ * included.
+ */
+const joined = {
   joined: {
     actor,
     isJoining: optional(flag),
@@ -224,60 +163,305 @@ const response = variants({
     lastSeqs,
     replacementRecords: list(replacementRecord, regionsMax),
   },
-  /**
-   * `streams`: the last stored event of each stream that a database of the asking region has created, or that has ended. `end`: the
-   * last one that any region had when they continued without that database. `replacementRecord`: the latest one that was accepted.
-   * `isStopped`: the database of the responding region is missing commits itself. `isJoining`: it may be missing events. `isChecking`: it
-   * may have been restored. `compacted`: the last compacted event of each stream.
-   */
-  database: {
-    isStopped: optional(flag),
-    isJoining: optional(flag),
-    isChecking: optional(flag),
-    compacted: optional(list(object({ shard, actor, seq: count() }), actorsMax * shardsMax)),
-    streams: list(
-      object({ shard, actor, seq: count(), hash: text(64), end: optional(count()) }),
-      actorsMax * shardsMax,
-    ),
-    renewals: orNull(renewals),
-    /** For how long the responding process has known this count. Another process may know a lower one. */
-    renewalsAgeMillis: optional(count()),
-    replacementRecord: orNull(replacementRecord),
-    removed,
-  },
-  /** See `CopiedEvents` and `BootstrapStep`. */
-  'copied-events': {
-    source: actor,
-    parts: list(object({ rows: opaque, proof: optional(text(1_000)) }), 1_000),
-    heads: streamHeads,
-    events: count(),
-    eventsLeft: count(),
-    nextShard: orNull(shard),
-  },
-  snapshot: { id: text(200), rows: count() },
-  /** See `TableRows`. `isPartial`: `rows` is only a part, and the rest has to be requested. */
-  'copied-tables': { rows: opaque, count: count(), next: orNull(opaque), isPartial: flag },
-  'snapshot-closed': {},
-  values: { shards: list(shardValues, shardsMax) },
-  report: { report: processReport },
-  ...verificationResponses,
-  rejected: { error: rejection },
-});
+};
 
-export type Response = Exclude<TypeOf<typeof response>, { readonly kind: 'rejected' }>;
+/**
+ * A request with the field `shard` is executed by the process that owns this shard. Any process serves the others. The field `actor`
+ * of a response must be a database of the responding region.
+ */
+export const requestRows = {
+  // Replication
+  /** Asks what a region stores of a shard. Any process reads that from the database, after the request arrived (PROTOCOL §1). */
+  cursors: request({
+    senders: 'peers',
+    fields: { ofShard: shard },
+    failover: 'at-once',
+    /** `lastSeq` is the last event that `actor` created. `stalenessMillis` bounds the age of a read there, or is null if unknown. */
+    response: { cursors: { actor, lastSeq: count(), stored: vector, applied: vector, stalenessMillis } },
+  }),
+
+  // Consensus
+  /** Asks whether the receiver would vote for `candidate`. It changes nothing. */
+  prevote: request({
+    senders: 'peers',
+    fields: { shard, epoch, candidate: region },
+    claims: ({ candidate }) => [candidate],
+    response: { prevoted: { granted: flag, promised: epoch } },
+  }),
+  /** Asks for a vote: the promise to reject the leaders of lower epochs. */
+  promise: request({
+    senders: 'peers',
+    fields: { shard, epoch },
+    /** `position` and `stored` say what the database `actor` stores of the shard. The candidate fetches from it what it is missing. */
+    response: {
+      promised: { granted: flag, promised: epoch, position, stored: vector, actor: optional(actor) },
+    },
+  }),
+  /** A leader checks that it still leads. `actor` is its database. */
+  confirm: request({
+    senders: 'peers',
+    fields: { shard, actor: optional(actor) },
+    claims: (message) => [message.actor],
+    response: { confirmed: { promised: epoch, actor: optional(actor) } },
+  }),
+  /** Asks the receiver to become the leader. Only its own operator may set `stopped`, a lost voter that the majority leaves out. */
+  campaign: request({
+    senders: 'peers',
+    fields: { shard, stopped: optional(region) },
+    response: leader,
+  }),
+  /** Asks for a `ShardStatus`. */
+  status: request({
+    senders: 'peers',
+    fields: { shard },
+    response: { status: { promised: epoch, decided: epoch, leader: orNull(region) } },
+  }),
+  /** Asks the leader to pass the shard to another region. */
+  handover: request({
+    senders: 'peers',
+    fields: { shard, to: region, force: flag },
+    response: leader,
+  }),
+  /**
+   * `phase`: the phase of the type that the request was decided for. `mayForward`: the receiver may forward the request to the
+   * leader's region.
+   */
+  move: request({
+    senders: 'peers',
+    fields: {
+      shard,
+      type: entityFields.type,
+      to: consistency,
+      phase: count(),
+      isAbort: flag,
+      mayForward: flag,
+    },
+    response: mode,
+  }),
+  /** Asks whether a type is strong or eventual in the shard. */
+  mode: request({
+    senders: 'peers',
+    fields: { shard, type: entityFields.type },
+    response: mode,
+  }),
+  /** A strong command, for the leader. */
+  command: request({
+    senders: 'peers',
+    fields: { shard, command: preparedCommand, waitMillis },
+    response: { outcome: { outcome: decidedCommand } },
+  }),
+  /** Strong reads from all shards that one region leads, or that one process of this region owns. */
+  read: request({
+    senders: 'peers',
+    fields: { reads: list(shardRead, shardsMax), mayForward: flag, waitMillis },
+    response: { values: { shards: list(shardValues, shardsMax) } },
+  }),
+
+  // Escrow
+  /**
+   * Asks for escrow of a bounded counter. Waiting commands `need` some units, and the sender would `want` more. Beyond `need`, the
+   * receiver keeps half of its escrow. A retry has the same `mutationId`, and transfers nothing twice.
+   */
+  escrow: request({
+    senders: 'peers',
+    fields: {
+      entity: object({ ...entityFields, id: text(entityIdLengthMax, 1) }),
+      fieldKey,
+      side: oneOf('spend', 'increment'),
+      to: actor,
+      need: count(),
+      want: positive,
+      mutationId: text(mutationIdLengthMax, 1),
+    },
+    claims: ({ to }) => [to],
+    failover: 'in-turn',
+    response: { transfer: { result: transferResult } },
+  }),
+  /** Takes the escrow of `holder`. An operator has stated that this database is destroyed. */
+  revoke: request({
+    senders: 'own-region',
+    fields: { shard, ...entityFields, holder: actor },
+    response: { revoked: { isRevoked: flag } },
+  }),
+  /** Transfers the usable escrow of one entity, for an operator. */
+  drain: request({
+    senders: 'own-region',
+    fields: { shard, ...entityFields, to: region },
+    response: { drained: { isDrained: flag } },
+  }),
+
+  // Joins and removals. From `database` and `join`, a region learns that it was removed or cannot join yet.
+  /** Asks what the region knows about the databases of the asking region. */
+  database: request({
+    senders: 'any-region',
+    fields: {},
+    /**
+     * `streams`: the last stored event of each stream that a database of the asking region has created, or that has ended. `end`: the
+     * last one that any region had when they continued without that database. `replacementRecord`: the latest one that was accepted.
+     * `isStopped`: the database of the responding region is missing commits itself. `isJoining`: it may be missing events. `isChecking`: it
+     * may have been restored. `compacted`: the last compacted event of each stream.
+     */
+    response: {
+      database: {
+        isStopped: optional(flag),
+        isJoining: optional(flag),
+        isChecking: optional(flag),
+        compacted: optional(list(object({ shard, actor, seq: count() }), actorsMax * shardsMax)),
+        streams: list(
+          object({ shard, actor, seq: count(), hash: text(64), end: optional(count()) }),
+          actorsMax * shardsMax,
+        ),
+        renewals: orNull(renewals),
+        /** The time for which the responding process has known this count. Another process may know a lower one. */
+        renewalsAgeMillis: optional(count()),
+        replacementRecord: orNull(replacementRecord),
+        removed,
+      },
+    },
+  }),
+  /** Asks a region to accept a database in place of earlier ones of the asking region. `lastSeqs`: where these end, once that is certain. */
+  join: request({
+    senders: 'any-region',
+    fields: { shard, replacementRecord, lastSeqs },
+    claims: (message) => [message.replacementRecord.actor],
+    response: joined,
+  }),
+  /** Removes another region, for an operator. `actors` are its databases. */
+  remove: request({
+    senders: 'own-region',
+    fields: { shard, region, actors: list(actor, actorsMax) },
+    response: joined,
+  }),
+  /** Asks whether the receiver has removed a region too. */
+  removal: request({
+    senders: 'peers',
+    fields: { shard, region },
+    response: joined,
+  }),
+  /** Asks to end the stream of `actor`, because pending events have waited too long for it. */
+  'give-up': request({
+    senders: 'own-region',
+    fields: { shard, actor },
+    response: joined,
+  }),
+  /** The steps of a region that bootstraps its database, see `BootstrapStage`. `heads`: how far it has the streams. */
+  'bootstrap-events': request({
+    senders: 'peers',
+    fields: { ...bootstrap, snapshot: orNull(text(200)), heads: streamHeads, fromShard: shard },
+    copiesDatabase: true,
+    /** See `CopiedEvents` and `BootstrapStep`. */
+    response: {
+      'copied-events': {
+        source: actor,
+        parts: list(object({ rows: opaque, proof: optional(text(1_000)) }), 1_000),
+        heads: streamHeads,
+        events: count(),
+        eventsLeft: count(),
+        nextShard: orNull(shard),
+      },
+    },
+  }),
+  'open-snapshot': request({
+    senders: 'peers',
+    fields: bootstrap,
+    copiesDatabase: true,
+    response: { snapshot: { id: text(200), rows: count() } },
+  }),
+  /** `offset`: the characters of this page that it has. */
+  'bootstrap-tables': request({
+    senders: 'peers',
+    fields: { ...bootstrap, snapshot: text(200), after: orNull(opaque), offset: count() },
+    copiesDatabase: true,
+    /** See `TableRows`. `isPartial`: `rows` is only a part, and the rest has to be requested. */
+    response: { 'copied-tables': { rows: opaque, count: count(), next: orNull(opaque), isPartial: flag } },
+  }),
+  'close-snapshot': request({
+    senders: 'peers',
+    fields: bootstrap,
+    response: { 'snapshot-closed': {} },
+  }),
+
+  // Verification and repair
+  ...verificationRequests,
+  /** Repairs an entity, for an operator. `baseSnapshotBefore` is the hash of the base snapshot that was examined. */
+  rebuild: request({
+    senders: 'own-region',
+    fields: { shard, ...entityFields, baseSnapshotBefore: text(64), baseSnapshot: optional(storedText) },
+    response: { rebuilt: {} },
+  }),
+  /** Adds the states of entities to the outbox, for an operator. */
+  publish: request({
+    senders: 'own-region',
+    fields: { shard, type: entityFields.type, ids: list(entityFields.id, 1_000) },
+    response: { published: { damaged: list(entityFields.id, 1_000) } },
+  }),
+};
+
+/** Notifications have no response, and can be lost. */
+export const notificationRows = {
+  /** Reports what the sender stores (PROTOCOL §6). It also carries the protocol version, which the other rows are checked against. */
+  heartbeat: notification({
+    senders: 'peers',
+    fields: { heartbeat },
+    claims: (message) => [message.heartbeat.region, message.heartbeat.actor],
+    buffer: 'heartbeats',
+    allowsAnyVersion: true,
+  }),
+  /** Confirms that the sender has committed the events of `actor`, a database of the receiver, up to `stored`. */
+  ack: notification({
+    senders: 'peers',
+    fields: { shard, actor, stored: positive },
+    buffer: 'acks',
+  }),
+  /** A leader reports its epoch, and how far its log is decided. `hasLostMajority` holds for all of these shards. */
+  'leader-heartbeat': notification({
+    senders: 'peers',
+    fields: { shards: list(pair(shard, position), shardsMax), hasLostMajority: optional(flag) },
+    buffer: 'consensus',
+  }),
+  /** A voter reports the epoch that it has promised, and what its database, `actor`, stores. */
+  'voter-ack': notification({
+    senders: 'peers',
+    fields: { shards: list(pair(shard, ack), shardsMax), actor: optional(actor) },
+    claims: (message) => [message.actor],
+    buffer: 'consensus',
+  }),
+};
+
+const anyRequest = variantsOfRows(requestRows);
+const anyNotification = variantsOfRows(notificationRows);
+const anyResponse = mergedVariants([
+  ...Object.values(requestRows).map((row) => row.response),
+  { report: { report: processReport }, rejected: { error: rejection } },
+]);
+
+export type Notification = TypeOf<typeof anyNotification>;
+export type NotificationOf<Kind> = Extract<Notification, { readonly kind: Kind }>;
+
+export type Request = TypeOf<typeof anyRequest>;
+export type RequestOf<Kind> = Extract<Request, { readonly kind: Kind }>;
+export type ShardRead = TypeOf<typeof shardRead>;
+export type StrongReadRequest = RequestOf<'read'>;
+export type ShardRequest = Extract<Request, { readonly shard: number }>;
+
+/** The response that the row of a request declares. */
+export type ResponseTo<Kind extends Request['kind']> = {
+  [K in Request['kind']]: Extract<Response, { readonly kind: keyof (typeof requestRows)[K]['response'] }>;
+}[Kind];
+export type ShardCursors = ResponseTo<'cursors'>;
+export type TransferResult = TypeOf<typeof transferResult>;
+export type Response = Exclude<TypeOf<typeof anyResponse>, { readonly kind: 'rejected' }>;
 export type JoinResponse = Extract<Response, { readonly kind: 'joined' }>;
 export type DatabaseResponse = Extract<Response, { readonly kind: 'database' }>;
 export type ModeResponse = Extract<Response, { readonly kind: 'mode' }>;
 
-/** What a process sends to another process of its region. A notification has no response. */
+/** The messages that a process sends to another process of its region. A notification has no response. */
 const localMessage = variants({
-  /** A notification of another region, for the shards that the receiver owns. */
-  notification: { region, notification },
-  /** An `Ack` of another region. The write that waits for it may be in any process. */
-  ack: { region, shard, actor, stored: count() },
+  /** A notification of another region. A load balancer brings it to one process, which checks it and passes it on. */
+  notification: { region, notification: anyNotification },
   /** The sender has released shards, or taken some over. */
   moved: {},
-  request: { request },
+  request: { request: anyRequest },
   /** A command for the owner of its shard. */
   command: { command: preparedCommand, waitMillis, failsFast: flag },
   /** Asks for the response `report`. */
@@ -322,7 +506,7 @@ function receive<T>(codec: Codec<T>, payload: Uint8Array, hashing: Hashing): T {
 }
 
 export function encodeNotification(message: Notification, hashing: Hashing): Uint8Array {
-  return write(notification, message, hashing);
+  return write(anyNotification, message, hashing);
 }
 
 /**
@@ -331,7 +515,7 @@ export function encodeNotification(message: Notification, hashing: Hashing): Uin
  */
 export function decodeNotification(payload: Uint8Array, hashing: Hashing): Notification | undefined {
   try {
-    return receive(notification, payload, hashing);
+    return receive(anyNotification, payload, hashing);
   } catch (error) {
     if (error instanceof OperatingError && error.cause instanceof UnknownKind) return undefined;
     throw error;
@@ -339,12 +523,12 @@ export function decodeNotification(payload: Uint8Array, hashing: Hashing): Notif
 }
 
 export function encodeRequest(message: Request, hashing: Hashing): Uint8Array {
-  return write(request, message, hashing);
+  return write(anyRequest, message, hashing);
 }
 
 /** @throws OperatingError as `receive` does */
 export function decodeRequest(payload: Uint8Array, hashing: Hashing): Request {
-  return receive(request, payload, hashing);
+  return receive(anyRequest, payload, hashing);
 }
 
 export function encodeLocalMessage(message: LocalMessage, hashing: Hashing): Uint8Array {
@@ -357,11 +541,11 @@ export function decodeLocalMessage(payload: Uint8Array, hashing: Hashing): Local
 }
 
 export function encodeResponse(message: Response, hashing: Hashing): Uint8Array {
-  return write(response, message, hashing);
+  return write(anyResponse, message, hashing);
 }
 
 export function encodeRejection(error: OperatingError, hashing: Hashing): Uint8Array {
-  return write(response, { kind: 'rejected', error }, hashing);
+  return write(anyResponse, { kind: 'rejected', error }, hashing);
 }
 
 /**
@@ -369,9 +553,9 @@ export function encodeRejection(error: OperatingError, hashing: Hashing): Uint8A
  * @throws PeerUnavailable if the response cannot be read: it is unknown what became of the request
  */
 export function decodeResponse(payload: Uint8Array, hashing: Hashing): Response {
-  let decoded: TypeOf<typeof response>;
+  let decoded: TypeOf<typeof anyResponse>;
   try {
-    decoded = read(response, payload, hashing);
+    decoded = read(anyResponse, payload, hashing);
   } catch (error) {
     if (!(error instanceof Malformed)) throw error;
     throw new PeerUnavailable(`the response cannot be read: ${error.message}`, { cause: error });

@@ -1,3 +1,4 @@
+import { regionOf } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { withholdsEvents } from '@atoll/core/lifecycle/removals.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
@@ -5,32 +6,70 @@ import { PeerUnavailable, type FetchedRange, type ProvenEvents } from '../ports/
 import type { ShardOwner } from '../ports/stores/ownership-store.js';
 import { auditLog } from '../runtime/audited.js';
 import type { RegionContext } from '../runtime/region-context.js';
-import type { Request } from './messages.js';
+import type { RequestRules, SenderRules } from './message-rows.js';
+import { notificationRows, requestRows, type Notification, type Request } from './messages.js';
 
-type PeerCall = Request['kind'] | 'fetch' | 'escrow';
+type PeerCall = Request['kind'] | 'fetch';
 
-/** They return nothing of entities. A region learns from them that it was removed, or cannot join yet. */
-const openCalls: ReadonlySet<PeerCall> = new Set(['database', 'join']);
-const copyingCalls: ReadonlySet<PeerCall> = new Set([
-  'bootstrap-events',
-  'open-snapshot',
-  'bootstrap-tables',
-]);
+const callRules: Readonly<Record<PeerCall, RequestRules>> = { ...requestRows, fetch: { senders: 'peers' } };
+const messageRules: Readonly<Record<(Request | Notification)['kind'], SenderRules>> = {
+  ...requestRows,
+  ...notificationRows,
+};
+
 /** A bootstrap has thousands of requests. */
 const auditIntervalMillis = 60_000;
 
 /**
- * Decides which regions get data. A valid key is not enough: that of a closed region stays in the settings, for its
+ * Checks the sender of each message against its row in `messages.ts`.
+ *
+ * A valid key is not enough: that of a closed region stays in the settings, for its
  * events. A removed region can copy the database while it is a peer, because its new database needs that to join.
  */
 export class PeerAccess {
-  /** By region and call. */
+  /** The time of the last audit record, by region, role and call. */
   private readonly auditedMillis = new Map<string, number>();
 
   constructor(
     private readonly context: RegionContext,
     private readonly owners: Pick<ShardOwners, 'ownerOf'>,
+    private readonly protocolVersions: { rejectionOf(region: string): string | undefined },
   ) {}
+
+  /** @throws OperatingError unavailable if the region has an incompatible protocol version */
+  checkVersion(region: string): void {
+    const reason = this.protocolVersions.rejectionOf(region);
+    if (reason !== undefined) throw new OperatingError('unavailable', reason);
+  }
+
+  /**
+   * Rejects a message that no correct region sends: one for use inside a region, or one in the name of another region.
+   *
+   * @throws OperatingError permission_denied
+   */
+  authorize(region: string, message: Request | Notification): void {
+    const rules = messageRules[message.kind];
+    if (rules.senders === 'own-region')
+      throw new OperatingError(
+        'permission_denied',
+        `only an operator of this region or one of its processes can send '${message.kind}'`,
+      );
+    for (const name of rules.claims?.(message) ?? [])
+      if (name !== undefined && regionOf(name) !== region)
+        throw new OperatingError(
+          'permission_denied',
+          `region '${region}' cannot send '${message.kind}' in the name of '${name}'`,
+        );
+  }
+
+  /** Returns false for a notification to drop. That is no error: settings and versions change in one region at a time. */
+  accepts(region: string, kind: Notification['kind']): boolean {
+    const row = notificationRows[kind];
+    return (
+      this.isKnown(region, row) &&
+      (row.allowsAnyVersion ?? this.protocolVersions.rejectionOf(region) === undefined)
+    );
+  }
 
   /**
    * Audits rejections, copies of the database, and all calls of a removed region, also the one that ends its removal.
@@ -38,7 +77,7 @@ export class PeerAccess {
    * @throws OperatingError permission_denied
    */
   admit(region: string, call: PeerCall): void {
-    if (!openCalls.has(call) && !this.context.allRegions.includes(region)) {
+    if (!this.isKnown(region, callRules[call])) {
       this.audit(region, 'unknown region', call, 'rejected');
       throw new OperatingError(
         'permission_denied',
@@ -46,20 +85,22 @@ export class PeerAccess {
       );
     }
     if (this.isRemoved(region)) this.audit(region, 'removed region', call, 'requested');
-    else if (copyingCalls.has(call)) this.audit(region, 'region', call, 'requested');
+    else if (callRules[call].copiesDatabase) this.audit(region, 'region', call, 'requested');
   }
 
   /**
    * A removed region gets events only to compare them with its own, before it joins. The caller states that purpose, so this
    * protects a correct region and is no access control.
    *
-   * @throws OperatingError permission_denied; PeerUnavailable, because an empty response would pause its fetches for up to a minute
+   * @throws OperatingError permission_denied, unavailable
+   * @throws PeerUnavailable for a removed region, because an empty response would pause its fetches for up to a minute
    */
   async guardFetch(
     region: string,
     { shard, isComparison }: FetchedRange,
     read: () => Promise<ProvenEvents>,
   ): Promise<ProvenEvents> {
+    this.checkVersion(region);
     this.admit(region, 'fetch');
     if (isComparison === true) return read();
     const rejectIfRemoved = (owner: ShardOwner | undefined): void => {
@@ -73,6 +114,10 @@ export class PeerAccess {
     return events;
   }
 
+  private isKnown(region: string, { senders }: SenderRules): boolean {
+    return senders === 'any-region' || this.context.allRegions.includes(region);
+  }
+
   private isRemoved(region: string): boolean {
     for (let shard = 0; shard < this.context.identity.shards; shard += 1)
       if (this.owners.ownerOf(shard)?.actors.removed.has(region)) return true;
@@ -84,7 +129,7 @@ export class PeerAccess {
     const [key, nowMillis] = [`${caller} ${role} ${call}`, clock.monotonicMillis()];
     if (nowMillis - (this.auditedMillis.get(key) ?? -Infinity) < auditIntervalMillis) return;
     this.auditedMillis.set(key, nowMillis);
-    const action = copyingCalls.has(call) ? 'CopyDatabase' : 'CallRegion';
+    const action = callRules[call].copiesDatabase ? 'CopyDatabase' : 'CallRegion';
     auditLog(telemetry)({ action, target: { call }, dryRun: false, caller, role, outcome });
   }
 }

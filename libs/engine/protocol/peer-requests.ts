@@ -1,13 +1,21 @@
+import { regionOf } from '@atoll/core/clocks/dot.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { PeerUnavailable, type Peers } from '../ports/peers.js';
 import type { Hashing } from '../ports/record-auth.js';
-import { decodeResponse, encodeRequest, type Response, type Request } from './messages.js';
+import {
+  decodeResponse,
+  encodeRequest,
+  requestRows,
+  type Request,
+  type Response,
+  type ResponseTo,
+} from './messages.js';
 
-function isOfKind<K extends Response['kind']>(
+function isResponseTo<Kind extends Request['kind']>(
+  kind: Kind,
   response: Response,
-  kind: K,
-): response is Extract<Response, { readonly kind: K }> {
-  return response.kind === kind;
+): response is ResponseTo<Kind> {
+  return response.kind in requestRows[kind].response;
 }
 
 /** Sends requests to other regions. */
@@ -22,21 +30,31 @@ export class PeerRequests {
   }
 
   /**
-   * Sends a request to one region, and returns the response of the expected kind.
+   * Sends a request to one region, and returns the response that its row declares.
    *
    * @throws PeerUnavailable if there is none in `millisMax`
-   * @throws OperatingError the error that the region responded with
+   * @throws OperatingError the error that the region responded with, unless the row has `failover`
    */
-  async one<K extends Response['kind']>(
+  async send<R extends Request>(
     region: string,
-    request: Request,
-    expected: { readonly kind: K; readonly millisMax: number },
-  ): Promise<Extract<Response, { readonly kind: K }>> {
+    request: R,
+    millisMax: number,
+  ): Promise<ResponseTo<R['kind']>> {
     const { peers, hashing } = this.parts;
-    const payload = await peers.request(region, encodeRequest(request, hashing), expected.millisMax);
-    const response = decodeResponse(payload, hashing);
-    if (!isOfKind(response, expected.kind))
-      throw new PeerUnavailable(`${region} responded with '${response.kind}', expected '${expected.kind}'`);
+    const { failover } = requestRows[request.kind];
+    const payload = await peers.request(region, encodeRequest(request, hashing), millisMax, failover);
+    let response: Response;
+    try {
+      response = decodeResponse(payload, hashing);
+    } catch (error) {
+      if (!failover || !(error instanceof OperatingError)) throw error;
+      throw new PeerUnavailable(`${region}: ${error.message}`, { cause: error });
+    }
+    if ('actor' in response && regionOf(response.actor ?? region) !== region)
+      throw new PeerUnavailable(`${region} responded as ${response.actor}`);
+    const { kind } = response;
+    if (!isResponseTo<R['kind']>(request.kind, response))
+      throw new PeerUnavailable(`${region} responded to '${request.kind}' with '${kind}'`);
     for (const handler of this.handlers) handler(region, response);
     return response;
   }
@@ -45,10 +63,10 @@ export class PeerRequests {
    * Sends a request to all other regions at once. Resolves when `onResponse` returns true, or when every region has
    * responded or failed.
    */
-  all<K extends Response['kind']>(
-    request: Request,
-    expected: { readonly kind: K; readonly millisMax: number },
-    onResponse: (region: string, response: Extract<Response, { readonly kind: K }>) => boolean,
+  sendToAll<R extends Request>(
+    request: R,
+    millisMax: number,
+    onResponse: (region: string, response: ResponseTo<R['kind']>) => boolean,
   ): Promise<void> {
     const { regions } = this.parts.peers;
     return new Promise((resolve, reject) => {
@@ -56,7 +74,7 @@ export class PeerRequests {
       if (pending === 0) resolve();
       const send = async (region: string): Promise<void> => {
         try {
-          if (onResponse(region, await this.one(region, request, expected))) resolve();
+          if (onResponse(region, await this.send(region, request, millisMax))) resolve();
         } catch (error) {
           if (!(error instanceof PeerUnavailable) && !(error instanceof OperatingError)) throw error;
         }

@@ -50,7 +50,7 @@ export type Fork = { readonly shard: number; readonly dot: Dot } &
     | { readonly kind: 'two-leaders' }
   );
 
-/** What only one process knows: its own state, and that of its shards. */
+/** The facts that only one process knows: its own state, and that of its shards. */
 export interface ProcessReport {
   readonly process: string;
   readonly uptimeMillis: number;
@@ -69,9 +69,9 @@ export interface ProcessReport {
   readonly quarantined: number;
   /** Streams of other regions, in shards of this process, of which nothing more is stored (INV-8). */
   readonly stoppedStreams: readonly (StoppedStream & { readonly shard: number })[];
-  /** Of the last search. */
+  /** The forks that the last search found. */
   readonly forks: readonly Fork[];
-  /** The costliest first. */
+  /** The large entities, the costliest first. */
   readonly largeEntities: readonly LargeEntity[];
   readonly problems: readonly DeploymentProblem[];
   readonly links: readonly LinkStatus[];
@@ -112,7 +112,7 @@ const fork = variants({
   'two-leaders': { shard, dot },
 });
 
-/** What a process reports to another process of its region, which answers an operator for all of them. */
+/** The report that a process sends to another process of its region, which answers an operator for all of them. */
 export const processReport: Codec<ProcessReport> = object({
   process: sentence,
   uptimeMillis: count(),

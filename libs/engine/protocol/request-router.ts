@@ -6,42 +6,67 @@ import { audited, auditLog, type OperatorAction } from '../runtime/audited.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardState } from '../shard/shard-state.js';
 import {
+  decodeNotification,
   decodeRequest,
   encodeRejection,
   encodeResponse,
+  requestRows,
+  type Notification,
+  type NotificationOf,
   type Request,
+  type RequestOf,
   type Response,
+  type ResponseTo,
   type ShardRequest,
 } from './messages.js';
 import type { PeerAccess } from './peer-access.js';
 import type { ProcessRequests } from './process-requests.js';
 
 /** Handles a request about one shard. It comes from this region or from another. */
-export interface ShardHandler<R> {
-  /** Called in the process that owns the shard. @throws OperatingError */
-  readonly execute: (request: R, state: ShardState) => Promise<Response> | Response;
-  /** Called first if another region sent the request. @throws OperatingError if that region must not send it */
-  readonly authorize?: (request: R, region: string) => void;
+export interface ShardHandler<Kind extends Request['kind']> {
+  /**
+   * Executes the request in the process that owns the shard.
+   *
+   * @throws OperatingError
+   */
+  readonly execute: (
+    request: RequestOf<Kind>,
+    state: ShardState,
+  ) => Promise<ResponseTo<Kind>> | ResponseTo<Kind>;
+  /**
+   * Rejects fields that another region must not set, although the row permits the request.
+   *
+   * @throws OperatingError
+   */
+  readonly authorize?: (request: RequestOf<Kind>) => void;
   /**
    * The action of an operator that another region performs with this request. It is audited here too, because the audit of that
    * region may be missing if it was taken over. `undefined` for the steps of a protocol.
    */
-  readonly action?: (request: R) => Omit<OperatorAction, 'dryRun'> | undefined;
+  readonly action?: (request: RequestOf<Kind>) => Omit<OperatorAction, 'dryRun'> | undefined;
 }
 
 /** Handles a request that any process of the region can answer. */
-export interface RegionHandler<R> {
+export interface RegionHandler<Kind extends Request['kind']> {
   /** @throws OperatingError */
-  readonly serve: (request: R, region: string) => Promise<Response>;
-  /** The same for a request of another process of this region. Absent: processes do not send it to each other. */
-  readonly serveRelayed?: (request: R) => Promise<Response>;
+  readonly serve: (request: RequestOf<Kind>, region: string) => Promise<ResponseTo<Kind>>;
+  /** Serves a request of another process of this region. Absent: processes do not send it to each other. */
+  readonly serveRelayed?: (request: RequestOf<Kind>) => Promise<ResponseTo<Kind>>;
 }
 
-type RequestOf<Kind> = Extract<Request, { readonly kind: Kind }>;
+/** Handles a notification. `isRelayed`: it came through another process of this region, and must not be relayed again. */
+type NotificationHandler<Kind> = (
+  notification: NotificationOf<Kind>,
+  from: { readonly region: string; readonly isRelayed: boolean },
+) => void;
+
+/** A handler for each kind of notification in `messages.ts`. */
+export type NotificationTable = { readonly [Kind in Notification['kind']]: NotificationHandler<Kind> };
+
 type ShardKind = ShardRequest['kind'];
 type RegionKind = Exclude<Request['kind'], ShardKind>;
-type ShardTable = { readonly [Kind in ShardKind]: ShardHandler<RequestOf<Kind>> };
-type RegionTable = { readonly [Kind in RegionKind]: RegionHandler<RequestOf<Kind>> };
+type ShardTable = { readonly [Kind in ShardKind]: ShardHandler<Kind> };
+type RegionTable = { readonly [Kind in RegionKind]: RegionHandler<Kind> };
 
 /** A handler for each kind of request in `messages.ts`. `buildComponents` combines it from the handlers of the folders. */
 export type RequestTable = ShardTable & RegionTable;
@@ -55,37 +80,50 @@ export interface RequestRouterParts {
   readonly owners: Pick<ShardOwners, 'addressOf' | 'whileLeased'>;
   readonly processRequests: ProcessRequests;
   readonly peerAccess: PeerAccess;
-  readonly protocolVersions: {
-    /** @throws OperatingError if this process does not work with the region */
-    checkCompatible(region: string): void;
-  };
+  readonly notifications: NotificationTable;
 }
 
-/** Brings each request to its handler. One about a shard of another process is forwarded to that process. */
+/** Brings each message to its handler. A request about a shard of another process is forwarded to that process. */
 export class RequestRouter {
   constructor(
     private readonly context: RegionContext,
     private readonly parts: RequestRouterParts,
   ) {}
 
-  /** Handles a request of another region. An error is part of the response. */
-  handleRequest(region: string, payload: Uint8Array): Promise<Uint8Array> {
-    const { hashing, clock, telemetry } = this.context;
-    const { table, peerAccess, protocolVersions } = this.parts;
-    return this.respond(async () => {
-      protocolVersions.checkCompatible(region);
-      const request = decodeRequest(payload, hashing);
-      peerAccess.admit(region, request.kind);
-      if (!('shard' in request)) return regionHandler(table, request.kind).serve(request, region);
-      const handler = shardHandler(table, request.kind);
-      const send = (): Promise<Response> => {
-        handler.authorize?.(request, region);
-        return this.sendToOwner(request);
-      };
-      const action = handler.action?.(request);
-      if (!action) return send();
-      const caller = { caller: region, role: 'region' };
-      return audited({ audit: auditLog(telemetry), clock }, caller, { ...action, dryRun: false }, send);
+  /** Handles a request of another region. An error is part of the response, unless the row has `failover`. */
+  async handleRequest(region: string, payload: Uint8Array): Promise<Uint8Array> {
+    const { hashing } = this.context;
+    let request: Request;
+    try {
+      // The version is checked first, because it explains a request that cannot be read.
+      this.parts.peerAccess.checkVersion(region);
+      request = decodeRequest(payload, hashing);
+    } catch (error) {
+      if (!(error instanceof OperatingError)) throw error;
+      return encodeRejection(error, hashing);
+    }
+    if (requestRows[request.kind].failover) return encodeResponse(await this.serve(region, request), hashing);
+    return this.respond(() => this.serve(region, request));
+  }
+
+  /**
+   * Handles a notification of another region.
+   *
+   * @throws OperatingError if no correct region could have sent it
+   */
+  handleNotification(region: string, payload: Uint8Array): void {
+    const { peerAccess, notifications } = this.parts;
+    const notification = decodeNotification(payload, this.context.hashing);
+    if (!notification || !peerAccess.accepts(region, notification.kind)) return;
+    peerAccess.authorize(region, notification);
+    notificationHandler(notifications, notification.kind)(notification, { region, isRelayed: false });
+  }
+
+  /** Handles a notification of `region` that another process of this region has checked and relayed. */
+  handleRelayedNotification(region: string, notification: Notification): void {
+    notificationHandler(this.parts.notifications, notification.kind)(notification, {
+      region,
+      isRelayed: true,
     });
   }
 
@@ -99,11 +137,36 @@ export class RequestRouter {
     });
   }
 
-  /** Executes a request of this region, in the process that owns the shard. @throws OperatingError, PeerUnavailable */
+  /**
+   * Executes a request of this region, in the process that owns the shard.
+   *
+   * @throws OperatingError, PeerUnavailable
+   */
   sendToOwner(request: ShardRequest): Promise<Response> {
     return this.parts.ownedShards.stateOf(request.shard)
       ? this.execute(request)
       : this.forwardToOwner(request);
+  }
+
+  private serve(region: string, request: Request): Promise<Response> {
+    const { clock, telemetry } = this.context;
+    const { table, peerAccess } = this.parts;
+    peerAccess.admit(region, request.kind);
+    if (!('shard' in request)) {
+      peerAccess.authorize(region, request);
+      return regionHandler(table, request.kind).serve(request, region);
+    }
+    const handler = shardHandler(table, request.kind);
+    // The checks run inside the audit, so that it records a forbidden action too.
+    const send = (): Promise<Response> => {
+      peerAccess.authorize(region, request);
+      handler.authorize?.(request);
+      return this.sendToOwner(request);
+    };
+    const action = handler.action?.(request);
+    if (!action) return send();
+    const caller = { caller: region, role: 'region' };
+    return audited({ audit: auditLog(telemetry), clock }, caller, { ...action, dryRun: false }, send);
   }
 
   private async execute(request: ShardRequest): Promise<Response> {
@@ -117,7 +180,7 @@ export class RequestRouter {
     const { owners, processRequests } = this.parts;
     const address = owners.addressOf(request.shard);
     try {
-      return await owners.whileLeased(address, processRequests.one(address, { kind: 'request', request }));
+      return await owners.whileLeased(address, processRequests.send(address, { kind: 'request', request }));
     } catch (error) {
       if (!(error instanceof PeerUnavailable)) throw error;
       throw new OperatingError('owner_moved', `the owner of shard ${request.shard} does not respond`, {
@@ -142,14 +205,18 @@ export class RequestRouter {
   }
 }
 
-/** Generic, because only then does the compiler relate a handler to the request of its kind. */
-function shardHandler<Kind extends ShardKind>(table: ShardTable, kind: Kind): ShardHandler<RequestOf<Kind>> {
+/** These functions are generic, because only then does the compiler relate a handler to the request of its kind. */
+function shardHandler<Kind extends ShardKind>(table: ShardTable, kind: Kind): ShardHandler<Kind> {
   return table[kind];
 }
 
-function regionHandler<Kind extends RegionKind>(
-  table: RegionTable,
+function regionHandler<Kind extends RegionKind>(table: RegionTable, kind: Kind): RegionHandler<Kind> {
+  return table[kind];
+}
+
+function notificationHandler<Kind extends Notification['kind']>(
+  table: NotificationTable,
   kind: Kind,
-): RegionHandler<RequestOf<Kind>> {
+): NotificationHandler<Kind> {
   return table[kind];
 }

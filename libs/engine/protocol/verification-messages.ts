@@ -14,6 +14,7 @@ import { entityIdLengthMax } from '@atoll/core/events/event-codec.js';
 import { shardsMax } from '@atoll/core/events/sharding.js';
 import { causes } from '../ports/verification.js';
 import { actor, entityFields } from './command-codec.js';
+import { request } from './message-rows.js';
 
 /* The messages of a verification (PROTOCOL §18). None of them changes anything in the region that receives it. */
 
@@ -47,60 +48,86 @@ const comparison = { type: entityFields.type, rules: digest, cut };
 /** An event or a base snapshot. */
 export const storedText = text(8 * 1024 * 1024);
 
+const stored = { stored: { text: optional(storedText) } };
+
+/** These rows are part of the table in `messages.ts`. */
 export const verificationRequests = {
   /** Asks for the applied cursors. */
-  applied: {},
+  applied: request({
+    senders: 'peers',
+    fields: {},
+    response: { applied: { cut } },
+  }),
   /**
    * Asks for digests of the ids from `from` on and before `to`. Each level divides the buckets of the level before, of which only
    * those in `within` are read.
    */
-  digests: {
-    ...comparison,
-    from: idBound,
-    to: optional(idBound),
-    isDeep: flag,
-    level: count(3),
-    within: list(text(8), 2_048),
-  },
-  examine: { ...comparison, ids: list(entityFields.id, suspectsMax) },
+  digests: request({
+    senders: 'peers',
+    fields: {
+      ...comparison,
+      from: idBound,
+      to: optional(idBound),
+      isDeep: flag,
+      level: count(3),
+      within: list(text(8), 2_048),
+    },
+    /** `wrong`: the ids that the region suspects by itself. `to`: it has ended before this id, because the range is too large. */
+    response: {
+      digests: {
+        digests: list(pair(idBound, digest), rangeEntitiesMax),
+        wrong: list(idBound, rangeEntitiesMax),
+        entities: count(),
+        to: optional(idBound),
+      },
+    },
+  }),
+  /** Asks a region to replay entities whose digests differ. */
+  examine: request({
+    senders: 'peers',
+    fields: { ...comparison, ids: list(entityFields.id, suspectsMax) },
+    /**
+     * The first entities of the request. `replay` is absent if the region cannot replay the entity, and `problem` then says why.
+     * `mayPass`: perhaps not at a later cut. `unproven`: events of the entity that no chain of hashes confirms.
+     */
+    response: {
+      examined: {
+        entities: list(
+          object({
+            replay: optional(digest),
+            cause: optional(oneOf(...causes)),
+            problem: optional(text(500)),
+            mayPass: optional(flag),
+            unproven: optional(list(object({ place: logPlace, hash: optional(digest) }), unprovenMax)),
+          }),
+          suspectsMax,
+        ),
+      },
+    },
+  }),
   /** Asks a region to check the next part of its own log. */
-  chain: { from: logPlace },
-  /** Asks for an event, or for the base snapshot of an entity. The response is `stored`. */
-  logged: { place: logPlace },
-  'base-snapshot': entityFields,
-};
-
-export const verificationResponses = {
-  applied: { cut },
-  /** `wrong`: the ids that the region suspects by itself. `to`: it has ended before this id, because the range is too large. */
-  digests: {
-    digests: list(pair(idBound, digest), rangeEntitiesMax),
-    wrong: list(idBound, rangeEntitiesMax),
-    entities: count(),
-    to: optional(idBound),
-  },
-  /**
-   * The first entities of the request. `replay` is absent if the region cannot replay the entity, and `problem` then says why.
-   * `mayPass`: perhaps not at a later cut. `unproven`: events of the entity that no chain of hashes confirms.
-   */
-  examined: {
-    entities: list(
-      object({
-        replay: optional(digest),
-        cause: optional(oneOf(...causes)),
-        problem: optional(text(500)),
-        mayPass: optional(flag),
-        unproven: optional(list(object({ place: logPlace, hash: optional(digest) }), unprovenMax)),
-      }),
-      suspectsMax,
-    ),
-  },
-  stored: { text: optional(storedText) },
-  rebuilt: {},
-  /** `withoutRow`: entities with an applied event and no row. A missing event has no `entity`. */
-  chain: {
-    damaged: list(object({ place: logPlace, entity: optional(object(entityFields)) }), suspectsMax),
-    withoutRow: list(object(entityFields), suspectsMax),
-    next: optional(logPlace),
-  },
+  chain: request({
+    senders: 'peers',
+    fields: { from: logPlace },
+    /** `withoutRow`: entities with an applied event and no row. A missing event has no `entity`. */
+    response: {
+      chain: {
+        damaged: list(object({ place: logPlace, entity: optional(object(entityFields)) }), suspectsMax),
+        withoutRow: list(object(entityFields), suspectsMax),
+        next: optional(logPlace),
+      },
+    },
+  }),
+  /** Asks for one event of the log. */
+  logged: request({
+    senders: 'peers',
+    fields: { place: logPlace },
+    response: stored,
+  }),
+  /** Asks for the base snapshot of an entity. */
+  'base-snapshot': request({
+    senders: 'peers',
+    fields: entityFields,
+    response: stored,
+  }),
 };

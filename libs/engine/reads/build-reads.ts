@@ -3,6 +3,7 @@ import type { AntiEntropyComponents } from '../anti-entropy/build-anti-entropy.j
 import type { Consensus } from '../consensus/build-consensus.js';
 import type { OwnershipParts } from '../executor/build-executor.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { Replication } from '../replication/build-replication.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { ShardMemory } from '../shard/build-shard-memory.js';
@@ -27,6 +28,7 @@ export function buildReads(
     consensus: { majority, strongReadRpc },
     entityLog,
     lifecycle,
+    requests,
   }: {
     readonly owned: OwnershipParts;
     readonly memory: ShardMemory;
@@ -35,6 +37,7 @@ export function buildReads(
     readonly consensus: Consensus;
     readonly entityLog: EntityLog;
     readonly lifecycle: RegionLifecycle;
+    readonly requests: PeerRequests;
   },
 ) {
   const { identity, tokenAuth, hashing, limits } = context;
@@ -52,7 +55,7 @@ export function buildReads(
     allCursors,
     lastSeqsOf,
   });
-  const fresh = new FreshReads(context, { cursors, staleness, antiEntropy, owners });
+  const fresh = new FreshReads(context, { cursors, staleness, antiEntropy, owners, requests });
   const strongReads = new StrongReads({ majority, strongReadRpc, sessions });
   const reader = new Reader(context, {
     faulty: entityLog.faulty,

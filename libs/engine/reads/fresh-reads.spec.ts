@@ -10,6 +10,7 @@ import { PeerUnavailable, type Peers } from '@atoll/engine/ports/peers.js';
 import { ManualClock } from '@atoll/test/simulation/harness/manual-clock.js';
 import { MemoryTelemetry } from '@atoll/test/simulation/harness/memory-telemetry.js';
 import { regionContext } from '@atoll/test/simulation/harness/region-context.js';
+import { PeerRequests } from '../protocol/peer-requests.js';
 import { LinkDelays } from '../runtime/link-delays.js';
 import { FreshReads } from './fresh-reads.js';
 import { TimeSlices } from '../runtime/time-slices.js';
@@ -62,7 +63,7 @@ function behindItsDatabase(
   const links = new LinkDelays(telemetry);
   const peers = {
     regions: allRegions.slice(1),
-    cursors: () => Promise.reject(new PeerUnavailable('partitioned')),
+    request: () => Promise.reject(new PeerUnavailable('partitioned')),
   } as Partial<Peers> as Peers;
   const context = regionContext({ log, clock, progress, telemetry, allRegions, peers });
   const known = new KnownCursors(ownedShards);
@@ -76,6 +77,7 @@ function behindItsDatabase(
   });
   let ownershipChecks = 0;
   const fresh = new FreshReads(context, {
+    requests: new PeerRequests(context),
     cursors,
     staleness,
     antiEntropy: { receiveCursors: () => undefined },

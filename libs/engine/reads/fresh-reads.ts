@@ -4,11 +4,13 @@ import { countedRegions, majorityOf } from '@atoll/core/sessions/acks.js';
 import type { Level } from '@atoll/core/sessions/level.js';
 import { OperatingError } from '@atoll/core/errors.js';
 import { sleep } from '../ports/clock.js';
-import { PeerUnavailable, type ShardCursors } from '../ports/peers.js';
+import { PeerUnavailable } from '../ports/peers.js';
 import { vectorOf, type RegionCursors } from '../anti-entropy/region-cursors.js';
 import type { CursorKind, Staleness } from '../anti-entropy/staleness.js';
 import type { AntiEntropy } from '../anti-entropy/anti-entropy.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
+import type { ShardCursors } from '../protocol/messages.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { RegionContext } from '../runtime/region-context.js';
 
 /*
@@ -44,6 +46,7 @@ export class TooStale extends OperatingError {
 export type BoundedLevel = Extract<Level, { readonly kind: 'bounded' }>;
 
 export interface FreshReadsParts {
+  readonly requests: Pick<PeerRequests, 'send'>;
   readonly cursors: RegionCursors;
   readonly staleness: Staleness;
   /** Fetches at once what another region has reported and this region is missing. */
@@ -171,7 +174,7 @@ export class FreshReads {
       .filter((origin) => origin !== log.identity.region && peers.regions.includes(origin))
       .map(async (origin) => {
         const left = Math.max(1, deadlineMillis - clock.monotonicMillis());
-        const { stored } = await peers.cursors(origin, shard, left);
+        const { stored } = await this.parts.requests.send(origin, { kind: 'cursors', ofShard: shard }, left);
         for (const actor of claimed.keys()) if (regionOf(actor) === origin) confirmed.delete(actor);
         for (const [actor, seq] of intersection(claimed, stored))
           if (regionOf(actor) === origin) confirmed.set(actor, seq);
@@ -223,7 +226,7 @@ export class FreshReads {
 
   /** Requests the cursors of a region, and waits until this region has caught up with them, or until the deadline. */
   private async refresh(region: string, shard: number, { cursor, deadlineMillis }: Bound): Promise<void> {
-    const { clock, log, peers, timing } = this.context;
+    const { clock, log, timing } = this.context;
     const { antiEntropy, cursors, staleness } = this.parts;
     const left = (): number => deadlineMillis - clock.monotonicMillis();
     const sinceMillis = clock.monotonicMillis();
@@ -232,7 +235,11 @@ export class FreshReads {
       return cursors.waitForProgress(shard, Math.max(0, Math.min(left(), timing.retryMillis)));
     }
     try {
-      const response = await peers.cursors(region, shard, Math.max(1, left()));
+      const response = await this.parts.requests.send(
+        region,
+        { kind: 'cursors', ofShard: shard },
+        Math.max(1, left()),
+      );
       const { actor, lastSeq, stored } = response;
       staleness.report(region, shard, { actor, lastSeq, stored, sinceMillis });
       antiEntropy.receiveCursors(region, shard, response);
@@ -253,12 +260,16 @@ export class FreshReads {
     const { peers, clock } = this.context;
     const { staleness } = this.parts;
     const left = Math.max(1, deadlineMillis - clock.monotonicMillis());
-    const requests = peers.regions.map(async (region) => {
-      const { stalenessMillis } = await peers.cursors(region, shard, left);
+    const responses = peers.regions.map(async (region) => {
+      const { stalenessMillis } = await this.parts.requests.send(
+        region,
+        { kind: 'cursors', ofShard: shard },
+        left,
+      );
       if (stalenessMillis !== null && stalenessMillis <= level.maxMillis) return region;
       throw new PeerUnavailable(`${region} is also too stale`);
     });
-    const fresh = await Promise.any(requests).catch(() => undefined);
+    const fresh = await Promise.any(responses).catch(() => undefined);
     const stalenessMillis = staleness.age(staleness.since(shard, cursor));
     if (fresh === undefined) {
       const detail = `no region confirmed in time that its data is at most ${level.maxMillis} ms old`;
@@ -310,7 +321,11 @@ export class FreshReads {
         while (!isFinished) {
           const left = Math.max(1, deadlineMillis - clock.monotonicMillis());
           try {
-            const response = await peers.cursors(region, shard, left);
+            const response = await this.parts.requests.send(
+              region,
+              { kind: 'cursors', ofShard: shard },
+              left,
+            );
             if (isFinished) return;
             responses.set(region, response);
             if (responses.size >= needed) finish();

@@ -1,10 +1,11 @@
 import { describe, expect, it } from 'vitest';
 import type { Level } from '@atoll/core/sessions/level.js';
-import type { PeerHandlers } from '@atoll/engine/ports/peer-handlers.js';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
 import { AcksIncomplete } from '../ports/commands.js';
 import type { TooStale } from './fresh-reads.js';
 import type { ReadOutcome } from './read-result.js';
+import { decodeResponse, encodeResponse } from '../protocol/messages.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 
 const entity = { type: 'likes', id: 'a' };
 const quorum: Level = { kind: 'quorum' };
@@ -259,12 +260,12 @@ describe('a quorum read', () => {
         .region('us')
         .commands.handle(world.incrementCommand('likes', 'a', 5), { maxWaitMillis: 1_000, acks: 'all' }),
     );
-    const handlers = world.region('ap').handlers as { cursors: PeerHandlers['cursors'] };
-    const { cursors } = handlers;
-    handlers.cursors = async (shard) => {
-      const reported = await cursors(shard);
-      return { ...reported, stored: new Map([...reported.stored, ['us~1', 2 ** 50], ['us~9', 7]]) };
-    };
+    world.changedResponses.set('ap', (_request, payload) => {
+      const reported = decodeResponse(payload, testHashing);
+      if (reported.kind !== 'cursors') return payload;
+      const stored = new Map([...reported.stored, ['us~1', 2 ** 50], ['us~9', 7]]);
+      return encodeResponse({ ...reported, stored }, testHashing);
+    });
     world.links.delay('us', 'eu', 100);
     expect((await read(world, 'eu', quorum)).value).toMatchObject({ count: 5 });
   });

@@ -24,7 +24,7 @@ import type { RepairRequest } from '../ports/verification.js';
 import { PeerRequests } from '../protocol/peer-requests.js';
 import { ProcessRequests } from '../protocol/process-requests.js';
 import { PeerAccess } from '../protocol/peer-access.js';
-import { RequestRouter, type RequestTable } from '../protocol/request-router.js';
+import { RequestRouter, type NotificationTable, type RequestTable } from '../protocol/request-router.js';
 import { buildQueries } from '../queries/build-queries.js';
 import { buildReads } from '../reads/build-reads.js';
 import { buildReplication } from '../replication/build-replication.js';
@@ -80,7 +80,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   const owned = buildOwnershipParts(context);
   const { ownedShards, workQueue, owners, clockGuard } = owned;
   const entityLog = new EntityLog(context, ({ shard, entity }) => workQueue.replay(shard, entity));
-  const replication = buildReplication(context, owned, { protocolVersions, processRequests });
+  const replication = buildReplication(context, owned, { protocolVersions, requests, processRequests });
   const { stable, receiver, publisher, peerTracker, proofs } = replication;
   const memory = buildShardMemory(context, {
     faulty: entityLog.faulty,
@@ -88,12 +88,20 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
   });
   const history = buildHistory(context, { entityLog, owned, memory, replication });
   const lostCommits = new LostCommits(context, { proofs, onLoss: listener.onLoss });
-  const antiEntropy = buildAntiEntropy(context, { owned, replication, protocolVersions, lostCommits, links });
+  const antiEntropy = buildAntiEntropy(context, {
+    owned,
+    replication,
+    protocolVersions,
+    lostCommits,
+    links,
+    requests,
+    processRequests,
+  });
   const { cursors, staleness } = antiEntropy;
   const escrow = buildEscrow(context, {
     owned,
     memory,
-    protocolVersions,
+    requests,
     replication,
     antiEntropy,
     ownCommands,
@@ -103,7 +111,6 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     entityLog,
     owned,
     memory,
-    protocolVersions,
     replication,
     antiEntropy,
     escrow,
@@ -137,6 +144,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     antiEntropy,
     consensus,
     lifecycle: lifecycle.region,
+    requests,
   });
   const queries = buildQueries(context, { antiEntropy, reads, lifecycle: lifecycle.region });
   const verification = buildVerification(context, {
@@ -176,22 +184,38 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     writes.commandHandler.handle(command, { maxWaitMillis }, 'region'),
   );
 
-  // The requests of other regions. This does not compile while a kind has no handler.
+  // The messages of other regions. This does not compile while a kind has no handler.
   const table: RequestTable = {
     ...escrow.handlers,
     ...consensus.handlers,
     ...lifecycle.handlers,
     ...verification.handlers,
     ...outbox.handlers,
+    cursors: {
+      serve({ ofShard }) {
+        // The database may be missing what this region had confirmed to store, and a majority of regions relies on that.
+        lifecycle.region.requireServing();
+        return antiEntropy.peerHandlers.cursors(ofShard);
+      },
+    },
   };
-  const peerAccess = new PeerAccess(context, owners);
+  const notifications: NotificationTable = {
+    heartbeat({ heartbeat }, { isRelayed }) {
+      if (isRelayed) antiEntropy.antiEntropy.receiveRelayed(heartbeat);
+      else antiEntropy.antiEntropy.receiveHeartbeat(heartbeat);
+    },
+    ack: (ack, { region, isRelayed }) => replication.ackTracker.receive(region, ack, !isRelayed),
+    'leader-heartbeat': (message, { region, isRelayed }) => leaders.receive(region, message, !isRelayed),
+    'voter-ack': (message, { region, isRelayed }) => leaders.receive(region, message, !isRelayed),
+  };
+  const peerAccess = new PeerAccess(context, owners, protocolVersions);
   const router = new RequestRouter(context, {
     table,
     ownedShards,
     owners,
     processRequests,
     peerAccess,
-    protocolVersions,
+    notifications,
   });
   const awaitedStreams = new AwaitedStreams(context, { ownedShards, owners, router, waits: lifecycle.waits });
 
@@ -249,16 +273,12 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
     owners,
   });
   const handlers = buildPeerHandlers(context, {
-    lifecycle: lifecycle.region,
     antiEntropy: antiEntropy.peerHandlers,
-    transfers: escrow.transfers,
     peerAccess,
     router,
     commandRouter: writes.commandRouter,
     status,
-    leaders,
     owners,
-    ackTracker: replication.ackTracker,
   });
 
   // The executor commits what the components above have queued, and notifies them through `ShardSubscribers`.
@@ -298,7 +318,7 @@ export function buildComponents(ports: RegionPorts, config: RegionProcessConfig,
       links,
       knowledge,
       onMoved() {
-        for (const address of owners.peerProcesses) processRequests.notify(address, { kind: 'moved' });
+        processRequests.notify(owners.peerProcesses, { kind: 'moved' });
       },
       onDatabaseChange: listener.onDatabaseChange,
     },

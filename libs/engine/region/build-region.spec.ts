@@ -1,5 +1,7 @@
 import { expect, it } from 'vitest';
 import { MemoryWorld } from '@atoll/test/simulation/harness/memory-world.js';
+import { encodeRequest } from '../protocol/messages.js';
+import { testHashing } from '@atoll/test/simulation/harness/memory-auth.js';
 
 const regions = ['us', 'eu', 'ap'];
 const options = { maxWaitMillis: 1_000 };
@@ -46,7 +48,7 @@ it('rejects writes, reads, verifications and repairs while the region is stopped
     changed: () => eu.pointInTime.changed({ type: 'likes', period, limit: 1, bytesMax: 1 }, options),
     verify: () => eu.verifications.step({ isDeep: false }),
     repair: () => eu.repair({ entity, events: [], from: undefined, dryRun: true }),
-    cursors: () => eu.handlers.cursors(0),
+    cursors: () => eu.handlers.request('us', encodeRequest({ kind: 'cursors', ofShard: 0 }, testHashing)),
   };
   for (const [name, call] of Object.entries(calls))
     await expect.soft(world.run(call()), name).rejects.toMatchObject({ code: 'database_replaced' });

@@ -70,10 +70,10 @@ it('a region that has named very many earlier databases can be removed, and the 
     lastSeqs: [],
     replacementRecord: signReplacementRecord({ actor: 'eu~2', replaces }, signing),
   } as const;
-  const ask = () => world.run(requestsOf('eu').one('us', join, { kind: 'joined', millisMax: 1_000 }));
+  const ask = () => world.run(requestsOf('eu').send('us', join, 1_000));
   while (!(await ask()).isAccepted);
   await stopEu();
   await world.run(world.region('us').removalAdmin.remove('eu', { apply: true, waitMillis: 15_000 }));
-  const response = requestsOf('ap').one('us', { kind: 'database' }, { kind: 'database', millisMax: 1_000 });
+  const response = requestsOf('ap').send('us', { kind: 'database' }, 1_000);
   expect((await world.run(response)).removed).toEqual([['eu', expect.arrayContaining(['eu~1', 'eu~2'])]]);
 });

@@ -37,7 +37,6 @@ async function started() {
             return new Promise(() => undefined);
           },
           relay: (address, payload) => void (calls.areRelaysLost || localProcesses.relay(address, payload)),
-          relayHeartbeat: (address, heartbeat) => localProcesses.relayHeartbeat(address, heartbeat),
         },
       };
     },

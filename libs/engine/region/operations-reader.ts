@@ -22,7 +22,7 @@ import { isRemovalComplete, unfinishedOperations, type OperationFacts } from './
 export interface OperationsReaderParts {
   readonly lifecycle: Pick<RegionLifecycle, 'isStopped'>;
   readonly ownedShards: OwnedShards;
-  readonly requests: Pick<PeerRequests, 'one'>;
+  readonly requests: Pick<PeerRequests, 'send'>;
   readonly peerTracker: Pick<PeerTracker, 'silentMillis' | 'joiningActorOf'>;
   readonly memberships: Pick<KnownMemberships, 'all'>;
   readonly membershipAdmin: Pick<MembershipAdmin, 'show'>;

@@ -14,6 +14,7 @@ import type { FeedEventCache } from '../feed/feed-event-cache.js';
 import type { OutboxRelay } from '../outbox/outbox-relay.js';
 import { isWaitingFor } from '../ports/stores/pending-rows.js';
 import type { ShardImage, UnappliedRow } from '../ports/stores/shard-store.js';
+import { sendNotification } from '../protocol/send-notification.js';
 import { acksOf } from '../replication/acks.js';
 import type { Consumer } from '../replication/consumer.js';
 import type { MissingRanges } from '../replication/missing-ranges.js';
@@ -90,7 +91,8 @@ export class ShardSubscribers implements ShardListener {
     // An erasure also covers the quarantined events of its entity, so they can be applied now.
     for (const entity of erased) this.parts.workQueue.replay(state.shard, entity);
     this.parts.bookkeeping.committed(state.shard, changed);
-    for (const ack of acksOf(state.shard, received)) this.context.peers.sendAck(regionOf(ack.actor), ack);
+    for (const ack of acksOf(state.shard, received))
+      sendNotification(this.context, [regionOf(ack.actor)], { kind: 'ack', ...ack });
     this.context.progress.notify();
     if (!isStrongLogChanged) return;
     this.parts.leaders.committed(state);

@@ -52,7 +52,7 @@ export interface StatusReaderParts {
   readonly operations: OperationsReader;
   readonly protocolVersions: Pick<ProtocolVersions, 'rejectionOf'>;
   readonly staleness: Pick<Staleness, 'age' | 'since'>;
-  readonly processRequests: Pick<ProcessRequests, 'one'>;
+  readonly processRequests: Pick<ProcessRequests, 'send'>;
   readonly lifecycle: Pick<RegionLifecycle, 'isStopped' | 'state' | 'rejection'>;
   readonly forks: Pick<Forks, 'lastFound'>;
   readonly largeEntities: Pick<LargeEntities, 'refresh'>;
@@ -147,7 +147,7 @@ export class StatusReader {
     const { lifecycle, owners, processRequests } = this.parts;
     if (!owners.isDatabaseFailing || lifecycle.rejection) return false;
     const responses = await Promise.all(
-      owners.peerProcesses.map((address) => this.inTime(processRequests.one(address, { kind: 'report' }))),
+      owners.peerProcesses.map((address) => this.inTime(processRequests.send(address, { kind: 'report' }))),
     );
     return responses.some(
       (one) => !(one instanceof Error) && one.kind === 'report' && one.report.owned.length > 0,
@@ -217,7 +217,7 @@ export class StatusReader {
   private async ask(row: ProcessRow): Promise<AskedProcess> {
     const { processId, timing } = this.context;
     if (row.id === processId || row.ageMillis >= timing.leaseMillis) return row;
-    const response = await this.inTime(this.parts.processRequests.one(row.address, { kind: 'report' }));
+    const response = await this.inTime(this.parts.processRequests.send(row.address, { kind: 'report' }));
     if (response instanceof Error) return { ...row, answer: response };
     // After a restart, a new process has the address of the one that ended.
     const isOfProcess = response.kind === 'report' && response.report.process === row.id;

@@ -76,15 +76,6 @@ describe('a region that skips a version', () => {
     const request = encodeRequest({ kind: 'status', shard: 0 }, testHashing);
     const response = await world.run(handlers.request('us', request));
     expect(() => decodeResponse(response, testHashing)).toThrow(reason);
-    const escrow = {
-      entity: { type: 'likes', id: '1' },
-      fieldKey: 'count:counter',
-      side: 'spend',
-      need: 1,
-      want: 1,
-    } as const;
-    const granting = handlers.grantEscrow({ ...escrow, to: 'us~1', mutationId: world.newMutationId('eu') });
-    await expect(world.run(granting)).rejects.toThrow(reason);
   });
 
   it('exchanges no events with the others, and loses none when it goes back', async () => {

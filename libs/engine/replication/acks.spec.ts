@@ -5,13 +5,6 @@ it('writes that wait for acks of the same stream share their cursor requests', a
   const world = await MemoryWorld.started({ regions: ['us', 'eu', 'ap'], shards: 1 });
   await world.clock.advance(1_000);
   const release = world.pauseReads('ap');
-  const handlers = world.region('ap').handlers as { cursors: (shard: number) => Promise<unknown> };
-  const answer = handlers.cursors;
-  let requests = 0;
-  handlers.cursors = (shard) => {
-    requests += 1;
-    return answer(shard);
-  };
   const writes = Array.from({ length: 500 }, async (_, count) => {
     const options = { maxWaitMillis: 4_000, acks: 'all' as const };
     const writing = world
@@ -25,6 +18,9 @@ it('writes that wait for acks of the same stream share their cursor requests', a
   const outcomes = new Set(await world.run(Promise.all(writes)));
   release();
   expect([...outcomes]).toEqual(['acks_incomplete']);
+  const requests = world.requests.filter(
+    ({ to, request }) => to === 'ap' && request.kind === 'cursors',
+  ).length;
   expect(requests).toBeGreaterThan(0);
   expect(requests).toBeLessThan(100);
 });

@@ -5,6 +5,8 @@ import type { StoredEvent } from '@atoll/core/events/event.js';
 import type { ShardOwners } from '../executor/shard-owners.js';
 import { PeerUnavailable, type Ack } from '../ports/peers.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
+import type { NotificationOf } from '../protocol/messages.js';
 import { isStorageError } from '../runtime/errors.js';
 import { ProgressSignal } from '../runtime/signal.js';
 import { streamKey } from '../runtime/stream-key.js';
@@ -20,6 +22,7 @@ import type { RegionContext } from '../runtime/region-context.js';
  */
 
 export interface AckTrackerParts {
+  readonly requests: Pick<PeerRequests, 'send'>;
   readonly owners: Pick<ShardOwners, 'peerProcesses'>;
   readonly processRequests: Pick<ProcessRequests, 'notify'>;
 }
@@ -48,17 +51,15 @@ export class AckTracker {
 
   constructor(
     private readonly context: RegionContext,
-    { owners, processRequests }: AckTrackerParts,
-  ) {
-    context.peers.onAck((region, ack) => {
-      this.receive(region, ack);
-      for (const address of owners.peerProcesses)
-        processRequests.notify(address, { kind: 'ack', region, ...ack });
-    });
-  }
+    private readonly parts: AckTrackerParts,
+  ) {}
 
-  /** Records an ack of a region, from itself or through another process of this region. */
-  receive(region: string, { shard, actor, stored }: Ack): void {
+  /** Records an ack of a region. The write that waits for it may be in any process, so the first receiver relays it. */
+  receive(region: string, ack: NotificationOf<'ack'>, mayRelay: boolean): void {
+    const { shard, actor, stored } = ack;
+    const { owners, processRequests } = this.parts;
+    if (mayRelay)
+      processRequests.notify(owners.peerProcesses, { kind: 'notification', region, notification: ack });
     const { identity } = this.context.log;
     // Others would be kept in memory for ever.
     if (actor === identity.actor && shard < identity.shards) this.note(region, { shard, actor }, stored);
@@ -152,9 +153,18 @@ export class AckTracker {
    * this region counts too.
    */
   private async readStored(region: string, shard: number, actor: Actor): Promise<number> {
-    const { peers, timing, log } = this.context;
+    const { timing, log } = this.context;
     if (region !== log.identity.region)
-      return seqOf((await peers.cursors(region, shard, timing.ackRequestMillisMax)).stored, actor);
+      return seqOf(
+        (
+          await this.parts.requests.send(
+            region,
+            { kind: 'cursors', ofShard: shard },
+            timing.ackRequestMillisMax,
+          )
+        ).stored,
+        actor,
+      );
     const rows = (await log.shards.cursors()).get(shard) ?? [];
     return rows.find((row) => row.actor === actor)?.stored ?? 0;
   }

@@ -1,6 +1,7 @@
 import type { VersionVector } from '@atoll/core/clocks/version-vector.js';
 import type { OwnershipParts } from '../executor/build-executor.js';
 import type { ProcessRequests } from '../protocol/process-requests.js';
+import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { RegionContext } from '../runtime/region-context.js';
 import type { Runnable } from '../runtime/runnable.js';
 import type { ProtocolVersions } from '../schemas/protocol-versions.js';
@@ -22,8 +23,13 @@ export function buildReplication(
   { ownedShards, workQueue, owners }: OwnershipParts,
   {
     protocolVersions,
+    requests,
     processRequests,
-  }: { readonly protocolVersions: ProtocolVersions; readonly processRequests: ProcessRequests },
+  }: {
+    readonly protocolVersions: ProtocolVersions;
+    readonly requests: PeerRequests;
+    readonly processRequests: ProcessRequests;
+  },
 ) {
   const { limits, identity, auth, hashing } = context;
   const peerTracker = new PeerTracker(context, { ownedShards, owners });
@@ -70,7 +76,7 @@ export function buildReplication(
     consumer,
     consuming,
     publisher: new Publisher(context, { proofs, peerTracker }),
-    ackTracker: new AckTracker(context, { owners, processRequests }),
+    ackTracker: new AckTracker(context, { owners, requests, processRequests }),
     /** The events of a shard that every region has applied. */
     stable: (shard: number): VersionVector => peerTracker.stable(shard),
     stabilityTest: (shard: number) => peerTracker.stabilityTest(shard),

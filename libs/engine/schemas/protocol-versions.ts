@@ -1,4 +1,3 @@
-import { OperatingError } from '@atoll/core/errors.js';
 import type { Heartbeat, ProtocolRange } from '../ports/peers.js';
 import { areCompatible, describeProtocol } from '../ports/protocol-version.js';
 import type { RegionPorts } from '../ports/region-ports.js';
@@ -35,11 +34,5 @@ export class ProtocolVersions {
   /** The reason why this process does not work with the region; `undefined` if it does. */
   rejectionOf(region: string): string | undefined {
     return this.rejections.get(region)?.reason;
-  }
-
-  /** @throws OperatingError unavailable */
-  checkCompatible(region: string): void {
-    const reason = this.rejectionOf(region);
-    if (reason !== undefined) throw new OperatingError('unavailable', reason);
   }
 }

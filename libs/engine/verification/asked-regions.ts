@@ -12,7 +12,7 @@ import { decodeStoredEvent } from '@atoll/core/events/event-codec.js';
 import type { StoredEvent } from '@atoll/core/events/event.js';
 import { sleep } from '../ports/clock.js';
 import { PeerUnavailable } from '../ports/peers.js';
-import type { Request, Response } from '../protocol/messages.js';
+import type { Request, ResponseTo } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { verificationRequests } from '../protocol/verification-messages.js';
 import type { PeerTracker } from '../replication/peer-tracker.js';
@@ -29,7 +29,6 @@ import { rulesOf } from './entity-checks.js';
  */
 
 export type VerificationMessage = Extract<Request, { readonly kind: keyof typeof verificationRequests }>;
-type ResponseOf<Kind> = Extract<Response, { readonly kind: Kind }>;
 
 export interface AskedRegionsParts {
   readonly requests: PeerRequests;
@@ -39,7 +38,7 @@ export interface AskedRegionsParts {
    *
    * @throws OperatingError
    */
-  readonly serve: (request: VerificationMessage) => Promise<Response>;
+  readonly serve: <R extends VerificationMessage>(request: R) => Promise<ResponseTo<R['kind']>>;
 }
 
 /** A region without heartbeats for so long is not asked: each step would wait for it. */
@@ -82,7 +81,7 @@ export class AskedRegions {
 
   /** Sets `cut` to the events that all responding regions have applied now. */
   async takeCut(): Promise<void> {
-    const cuts = [...(await this.ask({ kind: 'applied' }, 'applied')).values()];
+    const cuts = [...(await this.ask({ kind: 'applied' })).values()];
     this.cut = Array.from({ length: this.context.identity.shards }, (_, shard) => {
       const [first = emptyVector, ...others] = cuts.map(({ cut }) => cut[shard] ?? emptyVector);
       return others.reduce(intersection, first);
@@ -97,7 +96,7 @@ export class AskedRegions {
    */
   async catchUp(onlyShard?: number): Promise<ReadonlyMap<string, LogPlace>> {
     const { clock, identity } = this.context;
-    let applied = await this.ask({ kind: 'applied' }, 'applied');
+    let applied = await this.ask({ kind: 'applied' });
     const endMillis = clock.monotonicMillis() + catchUpMillisMax;
     const goals = Array.from({ length: identity.shards }, (_, shard) =>
       shard === (onlyShard ?? shard)
@@ -114,7 +113,7 @@ export class AskedRegions {
         }
       if (behind.size === 0 || clock.monotonicMillis() >= endMillis) return behind;
       await sleep(clock, catchUpPauseMillis);
-      applied = await this.ask({ kind: 'applied' }, 'applied', [...behind.keys()]);
+      applied = await this.ask({ kind: 'applied' }, [...behind.keys()]);
     }
   }
 
@@ -128,20 +127,19 @@ export class AskedRegions {
   }
 
   /** Sends a request to the regions, and returns the responses by region. A region that fails is added to `failures`. */
-  async ask<Kind extends Response['kind']>(
-    request: VerificationMessage,
-    kind: Kind,
+  async ask<R extends VerificationMessage>(
+    request: R,
     regions = this.all,
-  ): Promise<ReadonlyMap<string, ResponseOf<Kind>>> {
+  ): Promise<ReadonlyMap<string, ResponseTo<R['kind']>>> {
     const { requests, serve, peerTracker } = this.parts;
     const millisMax = request.kind === 'applied' ? cursorsMillisMax : responseMillisMax;
-    const askOne = async (region: string): Promise<[string, ResponseOf<Kind>][]> => {
+    const askOne = async (region: string): Promise<[string, ResponseTo<R['kind']>][]> => {
       try {
         const isOwn = region === this.context.identity.region;
         if (!isOwn && peerTracker.silentMillis(region) > silentMillisMax)
           throw new PeerUnavailable(`${region} is silent`);
-        const response = await (isOwn ? serve(request) : requests.one(region, request, { kind, millisMax }));
-        return [[region, response as ResponseOf<Kind>]];
+        const response = await (isOwn ? serve(request) : requests.send(region, request, millisMax));
+        return [[region, response]];
       } catch (error) {
         if (!isTransient(error)) throw error;
         const reason = error instanceof PeerUnavailable ? 'it does not respond' : error.message;
@@ -158,7 +156,7 @@ export class AskedRegions {
   async events(place: LogPlace, regions: readonly string[]): Promise<ReadonlyMap<string, StoredEvent>> {
     const { hashing } = this.context;
     const offers = new Map<string, StoredEvent>();
-    for (const [region, { text = '' }] of await this.ask({ kind: 'logged', place }, 'stored', regions)) {
+    for (const [region, { text = '' }] of await this.ask({ kind: 'logged', place }, regions)) {
       const event = decodeStoredEvent(text);
       const bytes = hashing.utf8(text);
       if (event?.shard === place.shard && sameDot(event.dot, place))

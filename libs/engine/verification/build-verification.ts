@@ -4,7 +4,7 @@ import { vectorOf } from '../anti-entropy/region-cursors.js';
 import type { RegionLifecycle } from '../lifecycle/region-lifecycle.js';
 import type { OwnershipParts } from '../executor/build-executor.js';
 import type { History } from '../history/build-history.js';
-import type { Response } from '../protocol/messages.js';
+import type { Response, ResponseTo } from '../protocol/messages.js';
 import type { PeerRequests } from '../protocol/peer-requests.js';
 import type { RequestHandlers } from '../protocol/request-router.js';
 import type { Replication } from '../replication/build-replication.js';
@@ -43,13 +43,13 @@ export function buildVerification(
   },
 ) {
   let inProgress = 0;
-  const serve = async (request: VerificationMessage): Promise<Response> => {
+  const serve = async <R extends VerificationMessage>(request: R): Promise<ResponseTo<R['kind']>> => {
     lifecycle.requireServing();
     if (inProgress === requestsMax)
       throw new OperatingError('overloaded', 'too many verifications run at once');
     inProgress += 1;
     try {
-      return await mapStorageErrors(() => respond(context, entityLog, request));
+      return (await mapStorageErrors(() => respond(context, entityLog, request))) as ResponseTo<R['kind']>;
     } finally {
       inProgress -= 1;
     }
@@ -71,9 +71,6 @@ export function buildVerification(
     logged: { serve },
     'base-snapshot': { serve },
     rebuild: {
-      authorize() {
-        throw new OperatingError('permission_denied', 'only an operator of this region can repair it');
-      },
       async execute(request, shard) {
         await mapStorageErrors(() => rebuilds.rebuild(request, shard));
         return { kind: 'rebuilt' };

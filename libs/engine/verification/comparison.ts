@@ -123,7 +123,7 @@ export class Comparison {
    */
   private async checkLog(at: PositionOf<'log'>): Promise<Position | undefined> {
     const { region, from } = at;
-    const response = (await this.regions.ask({ kind: 'chain', from }, 'chain', [region])).get(region);
+    const response = (await this.regions.ask({ kind: 'chain', from }, [region])).get(region);
     if (!response) return undefined;
     for (const { place, entity: stored } of response.damaged) {
       const entities = await this.entitiesAt(place, region);
@@ -192,13 +192,13 @@ export class Comparison {
       level: 0,
       within: [],
     };
-    const own = (await regions.ask(request, 'digests', [region])).get(region);
+    const own = (await regions.ask(request, [region])).get(region);
     if (!own) return undefined;
     if (own.to !== undefined) request = { ...request, to: own.to };
     const { to: _to, ...ofRange } = own;
     let responses = new Map<string, DigestsResponse>([
       [region, ofRange],
-      ...(await regions.ask(request, 'digests', regions.others)),
+      ...(await regions.ask(request, regions.others)),
     ]);
     const suspects = new Set([...responses.values()].flatMap(({ wrong }) => wrong));
     for (let count = 0; count <= shorteningsMax; count += 1) {
@@ -212,7 +212,7 @@ export class Comparison {
       if (compareUtf8(to, from) <= 0 || (request.to !== undefined && compareUtf8(to, request.to) >= 0)) break;
       // A region has more rows in the range, or is slower. All have checked their rows before `to`, so digests are enough now.
       request = { ...request, to, isDeep: false };
-      responses = new Map(await regions.ask(request, 'digests'));
+      responses = new Map(await regions.ask(request));
     }
     this.skipped.push(`a region does not read the requested range of ${type.name}`);
     return undefined;
@@ -237,7 +237,7 @@ export class Comparison {
       const within = differing(responses);
       if (level > bucketsOfLevel.length || within.length === 0) return { ids: within };
       const split = { ...request, isDeep: false, level, within };
-      responses = [...(await this.regions.ask(split, 'digests', asked)).values()];
+      responses = [...(await this.regions.ask(split, asked)).values()];
     }
   }
 
@@ -262,7 +262,7 @@ export class Comparison {
   ): Promise<number> {
     const { regions } = this;
     const asked = suspects.slice(0, suspectsMax);
-    const responses = await regions.ask({ kind: 'examine', ...regions.about(type), ids: asked }, 'examined');
+    const responses = await regions.ask({ kind: 'examine', ...regions.about(type), ids: asked });
     const ids = asked.slice(
       0,
       Math.min(...[...responses.values()].map(({ entities }) => entities.length)) || 1,

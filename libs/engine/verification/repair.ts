@@ -125,7 +125,7 @@ export class Repair {
     // What else is wrong shows only when the events are restored.
     if (!isLogCorrect()) return false;
     const baseSnapshotBefore = await checks.baseSnapshotOf(entity);
-    const responses = await regions.ask({ kind: 'examine', ...about, ids: [entity.id] }, 'examined');
+    const responses = await regions.ask({ kind: 'examine', ...about, ids: [entity.id] });
     const all = new Map<string, Examined>(
       [...responses].map(([region, { entities }]) => [region, entities[0] ?? {}]),
     );
@@ -174,11 +174,7 @@ export class Repair {
     entity: EntityRef,
     trusted: string | undefined,
   ): Promise<string> {
-    const offers = await this.regions.ask(
-      { kind: 'base-snapshot', ...entity },
-      'stored',
-      this.regions.others,
-    );
+    const offers = await this.regions.ask({ kind: 'base-snapshot', ...entity }, this.regions.others);
     const baseSnapshot = this.trusted(offers, ({ text }) => text)?.text;
     if (
       baseSnapshot !== undefined &&

@@ -250,7 +250,7 @@ export class CommandRouter {
     const { owners, processRequests } = this.parts;
     const address = owners.addressOf(shard);
     const waitMillis = Math.max(1, deadlineMillis - clock.monotonicMillis());
-    const forwarded = processRequests.one(address, { kind: 'command', command, waitMillis, failsFast });
+    const forwarded = processRequests.send(address, { kind: 'command', command, waitMillis, failsFast });
     // A process that hangs keeps its connections and answers nothing.
     const late = { deadlineMillis: deadlineMillis + ownerAnswerMillis, late: unanswered };
     try {

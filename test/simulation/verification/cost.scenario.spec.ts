@@ -21,8 +21,8 @@ class Meter {
   private rows: number[] = [];
 
   readonly observe = (region: string, ports: RegionPorts): RegionPorts => {
-    const request: RegionPorts['peers']['request'] = async (to, payload, millisMax) => {
-      const response = await ports.peers.request(to, payload, millisMax);
+    const request: RegionPorts['peers']['request'] = async (to, payload, millisMax, failover) => {
+      const response = await ports.peers.request(to, payload, millisMax, failover);
       for (const one of [region, to])
         this.bytes.set(one, (this.bytes.get(one) ?? 0) + payload.length + response.length + 2 * frameBytes);
       return response;

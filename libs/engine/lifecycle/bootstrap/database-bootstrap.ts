@@ -25,7 +25,7 @@ import type { Timing } from '../../ports/limits.js';
 import type { Hashing, RecordAuth } from '../../ports/record-auth.js';
 import { copiedPageBytesMax, type BootstrapStep, type BootstrapTarget } from '../../ports/region-database.js';
 import type { Telemetry } from '../../ports/telemetry.js';
-import type { DatabaseResponse, Request, Response } from '../../protocol/messages.js';
+import type { DatabaseResponse, Request } from '../../protocol/messages.js';
 import type { PeerRequests } from '../../protocol/peer-requests.js';
 import { namedActors } from '../../protocol/replacement-record.js';
 import { isTransient } from '../../runtime/errors.js';
@@ -41,7 +41,7 @@ export interface DatabaseBootstrapParts {
   readonly lifecycle: Pick<RegionLifecycle, 'note'>;
   /** All other regions. */
   readonly regions: readonly string[];
-  readonly requests: Pick<PeerRequests, 'one'>;
+  readonly requests: Pick<PeerRequests, 'send'>;
   readonly auth: RecordAuth;
   readonly hashing: Hashing;
   readonly clock: Clock;
@@ -141,11 +141,10 @@ export class DatabaseBootstrap {
       if (stage.name === 'tables') return await this.copyTables(region, progress, stage);
       if (stage.name === 'last-events' || stage.round < roundsWithoutSnapshot)
         return await this.copyEvents(region, progress, stage);
-      const { id, rows } = await this.request(
-        region,
-        { kind: 'open-snapshot', ...this.sourceFields(progress) },
-        'snapshot',
-      );
+      const { id, rows } = await this.request(region, {
+        kind: 'open-snapshot',
+        ...this.sourceFields(progress),
+      });
       const next = { name: 'last-events', snapshot: { id, rows }, shard: 0 } as const;
       return { progress: { ...progress, stage: next }, discards: 'tables' };
     } catch (error) {
@@ -176,7 +175,7 @@ export class DatabaseBootstrap {
       heads: progress.heads,
       fromShard: stage.shard,
     } as const;
-    const page = await this.request(region, request, 'copied-events');
+    const page = await this.request(region, request);
     if (regionOf(page.source) !== region)
       throw new OperatingError('invalid_request', `it has responded as ${page.source}`);
     const events = page.parts.map(({ rows, proof }) => ({
@@ -199,7 +198,7 @@ export class DatabaseBootstrap {
       after,
     } as const;
     for (let tables = ''; ;) {
-      const page = await this.request(region, { ...request, offset: tables.length }, 'copied-tables');
+      const page = await this.request(region, { ...request, offset: tables.length });
       tables += page.rows;
       if (tables.length > copiedPageBytesMax || (page.isPartial && page.rows === ''))
         throw new OperatingError('too_large', 'it sends a page without an end');
@@ -219,7 +218,7 @@ export class DatabaseBootstrap {
     const [responses] = await Promise.all([
       this.askAll(),
       // Otherwise the snapshot ends by itself.
-      this.request(regionOf(source), close, 'snapshot-closed', questionMillisMax).catch(() => undefined),
+      this.request(regionOf(source), close, questionMillisMax).catch(() => undefined),
     ]);
     // The statement of the operator is not about a database that has joined since.
     const isStated = [...responses.values()]
@@ -278,13 +277,8 @@ export class DatabaseBootstrap {
     return { format: this.parts.format, source };
   }
 
-  private request<Kind extends Response['kind']>(
-    region: string,
-    request: Request,
-    kind: Kind,
-    millisMax = pageMillisMax,
-  ) {
-    return this.parts.requests.one(region, request, { kind, millisMax });
+  private request<R extends Request>(region: string, request: R, millisMax = pageMillisMax) {
+    return this.parts.requests.send(region, request, millisMax);
   }
 }
 

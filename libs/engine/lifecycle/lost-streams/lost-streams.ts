@@ -20,7 +20,7 @@ import type { Waits } from '../waits.js';
 
 export interface LostStreamsParts {
   readonly actorChanges: ActorChanges;
-  readonly requests: Pick<PeerRequests, 'all'>;
+  readonly requests: Pick<PeerRequests, 'sendToAll'>;
   readonly waits: Pick<Waits, 'noteLost'>;
 }
 
@@ -47,7 +47,7 @@ export class LostStreams {
     const open = new Set(peers.regions.filter((region) => !state.actors.removed.get(region)?.isComplete));
     // This request changes nothing, and its response is the report of the shard.
     const request = { kind: 'removal', shard, region: regionOf(actor) } as const;
-    await requests.all(request, { kind: 'joined', millisMax: requestMillisMax }, (region, report) => {
+    await requests.sendToAll(request, requestMillisMax, (region, report) => {
       if (isKnownToBeLost(report, actor)) open.delete(region);
       return open.size === 0;
     });
